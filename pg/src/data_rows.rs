@@ -1,7 +1,7 @@
 //! Batches to DataRow messages.
 //!
 //! Some hundred rows are encoded at a time, column by column, so a column's type is looked at once. Their fields
-//! are then copied into one buffer, of which each message is a slice.
+//! are then copied into one buffer, as whole messages.
 //! Invariant: a value that cannot be encoded fails when its row is requested, after all rows before it.
 
 use std::ops::Range;
@@ -9,13 +9,15 @@ use std::vec::IntoIter;
 
 use arrow::array::{Array, StringArray};
 use arrow::record_batch::RecordBatch;
-use bytes::BytesMut;
-use futures::{Stream, StreamExt};
+use bytes::{Buf, BytesMut};
+use futures::stream::BoxStream;
+use futures::{SinkExt, Stream, StreamExt, TryStreamExt};
+use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use pgwire::error::PgWireResult;
-use pgwire::messages::data::DataRow;
+use pgwire::messages::data::{DataRow, MESSAGE_TYPE_BYTE_DATA_ROW};
 use query::{Encoding, Error, NULL_LENGTH, TypedColumn};
 
-use crate::connection::wire_error;
+use crate::connection::{Socket, wire_error};
 use crate::encode::{Form, Style, put_value};
 use crate::float_digits;
 
@@ -27,29 +29,52 @@ const COLUMN_BYTES: usize = 32 << 10;
 const BLOCK_BYTES: usize = 32;
 /// The size of the length that precedes a value.
 const LENGTH_BYTES: usize = 4;
+/// The size of a message's type, length and count of fields.
+const HEADER_BYTES: usize = 7;
 
 /// Turns batches into rows on the wire, as they come.
-pub(crate) fn data_rows<S, E>(
-    batches: S,
-    forms: Vec<Form>,
-    style: Style,
-) -> impl Stream<Item = PgWireResult<DataRow>> + Send + 'static
-where
-    S: Stream<Item = Result<RecordBatch, E>> + Unpin + Send + 'static,
-    Error: From<E>,
-    E: Send + 'static,
-{
-    // Boxed, because the state is moved for each row.
-    let start = Box::new((batches, RowEncoder::new(forms, style)));
-    futures::stream::try_unfold(start, |mut state| async move {
-        loop {
-            if let Some(row) = state.1.next_row().map_err(wire_error)? {
-                return Ok(Some((row, state)));
+pub(crate) struct DataRows {
+    batches: BoxStream<'static, PgWireResult<RecordBatch>>,
+    // Boxed, because a stream moves its state for each row.
+    encoder: Box<RowEncoder>,
+}
+
+impl DataRows {
+    pub(crate) fn new<S, E>(batches: S, forms: Vec<Form>, style: Style) -> Self
+    where
+        S: Stream<Item = Result<RecordBatch, E>> + Send + 'static,
+        Error: From<E>,
+        E: 'static,
+    {
+        let encoder = Box::new(RowEncoder::new(forms, style));
+        Self { batches: batches.map_err(wire_error).boxed(), encoder }
+    }
+
+    /// Sends all rows, and returns their count.
+    pub(crate) async fn send(mut self, client: &mut Socket) -> PgWireResult<usize> {
+        let (mut sent, full) = (0, client.backpressure_boundary());
+        while let Some(batch) = self.batches.try_next().await? {
+            sent += batch.num_rows();
+            self.encoder.begin(&batch).map_err(wire_error)?;
+            while self.encoder.fill(client.write_buffer_mut(), full).map_err(wire_error)? {
+                client.flush().await?;
             }
-            let Some(batch) = state.0.next().await else { return Ok(None) };
-            state.1.begin(&batch.map_err(wire_error)?).map_err(wire_error)?;
         }
-    })
+        Ok(sent)
+    }
+
+    /// Returns the rows one by one, for a portal that is read in parts.
+    pub(crate) fn into_stream(self) -> impl Stream<Item = PgWireResult<DataRow>> + Send + 'static {
+        futures::stream::try_unfold(self, |mut rows| async move {
+            loop {
+                if let Some(row) = rows.encoder.next_row().map_err(wire_error)? {
+                    return Ok(Some((row, rows)));
+                }
+                let Some(batch) = rows.batches.try_next().await? else { return Ok(None) };
+                rows.encoder.begin(&batch).map_err(wire_error)?;
+            }
+        })
+    }
 }
 
 /// Encodes the rows of one batch after another.
@@ -68,7 +93,7 @@ struct RowEncoder {
     ready_sizes: IntoIter<usize>,
 }
 
-/// Where the next value of a column is.
+/// Where the first value of a column is.
 struct Cursor<'a> {
     /// The bytes of a text column; `None` for [`RowEncoder::values`].
     texts: Option<&'a [u8]>,
@@ -104,11 +129,37 @@ impl RowEncoder {
 
     /// Returns the next row; `None` at the end of the batch.
     fn next_row(&mut self) -> Result<Option<DataRow>, Error> {
+        self.has_rows()?;
+        Ok(self.ready_sizes.next().map(|size| {
+            self.ready.advance(HEADER_BYTES);
+            DataRow::new(self.ready.split_to(size - HEADER_BYTES), self.columns.len() as i16)
+        }))
+    }
+
+    /// Appends whole messages until `out` has `full` bytes. Returns false at the end of the batch.
+    fn fill(&mut self, out: &mut BytesMut, full: usize) -> Result<bool, Error> {
+        while out.len() < full {
+            if !self.has_rows()? {
+                return Ok(false);
+            }
+            let mut bytes = 0;
+            while out.len() + bytes < full
+                && let Some(size) = self.ready_sizes.next()
+            {
+                bytes += size;
+            }
+            out.extend_from_slice(&self.ready[..bytes]);
+            self.ready.advance(bytes);
+        }
+        Ok(true)
+    }
+
+    /// Encodes more rows if none is ready. Returns whether one is ready then.
+    fn has_rows(&mut self) -> Result<bool, Error> {
         if self.ready_sizes.as_slice().is_empty() && !self.rows_left.is_empty() {
             self.encode_chunk()?;
         }
-        let fields = self.columns.len() as i16;
-        Ok(self.ready_sizes.next().map(|size| DataRow::new(self.ready.split_to(size), fields)))
+        Ok(!self.ready_sizes.as_slice().is_empty())
     }
 
     /// Encodes at least one row. Each column may end the chunk earlier than the columns before it.
@@ -134,15 +185,22 @@ impl RowEncoder {
             rows.end = start + lengths.len() - cursor.first_length;
             cursors.push(cursor);
         }
-        let mut sizes = vec![cursors.len() * LENGTH_BYTES; rows.len()];
+        let mut sizes = vec![HEADER_BYTES + cursors.len() * LENGTH_BYTES; rows.len()];
         for cursor in &cursors {
             for (size, length) in sizes.iter_mut().zip(&lengths[cursor.first_length..]) {
                 *size += (*length).max(0) as usize;
             }
         }
+        if sizes.iter().any(|size| i32::try_from(*size).is_err()) {
+            return Err(Error::new(
+                PROGRAM_LIMIT_EXCEEDED,
+                "a row of the result has more than 2 GiB",
+            )
+            .hint("select fewer columns"));
+        }
         ready.clear();
         ready.resize(sizes.iter().sum::<usize>() + BLOCK_BYTES, 0);
-        join_rows(&mut cursors, rows.len(), (values, lengths), ready);
+        join_rows(&cursors, &sizes, (values, lengths), ready);
         self.ready_sizes = sizes.into_iter();
         self.rows_left.start = rows.end;
         Ok(())
@@ -206,30 +264,42 @@ fn put_values(
     Ok(())
 }
 
-/// Writes the fields of the first rows in row order. `out` has room for them and for one more block.
+/// Writes the messages of the first rows. `out` has room for their `sizes` and for one more block.
 fn join_rows(
-    cursors: &mut [Cursor<'_>],
-    rows: usize,
+    cursors: &[Cursor<'_>],
+    sizes: &[usize],
     (values, lengths): (&[u8], &[i32]),
-    out: &mut [u8],
+    mut out: &mut [u8],
 ) {
-    let mut written = 0;
-    for row in 0..rows {
-        for cursor in cursors.iter_mut() {
-            let length = lengths[cursor.first_length + row];
+    let mut columns: Vec<_> = cursors
+        .iter()
+        .map(|one| (&one.texts.unwrap_or(values)[one.offset..], &lengths[one.first_length..]))
+        .collect();
+    for (row, size) in sizes.iter().enumerate() {
+        out[0] = MESSAGE_TYPE_BYTE_DATA_ROW;
+        out[1..5].copy_from_slice(&(*size as i32 - 1).to_be_bytes());
+        out[5..HEADER_BYTES].copy_from_slice(&(cursors.len() as i16).to_be_bytes());
+        out = &mut out[HEADER_BYTES..];
+        for (from, lengths) in &mut columns {
+            let length = lengths[row];
             let size = length.max(0) as usize;
-            let from = &cursor.texts.unwrap_or(values)[cursor.offset..];
-            let (prefix, to) = out[written..].split_at_mut(LENGTH_BYTES);
+            let (prefix, to) = out.split_at_mut(LENGTH_BYTES);
             prefix.copy_from_slice(&length.to_be_bytes());
             match (from.first_chunk::<BLOCK_BYTES>(), to.first_chunk_mut::<BLOCK_BYTES>()) {
                 // The next field overwrites what is copied beyond the value.
                 (Some(from), Some(to)) if size <= BLOCK_BYTES => *to = *from,
-                _ => to[..size].copy_from_slice(&from[..size]),
+                _ => copy_exactly(&from[..size], to),
             }
-            cursor.offset += size;
-            written += LENGTH_BYTES + size;
+            *from = &from[size..];
+            out = &mut to[size..];
         }
     }
+}
+
+// If it is inlined, the compiler makes one call of `memcpy` of this copy and that of a block.
+#[inline(never)]
+fn copy_exactly(from: &[u8], to: &mut [u8]) {
+    to[..from.len()].copy_from_slice(from);
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use query::{Error, FetchCount, Output, Prepared, ScalarValue, Session, Statement};
 
 use crate::connection::{Connection, Socket, wire_error};
-use crate::data_rows::data_rows;
+use crate::data_rows::DataRows;
 use crate::encode::{Form, Style};
 use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
 use crate::types::{arrow_type, is_same, known_type, wire_type};
@@ -196,7 +196,11 @@ impl Connection {
         if matches!(*state, PortalExecutionState::Initial) {
             *state = PortalExecutionState::Finished;
             let Some(rows) = self.start(client, &portal).await? else { return Ok(()) };
-            *state = PortalExecutionState::Suspended(rows);
+            if rows_max == 0 {
+                let sent = rows.send(client).await?;
+                return send_execution_response(client, self.tag_of(&portal, sent)?).await;
+            }
+            *state = suspended(rows);
         }
         let PortalExecutionState::Suspended(rows) = &mut *state else {
             return send_execution_response(client, Tag::new("SELECT").with_rows(0)).await;
@@ -208,10 +212,7 @@ impl Connection {
                 Ok(())
             }
             Ok((sent, false)) => {
-                let prepared = &portal.statement.statement.prepared;
-                let session = self.session()?;
-                let tag = prepared.statement.as_deref().map(|of| tag_of_rows(session, of, sent));
-                let tag = tag.unwrap_or_else(|| Tag::new("SELECT").with_rows(sent));
+                let tag = self.tag_of(&portal, sent)?;
                 *state = PortalExecutionState::Finished;
                 send_execution_response(client, tag).await
             }
@@ -220,6 +221,13 @@ impl Connection {
                 Err(error)
             }
         }
+    }
+
+    fn tag_of(&self, portal: &Portal<WireStatement>, sent: usize) -> PgWireResult<Tag> {
+        Ok(match &portal.statement.statement.prepared.statement {
+            Some(statement) => tag_of_rows(self.session()?, statement, sent),
+            None => Tag::new("SELECT").with_rows(sent),
+        })
     }
 
     pub(crate) async fn on_close(&self, client: &mut Socket, message: Close) -> PgWireResult<()> {
@@ -383,7 +391,7 @@ impl Connection {
         if matches!(*state, PortalExecutionState::Initial) {
             *state = PortalExecutionState::Finished;
             let Some(rows) = self.start(client, &portal).await? else { return Ok(None) };
-            *state = PortalExecutionState::Suspended(rows);
+            *state = suspended(rows);
         }
         let mut passed = 0;
         if let PortalExecutionState::Suspended(rows) = &mut *state {
@@ -408,9 +416,7 @@ impl Connection {
             return Err(missing_portal(name));
         };
         let forms = vec![Form::Text; rows.schema().fields().len()];
-        let mut rows =
-            QueryResponse::new(Arc::default(), data_rows(rows, forms, Style::of(session)));
-        let (sent, _) = send_rows(client, &mut rows, 0).await?;
+        let sent = DataRows::new(rows, forms, Style::of(session)).send(client).await?;
         if wanted == Some(sent) {
             let suspended = PgWireBackendMessage::PortalSuspended(PortalSuspended::new());
             client.feed(suspended).await?;
@@ -424,7 +430,7 @@ impl Connection {
         &self,
         client: &mut Socket,
         portal: &Portal<WireStatement>,
-    ) -> PgWireResult<Option<QueryResponse>> {
+    ) -> PgWireResult<Option<DataRows>> {
         let prepared = &portal.statement.statement.prepared;
         let Some(statement) = &prepared.statement else { return Ok(None) };
         let session = self.session()?;
@@ -459,7 +465,7 @@ impl Connection {
                     .collect();
                 // What was set by the statement itself holds for its rows.
                 let style = Style::of(self.session()?);
-                Ok(Some(QueryResponse::new(fields, data_rows(rows, forms, style))))
+                Ok(Some(DataRows::new(rows, forms, style)))
             }
             Output::CopyIn(rows) => {
                 copy::begin(client, &rows, true).await?;
@@ -491,6 +497,10 @@ fn check_described(prepared: &Prepared, found: &[FieldInfo], format: &Format) ->
     }
     let message = "cached plan must not change result type";
     Err(wire_error(Error::new("0A000", message).hint("prepare the statement again")))
+}
+
+fn suspended(rows: DataRows) -> PortalExecutionState {
+    PortalExecutionState::Suspended(QueryResponse::new(Arc::default(), rows.into_stream()))
 }
 
 /// Sends up to `rows_max` rows, all where it is 0. Returns how many, and whether there may be more.

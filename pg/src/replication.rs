@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use arrow::array::RecordBatch;
-use futures::{SinkExt, TryStreamExt, stream};
+use futures::{SinkExt, stream};
 use model::sqlstate::{ADMIN_SHUTDOWN, CONNECTION_FAILURE, PROTOCOL_VIOLATION};
 use pgwire::api::portal::Format;
 use pgwire::api::query::{send_execution_response, send_ready_for_query};
@@ -15,7 +15,7 @@ use query::{Encoding, Error, Replication, Reply, Session, SlotStream};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::connection::{Connection, STARTUP_BYTES_MAX, Socket, fatal, wire_error};
-use crate::data_rows::data_rows;
+use crate::data_rows::DataRows;
 use crate::encode::{Form, Style};
 use crate::inbox::{Inbox, Incoming};
 use crate::simple::{fields, row_description, transaction_status};
@@ -89,15 +89,12 @@ async fn send_row(session: &Session, row: RecordBatch, socket: &mut Socket) -> P
             &fields,
         )))
         .await?;
-    let rows = data_rows(
+    let rows = DataRows::new(
         stream::iter([Ok::<_, Error>(row)]),
         vec![Form::Text; fields.len()],
         Style::of(session),
     );
-    for row in rows.try_collect::<Vec<_>>().await? {
-        socket.feed(PgWireBackendMessage::DataRow(row)).await?;
-    }
-    Ok(())
+    rows.send(socket).await.map(drop)
 }
 
 /// Streams until the client is done. Returns the error of the slot, if that ends it.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
-use futures::{SinkExt, StreamExt};
+use futures::SinkExt;
 use pgwire::api::portal::Format;
 use pgwire::api::query::{send_execution_response, send_ready_for_query};
 use pgwire::api::results::{FieldInfo, Tag};
@@ -17,7 +17,7 @@ use query::{Error, Output, Session, Statement, TransactionState};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::copy;
-use crate::data_rows::data_rows;
+use crate::data_rows::DataRows;
 use crate::encode::{Form, Style};
 use crate::types::field_info;
 
@@ -108,13 +108,8 @@ impl Connection {
                 let described = row_description(self.session()?, &rows.schema(), &fields);
                 client.feed(PgWireBackendMessage::RowDescription(described)).await?;
                 let forms = vec![Form::Text; fields.len()];
-                let rows = data_rows(rows, forms, Style::of(self.session()?));
-                let mut rows = std::pin::pin!(rows);
-                let mut sent = 0;
-                while let Some(row) = rows.next().await {
-                    client.feed(PgWireBackendMessage::DataRow(row?)).await?;
-                    sent += 1;
-                }
+                let sent =
+                    DataRows::new(rows, forms, Style::of(self.session()?)).send(client).await?;
                 Ok(Some(tag_of_rows(self.session()?, statement, sent)))
             }
             Output::CopyOut(rows) => {
