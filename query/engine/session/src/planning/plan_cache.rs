@@ -271,14 +271,15 @@ impl Session {
         self.plan_newly(&asked.kind, known, Box::pin(self.plan_with_slots(&asked))).await
     }
 
-    /// Returns what is known of a kind of query; nothing where its tables are no more what they were.
+    /// Returns what is known of a kind of query. An outdated plan still shows that the query
+    /// repeats, so its next plan is cached at once.
     fn known(&self, kind: &QueryKind) -> Option<CacheEntry> {
         let known = self.database().plans().get(kind)?;
         let holds = match &known {
             CacheEntry::Cached(kept) => holds(kept, self),
             CacheEntry::Seen(_) => true,
         };
-        holds.then_some(known)
+        Some(if holds { known } else { CacheEntry::Seen(1) })
     }
 
     /// Returns what a kept plan runs in.
