@@ -154,6 +154,28 @@ class Formulas(Beside):
             with self.subTest(statement=statement, params=params):
                 self.assertEqual(*results)
 
+    def test_counters_store_what_the_writer_stores(self):
+        rng, plain = random.Random(SEED), self.enterContext(self.node.connect(options="-c cnosdb.optimizer=off"))
+        sessions = {"counted": self.ours, "written": plain}
+        columns = "time timestamptz, k text, n int, b bigint, x float8, y float8 NOT NULL DEFAULT 2, PRIMARY KEY (time, k)"
+        terms = ["r.@ + excluded.@", "r.@ - 3", "r.@ + %s", "greatest(r.@, excluded.@)", "least(excluded.@, 4)", "coalesce(r.@, 0) + 1", "r.x", "7"]
+        values = {"k": ["'a'", "'b'", "'c'", "'d'"], "n": [1, -9, "NULL", 2**31 - 2], "b": [5, -2, "NULL", 2**63 - 2]}
+        values["x"] = [0.1, -7, 0, "NULL"] * 3 + ["'NaN'", "'-0'", "1e308"]
+        for storage in "USING series", "WITH (tsdb.hypertable)":
+            for table, db in sessions.items():
+                db.execute(f"DROP TABLE IF EXISTS {table}; CREATE TABLE {table} ({columns}) {storage}")
+            for number in range(15 * ROUNDS):
+                dialect, day, results = rng.choice(["cnosdb", "postgresql"]), f"'2026-01-01 00:{number // 15 % 60}:00Z'", []
+                rows = ", ".join(filled(rng, f"({day}, {{k}}, {{n}}, {{b}}, {{x}})", values) for _ in range(rng.randint(1, 2)))
+                change = ", ".join(f"@ = {rng.choice(terms)}".replace("@", column) for column in rng.sample("nbxy", 2))
+                rest = f"AS r (time, k, n, b, x) VALUES {rows} ON CONFLICT (time, k) DO UPDATE SET {change}"
+                params = [rng.choice(PARAMETERS) for _ in range(change.count("%s"))]
+                for table, db in sessions.items():
+                    db.execute(f"SET cnosdb.dialect = {dialect}")
+                    stored = f"SELECT k, n, b, x, y FROM {table} WHERE time = {day}"
+                    results.append((outcome(db, f"INSERT INTO {table} {rest}", params), sorted(map(repr, self.ours.execute(stored)))))
+                self.assertEqual(*results, (storage, dialect, rest, params))
+
     def test_single_writes_run_no_query_and_read_the_clock_anew(self):
         db = self.ours
         db.execute("CREATE TABLE s (v double, TAGS(k)); CREATE TABLE o (id int PRIMARY KEY, v float8, at timestamptz)")
@@ -230,6 +252,13 @@ class Reads(Beside):
         self.both("CREATE TABLE chosen (n int, maker int)", "INSERT INTO chosen VALUES (1, 5), (2, 6), (3, NULL), (4, 1), (4, 2)")
         self.both(*map(query.format, (1, 1, 2, 3, 4, 5)), "UPDATE chosen SET maker = 9 WHERE n = 1", query.format(1))
         self.assertIn("Plan Cached: true", self.explained(query.format(1)))
+
+    def test_an_outdated_plan_is_replaced_by_the_next_run(self):
+        query = "SELECT sum(n) FROM altered WHERE n > 1"
+        self.both("CREATE TABLE altered (n int)", "INSERT INTO altered VALUES (2)", query, query, "ALTER TABLE altered ALTER n TYPE float8", query)
+        before = plans(self.node, "hits")
+        self.both(query)
+        self.assertEqual(plans(self.node, "hits"), before + 1)
 
     def test_a_cached_plan_of_totals_follows_the_rows(self):
         query = "SELECT count(*), count(n), min(n), max(ts) FROM totals"

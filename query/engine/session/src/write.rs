@@ -21,6 +21,7 @@
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
+//! | `counters`   | their DO UPDATE, if it only adds and compares numbers                        |
 //! | `ordinary`   | writes that need a transaction, and the session as the writer sees it        |
 //! | `hypertable` | INSERT into a hypertable with a key                                          |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
@@ -32,6 +33,7 @@ pub mod change;
 pub mod commit;
 mod conflict;
 pub mod copy;
+mod counters;
 pub mod defaults;
 mod dispatch;
 pub mod expired;

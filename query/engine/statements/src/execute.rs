@@ -91,13 +91,15 @@ async fn write_rows(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
+    // Before the write, because after its commit the same lookup misses the CPU's caches.
+    let table = write::table_of(session, statement);
     let written = write::run(session, statement, params).await?;
     let activity = match statement {
         Statement::Insert(_) => Activity::Inserted,
         Statement::Update(_) => Activity::Updated,
         _ => Activity::Deleted,
     };
-    if let Ok(table) = write::table_of(session, statement) {
+    if let Ok(table) = table {
         session.system.count_rows(table.id, activity, written.count);
     }
     Ok(output::changed(output::tag_of(statement), written))

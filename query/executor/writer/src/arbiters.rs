@@ -21,6 +21,9 @@ pub(super) fn arbiters<'a>(
 ) -> Result<Vec<&'a Index>> {
     let (keys, predicate) = match target {
         ast::ConflictTarget::Columns(names) => {
+            if let Some(only) = only_key(table, names) {
+                return Ok(vec![only]);
+            }
             (names.iter().cloned().map(Expr::Identifier).collect(), None)
         }
         ast::ConflictTarget::OnConstraint(name) => match inference(name)? {
@@ -57,6 +60,17 @@ pub(super) fn arbiters<'a>(
         });
     }
     Ok(found)
+}
+
+/// Returns the table's only unique index, if it has just these columns. That needs no syntax trees.
+fn only_key<'a>(table: &Table<'a>, names: &[ast::Ident]) -> Option<&'a Index> {
+    let mut indexes = table.unique_indexes();
+    let index = indexes.next().filter(|one| one.predicate.is_none() && indexes.next().is_none())?;
+    let is_named = |(key, name): (&IndexKey, &ast::Ident)| {
+        let column = table.definition.column(&fold(name));
+        matches!((key, column), (IndexKey::Column(id, _), Some((_, named))) if *id == named.id)
+    };
+    (index.keys.len() == names.len() && index.keys.iter().zip(names).all(is_named)).then_some(index)
 }
 
 fn constraint<'a>(table: &Table<'a>, name: &str) -> Result<&'a Index> {

@@ -25,6 +25,7 @@ use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, shrunk};
 use crate::write::change::Computed;
+use crate::write::counters::Counters;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::{Target, size, times_of};
 use crate::write::returned::rows_of;
@@ -40,9 +41,16 @@ pub(super) struct Proposal<'a> {
 }
 
 /// Reads the ON CONFLICT of a series table.
-pub(super) fn action_of(insert: &ast::Insert, target: &Target) -> Result<ConflictAction> {
+pub(super) fn action_of(
+    insert: &ast::Insert,
+    target: &Target,
+    params: &[ScalarValue],
+) -> Result<ConflictAction> {
     if insert.on.is_none() {
         return Ok(ConflictAction::None);
+    }
+    if Counters::of(insert, &target.table, params).is_some_and(|all| all.computes()) {
+        return Ok(ConflictAction::Update);
     }
     let fields = target.stored().filter(|column| !is_key(column)).map(|column| column.id);
     ConflictAction::of(&TableDefinition::of(&target.table)?, insert, &fields.collect())

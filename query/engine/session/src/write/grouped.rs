@@ -23,7 +23,9 @@ use crate::state::transaction::held::writes;
 use crate::write::change::{Computed, keys};
 use crate::write::commit::with_hint;
 use crate::write::conflict::Proposal;
+use crate::write::counters::Counters;
 use crate::write::defaults::is_subquery;
+use crate::write::expired::stamped;
 use crate::write::points::{Target, size};
 use crate::write::returned::{ChangedRows, ROWS_FEW};
 
@@ -38,9 +40,10 @@ pub(super) fn insert<'a>(
     is_ready: bool,
 ) -> BoxFuture<'a, Result<Option<ChangedRows>>> {
     Box::pin(async move {
-        let Proposal { insert, target, points, .. } = proposal;
+        let Proposal { insert, params, target, points, .. } = proposal;
         let [proposed] = points.as_slice() else { return Ok(None) };
-        if !may_join(session, insert, target, proposed) {
+        let counters = Counters::of(insert, &target.table, params);
+        if !may_join(session, target, proposed) || (counters.is_none() && has_subquery(insert)) {
             return Ok(None);
         }
         let (runtime, database) = (session.database(), target.database.id);
@@ -55,6 +58,12 @@ pub(super) fn insert<'a>(
         }
         let (changes, rows) = if is_ready && are_free {
             (writes(database, points.clone()), ChangedRows::counted(proposed.rows() as u64))
+        } else if let Some(written) = counters
+            .filter(|_| may_count(session, target, proposed))
+            .and_then(|counters| counters.apply(proposed, &present))
+        {
+            let changes = writes(database, stamped(session, target, written));
+            (changes, ChangedRows::counted(proposed.rows() as u64))
         } else {
             match proposal.resolve(session, Some(&present)).await {
                 Ok(Computed { changes, rows, .. }) if has_no_checks(session) => (changes, rows),
@@ -79,21 +88,34 @@ pub(super) fn insert<'a>(
     })
 }
 
-fn may_join(session: &Session, insert: &ast::Insert, target: &Target, proposed: &Points) -> bool {
+fn may_join(session: &Session, target: &Target, proposed: &Points) -> bool {
     let is_elsewhere = |rows: Arc<ordinary_tables::changes::Changes>| {
         rows.to_commit().iter().any(|(database, _)| *database != target.database.id)
     };
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
-        && !session.routines.calls.are_planned() && proposed.rows() <= ROWS_FEW
+        && !session.routines.calls.are_planned()
+        && proposed.rows() <= ROWS_FEW
         && size(proposed).1 <= BYTES_MAX
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)
         && (session.is_postgres_mode() || session.check(Need::Read(target.object())).is_ok())
-        // They would not see the rows of earlier members.
-        && visit_expressions(&insert.on, is_subquery).is_continue()
-        && visit_expressions(&insert.returning, is_subquery).is_continue()
+}
+
+/// A subquery would not see the rows of earlier members.
+fn has_subquery(insert: &ast::Insert) -> bool {
+    visit_expressions(&insert.on, is_subquery).is_break()
+        || visit_expressions(&insert.returning, is_subquery).is_break()
+}
+
+/// Returns whether [`Counters`] may stand in for the writer, which warns of changes of sealed rows.
+fn may_count(session: &Session, target: &Target, proposed: &Points) -> bool {
+    let catalog = session.catalog();
+    let database = catalog.database_by_id(target.database.id);
+    let sealed = database.and_then(|one| one.expired.sealed_ahead(target.table.id));
+    sealed.is_none_or(|times| times.intersect(&proposed.time_range()).is_empty())
+        && session.settings.lock().optimizes()
 }
 
 /// Returns whether the statement's transaction leaves nothing to its own COMMIT.

@@ -89,9 +89,11 @@ pub(super) fn may_orphan(
         _ => return catalog.is_referenced_hypertable(table),
     };
     // Most statements leave the keys alone, and need no search of the other tables.
-    let pairs = sql::assignments::pairs(assignments).unwrap_or_default();
-    let assigned: Vec<_> =
-        pairs.iter().flat_map(|(name, _)| parts(name).unwrap_or_default()).collect();
+    let names = assignments.iter().flat_map(|one| match &one.target {
+        ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
+        ast::AssignmentTarget::Tuple(names) => names.as_slice(),
+    });
+    let assigned: Vec<_> = names.flat_map(|name| parts(name).unwrap_or_default()).collect();
     let mut keys =
         own.unique_indexes().flat_map(Index::leading_columns).filter_map(|id| own.column(id));
     keys.any(|column| column.generated().is_some() || assigned.contains(&column.name))

@@ -60,7 +60,7 @@ pub(super) async fn insert(
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let target = writable_target(session, insert).await?;
-    let action = action_of(insert, &target)?;
+    let action = action_of(insert, &target, params)?;
     let is_unchecked = target.table.checks().is_empty();
     let is_whole = target.table.keyless || target.stored().count() == target.table.columns.len();
     let is_blind = action == ConflictAction::None && (is_whole || is_unchecked);

@@ -76,7 +76,7 @@ impl Table<'_> {
                 .as_deref()
                 .map_or(Ok(Expr::value(ast::Value::Null)), read_marked);
         }
-        Ok(match parameter(&value).and(sql_type(self.columns.field(at).data_type())) {
+        Ok(match parameter(&value).and_then(|_| sql_type(self.columns.field(at).data_type())) {
             Some(own) => cast_to(value, own),
             None => value,
         })
