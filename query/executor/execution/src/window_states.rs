@@ -74,6 +74,8 @@ struct Rollup {
     path: Vec<Side>,
     keys: Vec<Expression>,
     functions: Vec<StateFunction>,
+    /// The first argument of each function.
+    arguments: Vec<Expression>,
     query: StateQuery,
 }
 
@@ -101,6 +103,14 @@ impl Rollup {
         let functions = functions
             .map(|(function, filter)| StateFunction::of(function, filter.as_ref(), &input));
         let functions: Vec<StateFunction> = functions.collect::<Option<_>>()?;
+        let mut arguments = Vec::new();
+        for (function, call) in functions.iter().zip(aggregate.aggr_expr()) {
+            let argument = input.over_scan(call.expressions().first()?)?;
+            if matches!(function, StateFunction::Key { .. }) {
+                grain.join(Grain::of_all([&argument], scan)?);
+            }
+            arguments.push(argument);
+        }
         // The newest rows, the index and the statistics of row groups answer these with less.
         let is_cheap = !functions.iter().any(StateFunction::needs_all_rows)
             || (!functions.iter().any(StateFunction::is_sketch)
@@ -130,6 +140,7 @@ impl Rollup {
             path: input.path,
             keys,
             functions,
+            arguments,
             query,
         })
     }
@@ -141,7 +152,7 @@ impl Rollup {
         if !self.path.is_empty() {
             return joins::plan(&self, node, scan);
         }
-        let Self { scan: rows, filters, keys, functions, query, .. } = self;
+        let Self { scan: rows, filters, keys, functions, arguments, query, .. } = self;
         if !scan.is_of_states() {
             let scan: Arc<dyn ExecutionPlan> = Arc::new(scan);
             let put = |node: Arc<dyn ExecutionPlan>| match node.is::<TskvScanExec>() {
@@ -157,8 +168,9 @@ impl Rollup {
         }
         let keys = keys.into_iter().map(|key| over_states(key, &rows));
         let mut columns = keys.collect::<Result<Vec<_>>>()?;
-        for function in &functions {
-            columns.extend(function.partial_result(&query.parts, &schema)?);
+        for (function, argument) in functions.iter().zip(arguments) {
+            let argument = || over_states(argument, &rows);
+            columns.extend(function.partial_result(&query.parts, &schema, argument)?);
         }
         projected(columns, &node.schema(), plan)
     }

@@ -17,8 +17,8 @@ use datafusion::logical_expr::{EmptyRelation, Expr, ExprSchemable, LogicalPlan, 
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
 use execution::table::time_bounds::{TimeColumn, longest};
-use expressions::functions::time_bucket::{BUCKET_OF_TIME, constant_buckets};
 use expressions::rules::timestamps::zone_named;
+use expressions::time_operations::{Operation, operation};
 use expressions::walk::Walk;
 use model::TimeRange;
 use model::time::{DAY_NS, SECOND_NS};
@@ -152,12 +152,9 @@ impl Window {
 fn zones_and_shift(key: &Expr) -> Option<(Vec<Zone>, i64)> {
     let (mut zones, mut shift_ns) = (Vec::new(), 0_i64);
     let walked = key.apply(|part| {
-        let added = match part {
-            Expr::BinaryExpr(sum) => Some(sum.right.as_ref()),
-            Expr::ScalarFunction(call) if call.name().ends_with("_in_zone") => call.args.last(),
-            _ => None,
-        };
-        if let Some(Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(span)), _)) = added {
+        if let Some((Operation::Shift { by, .. }, _)) = operation(part)
+            && let Some(ScalarValue::IntervalMonthDayNano(Some(span))) = by
+        {
             let days = i64::from(span.months).abs() * 31 + i64::from(span.days).abs();
             let ns = days.saturating_mul(DAY_NS).saturating_add(span.nanoseconds.saturating_abs());
             shift_ns = shift_ns.saturating_add(ns);
@@ -170,13 +167,10 @@ fn zones_and_shift(key: &Expr) -> Option<(Vec<Zone>, i64)> {
 
 /// Returns by how much the calls of `time_bucket` in a key move the time before they look at the clocks.
 fn lag_of(key: &Expr) -> i64 {
-    let Expr::ScalarFunction(call) = key else {
-        return if let Expr::Cast(cast) = key { lag_of(&cast.expr) } else { 0 };
-    };
-    let arguments = call.args.iter().map(Expr::as_literal);
-    let buckets = (call.name() == BUCKET_OF_TIME).then(|| constant_buckets(arguments)).flatten();
-    let own = buckets.and_then(|buckets| longest(buckets.instant_offset()?.0));
-    call.args.iter().map(lag_of).fold(own.unwrap_or(0), i64::saturating_add)
+    let Some((outer, operand)) = operation(key) else { return 0 };
+    let Operation::Bucket(Some(buckets)) = outer else { return lag_of(operand) };
+    let own = buckets.instant_offset().and_then(|(span, _)| longest(span));
+    lag_of(operand).saturating_add(own.unwrap_or(0))
 }
 
 /// Returns what one step of a type counts as a stored time.

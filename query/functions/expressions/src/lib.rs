@@ -7,6 +7,7 @@
 //! | `numeric`    | functions of numerics with any number of digits                            |
 //! | `wide_times` | functions of times of any year, and of infinity                            |
 //! | `rules`      | logical rules that make DataFusion's expressions mean what PostgreSQL's do |
+//! | `time_operations` | what an expression does with a time, in any of its forms              |
 //! | `walk`       | walks over expressions and plans, for all crates above                     |
 //!
 //! Nothing here knows tables, sessions or storage. Types, texts of values and errors are in the crate `values`.
@@ -15,5 +16,6 @@ pub mod functions;
 pub mod gap_fill;
 pub mod numeric;
 pub mod rules;
+pub mod time_operations;
 pub mod walk;
 pub mod wide_times;

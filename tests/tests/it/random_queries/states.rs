@@ -20,7 +20,7 @@ const SECONDS: i64 = 4 * 86_400;
 const QUERIES_BETWEEN_CHANGES: usize = 30;
 const SERIES: [&str; 3] = ["'h0', 'eu'", "'h1', 'eu'", "'h2', NULL"];
 const ZONES: [&str; 5] = ["Europe/Berlin", "UTC", "Asia/Kolkata", "America/New_York", "UTC"];
-const WINDOWS: [&str; 16] = [
+const WINDOWS: [&str; 19] = [
     "date_trunc('hour', time)",
     "date_trunc('day', time)",
     "date_trunc('week', time)",
@@ -35,6 +35,9 @@ const WINDOWS: [&str; 16] = [
     "time_bucket('1 month', time)",
     "time_bucket('6 hours', time, 'Europe/Berlin')",
     "time::date",
+    "(time - interval '1 month')::date",
+    "date_trunc('hour', time + interval '1 day')",
+    "(time AT TIME ZONE 'UTC' AT TIME ZONE 'Europe/Berlin')::date",
     "(time - interval '6 hours')::date",
     "date_trunc('day', time + interval '90 minutes')",
 ];

@@ -5,12 +5,10 @@
 
 use datafusion::arrow::datatypes::{DataType, FieldRef, IntervalMonthDayNano, TimeUnit};
 use datafusion::common::{Column, ExprSchema, Result, ScalarValue};
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
-use expressions::functions::epoch::EPOCH_OF;
-use expressions::functions::time_bucket::{BUCKET_OF_TIME, Buckets, constant_buckets};
+use expressions::functions::time_bucket::Buckets;
 use expressions::functions::time_window::Stride;
-use expressions::rules::timestamps::{TIMEZONE, zone_named};
+use expressions::time_operations::{Operation, operation};
 use model::TimeRange;
 use model::time::{DAY_NS, SECOND_NS};
 use values::error::Error;
@@ -26,9 +24,6 @@ const SAMPLED_DAYS: [i64; 7] = [-183, -91, -2, 0, 2, 91, 183];
 /// The time column of a table, as a query sees it.
 #[derive(Debug)]
 pub struct TimeColumn<'a>(pub &'a FieldRef);
-
-/// The operand of a function, and a range that holds all its values which give the wanted results.
-type Preimage<'a> = (&'a Expr, TimeRange);
 
 impl ExprSchema for TimeColumn<'_> {
     fn field_from_column(&self, column: &Column) -> Result<&FieldRef> {
@@ -79,94 +74,72 @@ impl TimeColumn<'_> {
             (value, side(op, at, if is_date { DAY_NS } else { 0 })?)
         };
         loop {
-            (value, range) = match value {
-                Expr::Column(column) => return (column.name == *self.0.name()).then_some(range),
-                Expr::Cast(cast) => self.of_cast(&cast.expr, cast.field.data_type(), range)?,
-                Expr::BinaryExpr(sum) => self.of_sum(&sum.left, sum.op, &sum.right, range)?,
-                Expr::ScalarFunction(call) => self.of_call(call, range)?,
-                _ => return None,
-            };
+            if let Expr::Column(column) = value {
+                return (column.name == *self.0.name()).then_some(range);
+            }
+            let (outer, operand) = operation(value)?;
+            (value, range) = (operand, self.preimage(outer, operand, range)?);
         }
     }
 
-    fn of_cast<'a>(
+    /// Returns a range with all values of an operand that give a result within a range.
+    fn preimage(
         &self,
-        value: &'a Expr,
-        to: &DataType,
+        outer: Operation<'_>,
+        operand: &Expr,
         range: TimeRange,
-    ) -> Option<Preimage<'a>> {
-        let from = value.get_type(self).ok()?;
-        let zone = match to {
-            _ if to.is_signed_integer() => {
-                return from.is_signed_integer().then_some((value, range));
+    ) -> Option<TimeRange> {
+        let from = || operand.get_type(self).ok();
+        let in_window = |width: i64| (width > 0).then(|| moved(range, 0, width - 1));
+        match outer {
+            Operation::Cast(to) => before_cast([&from()?, to], range),
+            Operation::CastInZone(to, zone) => converted([&from()?, &to], &zone, range),
+            Operation::AtZone(zone) => {
+                Some(shifted(range, &zone?, if is_zoned(&from()?) { -1 } else { 1 }))
             }
-            DataType::Date32 => zone_of(&from)?,
-            DataType::Timestamp(TimeUnit::Nanosecond, _) => {
-                let keeps_number = is_zoned(&from) == is_zoned(to)
-                    || (zone_of(&from)?.is_utc() && zone_of(to)?.is_utc());
-                keeps_number.then(Zone::default)?
+            Operation::Shift { by, is_back, zone } => {
+                let (span, from) = (interval(by?)?, from()?);
+                let DataType::Timestamp(TimeUnit::Nanosecond, _) = from else { return None };
+                // A month is taken to have 31 days. It may have three fewer, and a sum may stop at its end.
+                let unsure_days = 6 * i64::from(span.months).abs();
+                let has_clock = (span.months, span.days) != (0, 0)
+                    && zone.or_else(|| zone_of(&from)).is_none_or(|zone| !zone.is_utc());
+                let slack =
+                    unsure_days.checked_mul(DAY_NS)?.checked_add(i64::from(has_clock) * ZONE_NS)?;
+                let back = longest(span)?.checked_mul(if is_back { 1 } else { -1 })?;
+                Some(moved(range, back.checked_sub(slack)?, back.checked_add(slack)?))
             }
-            _ => return None,
-        };
-        Some((value, converted([&from, to], &zone, range)?))
-    }
-
-    fn of_sum<'a>(
-        &self,
-        time: &'a Expr,
-        op: Operator,
-        span: &Expr,
-        range: TimeRange,
-    ) -> Option<Preimage<'a>> {
-        let (span, form) = (interval(span)?, time.get_type(self).ok()?);
-        let DataType::Timestamp(TimeUnit::Nanosecond, _) = form else { return None };
-        // A month is taken to have 31 days. It may have three fewer, and a sum may stop at its end.
-        let unsure_days = 6 * i64::from(span.months).abs();
-        let has_clock =
-            (span.months, span.days) != (0, 0) && zone_of(&form).is_none_or(|zone| !zone.is_utc());
-        let slack = unsure_days.checked_mul(DAY_NS)?.checked_add(i64::from(has_clock) * ZONE_NS)?;
-        let back = match op {
-            Operator::Plus => longest(span)?.checked_neg()?,
-            Operator::Minus => longest(span)?,
-            _ => return None,
-        };
-        Some((time, moved(range, back.checked_sub(slack)?, back.checked_add(slack)?)))
-    }
-
-    fn of_call<'a>(&self, call: &'a ScalarFunction, range: TimeRange) -> Option<Preimage<'a>> {
-        let in_window = |time, width: i64| (width > 0).then(|| (time, moved(range, 0, width - 1)));
-        match (call.name(), call.args.as_slice()) {
-            ("time_bucket", [width, time, ..]) => in_window(time, integer(width.as_literal()?)?),
-            (BUCKET_OF_TIME, [_, time, ..]) => {
-                let buckets = constant_buckets(call.args.iter().map(Expr::as_literal))?;
-                Some((time, in_buckets(&buckets, range)?))
+            Operation::IntegerBucket { width } => in_window(integer(width?)?),
+            Operation::Bucket(Some(buckets)) => in_buckets(&buckets, range),
+            Operation::Bin { width, .. } => in_window(longest(interval(width?)?)?),
+            Operation::Truncate { unit, zone } => {
+                let width = unit?.longest_ns()?;
+                let range = in_window(width)?;
+                Some(match zone.or_else(|| zone_of(&from()?)) {
+                    Some(zone) if zone.is_utc() || width <= DAY_NS => {
+                        shifted(shifted(range, &zone, 1), &zone, -1)
+                    }
+                    _ => moved(range, -ZONE_NS, ZONE_NS),
+                })
             }
-            ("date_bin", [width, time, ..]) => in_window(time, longest(interval(width)?)?),
-            ("date_trunc", [unit, time, named_zone @ ..]) => {
-                let width = unit_length(text(unit)?)?;
-                let (time, range) = in_window(time, width)?;
-                let range =
-                    match zone_of(&time.get_type(self).ok()?).filter(|_| named_zone.is_empty()) {
-                        Some(zone) if zone.is_utc() || width <= DAY_NS => {
-                            shifted(shifted(range, &zone, 1), &zone, -1)
-                        }
-                        _ => moved(range, -ZONE_NS, ZONE_NS),
-                    };
-                Some((time, range))
-            }
-            (TIMEZONE, [zone, time]) => {
-                let sign = if is_zoned(&time.get_type(self).ok()?) { -1 } else { 1 };
-                Some((time, shifted(range, &zone_named(text(zone)?)?, sign)))
-            }
-            ("__time_bound" | "__time_cast", [to, zone, time]) => {
-                let forms = [&time.get_type(self).ok()?, &to.as_literal()?.data_type()];
-                Some((time, converted(forms, &Zone::named(text(zone)?)?, range)?))
-            }
-            ("later_in_zone", [_, time, span]) => self.of_sum(time, Operator::Plus, span, range),
-            ("earlier_in_zone", [_, time, span]) => self.of_sum(time, Operator::Minus, span, range),
             _ => None,
         }
     }
+}
+
+/// Returns the values that Arrow's cast brings into a range.
+fn before_cast([from, to]: [&DataType; 2], range: TimeRange) -> Option<TimeRange> {
+    let zone = match to {
+        _ if to.is_signed_integer() => return from.is_signed_integer().then_some(range),
+        DataType::Date32 => zone_of(from)?,
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => {
+            let keeps_number = is_zoned(from) == is_zoned(to)
+                || (zone_of(from)?.is_utc() && zone_of(to)?.is_utc());
+            keeps_number.then(Zone::default)?
+        }
+        _ => return None,
+    };
+    converted([from, to], &zone, range)
 }
 
 /// Returns the times whose windows begin within a range; `None` if later times may have much earlier windows.
@@ -235,12 +208,12 @@ fn zone_of(form: &DataType) -> Option<Zone> {
 
 /// Returns the time in `extract(epoch FROM time)`, which may be rounded to whole seconds.
 fn epoch_operand(value: &Expr) -> Option<&Expr> {
-    let Expr::Cast(cast) = value else { return arguments(value, EPOCH_OF)?.first() };
-    let keeps_seconds = matches!(
-        cast.field.data_type(),
-        DataType::Int64 | DataType::Float64 | DataType::Decimal128(_, 0..)
-    );
-    epoch_operand(&cast.expr).filter(|_| keeps_seconds)
+    use DataType::{Decimal128, Float64, Int64};
+    match operation(value)? {
+        (Operation::Epoch, time) => Some(time),
+        (Operation::Cast(Int64 | Float64 | Decimal128(_, 0..)), seconds) => epoch_operand(seconds),
+        _ => None,
+    }
 }
 
 /// Returns the operands of `constant - time`, whose length in nanoseconds is compared.
@@ -248,21 +221,6 @@ fn age_operands(value: &Expr) -> Option<(Moment, &Expr)> {
     let age = arguments(value, "interval_length")?.first()?;
     let [end, time] = arguments(age, "time_since")? else { return None };
     Some((Moment::of_scalar(end.as_literal()?)?, time))
-}
-
-/// Returns the greatest length of a unit of `date_trunc` in UTC.
-fn unit_length(unit: &str) -> Option<i64> {
-    Some(match unit.to_ascii_lowercase().as_str() {
-        "second" => SECOND_NS,
-        "minute" => 60 * SECOND_NS,
-        "hour" => 3_600 * SECOND_NS,
-        "day" => DAY_NS,
-        "week" => 7 * DAY_NS,
-        "month" => 31 * DAY_NS,
-        "quarter" => 92 * DAY_NS,
-        "year" => 366 * DAY_NS,
-        _ => return None,
-    })
 }
 
 /// Returns the length of an interval whose months have 31 days.
@@ -287,11 +245,7 @@ fn integer(constant: &ScalarValue) -> Option<i64> {
         .then(|| constant.cast_to(&DataType::Int64).ok()?.try_into().ok())?
 }
 
-fn interval(expr: &Expr) -> Option<IntervalMonthDayNano> {
-    let ScalarValue::IntervalMonthDayNano(span) = expr.as_literal()? else { return None };
+fn interval(constant: &ScalarValue) -> Option<IntervalMonthDayNano> {
+    let ScalarValue::IntervalMonthDayNano(span) = constant else { return None };
     *span
-}
-
-fn text(expr: &Expr) -> Option<&str> {
-    expr.as_literal()?.try_as_str()?
 }

@@ -11,6 +11,7 @@ use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column, IsNotNullExpr, Literal, case, is_not_null, lit,
 };
 use expressions::functions::distinct::APPROX_COUNT_DISTINCT;
+use expressions::functions::keys::FIRST_OF_EQUAL;
 use model::windows::SketchKind;
 use model::{ColumnId, ValueType};
 use values::error::Error;
@@ -40,11 +41,31 @@ pub(super) enum StateFunction {
         needs_time: bool,
     },
     Percentile(Field),
+    /// The value of a group key whose equal values may be written differently, such as a `numeric`.
+    Key {
+        /// Whether its partial result also says that there is a value.
+        has_flag: bool,
+    },
 }
 
 impl StateFunction {
     /// Returns `None` if states do not answer the function, or it has partial results of other types.
     pub(super) fn of(
+        function: &AggregateFunctionExpr,
+        filter: Option<&Expression>,
+        input: &Input<'_>,
+    ) -> Option<Self> {
+        if function.name().starts_with(FIRST_OF_EQUAL) && filter.is_none() {
+            match (function.fun().name(), function.state_fields().ok()?.len()) {
+                ("max", 1) => return Some(Self::Key { has_flag: false }),
+                ("first_value", 2) => return Some(Self::Key { has_flag: true }),
+                _ => {}
+            }
+        }
+        Self::of_rows(function, filter, input)
+    }
+
+    fn of_rows(
         function: &AggregateFunctionExpr,
         filter: Option<&Expression>,
         input: &Input<'_>,
@@ -184,6 +205,7 @@ impl StateFunction {
             | Self::Mean(field)
             | Self::DecimalMean(field)
             | Self::Percentile(field) => (field == tested).then_some(self),
+            Self::Key { .. } => None,
         }
     }
 
@@ -207,7 +229,9 @@ impl StateFunction {
     pub(super) fn needs_all_rows(&self) -> bool {
         !matches!(
             self,
-            Self::Own(StateColumn::LastTime) | Self::Edge { is_last: true, skips_nulls: false, .. }
+            Self::Own(StateColumn::LastTime)
+                | Self::Key { .. }
+                | Self::Edge { is_last: true, skips_nulls: false, .. }
         )
     }
 
@@ -218,7 +242,7 @@ impl StateFunction {
     /// Returns the parts that it needs.
     pub(super) fn parts(&self) -> Vec<FieldPart> {
         let ((id, value_type), parts) = match *self {
-            Self::Own(_) => return Vec::new(),
+            Self::Own(_) | Self::Key { .. } => return Vec::new(),
             Self::Part(field, part) => (field, vec![part]),
             Self::Mean(field) | Self::DecimalMean(field) => {
                 (field, vec![StatePart::Count, StatePart::Sum])
@@ -239,6 +263,7 @@ impl StateFunction {
         &self,
         parts: &[FieldPart],
         schema: &Schema,
+        argument: impl FnOnce() -> Result<Expression>,
     ) -> Result<Vec<Expression>> {
         let column = |at: usize| Arc::new(Column::new(schema.field(at).name(), at)) as Expression;
         let first_part = schema.fields().len() - parts.len();
@@ -252,6 +277,8 @@ impl StateFunction {
         let only_if = |condition, value| case(None, vec![(condition, value)], None);
         Ok(match (*self, found.as_slice()) {
             (Self::Own(which), []) => vec![own(which)],
+            (Self::Key { has_flag: false }, []) => vec![argument()?],
+            (Self::Key { has_flag: true }, []) => vec![argument()?, lit(true)],
             (Self::Part(..), [_]) => found,
             // A count of 0 would make the mean of no values NaN instead of NULL.
             (Self::Mean(_) | Self::DecimalMean(_), [count, sum]) => vec![

@@ -2,16 +2,16 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Operator, Volatility};
+use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
-use expressions::functions::epoch::EPOCH_OF;
-use expressions::functions::time_bucket::{BUCKET_OF_TIME, constant_buckets};
-use expressions::rules::timestamps::{TIMEZONE, zone_named};
+use expressions::time_operations::{Operation, operation};
+use expressions::wide_times::Unit;
 use model::TimeRange;
-use model::time::DAY_NS;
-use model::time::SECOND_NS;
+use model::time::{DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS};
+use values::moment::{Moment, is_zoned};
+use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::Zone;
 
 use crate::plan_template::is_slot;
@@ -71,29 +71,24 @@ impl Grain {
 
     /// Returns the grain of a function that rounds the time itself, or takes a part of it.
     fn of_window(expr: &Expression, scan: &TskvScanExec) -> Option<Self> {
-        let by_the_clock = |step_ns, time: &Expression| {
-            let mut grain = Self::of_steps(step_ns, time, scan)?;
-            if let DataType::Timestamp(_, Some(zone)) = time.data_type(&scan.schema()).ok()? {
-                grain.zones.push(Zone::named(&zone)?);
+        let (outer, time) = operation(expr)?;
+        let by_the_clock = |step_ns, zone| Self::by_the_clock(step_ns, time, zone, scan);
+        match outer {
+            Operation::Cast(DataType::Date32) => by_the_clock(DAY_NS, None),
+            Operation::CastInZone(DataType::Date32, zone) => by_the_clock(DAY_NS, Some(zone)),
+            Operation::Truncate { unit, zone } => by_the_clock(unit_step(unit?)?, zone),
+            Operation::KeepOffset => Self::of_window(time, scan),
+            Operation::Part { unit, zone } => {
+                by_the_clock(unit_step(unit.constant_within()?)?, zone)
             }
-            Some(grain)
-        };
-        if let Some((time, to)) = cast(expr) {
-            return by_the_clock(DAY_NS, time).filter(|_| *to == DataType::Date32);
-        }
-        let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
-        match (call.name(), call.args()) {
-            ("date_trunc", [unit, time]) => by_the_clock(unit_step(text(unit)?)?, time),
-            ("date_part", [unit, time]) => by_the_clock(part_step(text(unit)?)?, time),
-            ("to_char", [time, pattern]) => by_the_clock(pattern_step(text(pattern)?)?, time),
-            ("floor", [quotient]) => {
-                let (seconds, width) = operands(quotient, Operator::Divide)?;
-                let (time, shift_ns) = shifted_epoch(seconds)?;
-                let step_ns = gcd(whole_seconds_ns(width).filter(|ns| *ns > 0)?, shift_ns);
-                Self::of_steps(step_ns, time, scan)
+            Operation::Format(pattern) => by_the_clock(pattern_step(pattern)?, None),
+            // Grafana's `$__timeGroup`. Arrow's quotient of decimals has too few digits.
+            Operation::Floor => {
+                let (Operation::Divide(width), seconds) = operation(time)? else { return None };
+                let width = width.filter(|width| !width.data_type().is_decimal())?;
+                Self::of_seconds(whole_seconds_ns(width).filter(|ns| *ns > 0)?, seconds, scan)
             }
-            (BUCKET_OF_TIME, [_, time, ..]) => {
-                let buckets = constant_buckets(call.args().iter().map(literal))?;
+            Operation::Bucket(Some(buckets)) => {
                 let mut grain = Self::of_steps(buckets.step_ns(), time, scan)?;
                 grain.zones.push(buckets.zone().clone());
                 let offset = buckets.instant_offset();
@@ -101,17 +96,44 @@ impl Grain {
                 let offset_ns = offset.map_or(Some(0), |(span, _)| longest(span)?.checked_abs())?;
                 grain.reaching(offset_ns.checked_add(ZONE_SAMPLE_NS)?)
             }
-            ("date_bin", [width, time, origin @ ..]) => {
-                let origin = match origin.first().map(literal) {
-                    None => 0,
-                    Some(Some(ScalarValue::TimestampNanosecond(Some(origin), _))) => *origin,
-                    Some(_) => return None,
-                };
-                let step_ns = gcd(width_step(literal(width)?)?, origin);
-                Self::of_steps(step_ns, time, scan)
+            Operation::Bin { width, origin } => {
+                let step_ns = width_step(width?)?;
+                let phase_ns = Moment::of_scalar(origin?)?.0 % i128::from(step_ns);
+                Self::of_steps(gcd(step_ns, phase_ns as i64), time, scan)
             }
             _ => None,
         }
+    }
+
+    /// Returns the grain of steps of `extract(epoch FROM time)`, which constants may have moved.
+    fn of_seconds(step_ns: i64, seconds: &Expression, scan: &TskvScanExec) -> Option<Self> {
+        let form = seconds.data_type(&scan.schema()).ok()?;
+        let has_fraction =
+            matches!(form, DataType::Float64 | DataType::Decimal128(_, 6..)) || is_free(&form);
+        match operation(seconds).filter(|_| has_fraction)? {
+            (Operation::Epoch, time) => Self::of_steps(step_ns, time, scan),
+            (Operation::Cast(_) | Operation::Convert, inner) => {
+                Self::of_seconds(step_ns, inner, scan)
+            }
+            (Operation::Shift { by, .. }, inner) => {
+                Self::of_seconds(gcd(step_ns, whole_seconds_ns(by?)?), inner, scan)
+            }
+            _ => None,
+        }
+    }
+
+    /// Does [`Self::of_steps`] by the clocks of a zone, or else by those of the time's type.
+    fn by_the_clock(
+        step_ns: i64,
+        time: &Expression,
+        zone: Option<Zone>,
+        scan: &TskvScanExec,
+    ) -> Option<Self> {
+        let mut grain = Self::of_steps(step_ns, time, scan)?;
+        if let DataType::Timestamp(_, Some(own)) = time.data_type(&scan.schema()).ok()? {
+            grain.zones.push(zone.or_else(|| Zone::named(&own))?);
+        }
+        Some(grain)
     }
 
     /// Returns the grain of steps of the time of rows, which constants and the offsets of zones may
@@ -121,24 +143,39 @@ impl Grain {
             let is_time = scan.is_time(column.index()) && !scan.converts_time();
             return is_time.then(|| Self { step_ns, ..Self::default() });
         }
-        if let Some((time, shift_ns)) = shifted_time(time) {
-            return Self::of_steps(gcd(step_ns, shift_ns), time, scan)?.reaching(shift_ns);
-        }
-        let of_instant = |time: &Expression| match time.data_type(&scan.schema()) {
-            Ok(DataType::Timestamp(TimeUnit::Nanosecond, Some(_))) => {
-                Self::of_steps(step_ns, time, scan)
-            }
-            _ => None,
+        let (outer, time) = operation(time)?;
+        let is_instant = is_zoned(&time.data_type(&scan.schema()).ok()?);
+        let in_zone = |zone| {
+            let mut grain = Self::of_steps(step_ns, time, scan)?;
+            grain.zones.push(zone);
+            grain.reaching(if is_instant { 0 } else { ZONE_SAMPLE_NS })
         };
-        // Between zones, and from one to none, a cast keeps the number.
-        if let Some((time, DataType::Timestamp(TimeUnit::Nanosecond, _))) = cast(time) {
-            return of_instant(time);
+        match outer {
+            Operation::Shift {
+                by: Some(ScalarValue::IntervalMonthDayNano(Some(span))),
+                zone,
+                ..
+            } => {
+                let ns = span.nanoseconds.checked_abs()?;
+                let days = i64::from(span.months).abs() * 31 + i64::from(span.days).abs();
+                if days == 0 {
+                    return Self::of_steps(gcd(step_ns, ns), time, scan)?.reaching(ns);
+                }
+                // Days and months move each day of the calendar as a whole.
+                let grain = Self::by_the_clock(gcd(gcd(step_ns, ns), DAY_NS), time, zone, scan)?;
+                grain.reaching(ns)?.reaching(days.checked_mul(DAY_NS)?)?.reaching(ZONE_SAMPLE_NS)
+            }
+            Operation::Cast(DataType::Timestamp(TimeUnit::Nanosecond, to)) => match to {
+                Some(zone) if !is_instant => in_zone(Zone::named(zone)?),
+                // Between zones, and from one to none, a cast keeps the number.
+                _ => Self::of_steps(step_ns, time, scan),
+            },
+            Operation::Cast(DataType::Time64(_)) => {
+                Self::by_the_clock(gcd(step_ns, DAY_NS), time, None, scan)
+            }
+            Operation::AtZone(zone) => in_zone(zone?),
+            _ => None,
         }
-        let call = time.downcast_ref::<ScalarFunctionExpr>()?;
-        let (TIMEZONE, [zone, time]) = (call.name(), call.args()) else { return None };
-        let mut grain = of_instant(time)?;
-        grain.zones.push(zone_named(text(zone)?)?);
-        Some(grain)
     }
 
     fn reaching(self, further_ns: i64) -> Option<Self> {
@@ -165,28 +202,6 @@ impl Grain {
     }
 }
 
-/// Returns the operand and the type of a cast, also of one that is hidden from the optimizer.
-fn cast(expr: &Expression) -> Option<(&Expression, &DataType)> {
-    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-        return Some((cast.expr(), cast.cast_type()));
-    }
-    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
-    let ("hidden_cast", [operand]) = (call.name(), call.args()) else { return None };
-    Some((operand, call.return_type()))
-}
-
-/// Returns the time in `time - interval '6 hours'`, and how far it is moved in either direction.
-fn shifted_time(expr: &Expression) -> Option<(&Expression, i64)> {
-    let call = expr.downcast_ref::<ScalarFunctionExpr>().map(|call| (call.name(), call.args()));
-    let (time, span) = match call {
-        Some(("earlier_in_zone" | "later_in_zone", [_, time, span])) => (time, span),
-        _ => operands(expr, Operator::Plus).or_else(|| operands(expr, Operator::Minus))?,
-    };
-    let ScalarValue::IntervalMonthDayNano(Some(span)) = literal(span)? else { return None };
-    // Days and months differ in length.
-    (span.months == 0 && span.days == 0).then_some((time, span.nanoseconds.checked_abs()?))
-}
-
 /// Returns the longest step that divides every offset of a zone within some times, and every instant at which it changes.
 fn zone_step(zone: &Zone, times: TimeRange) -> i64 {
     let (mut at, mut offset) = (times.min, zone.offset_at(times.min));
@@ -207,67 +222,34 @@ fn zone_step(zone: &Zone, times: TimeRange) -> i64 {
 }
 
 /// Returns a step that divides all windows of a unit of `date_trunc`.
-fn unit_step(unit: &str) -> Option<i64> {
-    match unit.to_ascii_lowercase().as_str() {
-        "second" => Some(SECOND_NS),
-        "minute" => Some(60 * SECOND_NS),
-        "hour" => Some(3_600 * SECOND_NS),
-        "day" | "week" | "month" | "quarter" | "year" => Some(DAY_NS),
-        _ => None,
-    }
-}
-
-/// Returns a step within which a part of a time, as `extract` names it, does not change.
-fn part_step(part: &str) -> Option<i64> {
-    match part.to_ascii_lowercase().as_str() {
-        // It has a fraction.
-        "second" => None,
-        "dow" | "isodow" | "doy" | "isoyear" | "decade" | "century" => Some(DAY_NS),
-        unit => unit_step(unit),
-    }
+fn unit_step(unit: Unit) -> Option<i64> {
+    unit.min(Unit::Day).longest_ns()
 }
 
 /// Returns a step within which a pattern of `to_char` gives one text; `None` if it has any but the usual parts.
 fn pattern_step(pattern: &str) -> Option<i64> {
-    let step = |word: &str| match word.to_ascii_uppercase().as_str() {
-        "YYYY" | "YY" | "IYYY" | "Q" | "MM" | "MON" | "MONTH" | "IW" | "WW" | "DD" | "DY"
-        | "DAY" | "YYYYMM" | "YYYYMMDD" => Some(DAY_NS),
-        "HH24" => unit_step("hour"),
-        "MI" => unit_step("minute"),
+    let step = |word: &str| match word.to_ascii_uppercase().trim_start_matches("FM") {
+        "YYYY" | "YY" | "IYYY" | "Q" | "MM" | "MON" | "MONTH" | "IW" | "WW" | "DD" | "DY" | "D"
+        | "ID" | "DDD" | "DAY" | "YYYYMM" | "YYYYMMDD" => Some(DAY_NS),
+        "HH24" | "HH12" | "HH" | "AM" | "PM" => Some(HOUR_NS),
+        "MI" => Some(MINUTE_NS),
         _ => word.bytes().all(|byte| byte == b'0').then_some(0),
     };
-    let mut words = pattern.split([' ', '-', '/', '.', ':', ',']);
+    let mut words =
+        pattern.split("\"T\"").flat_map(|half| half.split([' ', '-', '/', '.', ':', ',']));
     words.try_fold(0, |all, word| Some(gcd(all, step(word)?))).filter(|step| *step > 0)
 }
 
-/// Returns the operands of an arithmetic operator, or of the function that checks a division.
-fn operands(expr: &Expression, operator: Operator) -> Option<(&Expression, &Expression)> {
-    if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
-        return (*binary.op() == operator).then(|| (binary.left(), binary.right()));
-    }
-    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
-    match (call.name(), operator, call.args()) {
-        ("checked_divide", Operator::Divide, [left, right]) => Some((left, right)),
-        _ => None,
-    }
-}
-
-/// Returns the time in `extract(epoch FROM time)`, and by how much a constant moves those seconds.
-/// Grafana's `$__timeGroup` divides them by the width of its windows.
-fn shifted_epoch(seconds: &Expression) -> Option<(&Expression, i64)> {
-    let shifted = operands(seconds, Operator::Plus).or_else(|| operands(seconds, Operator::Minus));
-    let (epoch, shift_ns) = match shifted {
-        Some((epoch, shift)) => (epoch, whole_seconds_ns(shift)?),
-        None => (seconds, 0),
-    };
-    let call = epoch.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == EPOCH_OF)?;
-    Some((call.args().first()?, shift_ns))
-}
-
 /// Returns the nanoseconds of a constant that is a whole number of seconds.
-fn whole_seconds_ns(expr: &Expression) -> Option<i64> {
-    let ScalarValue::Float64(Some(seconds)) = literal(expr)? else { return None };
-    (seconds.fract() == 0.0).then_some(*seconds as i64)?.checked_mul(SECOND_NS)
+fn whole_seconds_ns(constant: &ScalarValue) -> Option<i64> {
+    let double = if is_free(&constant.data_type()) {
+        let doubles = numerics::cast(&constant.to_array().ok()?, &DataType::Float64).ok()?;
+        ScalarValue::try_from_array(&doubles, 0)
+    } else {
+        constant.cast_to(&DataType::Float64)
+    };
+    let seconds = f64::try_from(double.ok()?).ok()?;
+    (seconds.fract() == 0.0).then_some(seconds as i64)?.checked_mul(SECOND_NS)
 }
 
 /// Returns a step that divides all windows of a width of `date_bin`.
@@ -279,14 +261,6 @@ fn width_step(width: &ScalarValue) -> Option<i64> {
         (1.., 0) => Some(DAY_NS),
         _ => None,
     }
-}
-
-fn literal(expr: &Expression) -> Option<&ScalarValue> {
-    Some(expr.downcast_ref::<Literal>()?.value())
-}
-
-fn text(expr: &Expression) -> Option<&str> {
-    literal(expr)?.try_as_str()?
 }
 
 /// Returns the greatest common divisor; that of a number and 0 is the number, without its sign.

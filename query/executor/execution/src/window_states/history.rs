@@ -12,6 +12,7 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::expr::{AggregateFunction, InList};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::walk::{Walk, WalkPlan};
 use meta::{Catalog, Retained, States};
 use model::time::{Span, exact_span};
@@ -323,10 +324,12 @@ impl OptimizerRule for KeepAggregates {
 
 /// Returns the keys of each aggregation without an aggregate.
 fn bare_groupings(plan: &LogicalPlan) -> Result<Vec<Vec<Expr>>> {
+    let is_key =
+        |call: &Expr| matches!(call, Expr::Alias(own) if own.name.starts_with(FIRST_OF_EQUAL));
     let mut all = Vec::new();
     plan.inspect_with_subqueries(&mut |node| {
         if let LogicalPlan::Aggregate(groups) = node
-            && groups.aggr_expr.is_empty()
+            && groups.aggr_expr.iter().all(is_key)
         {
             all.push(groups.group_expr.clone());
         }

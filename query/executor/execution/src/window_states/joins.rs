@@ -97,8 +97,9 @@ pub(super) fn plan(rollup: &Rollup, node: &Plan, states: TskvScanExec) -> Result
         input = with_counts_of_missing(rollup, input)?;
     }
     let mut columns = aggregate.group_expr().input_exprs();
-    for function in &rollup.functions {
-        columns.extend(function.partial_result(&rollup.query.parts, &input.schema())?);
+    for (function, call) in rollup.functions.iter().zip(aggregate.aggr_expr()) {
+        let argument = || Ok(call.expressions().swap_remove(0));
+        columns.extend(function.partial_result(&rollup.query.parts, &input.schema(), argument)?);
     }
     projected(columns, &node.schema(), input)
 }

@@ -58,6 +58,11 @@ pub fn hidden(Cast { expr, field }: Cast) -> Expr {
     Expr::ScalarFunction(ScalarFunction { func, args: vec![*expr] })
 }
 
+/// Returns the type that a function casts to, if [`hidden`] has made it.
+pub(crate) fn hidden_type(function: &ScalarUDF) -> Option<&DataType> {
+    Some(function.inner().downcast_ref::<HiddenCast>()?.to.data_type())
+}
+
 /// Returns whether a cast keeps the order of values, among those that the planner believes it of.
 fn keeps_order(from: &DataType, to: &DataType) -> bool {
     use DataType::{Date32, Date64, Time32, Time64, Timestamp};

@@ -306,7 +306,7 @@ fn by_name<T>(
     })
 }
 
-fn find_zone(name: &str) -> Result<Zone> {
+pub(crate) fn find_zone(name: &str) -> Result<Zone> {
     let zone = Zone::of_abbreviation(name).or_else(|| zone_named(name));
     zone.ok_or_else(|| {
         Error::new(INVALID_PARAMETER_VALUE, format!("time zone \"{name}\" not recognized"))

@@ -82,6 +82,34 @@ impl Unit {
         self >= Self::Year
     }
 
+    /// Returns the greatest length in UTC of a window of `date_trunc`, from seconds to years.
+    pub fn longest_ns(self) -> Option<i64> {
+        Some(match self {
+            Self::Second => SECOND_NS,
+            Self::Minute => MINUTE_NS,
+            Self::Hour => HOUR_NS,
+            Self::Day => DAY_NS,
+            Self::Week => 7 * DAY_NS,
+            Self::Month => 31 * DAY_NS,
+            Self::Quarter => 92 * DAY_NS,
+            Self::Year => 366 * DAY_NS,
+            _ => return None,
+        })
+    }
+
+    /// Returns a unit in whose windows this part stays the same; `None` if it has a fraction or is of the zone.
+    pub fn constant_within(self) -> Option<Self> {
+        match self {
+            Self::Minute | Self::Hour => Some(self),
+            Self::Day | Self::Dow | Self::IsoDow | Self::Doy | Self::Week | Self::IsoYear => {
+                Some(Self::Day)
+            }
+            Self::Month | Self::Quarter => Some(Self::Month),
+            Self::Year | Self::Decade | Self::Century | Self::Millennium => Some(Self::Year),
+            _ => None,
+        }
+    }
+
     /// Returns how many digits this part of a time has behind the point.
     ///
     /// # Errors

@@ -13,10 +13,10 @@ use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{
     Between, BinaryExpr, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, cast, lit,
 };
-use expressions::functions::time_bucket::BUCKET_OF_TIME;
 use expressions::functions::time_type;
 use expressions::gap_fill::{Bounds, GapFill, Role};
-use expressions::rules::timestamps::{INSTANT_OF, TIMEZONE};
+use expressions::rules::timestamps::INSTANT_OF;
+use expressions::time_operations::{Operation, operation};
 use expressions::walk::Walk;
 use expressions::wide_times::Kernel;
 use values::moment::{Moment, is_wide, is_zoned};
@@ -28,19 +28,6 @@ use crate::scope::{outer_columns, subquery_of};
 /// The most columns and comparisons that are looked at. Equalities within OR could multiply them without end.
 const STEPS_MAX: usize = 20_000;
 
-/// Functions that give a later result for each later time.
-const SHIFTS: [&str; 7] = [
-    "__time_atzone",
-    "__time_minus",
-    "__time_ofepoch",
-    "__time_plus",
-    "get_field",
-    INSTANT_OF,
-    TIMEZONE,
-];
-/// Functions that give the window of a time.
-const STEPS: [&str; 6] =
-    ["__time_bin", BUCKET_OF_TIME, "__time_truncate", "date_bin", "date_trunc", "time_window"];
 /// Aggregates that give one of their values.
 const CHOOSING: [&str; 4] = ["first_value", "last_value", "max", "min"];
 
@@ -150,13 +137,22 @@ fn ordered_operand<'e>(expr: &'e Expr, schema: &DFSchema) -> Option<(&'e Expr, b
         {
             (left.as_ref(), false)
         }
-        Expr::ScalarFunction(call)
-            if SHIFTS.contains(&call.name()) || STEPS.contains(&call.name()) =>
-        {
+        Expr::ScalarFunction(call) => {
+            let has_steps = match call.name() {
+                "__time_ofepoch" | "get_field" | INSTANT_OF => false,
+                "time_window" => true,
+                _ => match operation(expr)?.0 {
+                    Operation::AtZone(_) | Operation::Shift { zone: Some(_), .. } => false,
+                    Operation::Bin { .. } | Operation::Bucket(_) | Operation::Truncate { .. } => {
+                        true
+                    }
+                    _ => return None,
+                },
+            };
             let mut varying = call.args.iter().filter(|argument| !is_fixed(argument));
             let slides = call.name() == "time_window" && call.args.len() > 2;
             let only = varying.next().filter(|_| varying.next().is_none() && !slides)?;
-            (only, STEPS.contains(&call.name()))
+            (only, has_steps)
         }
         _ => return None,
     };

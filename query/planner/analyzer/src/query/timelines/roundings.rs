@@ -9,12 +9,12 @@ use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::execution::FunctionRegistry;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Expr, ExprSchemable, LogicalPlanBuilder, Operator, binary_expr, ident, lit,
+    BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, binary_expr, ident, lit,
     scalar_subquery,
 };
 use expressions::rules::timestamps::zone_named;
+use expressions::time_operations::{self, Operation};
 use expressions::walk::Walk;
 use model::time::{DAY_NS, SECOND_NS};
 use timelines::calendar::tick_ns;
@@ -22,7 +22,7 @@ use timelines::node::TIME;
 use timelines::scalars::Scalar;
 use values::error::Result;
 use values::moment::is_zoned;
-use values::numeric::arrays::{KEY_FUNCTION, is_free};
+use values::numeric::arrays::is_free;
 use values::time_zone::Zone;
 
 use super::readings::{Readings, unknown_bounds};
@@ -39,18 +39,6 @@ const SAMPLED_DAYS: i64 = 14;
 enum Course {
     Steady,
     InSteps,
-}
-
-/// What an operation does with its one operand that depends on the time.
-enum Operation {
-    Keeps,
-    Rounds,
-    Casts,
-    /// Adds or subtracts a constant.
-    Shifts,
-    Divides,
-    /// Takes a part, such as the hour.
-    Extracts(String),
 }
 
 pub(super) struct Roundings<'r, 'a> {
@@ -91,63 +79,16 @@ fn comparison(expr: &Expr) -> Option<(&Expr, Operator, &Expr)> {
     }
 }
 
-fn operation_of_call(call: &ScalarFunction, at: usize) -> Option<Operation> {
-    let unit = |at: usize| Some(call.args.get(at)?.as_literal()?.try_as_str()??.to_lowercase());
-    Some(match (call.name(), at) {
-        ("time_bucket" | "__time_bucket" | "date_bin" | "date_trunc", 1)
-        | ("__time_bin" | "__time_truncate", 2)
-        | ("floor" | "ceil" | "round" | "trunc" | "__numeric_div", 0)
-        | ("__numeric_floor" | "__numeric_ceil" | "__numeric_round" | "__numeric_trunc", 0) => {
-            Operation::Rounds
-        }
-        ("timezone", 1)
-        | (
-            "__time_atzone" | "__time_ofepoch" | "__time_finite" | "__time_round"
-            | "__time_plusdays",
-            2,
-        )
-        | ("__epoch_of" | "to_timestamp" | KEY_FUNCTION, 0)
-        | (
-            "__time_since" | "__numeric_+" | "__numeric_-" | "__numeric_*" | "__numeric_scaled",
-            _,
-        )
-        | ("__float_add" | "__float_subtract" | "__float_multiply", _) => Operation::Keeps,
-        ("__time_cast" | "__time_bound", 2) | ("hidden_cast" | "__numeric_cast" | "to_date", 0) => {
-            Operation::Casts
-        }
-        ("__time_plus" | "__time_minus", 2) => Operation::Shifts,
-        ("__numeric_/" | "__float_divide", 0) => Operation::Divides,
-        ("__time_part", 2) if unit(3)? == "epoch" => Operation::Keeps,
-        ("__time_part", 2) => Operation::Extracts(unit(3)?),
-        ("date_part", 1) => Operation::Extracts(unit(0)?),
-        _ => return None,
-    })
+/// Returns what an expression does, and with which operand. Its other operands are constants.
+fn operation(expr: &Expr) -> Option<(Operation<'_>, &Expr)> {
+    let (outer, operand) = time_operations::operation(expr)?;
+    let is_fixed = |one: &Expr| std::ptr::eq(one, operand) || !one.any_column_refs();
+    let fits = matches!(outer, Operation::KeepOffset) || operands(expr).into_iter().all(is_fixed);
+    fits.then_some((outer, operand))
 }
 
-/// Returns what an expression does, and with which operand. Its other operands are constants.
-fn operation(expr: &Expr) -> Option<(Operation, &Expr)> {
-    // This is how the dialect `postgresql` truncates to hours of a zone.
-    if let Expr::Case(Case { expr: None, when_then_expr, else_expr: Some(rounded) }) = expr
-        && let [(is_short, _), (_, instant)] = &when_then_expr[..]
-        && matches!(operands(is_short).first(), Some(unit) if !unit.any_column_refs())
-        && rounded.exists(|part| Ok(part == &**instant)).ok()?
-    {
-        return Some((Operation::Keeps, rounded));
-    }
-    let mut varying =
-        operands(expr).into_iter().enumerate().filter(|(_, one)| one.any_column_refs());
-    let (at, operand) = varying.next().filter(|_| varying.next().is_none())?;
-    let operation = match expr {
-        Expr::Cast(_) => Operation::Casts,
-        Expr::BinaryExpr(BinaryExpr { op: Operator::Plus | Operator::Minus, .. }) => {
-            Operation::Shifts
-        }
-        Expr::BinaryExpr(BinaryExpr { op: Operator::Multiply, .. }) => Operation::Keeps,
-        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. }) if at == 0 => Operation::Divides,
-        Expr::ScalarFunction(call) => operation_of_call(call, at)?,
-        _ => return None,
-    };
-    Some((operation, operand))
+fn is_cast(operation: &Operation<'_>) -> bool {
+    matches!(operation, Operation::Cast(_) | Operation::CastInZone(..) | Operation::Convert)
 }
 
 impl<'r, 'a> Roundings<'r, 'a> {
@@ -178,29 +119,37 @@ impl<'r, 'a> Roundings<'r, 'a> {
         let constants = Vec::from_iter(constants);
         let has_months = |one: &ScalarValue| matches!(one, ScalarValue::IntervalMonthDayNano(Some(span)) if span.months != 0);
         let rounds = match operation {
-            Operation::Extracts(_) => return None,
+            Operation::Part { .. } | Operation::Format(_) => return None,
             // The last days of a month all lead to the last of a shorter one.
-            Operation::Shifts if constants.iter().any(has_months) => return None,
-            Operation::Casts if !(tick_ns(&to).is_some() || to.is_numeric() || is_free(&to)) => {
-                return None;
+            Operation::Shift { .. } if constants.iter().any(has_months) => return None,
+            Operation::Cast(_) | Operation::CastInZone(..) | Operation::Convert => {
+                if !(tick_ns(&to).is_some() || to.is_numeric() || is_free(&to)) {
+                    return None;
+                }
+                to == DataType::Date32 || (to.is_integer() && !from.is_integer())
             }
-            Operation::Casts => to == DataType::Date32 || (to.is_integer() && !from.is_integer()),
-            Operation::Divides => to.is_integer(),
-            Operation::Rounds => true,
-            Operation::Keeps | Operation::Shifts => false,
+            Operation::Divide(_) => to.is_integer(),
+            Operation::Truncate { .. }
+            | Operation::Bin { .. }
+            | Operation::Bucket(_)
+            | Operation::IntegerBucket { .. }
+            | Operation::Floor
+            | Operation::Round => true,
+            Operation::AtZone(_)
+            | Operation::KeepOffset
+            | Operation::Shift { .. }
+            | Operation::Epoch
+            | Operation::Monotone => false,
         };
-        if is_zoned(&from) != is_zoned(&to)
-            || (is_zoned(&from) && !matches!(operation, Operation::Casts))
-        {
-            self.note_clocks(expr, &constants);
+        if is_zoned(&from) != is_zoned(&to) || (is_zoned(&from) && !is_cast(&operation)) {
+            self.note_clocks(&operation, &constants);
         }
         Some(if rounds { Course::InSteps } else { below })
     }
 
     /// Notes whose clocks an operation on instants may read.
-    fn note_clocks(&mut self, expr: &Expr, constants: &[ScalarValue]) {
-        let name = if let Expr::ScalarFunction(call) = expr { call.name() } else { "" };
-        if matches!(name, "date_bin" | "__epoch_of") {
+    fn note_clocks(&mut self, operation: &Operation<'_>, constants: &[ScalarValue]) {
+        if matches!(operation, Operation::Bin { .. } | Operation::Epoch) {
             return;
         }
         let named = constants.iter().rev().find_map(|one| zone_named(one.try_as_str()??));
@@ -209,7 +158,9 @@ impl<'r, 'a> Roundings<'r, 'a> {
             self.zones.push(zone);
         }
         // The first interval of a bucket is its width.
-        for constant in constants.iter().skip(usize::from(name.ends_with("bucket"))) {
+        for constant in
+            constants.iter().skip(usize::from(matches!(operation, Operation::Bucket(_))))
+        {
             if let ScalarValue::IntervalMonthDayNano(Some(span)) = constant {
                 let ns =
                     i64::from(span.days).saturating_mul(DAY_NS).saturating_add(span.nanoseconds);
@@ -243,22 +194,11 @@ impl<'r, 'a> Roundings<'r, 'a> {
                 return self.collect_bound(time, op, bound, found);
             }
         }
-        if let Some((Operation::Extracts(unit), instant)) = operation(expr)
+        if let Some((Operation::Part { unit, .. }, instant)) = operation(expr)
             && self.is_steady_timestamp(instant)
+            && let Some(window) = unit.constant_within()
         {
-            let units = [
-                ("min", "minute"),
-                ("h", "hour"),
-                ("d", "day"),
-                ("iso", "day"),
-                ("w", "day"),
-                ("mon", "month"),
-                ("q", "month"),
-                ("y", "year"),
-            ];
-            if let Some((_, unit)) = units.iter().find(|(start, _)| unit.starts_with(start)) {
-                return self.collect_unit(unit, instant, found);
-            }
+            return self.collect_unit(&format!("{window:?}").to_lowercase(), instant, found);
         }
         if *expr == ident(TIME) {
             let hint =
@@ -275,7 +215,7 @@ impl<'r, 'a> Roundings<'r, 'a> {
 
     /// Returns the timestamp whose time of day an expression is.
     fn instant_of_clock<'e>(&mut self, expr: &'e Expr) -> Option<&'e Expr> {
-        let (Operation::Casts, instant) = operation(expr)? else { return None };
+        let (_, instant) = operation(expr).filter(|(how, _)| is_cast(how))?;
         (matches!(self.form(expr)?, DataType::Time64(_)) && self.is_steady_timestamp(instant))
             .then_some(instant)
     }
@@ -327,9 +267,8 @@ impl<'r, 'a> Roundings<'r, 'a> {
     pub(super) fn bounds(&mut self, term: &Expr) -> Option<[Option<Expr>; 2]> {
         let (time, op, bound) = comparison(term)?;
         let (course, form) = (self.course(time)?, self.form(time)?);
-        let is_cast = operation(time).is_none_or(|(how, operand)| {
-            matches!(how, Operation::Casts) && *operand == ident(TIME)
-        });
+        let is_cast =
+            operation(time).is_none_or(|(how, operand)| is_cast(&how) && *operand == ident(TIME));
         // A clock that is put back passes a bound twice.
         let rises = match tick_ns(&form) {
             Some(_) => {
