@@ -88,6 +88,17 @@ def loggers_share_a_table_and_overlaps_double_no_row():
     assert "named" not in cli("\\dt *.hal?s") and "halls" in cli("\\dt+ *.hal?s")
 
 
+def a_load_into_a_downsampled_table_gets_no_advice_on_queries():
+    db.execute("CREATE DATABASE thinned WITH DOWNSAMPLE '1h:100y'")
+    db.execute("CREATE TABLE thinned.air (v DOUBLE, TAGS(site))")
+    db.execute("INSERT INTO thinned.air (time, site, v) VALUES ('2020-01-01', 'a', 1)")
+    db.execute("ALTER DATABASE thinned SET TTL '30d'")
+    (now,) = db.execute("INSERT INTO thinned.air (time, site, v) VALUES (date_trunc('hour', now()), 'a', 2) RETURNING time").fetchone()
+    assert "is downsampled" in cli("SELECT count(*) FROM thinned.air")
+    said = load("air.csv", f"time,site,v\n{now},a,3\n", "thinned.air tidy=true")
+    assert "1 of the rows replaced" in said and "is downsampled" not in said, said
+
+
 def a_script_keeps_its_table_and_is_told_of_the_better_one():
     text = "Time (UTC+2);Energy (kWh)\n2024-03-14 06:00;1,5\n"
     assert "tidy=true gives times in the zone" in load("kept.csv", text, "")
@@ -216,6 +227,7 @@ with socket.socket() as reserved, tempfile.TemporaryDirectory() as folder:
     with servers.cnosdb(BINARY, address) as url, psycopg.connect(url, autocommit=True) as db:
         each_kind_of_export_is_right_by_the_client_and_by_http()
         loggers_share_a_table_and_overlaps_double_no_row()
+        a_load_into_a_downsampled_table_gets_no_advice_on_queries()
         a_script_keeps_its_table_and_is_told_of_the_better_one()
         an_id_is_a_tag_and_a_repeated_time_loses_no_row()
         zones_are_read_as_exports_mean_them()
