@@ -69,6 +69,18 @@ class Interface(WithApplication):
         self.app.execute(f"DROP TABLE t; CREATE TABLE t (at timestamptz NOT NULL, k int, v int); {convert}; {index}")
         self.assertEqual(self.tags("t"), [])
 
+    def test_a_restored_table_keeps_the_series_that_an_index_names(self):
+        self.app = self.connect("postgres")
+        for statement in (
+            "CREATE TABLE t (at timestamptz NOT NULL, k text, v int); SELECT create_hypertable('t', 'at'); CREATE INDEX ON t (k, at)",
+            "INSERT INTO t SELECT '2020-01-01Z', unnest(ARRAY['a', 'a', '', NULL]), 1",
+            "BACKUP DATABASE public TO 'safe'",
+            "RESTORE TABLE public.t AS public.back FROM 'safe'",
+        ):
+            self.app.execute(statement)
+        self.assertIn("indexed_series = 'k'", self.app.execute("SHOW CREATE TABLE back").fetchone()[0])
+        self.check([("SELECT k, count(*) FROM back GROUP BY 1 ORDER BY 1", [("", 1), ("a", 2), (None, 1)])])
+
     def test_a_table_whose_series_an_index_names_changes_like_an_ordinary_one(self):
         rows = "INSERT INTO {0} SELECT to_timestamp(n / 6), (ARRAY['1', '2', '', NULL])[n % 4 + 1], n FROM generate_series(1, 20) n"
         for changes in (

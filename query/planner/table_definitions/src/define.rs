@@ -59,7 +59,7 @@ use draft::Draft;
 pub use draft::has_dependents;
 pub use expressions::Probe;
 use expressions::names_column;
-pub use hypertables::{interval_of, not_hypertable};
+pub use hypertables::{indexed_tag, interval_of, not_hypertable};
 pub use like::{like_checks, like_ordinary, like_series};
 pub use series::{Additions, bare_additions, key_name};
 

@@ -26,6 +26,7 @@ use session::write::fill::{self, fill_of};
 use session::write::ordinary::check_foreign_key;
 use session::write::rewrite::Rewrite;
 use sql::fragment::Fragment;
+use table_definitions::define::indexed_tag;
 use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
 use writer::hypertable::{keys_query, violations_of};
@@ -301,10 +302,7 @@ async fn check_integer_time(
 /// Tells which columns name the series of a hypertable.
 fn tell_layout(session: &Session, table: &TableSchema) {
     let tags: Vec<&str> = table.tags().map(|tag| tag.name.as_str()).collect();
-    let is_declared =
-        |own: &Hypertable| own.segment_by.is_some() || own.unique_indexes().count() > 0;
-    let is_of_index = session.is_postgres_mode() && !table.hypertable().is_none_or(is_declared);
-    if !tags.is_empty() && !is_of_index {
+    if !tags.is_empty() && table.hypertable().and_then(indexed_tag).is_none() {
         let message = format!(
             "hypertable \"{}\" has a series for each value of ({})",
             table.name,

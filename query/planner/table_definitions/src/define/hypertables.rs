@@ -292,6 +292,12 @@ fn chosen_layout(table: &Hypertable) -> Layout {
     Layout { is_keyed: tags == best.tags, tags }
 }
 
+/// Returns the tag that an index has given to a table: neither a key nor `segmentby` explains it.
+pub fn indexed_tag(table: &Hypertable) -> Option<&OrdinaryColumn> {
+    let [tag] = table.layout.tags[..] else { return None };
+    table.column(tag).filter(|_| table.segment_by.is_none() && table.best_layout().tags.is_empty())
+}
+
 /// Returns the error for a table that has to be a hypertable.
 pub fn not_hypertable(table: &str) -> Error {
     Error::new(sqlstate::WRONG_OBJECT_TYPE, format!("table \"{table}\" is not a hypertable"))

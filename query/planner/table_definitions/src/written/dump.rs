@@ -115,10 +115,8 @@ pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
         let names: Vec<String> = table.names(ids).into_iter().map(quoting::name).collect();
         ("segmentby", names.join(", "))
     }));
-    let is_undeclared = table.segment_by.is_none() && table.best_layout().tags.is_empty();
-    if is_undeclared && let [tag] = table.names(&table.layout.tags)[..] {
-        options.push(("indexed_series", tag.to_owned()));
-    }
+    options
+        .extend(crate::define::indexed_tag(table).map(|tag| ("indexed_series", tag.name.clone())));
     options.extend(table.drop_after.clone().map(|age| ("drop_after", age)));
     // Dimensions name columns by their ids, which a restore does not keep.
     let others =
