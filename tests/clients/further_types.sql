@@ -174,6 +174,25 @@ DO 'DECLARE r listed%ROWTYPE; BEGIN SELECT * INTO r FROM listed; r.few := 9; r.m
 DO 'DECLARE r listed%ROWTYPE; BEGIN r.few := 10; END'
 CREATE VIEW grouped AS SELECT few, count(*) FROM listed GROUP BY 1 UNION ALL SELECT b, 1 FROM orders
 DO 'DECLARE b grouped.few%TYPE := 10; BEGIN END'
+CREATE FUNCTION padded() RETURNS SETOF orders LANGUAGE sql AS 'SELECT 1, 1, few, c, 1 FROM listed'
+SELECT * FROM padded()
+CREATE FUNCTION stripped() RETURNS SETOF orders LANGUAGE sql AS 'SELECT 1, 1, few, c::varchar, 1 FROM listed'
+SELECT * FROM stripped()
+CREATE FUNCTION looped(n int) RETURNS SETOF orders LANGUAGE plpgsql AS 'DECLARE o orders; BEGIN FOR o IN SELECT n, 1, few, c, 1 FROM listed LOOP RETURN NEXT o; END LOOP; END'
+SELECT * FROM looped(2)
+CREATE FUNCTION signs() RETURNS TABLE (n int, s sign) LANGUAGE plpgsql AS 'BEGIN RETURN QUERY SELECT 1, c FROM listed; END'
+SELECT * FROM signs()
+DO 'DECLARE r record; s sign := ''A''; BEGIN SELECT * INTO r FROM listed; s := r.c; s := (SELECT c FROM orders WHERE false); END'
+DO 'DECLARE r listed%ROWTYPE; BEGIN r.c := ''a''; END'
+CREATE TABLE copied AS SELECT b, c, c::varchar AS bare, k::amount AS made, b + 1 AS more, coalesce(b, b) AS either FROM orders
+SELECT column_name, domain_name FROM information_schema.columns WHERE table_name = 'copied' ORDER BY 1
+INSERT INTO copied (c, bare, more) VALUES ('A', 'a', -1) RETURNING made
+UPDATE copied SET b = 10
+UPDATE copied SET c = NULL
+CREATE TEMP TABLE brief AS SELECT few, c FROM listed GROUP BY ROLLUP (few, c)
+UPDATE brief SET few = 10
+DROP TABLE copied, brief
+DROP FUNCTION padded, stripped, looped, signs
 DROP VIEW grouped, listed
 
 -- Types of another schema

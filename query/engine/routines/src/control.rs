@@ -193,7 +193,8 @@ impl Frame<'_> {
         let query = Fragment::dotted(table).clause("SELECT * FROM {0} LIMIT 0").statement()?;
         let outcome = self.run_statement(&query, &Variables::default(), 0).await?;
         let mut fields = outcome.rows.map(|rows| fields_of(&rows, 0)).unwrap_or_default();
-        let domains = self.session.domains_of(&query).await?;
+        let domains = self.session.domains_of(&query, &[]).await?;
+        let domains = domains.into_iter().map(|one| Some(one?.name()));
         fields.iter_mut().zip(domains).for_each(|((_, value), domain)| value.domain = domain);
         Ok(fields)
     }
@@ -257,7 +258,7 @@ impl Frame<'_> {
             Step::ReturnNext(value) if self.returns_set => self.emit(value.as_deref()).await?,
             Step::ReturnQuery(source) if self.returns_set => {
                 let outcome = self.run(source, u64::MAX).await?;
-                self.emit_rows(outcome.rows.as_ref().ok_or_else(no_rows)?).await?;
+                self.emit_rows(&outcome).await?;
                 self.variables.set("found", Value::boolean(outcome.count > Some(0)));
             }
             Step::Return(_) | Step::ReturnNext(_) | Step::ReturnQuery(_) => {
@@ -315,11 +316,7 @@ impl Frame<'_> {
                 Err(Error::new(conditions::TOO_MANY_ROWS, "query returned more than one row"))
             }
             Destination::Variables { targets, .. } => {
-                self.assign_row(
-                    targets,
-                    Some(fields_of(outcome.rows.as_ref().ok_or_else(no_rows)?, 0)),
-                )
-                .await
+                self.assign_row(targets, Some(outcome.row(0).ok_or_else(no_rows)?)).await
             }
         }
     }
@@ -397,7 +394,7 @@ impl Frame<'_> {
                 let outcome = self.run(source, u64::MAX).await?;
                 let rows = outcome.rows.as_ref().ok_or_else(no_rows)?;
                 while end.is_none() && turns < rows.num_rows() {
-                    self.assign_row(targets, Some(fields_of(rows, turns))).await?;
+                    self.assign_row(targets, outcome.row(turns)).await?;
                     (end, turns) = (self.turn(label, body).await?, turns + 1);
                 }
             }

@@ -5,7 +5,7 @@ use values::error::{Error, Result};
 
 use crate::frame::{Frame, Outcome};
 use crate::program::{CursorAction, ROW_COUNT};
-use crate::variables::{Value, Variables, fields_of};
+use crate::variables::{Value, Variables};
 
 #[derive(Default)]
 pub(crate) struct Cursor {
@@ -76,7 +76,7 @@ impl Frame<'_> {
             (CursorAction::Close, _) => *open = None,
             (CursorAction::Fetch(targets), Some((outcome, next))) => {
                 let is_found = Some(*next as u64) < outcome.count;
-                let row = outcome.rows.as_ref().map(|rows| fields_of(rows, *next));
+                let row = outcome.row(*next);
                 *next += 1;
                 self.variables.set("found", Value::boolean(is_found));
                 self.variables.set(ROW_COUNT, Value::integer(is_found.into()));

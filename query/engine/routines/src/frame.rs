@@ -25,6 +25,7 @@ use sql::statement::routines::RoutineStatement;
 use values::error::{Error, Result};
 use writer::texts;
 
+use crate::control::no_rows;
 use crate::program::{ROW_COUNT, Source, Target};
 use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};
 
@@ -48,7 +49,22 @@ pub(crate) struct Outcome {
     pub rows: Option<RecordBatch>,
     /// `None` if it neither reads nor writes rows.
     pub count: Option<u64>,
+    /// The domain of each column, if a NULL may need it.
+    domains: Vec<Option<ast::ObjectName>>,
     _memory: MemoryReservation,
+}
+
+impl Outcome {
+    /// Returns a row, whose NULLs have their domains; `None` if the statement gives no rows.
+    pub(crate) fn row(&self, at: usize) -> Option<Fields> {
+        let mut fields = fields_of(self.rows.as_ref()?, at);
+        for ((_, value), domain) in fields.iter_mut().zip(&self.domains) {
+            if value.is_null() && Some(at as u64) < self.count {
+                value.domain.clone_from(domain);
+            }
+        }
+        Some(fields)
+    }
 }
 
 pub(crate) struct Frame<'a> {
@@ -134,7 +150,28 @@ impl<'a> Frame<'a> {
                 }
             };
         self.session.system.forget_sizes();
-        Ok(Outcome { rows, count, _memory: memory })
+        let mut columns = rows.iter().flat_map(RecordBatch::columns);
+        let mut domains = Vec::new();
+        if columns.any(|values| values.logical_null_count() > 0) && self.has_domain() {
+            // A NULL whose domain cannot be told is checked like any other.
+            let found = self.session.domains_of(statement, params).await.unwrap_or_default();
+            domains.extend(found.into_iter().map(|one| Some(one?.name())));
+        }
+        Ok(Outcome { rows, count, domains, _memory: memory })
+    }
+
+    /// Returns whether a variable or a column of the result has a domain.
+    fn has_domain(&self) -> bool {
+        let has_domain = |value: &Value| value.domain.is_some();
+        self.result_domains.iter().any(Option::is_some)
+            || self.columns.iter().any(|ty| {
+                matches!(ty, ast::DataType::Custom(..))
+                    && self.null_of(ty).is_ok_and(|null| has_domain(&null))
+            })
+            || self.variables.all.iter().any(|variable| match &variable.content {
+                Content::Scalar(value) => has_domain(value),
+                Content::Record { fields, .. } => fields.iter().any(|(_, value)| has_domain(value)),
+            })
     }
 
     pub(crate) async fn run_statement(
@@ -193,7 +230,12 @@ impl<'a> Frame<'a> {
                 None => given.add_value("", self.value(expression, None).await?),
             }
         }
-        let mut last = Outcome { rows: None, count: None, _memory: self.rows_memory.new_empty() };
+        let mut last = Outcome {
+            rows: None,
+            count: None,
+            domains: Vec::new(),
+            _memory: self.rows_memory.new_empty(),
+        };
         for statement in self.session.parse(&text)? {
             last = self.run_statement(&statement, &given, rows_max).await?;
         }
@@ -206,9 +248,15 @@ impl<'a> Frame<'a> {
         expression: &Expr,
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        let mut expression = expression.clone();
-        let params = self.variables.bind(&mut expression, false)?;
-        Box::pin(self.computed(expression, &params, ty)).await
+        let mut bound = expression.clone();
+        let params = self.variables.bind(&mut bound, false)?;
+        let mut value = Box::pin(self.computed(bound, &params, ty)).await?;
+        if value.is_null()
+            && let Some(variable) = self.variables.scalar(expression)
+        {
+            value.domain.clone_from(&variable.domain);
+        }
+        Ok(value)
     }
 
     pub(crate) async fn converted(
@@ -231,6 +279,14 @@ impl<'a> Frame<'a> {
             self.converted(value.clone(), Some(&ast::DataType::Custom(name, Vec::new()))).await?;
         }
         Ok(Value { domain: place.domain.clone(), ..value })
+    }
+
+    /// Does [`Self::assigned`], but takes a NULL that has the domain already, as from an outer join.
+    async fn handed_on(&self, value: Value, place: &Value) -> Result<Value> {
+        if place.domain.as_ref().is_some_and(|name| value.is_null_of(name)) {
+            return Ok(Value { domain: place.domain.clone(), ..Value::null(place.ty.clone()) });
+        }
+        self.assigned(value, place).await
     }
 
     /// Checks the fields of a row against their domains. A NULL passes, since it may be that of an
@@ -269,10 +325,9 @@ impl<'a> Frame<'a> {
             None => {
                 let outcome = self.run_bound(&select_values(&[expression]), params, 1).await?;
                 let only = outcome
-                    .rows
-                    .as_ref()
+                    .row(0)
                     .filter(|_| outcome.count <= Some(1))
-                    .and_then(|rows| fields_of(rows, 0).pop());
+                    .and_then(|mut row| row.pop());
                 only.ok_or_else(|| {
                     Error::new(sqlstate::CARDINALITY_VIOLATION, "query returned more than one row")
                 })?
@@ -402,7 +457,7 @@ impl<'a> Frame<'a> {
         for (position, target) in targets.iter().enumerate() {
             let (at, old) = self.place(target)?;
             if let Some(old) = old.cloned() {
-                let value = self.assigned(nth(position), &old).await?;
+                let value = self.handed_on(nth(position), &old).await?;
                 if value.is_null() && self.variables.all[at].not_null {
                     return Err(Error::new(
                         sqlstate::NULL_VALUE_NOT_ALLOWED,
@@ -425,7 +480,7 @@ impl<'a> Frame<'a> {
                     }
                     _ => {
                         for (at, (_, old)) in fields.iter_mut().enumerate() {
-                            *old = self.assigned(nth(at), old).await?;
+                            *old = self.handed_on(nth(at), old).await?;
                         }
                     }
                 }
@@ -480,9 +535,10 @@ impl<'a> Frame<'a> {
         Ok(row)
     }
 
-    pub(crate) async fn emit_rows(&mut self, rows: &RecordBatch) -> Result<()> {
-        for row in 0..rows.num_rows() {
-            self.emit_row(fields_of(rows, row)).await?;
+    pub(crate) async fn emit_rows(&mut self, outcome: &Outcome) -> Result<()> {
+        let count = outcome.rows.as_ref().ok_or_else(no_rows)?.num_rows();
+        for at in 0..if self.returns_set { count } else { count.min(1) } {
+            self.emit_row(outcome.row(at).ok_or_else(no_rows)?).await?;
         }
         Ok(())
     }
@@ -514,20 +570,23 @@ impl<'a> Frame<'a> {
                 format!("the function returns {} columns, not {}", self.columns.len(), row.len());
             return Err(Error::new(sqlstate::DATATYPE_MISMATCH, message));
         }
-        // An outer join gives a row of NULLs, and the unset field of a variable has its domain.
+        // A row of only NULLs stands for no row.
         if row.iter().any(|(_, value)| !value.is_null()) {
             for ((_, value), place) in row.iter().zip(&self.result_domains) {
                 if let Some(place) = place
                     && value.is_null()
-                    && value.domain.is_none()
                 {
-                    self.assigned(value.clone(), place).await?;
+                    self.handed_on(value.clone(), place).await?;
                 }
             }
         }
         self.apply_domains(&mut row, &self.result_domains).await?;
         let mut texts = Vec::with_capacity(row.len());
         for ((_, value), ty) in row.into_iter().zip(&self.columns) {
+            if matches!(ty, ast::DataType::Custom(name, _) if value.is_null_of(name)) {
+                texts.push(None);
+                continue;
+            }
             let ty = if self.table_of(ty).is_some() { &ast::DataType::Text } else { ty };
             texts.push(self.text_of(&self.converted(value, Some(ty)).await?)?);
         }

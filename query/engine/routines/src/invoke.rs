@@ -20,7 +20,7 @@ use values::error::{Error, Result};
 use writer::Firing;
 
 use crate::conditions::NO_RETURN;
-use crate::control::{Flow, no_rows};
+use crate::control::Flow;
 use crate::environment::Environment;
 use crate::frame::{Executor, Frame};
 use crate::parser::{self, only_expression};
@@ -242,9 +242,7 @@ async fn run_body(frame: &mut Frame<'_>, body: &Body) -> Result<()> {
     let outcome = frame
         .run_statement(last, &frame.variables, if frame.returns_set { u64::MAX } else { 1 })
         .await?;
-    let rows = outcome.rows.as_ref().ok_or_else(no_rows)?;
-    let count = if frame.returns_set { rows.num_rows() } else { rows.num_rows().min(1) };
-    frame.emit_rows(&rows.slice(0, count)).await
+    frame.emit_rows(&outcome).await
 }
 
 fn no_return() -> Error {

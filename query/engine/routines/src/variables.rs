@@ -107,6 +107,12 @@ impl Value {
         self.array.logical_null_count() > 0
     }
 
+    /// Returns whether it is a NULL of a domain. Either name may lack its schema.
+    pub(crate) fn is_null_of(&self, domain: &ast::ObjectName) -> bool {
+        let Some(own) = self.domain.as_ref().filter(|_| self.is_null()) else { return false };
+        matches!((parts(own), parts(domain)), (Ok(own), Ok(other)) if own.ends_with(&other) || other.ends_with(&own))
+    }
+
     pub(crate) fn scalar(&self) -> Result<ScalarValue> {
         Ok(ScalarValue::try_from_array(&self.array, 0)?)
     }
@@ -264,6 +270,22 @@ impl Variables {
                 self.record_named(std::slice::from_ref(name))
             }
             other => self.record_named(&name_of(other)?),
+        }
+    }
+
+    /// Returns the variable or the field that an expression names.
+    pub(crate) fn scalar(&self, expression: &Expr) -> Option<&Value> {
+        let name = match expression {
+            Expr::Identifier(name) => vec![fold(name)],
+            Expr::CompoundIdentifier(path) => path.iter().map(fold).collect(),
+            _ => return None,
+        };
+        let (at, field) = self.find(&name)?;
+        match &self.all[at].content {
+            Content::Scalar(value) => Some(value),
+            Content::Record { fields, .. } => {
+                Some(&fields.iter().find(|one| Some(&one.0) == field)?.1)
+            }
         }
     }
 

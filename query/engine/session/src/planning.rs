@@ -16,7 +16,7 @@
 
 pub mod binding;
 pub mod checked;
-mod domains;
+pub mod domains;
 mod explained;
 pub mod files;
 pub mod fixed_times;

@@ -62,7 +62,9 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
             }
             let schema = views::named_columns(session, &table).await?;
             views::refuse_composites(&schema, "a temporary table")?;
-            vec![Ddl::CreateTable(of_columns(session, &new.name, &schema))]
+            let mut made = of_columns(session, &new.name, &schema);
+            views::keep_domains(session, &table, &mut made).await?;
+            vec![Ddl::CreateTable(made)]
         }
     };
     for ddl in &statements {

@@ -11,6 +11,8 @@ use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use meta::{Command, NewColumn, TEMPORARY_SCHEMA};
 use model::DeclaredType;
+use model::ordinary::ColumnType;
+use model::user_type::UserType;
 use model::{Codec, ColumnKind, ValueType};
 use sql::ast::{of_query, quoted};
 use sql::compound::has_changes;
@@ -37,6 +39,7 @@ use crate::prepare;
 use crate::sealing::followers::Followers;
 use runtime::access::{Need, Object};
 use session::Session;
+use session::planning::domains::ColumnDomain;
 use session::planning::uses::record;
 use session::state::notice::Notice;
 
@@ -71,6 +74,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
             .await;
     }
     refuse_composites(&schema, "a series table")?;
+    warn_of_domains(session, table, &schema).await?;
     let columns = new_columns(&schema, &table.tags)?;
     if let Some(ty) = columns.iter().find_map(|one| one.exact_type.as_ref()?.extension_type()) {
         crate::extensions::require_readers(session, ty).await?;
@@ -159,13 +163,59 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     let (name, database) = (table.name.clone(), session.schema(&table.name[0])?);
     let column = |field: &Arc<Field>| column_of_query(field, session.dialect(), &database.enums);
     let columns = schema.fields().iter().map(column).collect::<Result<_>>()?;
-    let new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
+    let mut new = NewTable { name, if_not_exists: false, columns, constraints: Vec::new() };
+    keep_domains(session, table, &mut new).await?;
     apply_ddl(session, &Ddl::CreateTable(new)).await?;
     if !table.with_data {
         return Ok(Output::Done("CREATE TABLE AS"));
     }
     let insert = insert_of(&Fragment::dotted(&table.name), table)?;
     run_insert(session, &insert).await
+}
+
+/// Gives the columns of a new ordinary table the domains of its query.
+pub(crate) async fn keep_domains(
+    session: &Session,
+    table: &TableAs,
+    new: &mut NewTable,
+) -> Result<()> {
+    let home = session.schema(&new.name[0])?;
+    let domains = session.domains_of(&statement_of(table), &[]).await?;
+    for (column, found) in new.columns.iter_mut().zip(domains) {
+        let Some(ColumnDomain { domain, is_padded }) = found else { continue };
+        let own =
+            home.enums.iter().find(|one| (&one.name, &one.body) == (&domain.name, &domain.body));
+        if is_padded && domain.domain().is_some_and(|(base, _)| base.not_null) {
+            warn_of_domain(session, &column.name, &domain, "the query may give it NULLs");
+        } else if let Some(own) = own.or(session.is_postgres_mode().then_some(&domain)) {
+            column.column_type = ColumnType::Enum(Box::new(own.clone()));
+        } else {
+            warn_of_domain(session, &column.name, &domain, "that is of another database");
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the domains that a new series table loses.
+async fn warn_of_domains(session: &Session, table: &TableAs, schema: &Schema) -> Result<()> {
+    let domains = session.domains_of(&statement_of(table), &[]).await?;
+    for (field, found) in schema.fields().iter().zip(domains) {
+        let Some(ColumnDomain { domain, .. }) = found else { continue };
+        warn_of_domain(session, field.name(), &domain, "only USING heap keeps them");
+    }
+    Ok(())
+}
+
+fn warn_of_domain(session: &Session, column: &str, domain: &UserType, reason: &str) {
+    let message =
+        format!("column \"{column}\" loses the checks of the domain {}: {reason}", domain.name);
+    session.notice(Notice::warning(model::sqlstate::WARNING, message));
+}
+
+/// Returns the query of a new table as a statement.
+fn statement_of(table: &TableAs) -> Statement {
+    let query = table.query.clone();
+    if has_changes(&query) { Statement::Compound(query) } else { of_query(query) }
 }
 
 /// Returns the INSERT that fills a new table.
@@ -196,9 +246,7 @@ pub(crate) async fn run_insert(session: &Arc<Session>, statement: &Statement) ->
 
 /// Returns the columns of a table that is made of a query.
 pub(crate) async fn named_columns(session: &Session, table: &TableAs) -> Result<Schema> {
-    let query = table.query.clone();
-    let query = if has_changes(&query) { Statement::Compound(query) } else { of_query(query) };
-    let mut fields = columns_of_statement(session, query).await?.fields().to_vec();
+    let mut fields = columns_of_statement(session, statement_of(table)).await?.fields().to_vec();
     if table.columns.len() > fields.len() {
         return Err(Error::syntax("too many column names were specified"));
     }
@@ -492,7 +540,7 @@ fn new_columns(schema: &Schema, tags: &[String]) -> Result<Vec<NewColumn>> {
             exact_type: SqlType::of_field(field)
                 .extension_type()
                 .filter(|_| !tags.contains(field.name()))
-                .map(model::ordinary::ColumnType::Extension),
+                .map(ColumnType::Extension),
             default: None,
         })
     };

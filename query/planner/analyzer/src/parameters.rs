@@ -28,6 +28,8 @@ pub enum Parameters<'a> {
     Values(&'a [ScalarValue]),
     /// They stay placeholders. Those without a type get that of their first place.
     Types(&'a [Option<DataType>]),
+    /// The same, for a plan that shows where values lose their domains: it keeps casts that change nothing else.
+    TypesWithCasts(&'a [Option<DataType>]),
 }
 
 /// The type of a parameter that stayed a placeholder.
@@ -81,17 +83,21 @@ impl Parameter {
 pub(crate) struct Found<'a> {
     values: Option<&'a [ScalarValue]>,
     pub(crate) types: Vec<Parameter>,
+    pub(crate) keeps_casts: bool,
 }
 
 impl<'a> From<Parameters<'a>> for Found<'a> {
     fn from(parameters: Parameters<'a>) -> Self {
+        let keeps_casts = matches!(parameters, Parameters::TypesWithCasts(_));
         match parameters {
-            Parameters::Values(values) => Self { values: Some(values), types: Vec::new() },
-            Parameters::Types(types) => {
+            Parameters::Values(values) => {
+                Self { values: Some(values), types: Vec::new(), keeps_casts }
+            }
+            Parameters::Types(types) | Parameters::TypesWithCasts(types) => {
                 let types = types
                     .iter()
                     .map(|form| Parameter { form: form.clone(), ..Parameter::default() });
-                Self { values: None, types: types.collect() }
+                Self { values: None, types: types.collect(), keeps_casts }
             }
         }
     }

@@ -2,9 +2,12 @@
 //!
 //! A column has one if it hands on a table's column of a domain, or a cast to one.
 
-use datafusion::logical_expr::utils::split_conjunction;
+use analyzer::Parameters;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::utils::{grouping_set_to_exprlist, split_conjunction};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::functions::record_input::DOMAIN_CHECK;
 use futures::future::BoxFuture;
 use model::user_type::UserType;
@@ -12,6 +15,30 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use crate::state::Session;
+
+/// The domain of a query's column.
+#[derive(Debug)]
+pub struct ColumnDomain {
+    pub domain: UserType,
+    /// Whether the column may have NULLs that the domain has not checked, as from an outer join.
+    pub is_padded: bool,
+}
+
+impl ColumnDomain {
+    /// Returns the name of the domain, with its schema.
+    pub fn name(&self) -> ast::ObjectName {
+        let path = self.domain.database.iter().chain([&self.domain.name]);
+        Vec::from_iter(path.map(|part| sql::ast::quoted(part))).into()
+    }
+
+    fn checked(domain: UserType) -> Self {
+        Self { domain, is_padded: false }
+    }
+
+    fn padded_if(self, pads: bool) -> Self {
+        Self { is_padded: self.is_padded || pads, ..self }
+    }
+}
 
 impl Session {
     /// Returns the domain of each column of a query; an empty list if the tenant has no domains.
@@ -21,19 +48,16 @@ impl Session {
     pub fn domains_of<'a>(
         &'a self,
         query: &'a Statement,
-    ) -> BoxFuture<'a, Result<Vec<Option<ast::ObjectName>>>> {
+        params: &'a [ScalarValue],
+    ) -> BoxFuture<'a, Result<Vec<Option<ColumnDomain>>>> {
         Box::pin(async move {
             let (Statement::Query(query), false) = (query, all_domains(self).is_empty()) else {
                 return Ok(Vec::new());
             };
-            let plan = self.analyze_types(query, &[]).await?.plan;
-            let name = |own: UserType| {
-                let path = own.database.iter().chain([&own.name]);
-                Vec::from_iter(path.map(|part| sql::ast::quoted(part))).into()
-            };
-            (0..plan.schema().fields().len())
-                .map(|at| Ok(of_column(self, &plan, at)?.map(name)))
-                .collect()
+            let types = Vec::from_iter(params.iter().map(|one| Some(one.data_type())));
+            let (state, types) = (self.state()?, Parameters::TypesWithCasts(&types));
+            let plan = self.analyze(&state, query, self.dialect(), types).await?.plan;
+            (0..plan.schema().fields().len()).map(|at| of_column(self, &plan, at)).collect()
         })
     }
 }
@@ -47,28 +71,32 @@ fn all_domains(session: &Session) -> Vec<UserType> {
     all
 }
 
-fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<UserType>> {
+fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<ColumnDomain>> {
     let Some(field) = plan.schema().fields().get(at) else { return Ok(None) };
     match plan {
         LogicalPlan::TableScan(scan) => {
-            Ok(of_table(session, &scan.table_name.to_vec(), field.name()))
+            Ok(of_table(session, &scan.table_name.to_vec(), field.name())
+                .map(ColumnDomain::checked))
         }
         LogicalPlan::Projection(node) => of_value(session, &node.input, node.expr.get(at)),
-        LogicalPlan::Aggregate(node) => of_value(session, &node.input, node.group_expr.get(at)),
+        LogicalPlan::Aggregate(node) => {
+            let keys = grouping_set_to_exprlist(&node.group_expr)?;
+            let has_sets = matches!(node.group_expr[..], [Expr::GroupingSet(_)]);
+            let call = node.aggr_expr.iter().rev().nth(node.schema.fields().len() - 1 - at);
+            let key = keys.get(at).copied().or_else(|| key_of(call?));
+            Ok(of_value(session, &node.input, key)?.map(|own| own.padded_if(has_sets)))
+        }
         LogicalPlan::Distinct(Distinct::On(node)) => {
             of_value(session, &node.input, node.select_expr.get(at))
         }
         LogicalPlan::SubqueryAlias(node) => of_column(session, &node.input, at),
-        LogicalPlan::Union(node) => {
-            let all = node.inputs.iter().map(|input| of_column(session, input, at));
-            let mut all = all.collect::<Result<Vec<_>>>()?;
-            Ok(all.pop().filter(|last| all.iter().all(|one| one == last)).flatten())
+        LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
+            common(plan.inputs().into_iter().map(|input| of_column(session, input, at)))
         }
         _ => {
             let column = plan.schema().qualified_field(at).into();
             for (side, input) in plan.inputs().into_iter().enumerate() {
                 let Some(at) = input.schema().maybe_index_of_column(&column) else { continue };
-                // A variable must take the NULLs of an outer join, which such a domain refuses.
                 let is_padded = match plan {
                     LogicalPlan::Join(join) => matches!(
                         (join.join_type, side),
@@ -77,14 +105,27 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
                     // A lateral or an as-of join may be an outer one.
                     _ => side > 0,
                 };
-                let takes_null =
-                    |own: &UserType| own.domain().is_some_and(|(base, _)| !base.not_null);
-                return Ok(
-                    of_column(session, input, at)?.filter(|own| !is_padded || takes_null(own))
-                );
+                return Ok(of_column(session, input, at)?.map(|own| own.padded_if(is_padded)));
             }
             Ok(None)
         }
+    }
+}
+
+/// Returns the domain that all of some values have.
+fn common(all: impl Iterator<Item = Result<Option<ColumnDomain>>>) -> Result<Option<ColumnDomain>> {
+    let mut all = all.collect::<Result<Option<Vec<_>>>>()?.unwrap_or_default();
+    let last = all.pop().filter(|last| all.iter().all(|one| one.domain == last.domain));
+    Ok(last.map(|last| last.padded_if(all.iter().any(|one| one.is_padded))))
+}
+
+/// Returns the group key that an aggregate hands on, if it is made for that.
+fn key_of(call: &Expr) -> Option<&Expr> {
+    let Expr::Alias(alias) = call else { return None };
+    let Expr::AggregateFunction(call) = &*alias.expr else { return None };
+    match call.params.args.first().filter(|_| alias.name.starts_with(FIRST_OF_EQUAL))? {
+        Expr::Cast(cast) if call.func.name() == "max" => Some(&cast.expr),
+        key => Some(key),
     }
 }
 
@@ -101,7 +142,7 @@ fn of_value(
     session: &Session,
     input: &LogicalPlan,
     value: Option<&Expr>,
-) -> Result<Option<UserType>> {
+) -> Result<Option<ColumnDomain>> {
     match value {
         Some(Expr::Alias(alias)) => of_value(session, input, Some(&alias.expr)),
         Some(Expr::Column(column))
@@ -113,11 +154,33 @@ fn of_value(
             let mut named = all_domains(session);
             named.retain(|one| one.name == name);
             if named.len() > 1 {
-                let what =
-                    format!("the type of a view that casts to one of several domains \"{name}\"");
-                return Err(Error::unsupported(what).hint("declare the variable with the domain"));
+                let what = format!(
+                    "the type of a column that is cast to one of several domains \"{name}\""
+                );
+                return Err(Error::unsupported(what)
+                    .hint("declare the variable or the column with the domain"));
             }
-            Ok(named.pop())
+            Ok(named.pop().map(ColumnDomain::checked))
+        }
+        // A floating-point group key gets its own type back.
+        Some(Expr::Cast(cast))
+            if cast.expr.try_as_col().is_some_and(|own| own.name.starts_with(FIRST_OF_EQUAL)) =>
+        {
+            of_value(session, input, Some(&cast.expr))
+        }
+        Some(Expr::ScalarSubquery(inner)) => {
+            Ok(of_column(session, &inner.subquery, 0)?.map(|own| own.padded_if(true)))
+        }
+        Some(Expr::Case(case)) => {
+            let results = case.when_then_expr.iter().map(|(_, then)| Some(&**then));
+            common(
+                results.chain([case.else_expr.as_deref()]).map(|one| of_value(session, input, one)),
+            )
+        }
+        Some(Expr::ScalarFunction(call))
+            if matches!(call.name(), "coalesce" | "greatest" | "least") =>
+        {
+            common(call.args.iter().map(|one| of_value(session, input, Some(one))))
         }
         _ => Ok(None),
     }

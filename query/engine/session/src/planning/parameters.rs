@@ -55,7 +55,7 @@ impl Session {
 
     /// Analyzes a query whose plan will not run. Copying the planner's state takes as long as most analyses, so the
     /// node's own state is tried first. It lacks the session's zone and functions.
-    pub(super) async fn analyze_types(
+    async fn analyze_types(
         &self,
         query: &DfStatement,
         types: &[Option<DataType>],

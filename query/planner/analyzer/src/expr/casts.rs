@@ -70,6 +70,10 @@ impl Analyzer<'_> {
             return self.cast_to(value, &target);
         }
         let mut value = self.operand_of_cast(tree, &target)?;
+        let is_untyped = matches!(value.expr, Expr::Literal(..) | Expr::Placeholder(_));
+        if self.parameters.keeps_casts && !is_untyped && value.ty.fields.is_none() {
+            value.expr = try_cast(value.expr, value.ty.form.clone());
+        }
         if target.ty.form.is_unsigned_integer() || target.ty.form == DataType::Int8 {
             self.leave_text(&mut value);
         }
