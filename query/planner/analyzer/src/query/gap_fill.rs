@@ -4,6 +4,7 @@
 //! `interpolate`.
 
 mod bounds;
+mod conditions;
 mod fills;
 mod lookback;
 mod unfilled;
@@ -11,11 +12,12 @@ mod unfilled;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, Volatility,
+    Aggregate, Expr, ExprSchemable, Extension, LogicalPlan, LogicalPlanBuilder, Operator,
+    Volatility,
 };
 use expressions::functions::time_window::{DATE_BIN_GAPFILL, Stride, TIME_WINDOW_GAPFILL};
 use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows, null_argument};
@@ -91,18 +93,45 @@ fn without_select(expr: &Expr) -> &Expr {
     expr
 }
 
-/// Returns whether a plan has a user's function, a NOT or a constant CASE, from which only TimescaleDB derives bounds.
+/// Returns whether a plan has a user's function or a constant CASE, from which only TimescaleDB derives bounds.
 fn may_hide_bound(plan: &LogicalPlan) -> bool {
     let hides = |part: &Expr| {
         Ok(match part {
             Expr::ScalarFunction(call) => call.func.as_async().is_some(),
             Expr::ScalarSubquery(inner) => may_hide_bound(&inner.subquery),
             Expr::Case(case) => case.when_then_expr.iter().all(|(when, _)| !when.any_column_refs()),
-            other => matches!(other, Expr::Not(_)),
+            _ => false,
         })
     };
     plan.exists(|node| Ok(node.expressions().iter().any(|expr| expr.exists(hides).unwrap_or(true))))
         .unwrap_or(true)
+}
+
+/// Returns whether a parameter without a value switches a condition on or off, as in `$1 IS NULL OR time >= $1`.
+fn has_open_switch(plan: &LogicalPlan) -> Result<bool> {
+    let is_switch = |part: &Expr| {
+        Ok(is_constant_condition(part)
+            && part.exists(|one| Ok(matches!(one, Expr::Placeholder(_))))?)
+    };
+    Ok(plan.exists(|node| match node {
+        LogicalPlan::Filter(filter) => filter.predicate.exists(is_switch),
+        _ => Ok(false),
+    })?)
+}
+
+fn is_constant_condition(expr: &Expr) -> bool {
+    !expr.any_column_refs()
+        && expr.get_type(&DFSchema::empty()).is_ok_and(|form| form == DataType::Boolean)
+}
+
+/// Returns whether an expression calls a function whose result may change from one run of a plan to the next.
+fn varies(expr: &Expr) -> bool {
+    let is_mutable = |part: &Expr| {
+        Ok(
+            matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable),
+        )
+    };
+    expr.exists(is_mutable).unwrap_or(true)
 }
 
 /// Puts a start or a finish that the call gives in the place of that end of some bounds.
@@ -133,7 +162,7 @@ impl Analyzer<'_> {
             _ => return Err(Error::unsupported("gap filling of several windows at once")),
         };
         let arguments = Arguments::of(call)?;
-        if arguments.lack_parameters() {
+        if arguments.lack_parameters() || has_open_switch(&node.input)? {
             // Without the values of its parameters a statement is only described, and the calls have the right types.
             self.is_specific = true;
             return Ok(plan);
@@ -232,7 +261,9 @@ impl Analyzer<'_> {
         arguments: &Arguments<'_>,
     ) -> Result<(Bounds, Option<String>)> {
         let Derived { mut bounds, is_complete } =
-            bounds::derive(input, arguments.time, &self.zone, self.follows_timescale());
+            bounds::derive(input, arguments.time, &self.zone, self.follows_timescale(), &|expr| {
+                self.truth_of(expr)
+            });
         for (given, op) in arguments.range.into_iter().zip([Operator::GtEq, Operator::Lt]) {
             let Some(given) = given else { continue };
             if !is_computable(given) {
@@ -241,12 +272,7 @@ impl Analyzer<'_> {
                 ));
             }
             // In TimescaleDB only a constant NULL stands for a missing argument.
-            let varies = |part: &Expr| {
-                Ok(
-                    matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable),
-                )
-            };
-            if (self.follows_timescale() && given.exists(varies)?)
+            if (self.follows_timescale() && varies(given))
                 || !self.evaluated(given)?.is_some_and(|value| value.is_null())
             {
                 bounds = with_end(bounds, op, given.clone());
@@ -254,6 +280,13 @@ impl Analyzer<'_> {
         }
         let warning = (!is_complete && !bounds.is_closed()).then(|| UNKNOWN_BOUND.to_owned());
         Ok((bounds, warning))
+    }
+
+    fn truth_of(&self, expr: &Expr) -> Option<bool> {
+        if !is_constant_condition(expr) || varies(expr) {
+            return None;
+        }
+        bool::try_from(self.evaluated(expr).ok()??).ok()
     }
 
     /// Computes an expression with the kernels that a query would get; `None` if it needs rows or parameters.

@@ -22,6 +22,7 @@ use expressions::wide_times::Kernel;
 use values::moment::{Moment, is_wide, is_zoned};
 use values::time_zone::Zone;
 
+use super::conditions::{Condition, Truth};
 use crate::query::with::is_volatile;
 use crate::scope::{outer_columns, subquery_of};
 
@@ -43,9 +44,11 @@ pub(super) fn derive(
     time: &Expr,
     zone: &Zone,
     takes_far_times: bool,
+    truth: Truth<'_>,
 ) -> Derived {
     let (met, understood) = (HashSet::new(), HashSet::new());
-    let mut search = Search { zone, takes_far_times, steps: 0, met, understood, has_lost: false };
+    let mut search =
+        Search { zone, truth, takes_far_times, steps: 0, met, understood, has_lost: false };
     // A change of the zone keeps the instant.
     let is_instant = |expr: &Expr| expr.get_type(plan.schema()).is_ok_and(|form| is_zoned(&form));
     let time = time_operand(time).filter(|inner| is_instant(inner)).unwrap_or(time);
@@ -222,6 +225,7 @@ impl Wanted<'_> {
 
 struct Search<'z> {
     zone: &'z Zone,
+    truth: Truth<'z>,
     takes_far_times: bool,
     steps: usize,
     /// The conditions that read the time, and those of them that were understood, by their addresses.
@@ -260,8 +264,8 @@ impl Search<'_> {
             return Bounds::Compared(Operator::Eq, value.clone());
         }
         let mut all = vec![self.of_definition(from, wanted)];
-        for condition in &from.conditions {
-            all.push(self.of_condition(from, wanted, condition));
+        for expr in &from.conditions {
+            all.push(self.of_condition(from, wanted, Condition { expr, is_negated: false }));
         }
         Bounds::all(all)
     }
@@ -358,33 +362,48 @@ impl Search<'_> {
     }
 
     #[recursive::recursive]
-    fn of_condition(&mut self, from: &Joined<'_>, wanted: Wanted<'_>, condition: &Expr) -> Bounds {
-        let read = condition.column_refs();
+    fn of_condition(
+        &mut self,
+        from: &Joined<'_>,
+        wanted: Wanted<'_>,
+        condition: Condition<'_>,
+    ) -> Bounds {
+        let read = condition.expr.column_refs();
         if !wanted.value.column_refs().iter().any(|column| read.contains(column)) {
             return Bounds::NONE;
         }
-        if let Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) =
-            condition
-        {
-            let terms = split_binary(condition, *op).into_iter();
-            let parts = terms.map(|term| self.of_condition(from, wanted, term)).collect();
-            return if *op == Operator::And { Bounds::all(parts) } else { Bounds::any(parts) };
+        let truth = self.truth;
+        let condition @ Condition { expr, is_negated } = condition.innermost(truth);
+        if let Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) = expr {
+            // A term that never holds adds no times to the others.
+            let terms =
+                split_binary(expr, *op).into_iter().filter(|term| truth(term) != Some(is_negated));
+            let parts = terms
+                .map(|expr| self.of_condition(from, wanted, Condition { expr, is_negated }))
+                .collect();
+            return if (*op == Operator::And) != is_negated {
+                Bounds::all(parts)
+            } else {
+                Bounds::any(parts)
+            };
         }
-        self.met.insert(condition);
+        self.met.insert(expr);
         let bounds = self.of_term(from, wanted, condition);
         if bounds.is_some() {
-            self.understood.insert(condition);
+            self.understood.insert(expr);
         }
         bounds.unwrap_or(Bounds::NONE)
     }
 
     /// Returns what a condition without AND and OR says of a value; `None` if it is not understood.
-    fn of_term(&mut self, from: &Joined<'_>, wanted: Wanted<'_>, term: &Expr) -> Option<Bounds> {
-        let (is_negated, term) = match term {
-            Expr::Not(inner) => (true, inner.as_ref()),
-            other => (false, other),
-        };
-        match term {
+    fn of_term(
+        &mut self,
+        from: &Joined<'_>,
+        wanted: Wanted<'_>,
+        term: Condition<'_>,
+    ) -> Option<Bounds> {
+        let is_negated = term.is_negated;
+        match term.expr {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 let op = if is_negated { op.negate()? } else { *op };
                 self.compared(from, wanted, (left, op, right))

@@ -126,14 +126,19 @@ impl Analyzer<'_> {
     fn terms(&self, filter: &Filter, time: &Expr) -> Result<Terms> {
         let bounds_in = |rows: &LogicalPlan, terms: &[Expr]| {
             let rows = filtered(rows.clone(), conjunction(terms.to_vec()))?;
-            Ok::<_, Error>(bounds::derive(&rows, time, &self.zone, self.follows_timescale()).bounds)
+            Ok::<_, Error>(
+                bounds::derive(&rows, time, &self.zone, self.follows_timescale(), &|expr| {
+                    self.truth_of(expr)
+                })
+                .bounds,
+            )
         };
         let schema = Arc::clone(filter.input.schema());
         let any_rows = LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: false, schema });
         let mut terms = Terms::default();
         for term in split_conjunction(&filter.predicate) {
             let ends = ends_of(bounds_in(&any_rows, std::slice::from_ref(term))?)?;
-            if ends.is_empty() || term.column_refs().len() > 1 {
+            if ends.is_empty() || term.column_refs_counts().values().sum::<usize>() > 1 {
                 terms.others.push(term.clone());
             } else {
                 terms.range.push(term.clone());
