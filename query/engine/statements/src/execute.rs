@@ -101,6 +101,9 @@ async fn write_rows(
     };
     if let Ok(table) = table {
         session.system.count_rows(table.id, activity, written.count);
+        if matches!(statement, Statement::Delete(_)) {
+            session::timescale::freshness::tell_of_delete(session, &table);
+        }
     }
     Ok(output::changed(output::tag_of(statement), written))
 }

@@ -42,6 +42,8 @@ pub struct Aggregation {
     pub is_alone: bool,
     /// Whether its source is a view, and it can add a further row for one of that view's groups.
     pub(crate) is_additive: bool,
+    /// Whether a late row at sealed times may be a duplicate even if its table has no key.
+    pub expects_reloads: bool,
     /// From the view's plan to the node.
     pub(crate) place: Path,
     /// From the node's input to the source.
@@ -72,8 +74,17 @@ impl Aggregation {
                         == 1;
                 let (node, source, place) = (node.clone(), source.clone(), place.clone());
                 let (window, is_additive) = (None, false);
-                let found =
-                    Self { node, source, history, window, is_alone, is_additive, place, path };
+                let found = Self {
+                    node,
+                    source,
+                    history,
+                    window,
+                    is_alone,
+                    is_additive,
+                    expects_reloads: false,
+                    place,
+                    path,
+                };
                 let is_additive = found.find_additivity(plan).unwrap_or(false);
                 all.push(Self { window: found.find_window(state), is_additive, ..found });
             }

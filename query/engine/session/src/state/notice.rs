@@ -51,6 +51,7 @@ impl Notice {
 pub(crate) enum Topic {
     NumberIn1970,
     CurrentAggregate(model::TableId),
+    DeleteUnderAggregate(model::TableId),
 }
 
 /// The topics that a session has been told of.

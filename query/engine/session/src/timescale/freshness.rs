@@ -1,14 +1,18 @@
-//! Tells the reader of a continuous aggregate that it has more than TimescaleDB's refreshed windows.
+//! Tells the reader of a continuous aggregate that it has more than TimescaleDB's refreshed windows,
+//! and a session that removes rows that the aggregate loses them.
 //!
 //! A session hears it once for each aggregate, because dashboards repeat their queries. The names
 //! come from the statement, because a kept plan is not analyzed again.
 
 use catalog::pg_catalog::ShownSettings;
 use catalog::uses::read_through;
+use meta::View;
+use model::TableSchema;
 use sql::statement::Statement;
 
 use crate::state::Session;
 use crate::state::notice::{Notice, Topic};
+use crate::write::aggregates::views_over;
 
 /// In PostgreSQL mode, gives the notice for each such view that a query names, or reads through others.
 pub fn tell(session: &Session, statement: &Statement) {
@@ -16,11 +20,7 @@ pub fn tell(session: &Session, statement: &Statement) {
         return;
     };
     let catalog = session.catalog();
-    // The author of a view with one of our options does not expect TimescaleDB.
-    let is_aggregate = |id| {
-        let options = catalog.view_by_id(id).and_then(|view| view.materialized.as_ref());
-        options.is_some_and(|own| own.ttl.is_none() && own.late_rows.is_none())
-    };
+    let is_aggregate = |id| catalog.view_by_id(id).is_some_and(|view| expects_timescale(view));
     sql::relations::each_name(query, &mut |name| {
         if let Some(view) = session.view_named(name)
             && session.told.add(Topic::CurrentAggregate(view.id))
@@ -33,4 +33,29 @@ pub fn tell(session: &Session, statement: &Statement) {
             )));
         }
     });
+}
+
+/// In PostgreSQL mode, tells at a session's first DELETE from a table that its aggregates lose the rows.
+pub fn tell_of_delete(session: &Session, table: &TableSchema) {
+    if table.is_series() && session.told.add(Topic::DeleteUnderAggregate(table.id)) {
+        tell_of_removal(session, table);
+    }
+}
+
+/// Does so each time, as TRUNCATE needs. It names no view, because the session may not see it.
+pub fn tell_of_removal(session: &Session, table: &TableSchema) {
+    if session.is_postgres_mode()
+        && table.is_series()
+        && views_over(session, table.id).iter().any(|view| expects_timescale(view))
+    {
+        session.notice(Notice::plain(format!(
+            "the continuous aggregates of \"{}\" lose these rows at once, unlike in TimescaleDB: drop_chunks keeps their windows",
+            table.name
+        )));
+    }
+}
+
+/// The author of a view with one of our options does not expect TimescaleDB.
+fn expects_timescale(view: &View) -> bool {
+    view.materialized.as_ref().is_some_and(|own| own.ttl.is_none() && own.late_rows.is_none())
 }

@@ -225,6 +225,7 @@ pub(crate) async fn truncate_tables(
     }
     let restarts = truncate.identity == Some(ast::TruncateIdentityOption::Restart);
     let cascade = truncate.cascade == Some(ast::CascadeOption::Cascade);
+    let tables: Vec<_> = names.iter().filter_map(|name| session.relation_named(name)).collect();
     let ddl = &Ddl::Truncate { names, restarts, cascade };
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
@@ -234,7 +235,9 @@ pub(crate) async fn truncate_tables(
             apply_ddl(session, ddl).await
         })
     };
-    in_transaction(session, ddl.first_name(), work).await
+    in_transaction(session, ddl.first_name(), work).await?;
+    tables.iter().for_each(|table| session::timescale::freshness::tell_of_removal(session, table));
+    Ok(())
 }
 
 /// Applies a statement in the open transaction.

@@ -179,18 +179,19 @@ impl Sealed {
         self.rows.view.materialized.as_ref().and_then(|own| own.late_rows)
     }
 
-    pub(super) fn source_has_key(&self) -> bool {
-        TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
-            let table = source.definition();
-            !table.keyless
-                || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
-        })
+    pub(super) fn rows_may_repeat(&self) -> bool {
+        self.rows.aggregation.expects_reloads
+            || TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
+                let table = source.definition();
+                !table.keyless
+                    || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
+            })
     }
 
     pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
         let option = self.late_rows_option();
         // Below an additive view, the lower one keeps the spans of its dropped windows, and decides.
-        let may_repeat = self.source_has_key() && !self.rows.aggregation.is_additive;
+        let may_repeat = self.rows_may_repeat() && !self.rows.aggregation.is_additive;
         self.table.select(&|entry| {
             let is_guard = match entry.kind {
                 Kind::Times => option.map_or(may_repeat, |option| option != LateRows::Merge),

@@ -27,7 +27,7 @@ impl Sealed {
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
     pub async fn doubtful_rows(&self) -> Result<DoubtfulRows> {
-        if self.late_rows_option().is_some() || self.source_has_key() {
+        if self.late_rows_option().is_some() || self.rows_may_repeat() {
             return Ok(DoubtfulRows::default());
         }
         let mut entries = self.table.select(&|entry| entry.kind == Kind::Times);
