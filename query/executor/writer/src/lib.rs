@@ -94,7 +94,9 @@ pub use copy::{CopiedRows, Load, ObjectRows};
 pub use describe::{Description, describe, describe_merge};
 pub use insert::{insert_rows, propose};
 pub use merge::merge;
-pub use postponed::{Postponed, PostponedPosition, check_postponed, set_constraints};
+pub use postponed::{
+    Postponed, PostponedPosition, check_postponed, has_constraint_trigger, set_constraints,
+};
 pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};

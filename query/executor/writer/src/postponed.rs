@@ -93,10 +93,17 @@ pub fn set_constraints<'a>(
         let mut modes = if names.is_empty() { vec![(None, is_deferred)] } else { Vec::new() };
         for (database, name) in names {
             let found = constraints_named(ctx.catalog, *database, name);
-            if found.is_empty() {
+            let is_trigger = found.is_empty()
+                && ctx
+                    .catalog
+                    .relations(*database)
+                    .any(|table| has_constraint_trigger(table, name));
+            if found.is_empty() && !is_trigger {
                 return Err(Error::new("42704", format!("constraint \"{name}\" does not exist")));
             }
-            if is_deferred && found.iter().any(|(_, timing)| *timing == Timing::NotDeferrable) {
+            if is_deferred
+                && (is_trigger || found.iter().any(|(_, timing)| *timing == Timing::NotDeferrable))
+            {
                 return Err(Error::new(
                     "42809",
                     format!("constraint \"{name}\" is not deferrable"),
@@ -113,6 +120,13 @@ pub fn set_constraints<'a>(
         };
         check(ctx, due).await
     })
+}
+
+/// Returns whether a table has a trigger of a name that fires as a constraint trigger does. The catalog
+/// does not tell the two apart.
+pub fn has_constraint_trigger(table: &model::TableSchema, name: &str) -> bool {
+    let mut triggers = table.definition().into_iter().flat_map(|table| &table.triggers);
+    triggers.any(|one| one.name == name && !one.is_before && !one.is_for_statement)
 }
 
 fn constraints_named(

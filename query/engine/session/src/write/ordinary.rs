@@ -408,9 +408,9 @@ pub async fn set_constraints(
     let mut found = Vec::with_capacity(names.len());
     for name in names {
         let has_it = |table: &Arc<TableSchema>| {
-            table.ordinary().is_some_and(|table| {
-                table.foreign_keys.iter().any(|key| *name == [key.name.as_str()])
-            })
+            let [name] = name.as_slice() else { return false };
+            let mut keys = table.definition().into_iter().flat_map(|table| &table.foreign_keys);
+            keys.any(|key| key.name == *name) || writer::has_constraint_trigger(table, name)
         };
         let searched = session.databases_searched(name).into_iter().map(|one| one.id);
         let mut searched = [DatabaseId::TEMPORARY].into_iter().chain(searched);
