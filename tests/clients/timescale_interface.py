@@ -323,8 +323,61 @@ class Interface(WithApplication):
         self.check([
             (create("BEFORE", ""), "42601"), (create("AFTER", "INITIALLY DEFERRED"), "0A000"),
             (create("AFTER", "NOT DEFERRABLE INITIALLY IMMEDIATE"), None), (insert, "P0001"),
+            ("BEGIN; SET CONSTRAINTS t IMMEDIATE", None), ("SET CONSTRAINTS t DEFERRED", "42809"), ("ROLLBACK", None),
             ("ALTER TABLE m DISABLE TRIGGER t", None), (insert, None), ("ALTER TABLE m ENABLE ALWAYS TRIGGER t", None), (insert, "P0001"),
         ])
+
+    def test_a_function_of_a_user_comes_before_one_that_postgresql_lacks(self):
+        self.app.execute(f"""{READINGS}; CREATE VIEW older AS SELECT nvl(id, 0) FROM m; ALTER TABLE plain ADD d int DEFAULT nvl(1, 0);
+            CREATE MATERIALIZED VIEW ends WITH (tsdb.continuous) AS SELECT time_bucket('1 day', at), last(id, at) FROM m GROUP BY 1;
+            SELECT drop_chunks('m', now()); INSERT INTO m VALUES ('2021-01-01Z', 1)""")
+        create = "CREATE FUNCTION {} RETURNS int LANGUAGE sql AS 'SELECT 7'".format
+        self.check([("SELECT nvl(id, 0) FROM m", [(1,)])])
+        self.check_notices([*((create(one), "^$") for one in ("low()", "median(int)", "nvl(int, int)", "last(int[])")), (create("abs(int)"), "comes first")])
+        self.check([
+            ("SELECT nvl(id, 0) FROM m", [(7,)]),
+            ("SELECT low(), median(1), last(ARRAY[1]), abs(1), pg_catalog.nvl(1, 0), * FROM low()", [(7, 7, 7, 1, 1, 7)]),
+            ("CREATE VIEW newer AS SELECT nvl(1, 0), last(id, at) FROM m", None),
+            ("SELECT * FROM older, newer", [(1, 7, 1)]),
+            ("SELECT last FROM ends", [(1,), (1,)]),
+            ("INSERT INTO plain VALUES (1) RETURNING d", [(1,)]),
+            ("DROP FUNCTION nvl CASCADE", None), ("TABLE older", [(1,)]), ("TABLE newer", "42P01"),
+        ])
+
+    def test_views_defaults_triggers_and_grants_follow_a_renamed_function(self):
+        self.app.execute(f"""{READINGS}; CREATE FUNCTION f(int) RETURNS int LANGUAGE sql AS 'SELECT 1'; REVOKE ALL ON FUNCTION f FROM PUBLIC;
+            CREATE FUNCTION f(date) RETURNS int LANGUAGE sql AS 'SELECT 2'; ALTER TABLE plain ALTER n SET DEFAULT f(0);
+            CREATE VIEW one AS SELECT f(0); CREATE VIEW other AS SELECT f(current_date); CREATE VIEW mixed AS SELECT f(0) + f(current_date) AS n;
+            CREATE FUNCTION veto() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$;
+            CREATE TRIGGER t AFTER INSERT ON m FOR EACH ROW EXECUTE FUNCTION veto()""")
+        rename = "ALTER FUNCTION {} RENAME TO {}".format
+        self.assertEqual(outcome(self.guest, rename("veto", "mine")), "42501")
+        self.check([
+            (rename("f(int)", "f"), "42723"), (rename("f(int)", "g"), "2BP01"), ("DROP VIEW mixed", None), (rename("f(int)", "g"), None),
+            ("SELECT g(0), one.f, other.f FROM one, other", [(1, 1, 2)]), ("SELECT f(0)", "42883"), ("DROP FUNCTION g", "2BP01"),
+            ("INSERT INTO plain DEFAULT VALUES RETURNING n", [(1,)]),
+            (rename("veto", "forbid"), None), ("INSERT INTO m VALUES (now())", "P0001"),
+        ])
+        self.assertEqual(outcome(self.guest, "SELECT g(0)"), "42501")
+
+    def test_an_aggregate_counts_reloaded_chunks_once_and_tells_of_removed_rows(self):
+        self.app.execute(f"""{READINGS}; CREATE MATERIALIZED VIEW daily WITH (tsdb.continuous) AS SELECT time_bucket('1 day', at), count(*) FROM m GROUP BY 1;
+            SELECT drop_chunks('m', now())""")
+        self.check_notices([("INSERT INTO m VALUES ('2020-01-01Z', 1)", "leaves out late rows"), ("INSERT INTO m VALUES ('2019-01-01Z', 1)", "^$")])
+        self.check([("SELECT count FROM daily", [(1,), (1,)])])
+        delete = "DELETE FROM m WHERE at < '2019-06-01Z'"
+        self.check_notices([(delete, "lose these rows"), (delete, "^$"), ("TRUNCATE m", "lose these rows"), ("TRUNCATE plain", "^$")])
+        self.app.execute("ALTER MATERIALIZED VIEW daily SET (late_rows = 'merge')")
+        self.check([("INSERT INTO m VALUES ('2020-01-01Z', 1)", None), ("SELECT count FROM daily", [(2,)])])
+
+    def test_gap_filling_finds_its_bounds_within_boolean_expressions(self):
+        query = "SELECT time_bucket_gapfill(2, n) FROM (VALUES (4), (99)) AS v (n) WHERE ({}) AND n < 7 GROUP BY 1 ORDER BY 1".format
+        starts = "(n >= 2) = true", "false = (n < 2)", "(n < 2) <> true", "(n >= 2) IS TRUE", "NOT (n < 2 OR n > 50)", "n >= 2 OR 1 = 0", "CASE WHEN 1 = 0 THEN n > 3 ELSE n >= 2 END"
+        self.check([(query(start), [(2,), (4,), (6,)]) for start in starts])
+        self.check([(query(none), "22023") for none in ("(n >= 2) = false", "n >= 2 OR 1 = 1", "NOT (n < 2 AND n > 0)")])
+        for start in 2, 4, 0:
+            rows = self.app.execute(query("%(n)s::int IS NULL OR n >= %(n)s"), {"n": start}, prepare=True).fetchall()
+            self.assertEqual(rows, list(zip(range(start, 7, 2))))
 
     def test_a_partitioning_function_must_exist_and_give_a_hash(self):
         self.app.execute(f"""{READINGS}; CREATE FUNCTION spelled(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1::text';

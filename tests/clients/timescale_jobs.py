@@ -79,6 +79,7 @@ class InPostgresMode(WithApplication):
         self.admin.execute(f"ALTER SCHEMA a RENAME TO b; SELECT alter_job({job}, config => '{{}}'); CALL run_job({job})")
         for name in "run", "checks":
             self.assertEqual(outcome(self.admin, f"ALTER PROCEDURE b.{name} SET SCHEMA public"), "55006")
+            self.assertEqual(outcome(self.admin, f"ALTER PROCEDURE b.{name} RENAME TO other"), "55006")
 
     def test_pg_dump_carries_a_job_that_waits_for_the_end_of_its_restore(self):
         self.app.execute(f"""{NOTES}; SELECT add_job('jot', '1 second', '{{"note": "*/"}}', '2100-01-01Z', fixed_schedule => false)""")

@@ -144,10 +144,9 @@ async fn check_types(session: &Arc<Session>, database: &Database, new: &Routine)
     Ok(())
 }
 
-fn warn_if_hidden(session: &Session, database: &Database, new: &Routine) {
-    let is_built_in = typing::has_function(&new.name)
-        || session.database().template().scalar_functions().contains_key(&new.name);
-    if is_built_in && !new.is_procedure {
+/// Warns if only a call with its schema reaches a function.
+pub fn warn_if_hidden(session: &Session, database: &Database, new: &Routine) {
+    if planning::binding::is_hidden_function(session, &new.name) && !new.is_procedure {
         let message = format!(
             "the built-in function {0} comes first: call this one as {1}.{0}",
             new.name, database.name

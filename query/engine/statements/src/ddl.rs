@@ -8,7 +8,7 @@ pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;
 mod indexed_series;
-mod names;
+pub(crate) mod names;
 pub(crate) mod ordinary;
 pub(crate) mod partitions;
 pub(crate) mod replacement;

@@ -15,6 +15,7 @@ use model::ordinary::ColumnType;
 use model::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, DUPLICATE_OBJECT, UNDEFINED_OBJECT};
 use runtime::access::Need;
 use session::Session;
+use session::planning::binding::is_hidden_function;
 use session::state::notice::Notice;
 use sql::statement::ordinary::{
     ColumnAction, CreateTable, NewColumn, TableAction, WrittenType, is_series_geometry,
@@ -98,11 +99,13 @@ pub(crate) fn update(session: &Session, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Names the schema in the calls that tables and views make of an analytic function, before
+/// Names the schema in the calls that tables and views make of a function of ours, before
 /// a user's function takes its name.
 pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
+    let is_registered = analyzer::is_built_in(session.database().template(), name);
     let is_hidden =
-        analyzer::is_analytic(name) && !analyzer::is_built_in(session.database().template(), name);
+        (is_registered || analyzer::is_analytic(name)) && !is_hidden_function(session, name);
+    let schema = if is_registered { sql::parser::PG_CATALOG } else { geography::SCHEMA };
     let (catalog, mut commands) = (session.catalog(), Vec::new());
     let definitions = catalog.definitions(session.identity().tenant);
     for dependent in definitions.filter(|one| is_hidden && matches!(one, Dependent::Relation(_))) {
@@ -110,7 +113,7 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
             let is_built_in = kind == NameKind::Function
                 && (path == [name] || path == ["public", name])
                 && uses::resolve(&catalog, dependent, kind, path).is_empty();
-            is_built_in.then(|| vec![geography::SCHEMA.to_owned(), name.to_owned()])
+            is_built_in.then(|| vec![schema.to_owned(), name.to_owned()])
         };
         commands.extend(uses::rewrite(&catalog, dependent, &|one| {
             names::renamed(&one.form, &one.text, &qualified)

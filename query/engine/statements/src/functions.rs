@@ -389,6 +389,9 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             }))
             .await
         }
+        RoutineStatement::Rename(function, name) => {
+            Box::pin(crate::ddl::names::rename_function(session, function, name)).await
+        }
         RoutineStatement::Owner(function) => define::find(session, function).map(drop),
         RoutineStatement::Create { name, routine, may_replace, noted_jobs, dotted_names } => {
             define::check_namesakes(session, name, routine, dotted_names)?;

@@ -19,7 +19,7 @@ mod named_arguments;
 mod numerics;
 mod overloads;
 mod postgresql;
-mod routines;
+pub(crate) mod routines;
 pub(crate) mod sets;
 mod signals;
 mod text_search;

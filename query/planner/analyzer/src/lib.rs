@@ -32,6 +32,7 @@ mod templates;
 mod typed;
 
 pub use calls::analytics::has_function as is_analytic;
+pub use calls::routines::yields_to_users;
 pub use calls::sets::returns_set;
 pub use catalog::{Callable, Catalog, Mention, PlannedView, Relation, Resolved, TimeSteps, View};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};

@@ -73,7 +73,7 @@ pub fn renamed(form: &TextForm, text: &str, rename: Rename<'_>) -> Result<String
                 return edited(form, text, &|query| rename_in(query, rename));
             }
             TextForm::Table => rename(NameKind::Table, &[own]).and(None),
-            TextForm::Function => rename(NameKind::Callback, &[own]).and(None),
+            TextForm::Function => rename(NameKind::Callback, &[own]).and_then(|mut new| new.pop()),
             TextForm::DatabaseOfFunction(name) => rename(NameKind::Callback, &[own, name.clone()])
                 .and_then(|new| new.into_iter().next()),
             TextForm::DatabaseOfType(name) => {

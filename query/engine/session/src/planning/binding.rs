@@ -93,11 +93,17 @@ pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result
     }
 }
 
+/// Returns whether a bare name means a built-in function, whatever functions users have.
+pub fn is_hidden_function(session: &Session, name: &str) -> bool {
+    analyzer::is_built_in(session.database().template(), name)
+        && !(session.is_postgres_mode() && analyzer::yields_to_users(name))
+}
+
 fn bind_function(session: &Session, name: &mut ast::ObjectName) -> Result<()> {
     let path = parts(name)?;
     let found = session.routines_named(&path);
     let ([bare], Some((database, _))) = (path.as_slice(), found.first()) else { return Ok(()) };
-    if analyzer::is_built_in(session.database().template(), bare) {
+    if is_hidden_function(session, bare) {
         return Ok(());
     }
     if found.iter().any(|(other, _)| other.id != database.id) {

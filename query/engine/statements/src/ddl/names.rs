@@ -1,4 +1,4 @@
-//! SET SCHEMA, and other names for databases and enums. The texts that name the object follow it.
+//! SET SCHEMA, and other names for databases, enums and functions. The texts that name the object follow it.
 //!
 //! Invariant: they do so in the same transaction, which fails if one would mean something else afterwards.
 
@@ -15,6 +15,7 @@ use meta::{
     Catalog, Command, Database, DatabaseChange, Dependent, Formats, Securable, Used, UsesCommand,
     ViewChange,
 };
+use model::routine::Routine;
 use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -50,6 +51,40 @@ pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> 
         })?);
     }
     session.submit_all(commands).await
+}
+
+/// Runs ALTER FUNCTION … RENAME TO, in the open transaction. The function keeps its number, and so its grants.
+pub(crate) async fn rename_function(
+    session: &Session,
+    function: &Signature,
+    name: &str,
+) -> Result<()> {
+    let (database, old) = routines::define::find(session, function)?;
+    session.check(Need::Create(database.id))?;
+    require_formats(session, Formats::USES, "the renaming of a function").await?;
+    jobs::check_movable(&session.catalog(), &database, &old)?;
+    if database.routines.iter().any(|it| it.name == name && it.input_types() == old.input_types()) {
+        let message = format!("function \"{name}\" already exists with same argument types");
+        return Err(Error::new(routines::DUPLICATE_FUNCTION, message).hint("choose another name"));
+    }
+    for name in [&old.name, name] {
+        Box::pin(keep_overloads(session, &database, name)).await?;
+    }
+    if database.id != DatabaseId::TEMPORARY {
+        Box::pin(crate::extensions::keep_calls(session, name)).await?;
+    }
+    let followers = Followers::of(session, vec![Used::Function(database.id, old.number)]).await?;
+    let new = Routine { name: name.to_owned(), ..old.clone() };
+    routines::define::warn_if_hidden(session, &database, &new);
+    let define = |old: Option<&Routine>| Command::DefineRoutine {
+        database: database.id,
+        old: old.cloned().map(Box::new),
+        new: Some(Box::new(new.clone())),
+    };
+    jobs::check_definable(session, &define(None))?;
+    // The catalog checks only the name that a command finds, so the second one checks the new name.
+    session.submit_all(vec![define(Some(&old)), define(Some(&new))]).await?;
+    followers.follow(session, &database.name, Some(name)).await
 }
 
 /// Runs ALTER … SET SCHEMA.
@@ -149,7 +184,16 @@ impl Followers {
                     .map(|id| successor(Dependent::Relation(id)))
                     .collect()
             };
-            if has_lost || read(before) != read(&now) || (before.is_complete && !now.is_complete) {
+            // A text may call several overloads by the name that only one of them loses.
+            let has_lost_call = name.is_some()
+                && before.uses.objects.iter().any(|used| {
+                    matches!(used.1, Used::Function(..)) && !now.uses.objects.contains(used)
+                });
+            if has_lost
+                || has_lost_call
+                || read(before) != read(&now)
+                || (before.is_complete && !now.is_complete)
+            {
                 let name = self.before.describe_part(*old, &meta::Part::Whole).unwrap_or_default();
                 let message = format!("{name} cannot follow, because its names would mean others");
                 return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)

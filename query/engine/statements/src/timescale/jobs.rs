@@ -389,7 +389,7 @@ pub(crate) fn reassigned(session: &Session, from: &[UserId], to: UserId) -> Vec<
         .collect()
 }
 
-/// Refuses to move a routine that a job knows by its name.
+/// Refuses to move or rename a routine that a job knows by its name.
 pub(crate) fn check_movable(catalog: &Catalog, from: &Database, routine: &Routine) -> Result<()> {
     let (work, inputs) = (JobWork::Routine(routine.name.clone()), routine.input_types());
     let check = Some([from.name.clone(), routine.name.clone()]);
@@ -399,7 +399,8 @@ pub(crate) fn check_movable(catalog: &Catalog, from: &Database, routine: &Routin
         false => inputs == CHECK_INPUTS && job.settings.check == check,
     });
     let Some((_, job)) = found else { return Ok(()) };
-    let message = format!("cannot move {} because job {} calls it", routine.name, job.number());
+    let message =
+        format!("cannot move or rename {} because job {} calls it", routine.name, job.number());
     Err(Error::new(sqlstate::OBJECT_IN_USE, message)
         .hint("call delete_job first, and add_job afterwards"))
 }

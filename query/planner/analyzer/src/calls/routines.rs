@@ -27,6 +27,10 @@ use crate::query::{Rows, project};
 use crate::scope::{Clause, Level};
 use crate::typed::Typed;
 
+/// The functions that PostgreSQL has as syntax, and those that the server writes or looks for by name.
+const RESERVED: &str = "coalesce current_date current_time current_timestamp greatest grouping least \
+    nullif row trim arrow_cast get_field make_array named_struct struct time_bucket time_bucket_gapfill";
+
 /// An argument, with its name if one is written.
 type Given = (Option<String>, Typed);
 
@@ -38,6 +42,13 @@ struct Fit {
     /// The function without polymorphic types.
     typed: Routine,
     given: Vec<Given>,
+}
+
+/// Returns whether a user's function comes before the built-in one of its name in PostgreSQL mode.
+pub fn yields_to_users(name: &str) -> bool {
+    !(typing::has_function(name)
+        || name.starts_with("__")
+        || RESERVED.split(' ').any(|reserved| reserved == name))
 }
 
 impl Analyzer<'_> {
@@ -183,8 +194,8 @@ impl Analyzer<'_> {
         Ok(Rows { plan, columns }.into_relation())
     }
 
-    /// Chooses among the users' functions of a name that no built-in function has. If none fits, the
-    /// name may be that of an analytic function, or of a management function of TimescaleDB.
+    /// Chooses among the users' functions of a name that no built-in function hides. If none fits, the
+    /// name may be that of a built-in function, or of a management function of TimescaleDB.
     fn routine(
         &mut self,
         name: &ast::ObjectName,
@@ -194,16 +205,24 @@ impl Analyzer<'_> {
         let mut path = parts(name)?;
         let is_call = path.len() > 1 && path[0] == CALLED;
         path.drain(..usize::from(is_call));
-        if self.context.arguments.is_some()
-            || matches!(path.as_slice(), [name] if !is_call && crate::is_built_in(self.state, name))
-        {
+        let is_built_in =
+            matches!(path.as_slice(), [name] if !is_call && crate::is_built_in(self.state, name));
+        // A view names the schema of each user's function, so its bare names mean no reader's.
+        let yields = || {
+            self.catalog.is_postgres_mode() && self.is_in_own_text() && yields_to_users(&path[0])
+        };
+        if self.context.arguments.is_some() || (is_built_in && !yields()) {
             return Ok(None);
         }
         let candidates = self.candidates(&path, is_in_from);
         let declared = path.last().and_then(|last| Declared::of_call(last, list));
+        let declared = declared.filter(|_| !is_built_in);
         if !candidates.is_empty() || (is_call && declared.is_none()) {
-            let is_analytic = path.last().is_some_and(|last| super::analytics::has_function(last));
-            let has_other = declared.is_some() || (is_analytic && !is_call);
+            let is_ours = |name: &String| {
+                super::analytics::has_function(name) || super::extensions::has_function(name)
+            };
+            let has_other =
+                declared.is_some() || is_built_in || (path.last().is_some_and(is_ours) && !is_call);
             match self.fitting_call(&path, candidates, list, is_call) {
                 Err(error) if has_other && error.sqlstate == UNDEFINED_FUNCTION => {}
                 fit => return self.chosen_call(fit?, name, list, is_in_from).map(Some),

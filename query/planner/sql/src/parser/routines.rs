@@ -131,6 +131,9 @@ fn alter(p: &mut Parser<'_>) -> Parsed<RoutineStatement> {
     if take_all(p, &["OWNER", "TO"]) {
         return name(p).map(|_| RoutineStatement::Owner(function));
     }
+    if take_all(p, &["RENAME", "TO"]) {
+        return name(p).map(|new| RoutineStatement::Rename(function, new));
+    }
     let options: Vec<_> = std::iter::from_fn(|| option(p).transpose()).collect::<Parsed<_>>()?;
     if options.is_empty() {
         return Err(refused("this ALTER FUNCTION", "use CREATE OR REPLACE FUNCTION"));

@@ -68,6 +68,8 @@ pub enum RoutineStatement {
     },
     /// ALTER FUNCTION … OWNER TO, which changes nothing.
     Owner(Signature),
+    /// ALTER FUNCTION … RENAME TO.
+    Rename(Signature, String),
     Extension(ExtensionChange),
     /// ALTER EXTENSION … UPDATE, which changes nothing.
     UpdateExtension(String),
@@ -159,7 +161,7 @@ impl RoutineStatement {
             Self::Create { routine, .. } if routine.is_procedure => "CREATE PROCEDURE",
             Self::Create { .. } => "CREATE FUNCTION",
             Self::Drop { tag, .. } => tag,
-            Self::Owner(_) | Self::Alter(..) => "ALTER FUNCTION",
+            Self::Owner(_) | Self::Alter(..) | Self::Rename(..) => "ALTER FUNCTION",
             Self::Extension(change) if change.is_created => "CREATE EXTENSION",
             Self::UpdateExtension(_) => "ALTER EXTENSION",
             Self::Extension(_) => "DROP EXTENSION",
@@ -173,6 +175,7 @@ impl RoutineStatement {
             Self::Create { name, .. }
             | Self::Call { name, .. }
             | Self::Alter(Signature { name, .. }, _)
+            | Self::Rename(Signature { name, .. }, _)
             | Self::Owner(Signature { name, .. }) => dotted(name),
             Self::Drop { functions, .. } => {
                 functions.iter().map(|one| dotted(&one.name)).collect::<Vec<_>>().join(", ")
