@@ -3,7 +3,8 @@
     timescale_live.py CNOSDB_BINARY postgresql://SUPERUSER@HOST:PORT/DATABASE ROWS [SEED]
 
 The server needs `wal_level = logical`, and no password. The test creates a database and a role beside the named one, and
-drops them. The scheduler there runs the jobs throughout. None may fail, and every table and aggregate must end up equal.
+drops them. The scheduler there runs the jobs throughout, but no others while retention drops chunks. None may fail, and
+every table and aggregate must end up equal.
 """
 
 import collections
@@ -86,10 +87,10 @@ def create(old, name, rows_count):
         old.execute(statement)
     old.execute("CREATE PUBLICATION cnosdb FOR ALL TABLES WITH (publish_via_partition_root)")
     every = f"schedule_interval => interval '{max(2, rows_count // 1_000_000)} s'"
-    for relation, days in *((table, KEPT_DAYS) for table in TABLES), ("hourly", 33):
+    kept_days = dict.fromkeys(TABLES, KEPT_DAYS) | {"hourly": 33}
+    for relation, days in kept_days.items():
         old.execute(f"SELECT add_retention_policy('{relation}', {span(relation, days)}, {every})")
-    # Compression fails for a chunk that is dropped under it.
-    wait_for_jobs(old, "-infinity")
+    expire(old, kept_days)
     for table in TABLES:
         old.execute(f"SELECT add_compression_policy('{table}', {span(table, 8 if table == 'keyed' else 2)}, {every})")
     for view in AGGREGATES:
@@ -100,9 +101,9 @@ def create(old, name, rows_count):
     tell(f"TimescaleDB has {rows_of(old)} rows")
 
 
-def wait_for_jobs(db, since=None):
-    """Waits until the scheduler has ended a run of each job that began after some time, by default after now."""
-    since, waiting = since or db.execute("SELECT now()::text").fetchone()[0], set(texts(db, "SELECT job_id FROM timescaledb_information.jobs WHERE job_id >= 1000"))
+def wait_for_jobs(db, since=None, chosen="true"):
+    """Waits until the scheduler has ended a run of each chosen job that began after some time, by default after now."""
+    since, waiting = since or db.execute("SELECT now()::text").fetchone()[0], set(texts(db, f"SELECT job_id FROM timescaledb_information.jobs WHERE job_id >= 1000 AND {chosen}"))
 
     def is_done():
         assert not (failures := failures_of(db)), failures
@@ -114,13 +115,41 @@ def wait_for_jobs(db, since=None):
 
 def failures_of(db):
     errors = db.execute("SELECT job_id, proc_name, sqlerrcode, err_message FROM timescaledb_information.job_errors WHERE sqlerrcode IS NOT NULL").fetchall()
+    for job, routine, code, message in errors:
+        # The message ends with its detail, which has only the OIDs of locked relations.
+        names = db.execute("SELECT oid, oid::regclass::text FROM pg_class WHERE strpos(%s, 'relation ' || oid || ' ') > 0", [message]).fetchall()
+        tell(f"job {job} ({routine}) has failed with {code}: {message}\nof these relations, there remain: {names}")
     return errors or db.execute(f"SELECT job_id, total_failures FROM {JOBS} AND total_failures > 0").fetchall()
 
 
-def shorten(old, policy, member, table, days):
+def expire(old, kept_days):
+    """Has the scheduler drop chunks while its other jobs wait. The writer and CnosDB go on.
+
+    A drop and a refresh lock a chunk and its compressed rows in opposite orders, and compression fails for a dropped chunk.
+    """
+    retention = "proc_name = 'policy_retention'"
+    others = f"{JOBS} AND job_id IN (SELECT job_id FROM timescaledb_information.jobs WHERE NOT {retention})"
+    is_due = "next_start < now() + interval '12 hours'"
+
+    def are_postponed():
+        # `scheduled => false` would end a running job. A round of retention shows that the scheduler has read the change.
+        old.execute(f"SELECT alter_job(job_id, next_start => now() + interval '1 day') FROM {others} AND {is_due}")
+        wait_for_jobs(old, chosen=retention)
+        return not texts(old, f"SELECT 1 FROM {others} AND ({is_due} OR last_successful_finish < last_run_started_at)")
+
+    until(are_postponed, WAIT_SECONDS)
+    # With a day more, no further chunk becomes due during the test.
+    for spare_days in 0, 1:
+        for relation, days in kept_days.items():
+            set_age(old, "policy_retention", "drop_after", relation, days + spare_days)
+        wait_for_jobs(old, chosen=retention)
+    old.execute(f"SELECT alter_job(job_id, next_start => now()) FROM {others}")
+
+
+def set_age(old, policy, member, table, days):
     age = span(table, days) if table == "counted" else f"'{days} days'::text"
-    old.execute(f"""SELECT alter_job(job_id, config => config || jsonb_build_object('{member}', {age}))
-        FROM timescaledb_information.jobs WHERE proc_name = '{policy}' AND hypertable_name = '{table}'""")
+    assert old.execute(f"""SELECT alter_job(job_id, config => config || jsonb_build_object('{member}', {age}))
+        FROM timescaledb_information.jobs WHERE proc_name = '{policy}' AND hypertable_name = '{table}'""").rowcount == 1
 
 
 def span(relation, days):
@@ -158,11 +187,10 @@ def move(old, url, name, source):
                 node.stop()
             node.start()
             tell("CnosDB was killed")
-            shorten(old, "policy_compression", "compress_after", "keyed", 2)
+            set_age(old, "policy_compression", "compress_after", "keyed", 2)
             subprocess.run(command(), check=True)
             tell("the copy has caught up")
-            for table in TABLES:
-                shorten(old, "policy_retention", "drop_after", table, 29)
+            expire(old, dict.fromkeys(TABLES, 29))
             large.extend(LARGE_CHANGES)
             wanted_count = len(done) + 200
             until(lambda: writer.done() or (len(done) > wanted_count and not large), WAIT_SECONDS)
