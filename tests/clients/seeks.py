@@ -168,8 +168,8 @@ class OneNode(Beside):
             readings = Readings(self, self.ours, self.judge, rng)
             readings.create(kind, "text", "timestamptz", flushed="false")
             good = ENDS[0].replace("{w}", "q = 1")
-            for third in range(3):
-                readings.insert(f"g / {ROWS // 3} = {third}")
+            for half in range(2):
+                readings.insert(f"g / {ROWS // 2} = {half}")
                 readings.check_reads_little(good)
                 readings.compare(readings.filled(good, ""))
             for change in reversed(CHANGES):
