@@ -69,6 +69,15 @@ async fn a_limit_above_a_join_takes_no_rows_from_what_is_joined() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn explain_analyze_ends_although_a_stage_was_not_needed() {
+    let (_nodes, client) = with_rows().await;
+    let setup = "CREATE TABLE odd (x int PRIMARY KEY); INSERT INTO odd VALUES (1); SET statement_timeout = '60s'";
+    client.batch_execute(setup).await.unwrap();
+    let plan = plan(&client, "SELECT * FROM odd, m WHERE x % 2 = 0 AND n % 3 = 1").await;
+    assert!(plan.contains("a stage was not needed"), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_few_rows_are_fetched_without_stages() {
     let (_nodes, client) = with_rows().await;
     let few = "CREATE TABLE few (v DOUBLE, TAGS(host));

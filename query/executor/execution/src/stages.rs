@@ -8,6 +8,7 @@
 //! | `shuffle`    | aggregates and joins that query nodes share                  |
 //! | `estimates`  | whether that pays                                            |
 //! | `round_trip` | whether a plan would arrive unchanged                        |
+//! | `analyze`    | `EXPLAIN ANALYZE` of such a plan                             |
 //! | `codec`      | a scan on its way                                            |
 //! | `worker`     | what this node does for the stages of others                 |
 //!
@@ -16,6 +17,7 @@
 //! rows, for a scan reads any vnode from anywhere; so a query whose stage fails before its first row is
 //! done once more without them.
 
+mod analyze;
 mod chain;
 mod codec;
 mod cut;
@@ -278,6 +280,11 @@ pub async fn finished(
     plan: Arc<dyn ExecutionPlan>,
     state: &mut SessionState,
 ) -> Result<Arc<dyn ExecutionPlan>> {
+    let plan = crate::widening::attempt_early(plan, &state.task_ctx()).await?;
+    if !has_stages(&plan)? {
+        return Ok(plan);
+    }
+    let analyze = plan.downcast_ref::<AnalyzeExec>();
     let mut config = state.config().clone();
     let mut headers =
         config.get_extension::<StageHeaders>().map(|own| own.0.clone()).unwrap_or_default();
@@ -289,15 +296,21 @@ pub async fn finished(
             config.with_distributed_worker_connection_buffer_budget_bytes(SHUFFLE_BUFFER_BYTES)?;
     }
     // What was read where is told by EXPLAIN ANALYZE alone: to wait for it takes time.
-    config = config.with_distributed_metrics_collection(plan.is::<AnalyzeExec>())?;
+    config = config.with_distributed_metrics_collection(analyze.is_some())?;
     *state.config_mut() = config.with_distributed_passthrough_headers(headers)?;
     let mut builder = SessionStateBuilder::new()
         .with_config(SessionConfig::new())
-        .with_query_planner(Arc::new(Planned(plan)))
+        .with_query_planner(Arc::new(Planned(Arc::clone(
+            analyze.map_or(&plan, AnalyzeExec::input),
+        ))))
         .with_distributed_planner();
     let planner = builder.query_planner().take();
     let planner = planner.ok_or_else(|| Error::internal("a planner was just set"))?;
-    planner.create_physical_plan(&LogicalPlan::default(), state).await
+    let distributed = planner.create_physical_plan(&LogicalPlan::default(), state).await?;
+    match analyze {
+        Some(analyze) => analyze::analyzed(analyze, distributed),
+        None => Ok(distributed),
+    }
 }
 
 /// Gives a plan that is there already.

@@ -28,6 +28,7 @@ use datafusion::physical_plan::{
 };
 use expressions::functions::stored::to_stored;
 use expressions::walk::Walk;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
 use model::schema::time_type;
@@ -58,7 +59,7 @@ pub fn widen_scans(
         let is_worth = |first: FirstByTime<'_>| !first.scan.is_small();
         Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
             true => Transformed::new(
-                Arc::new(WideningExec { input: node, uncut: None }) as _,
+                Arc::new(WideningExec { input: node, attempts: Attempts::OfInput }) as _,
                 true,
                 TreeNodeRecursion::Jump,
             ),
@@ -185,14 +186,51 @@ fn is_volatile(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
 #[derive(Debug)]
 pub(crate) struct WideningExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The input before it was cut into stages, which can run only once. The attempts run this.
-    uncut: Option<Arc<dyn ExecutionPlan>>,
+    attempts: Attempts,
 }
 
-impl WideningExec {
-    fn plan_of_attempts(&self) -> &Arc<dyn ExecutionPlan> {
-        self.uncut.as_ref().unwrap_or(&self.input)
-    }
+#[derive(Clone, Debug)]
+enum Attempts {
+    OfInput,
+    /// Of the input before it was cut into stages, which can run only once.
+    OfUncut(Arc<dyn ExecutionPlan>),
+    /// One has given these rows.
+    Done(Vec<RecordBatch>),
+}
+
+/// Makes the attempts above stages, and takes out the stages that are then needless, before any is sent.
+pub(crate) fn attempt_early(
+    plan: Arc<dyn ExecutionPlan>,
+    context: &Arc<TaskContext>,
+) -> BoxFuture<'_, Result<Arc<dyn ExecutionPlan>>> {
+    Box::pin(async move {
+        let mut answered = Vec::new();
+        plan.apply(|node| {
+            if let Some(WideningExec { attempts: Attempts::OfUncut(uncut), .. }) =
+                node.downcast_ref()
+            {
+                answered.push((Arc::clone(uncut), None));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        for (uncut, rows) in &mut answered {
+            *rows = within_a_range(uncut, context).await.ok().flatten();
+        }
+        let mut answered = answered.into_iter();
+        let replace = |node: Arc<dyn ExecutionPlan>| {
+            let Some(WideningExec { input, attempts: Attempts::OfUncut(_) }) = node.downcast_ref()
+            else {
+                return Ok(Transformed::no(node));
+            };
+            Ok(Transformed::yes(match answered.next() {
+                Some((input, Some(rows))) => {
+                    Arc::new(WideningExec { input, attempts: Attempts::Done(rows) })
+                }
+                _ => Arc::clone(input),
+            }))
+        };
+        plan.transform_down(replace).data()
+    })
 }
 
 /// Returns the rows of a plan, if a part of the times is enough for them.
@@ -238,7 +276,7 @@ fn count_from(batches: &[RecordBatch], key: usize, min: i64) -> Result<usize> {
 impl DisplayAs for WideningExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name())?;
-        match FirstByTime::of(self.plan_of_attempts()).and_then(|first| first.top_times) {
+        match FirstByTime::of(&self.input).and_then(|first| first.top_times) {
             Some(wanted) => write!(f, ": top_times={}", wanted.count),
             None => Ok(()),
         }
@@ -275,8 +313,11 @@ impl ExecutionPlan for WideningExec {
         _: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let input = only(children)?;
-        let uncut = has_stages(&input)?.then(|| Arc::clone(self.plan_of_attempts()));
-        Ok(Arc::new(Self { input, uncut }))
+        let attempts = match &self.attempts {
+            Attempts::OfInput if has_stages(&input)? => Attempts::OfUncut(Arc::clone(&self.input)),
+            other => other.clone(),
+        };
+        Ok(Arc::new(Self { input, attempts }))
     }
 
     fn with_new_children(
@@ -291,9 +332,14 @@ impl ExecutionPlan for WideningExec {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let (plan, attempts) = (Arc::clone(&self.input), Arc::clone(self.plan_of_attempts()));
+        let (plan, attempts) = (Arc::clone(&self.input), self.attempts.clone());
         let rows = async move {
-            match within_a_range(&attempts, &context).await {
+            let rows = match attempts {
+                Attempts::OfInput => within_a_range(&plan, &context).await,
+                Attempts::OfUncut(_) => Ok(None),
+                Attempts::Done(rows) => Ok(Some(rows)),
+            };
+            match rows {
                 Ok(Some(batches)) => Ok(stream::iter(batches).map(Ok).boxed()),
                 // An incomplete group may have caused the error. Any other comes again.
                 Ok(None) | Err(_) => plan.execute(partition, context).map(StreamExt::boxed),
