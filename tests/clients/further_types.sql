@@ -182,7 +182,10 @@ CREATE FUNCTION looped(n int) RETURNS SETOF orders LANGUAGE plpgsql AS 'DECLARE 
 SELECT * FROM looped(2)
 CREATE FUNCTION signs() RETURNS TABLE (n int, s sign) LANGUAGE plpgsql AS 'BEGIN RETURN QUERY SELECT 1, c FROM listed; END'
 SELECT * FROM signs()
-DO 'DECLARE r record; s sign := ''A''; BEGIN SELECT * INTO r FROM listed; s := r.c; s := (SELECT c FROM orders WHERE false); END'
+CREATE FUNCTION signed(t text) RETURNS TABLE (n int, s sign) LANGUAGE sql AS 'SELECT 1, t'
+SELECT * FROM signed('a')
+SELECT * FROM signed(NULL)
+DO 'DECLARE r record; s sign := ''A''; BEGIN SELECT * INTO r FROM listed; s := r.c; END'
 DO 'DECLARE r listed%ROWTYPE; BEGIN r.c := ''a''; END'
 CREATE TABLE copied AS SELECT b, c, c::varchar AS bare, k::amount AS made, b + 1 AS more, coalesce(b, b) AS either FROM orders
 SELECT column_name, domain_name FROM information_schema.columns WHERE table_name = 'copied' ORDER BY 1
@@ -192,7 +195,7 @@ UPDATE copied SET c = NULL
 CREATE TEMP TABLE brief AS SELECT few, c FROM listed GROUP BY ROLLUP (few, c)
 UPDATE brief SET few = 10
 DROP TABLE copied, brief
-DROP FUNCTION padded, stripped, looped, signs
+DROP FUNCTION padded, stripped, looped, signs, signed
 DROP VIEW grouped, listed
 
 -- Types of another schema

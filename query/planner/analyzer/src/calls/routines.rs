@@ -143,7 +143,7 @@ impl Analyzer<'_> {
         for ((name, ty), at) in callable.columns.iter().zip(1_i64..) {
             let place = vec![self.copy(&row)?, Typed::literal(at)];
             let text = self.implementation("array_element", place)?;
-            fields.push((name.clone(), self.cast(text, &read_type(ty)?)?));
+            fields.push((name.clone(), self.cast(text, &self.returned_type(ty)?)?));
         }
         let known = fields.iter().map(|(_, value)| value.expr.clone().is_not_null());
         if is_composite
@@ -167,7 +167,7 @@ impl Analyzer<'_> {
     ) -> Result<Option<Rows>> {
         let Some((callable, all)) = self.routine(name, list, true)? else { return Ok(None) };
         let columns = callable.columns.into_iter().map(|(name, ty)| {
-            Ok((if name.is_empty() { own_name.to_owned() } else { name }, read_type(&ty)?))
+            Ok((if name.is_empty() { own_name.to_owned() } else { name }, self.returned_type(&ty)?))
         });
         self.typed_rows(all, &columns.collect::<Result<Vec<_>>>()?).map(Some)
     }

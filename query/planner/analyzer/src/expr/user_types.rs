@@ -99,15 +99,19 @@ impl Analyzer<'_> {
         }
         let Some(domain) = self.user_type_named(written) else { return Ok(None) };
         let Some((column, _)) = domain.domain() else { return Ok(None) };
-        let mut column = column.clone();
-        if let ast::DataType::Custom(name, _) = written
-            && let [.., schema, _] = sql::ast::parts(name)?.as_slice()
-        {
-            column.user_types_mut().for_each(|base| base.database = Some(schema.clone()));
-        }
-        let base = read_type(&column.type_sql())?;
+        let base = base_type(written, column)?;
         let value = self.nested(Nested::Views, |own| cast(own, &base))?;
         self.checked_once(value, &domain).map(Some)
+    }
+
+    /// Returns the type of a column in a function's rows. The function has checked its domain.
+    pub(crate) fn returned_type(&self, name: &str) -> Result<ast::DataType> {
+        let written = read_type(name)?;
+        let own = self.user_type_named(&written).filter(|_| !self.parameters.keeps_casts);
+        match own.as_ref().and_then(UserType::domain) {
+            Some((column, _)) => base_type(&written, column),
+            None => Ok(written),
+        }
     }
 
     /// Checks a value of the base type of a domain, without computing a volatile one twice.
@@ -176,4 +180,15 @@ impl Analyzer<'_> {
         });
         Some(Typed::new(read.ok()?.data, record.ty.clone()))
     }
+}
+
+/// Returns the base type of a written domain, whose value is a column.
+fn base_type(written: &ast::DataType, column: &OrdinaryColumn) -> Result<ast::DataType> {
+    let mut column = column.clone();
+    if let ast::DataType::Custom(name, _) = written
+        && let [.., schema, _] = sql::ast::parts(name)?.as_slice()
+    {
+        column.user_types_mut().for_each(|base| base.database = Some(schema.clone()));
+    }
+    read_type(&column.type_sql())
 }
