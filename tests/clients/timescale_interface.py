@@ -336,11 +336,12 @@ class Interface(WithApplication):
         self.check_notices([*((create(one), "^$") for one in ("low()", "median(int)", "nvl(int, int)", "last(int[])")), (create("abs(int)"), "comes first")])
         self.check([
             ("SELECT nvl(id, 0) FROM m", [(7,)]),
-            ("SELECT low(), median(1), last(ARRAY[1]), abs(1), pg_catalog.nvl(1, 0), * FROM low()", [(7, 7, 7, 1, 1, 7)]),
+            ("SELECT low(), median(1), last(ARRAY[1]), abs(1), pg_extension.nvl(1, 0), * FROM low()", [(7, 7, 7, 1, 1, 7)]),
             ("CREATE VIEW newer AS SELECT nvl(1, 0), last(id, at) FROM m", None),
             ("SELECT * FROM older, newer", [(1, 7, 1)]),
             ("SELECT last FROM ends", [(1,), (1,)]),
             ("INSERT INTO plain VALUES (1) RETURNING d", [(1,)]),
+            ("UPDATE plain SET n = median(n) RETURNING n", [(7,)]), ("CREATE INDEX ON plain (nvl(n, 0))", "0A000"),
             ("DROP FUNCTION nvl CASCADE", None), ("TABLE older", [(1,)]), ("TABLE newer", "42P01"),
         ])
 

@@ -105,7 +105,6 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
     let is_registered = analyzer::is_built_in(session.database().template(), name);
     let is_hidden =
         (is_registered || analyzer::is_analytic(name)) && !is_hidden_function(session, name);
-    let schema = if is_registered { sql::parser::PG_CATALOG } else { geography::SCHEMA };
     let (catalog, mut commands) = (session.catalog(), Vec::new());
     let definitions = catalog.definitions(session.identity().tenant);
     for dependent in definitions.filter(|one| is_hidden && matches!(one, Dependent::Relation(_))) {
@@ -113,7 +112,7 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
             let is_built_in = kind == NameKind::Function
                 && (path == [name] || path == ["public", name])
                 && uses::resolve(&catalog, dependent, kind, path).is_empty();
-            is_built_in.then(|| vec![schema.to_owned(), name.to_owned()])
+            is_built_in.then(|| vec![geography::SCHEMA.to_owned(), name.to_owned()])
         };
         commands.extend(uses::rewrite(&catalog, dependent, &|one| {
             names::renamed(&one.form, &one.text, &qualified)

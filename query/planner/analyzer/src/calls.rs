@@ -94,7 +94,10 @@ pub(crate) fn function_name(name: &ast::ObjectName) -> Result<String> {
         {
             name.clone()
         }
-        [schema, name] if schema == ::geography::SCHEMA && analytics::has_function(name) => {
+        [schema, name]
+            if schema == ::geography::SCHEMA
+                && (analytics::has_function(name) || routines::yields_to_users(name)) =>
+        {
             name.clone()
         }
         path => path.join("."),

@@ -90,6 +90,8 @@ pub struct Scope<'a> {
     pub resolve_type: &'a ResolveType<'a>,
     /// Gives the users' functions of a default their schemas.
     pub bind: &'a dyn Fn(&mut ast::Expr) -> Result<()>,
+    /// Returns whether a call tries a user's function before a built-in one of its name.
+    pub prefers_routine: &'a dyn Fn(&[String]) -> bool,
     /// Refuses a change of a relation, or a new one in a database.
     pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
     /// Refuses a table that the user's foreign keys may not refer to.

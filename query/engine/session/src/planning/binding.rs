@@ -99,6 +99,13 @@ pub fn is_hidden_function(session: &Session, name: &str) -> bool {
         && !(session.is_postgres_mode() && analyzer::yields_to_users(name))
 }
 
+/// Returns whether a call tries a user's function before any built-in one of its name.
+pub fn prefers_routine(session: &Session, name: &[String]) -> bool {
+    session.is_postgres_mode()
+        && name.last().is_some_and(|own| analyzer::yields_to_users(own))
+        && !session.routines_named(name).is_empty()
+}
+
 fn bind_function(session: &Session, name: &mut ast::ObjectName) -> Result<()> {
     let path = parts(name)?;
     let found = session.routines_named(&path);

@@ -62,7 +62,10 @@ impl Session {
     /// Refuses aggregate and window functions outside of subqueries.
     pub(crate) fn refuse_aggregates(&self, node: &impl SyntaxNode, clause: &str) -> Result<()> {
         let aggregates = self.database().template().aggregate_functions();
-        let is_aggregate = |name: &str| aggregates.contains_key(name);
+        let is_aggregate = |name: &str| {
+            aggregates.contains_key(name)
+                && !planning::binding::prefers_routine(self, &[name.to_owned()])
+        };
         visit(node, &mut OfRows { is_aggregate, clause, queries: 0 })
             .break_value()
             .map_or(Ok(()), Err)

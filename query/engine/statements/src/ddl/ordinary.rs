@@ -448,6 +448,7 @@ fn plan_ddl(
             resolve_function: &resolve_function,
             resolve_type: &|name| super::enums::usable_type(session, name),
             bind: &|default| planning::binding::bind_default(session, default),
+            prefers_routine: &|name| planning::binding::prefers_routine(session, name),
             allow: &allow,
             allow_reference: &allow_reference,
         },

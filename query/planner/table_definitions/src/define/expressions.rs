@@ -307,7 +307,8 @@ impl Draft<'_> {
             Expr::Function(function) => {
                 let name = function_name(function);
                 let state = self.scope.state;
-                let scalar = state.scalar_functions().get(&name);
+                let is_own = (self.scope.prefers_routine)(&sql::ast::parts(&function.name)?);
+                let scalar = state.scalar_functions().get(&name).filter(|_| !is_own);
                 let varies = scalar
                     .is_some_and(|one| one.signature().volatility != Volatility::Immutable)
                     || SPELLINGS_OF_STATE.split_whitespace().any(|other| other == name)
@@ -325,7 +326,10 @@ impl Draft<'_> {
                     refused("0A000", "a function of CREATE FUNCTION")
                 } else if function.over.is_some() {
                     refused("42P20", "window functions")
-                } else if scalar.is_none() && state.aggregate_functions().contains_key(&name) {
+                } else if scalar.is_none()
+                    && !is_own
+                    && state.aggregate_functions().contains_key(&name)
+                {
                     refused("42803", "aggregate functions")
                 } else if ["unnest", "generate_series"].contains(&name.as_str()) {
                     refused("0A000", "set-returning functions")
