@@ -342,6 +342,8 @@ class Interface(WithApplication):
             ("SELECT last FROM ends", [(1,), (1,)]),
             ("INSERT INTO plain VALUES (1) RETURNING d", [(1,)]),
             ("UPDATE plain SET n = median(n) RETURNING n", [(7,)]), ("CREATE INDEX ON plain (nvl(n, 0))", "0A000"),
+            ("INSERT INTO plain VALUES (nvl(1, 0)) RETURNING n, nvl(d, 0)", [(7, 7)]),
+            ("DO $$ BEGIN IF nvl(1, 0) <> 7 THEN RAISE 'hidden'; END IF; END $$", None),
             ("DROP FUNCTION nvl CASCADE", None), ("TABLE older", [(1,)]), ("TABLE newer", "42P01"),
         ])
 

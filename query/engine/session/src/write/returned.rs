@@ -22,7 +22,7 @@ use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
 use runtime::database::threads::beside_the_network;
 use sql::ast::{ROW_NUMBER, joined, quoted, select_from_all};
-use sql::visit::{SyntaxNode, visit};
+use sql::visit::{SyntaxNode, visit, visit_expressions};
 use values::error::{Error, Result};
 pub use writer::ChangedRows;
 use writer::Relation;
@@ -115,6 +115,10 @@ pub fn by_formulas(
     params: &[ScalarValue],
     now_ns: i64,
 ) -> Option<Vec<ArrayRef>> {
+    // A formula knows no user's function, and would take a built-in one of its name.
+    if expressions.iter().any(|one| calls_routine(session, one)) {
+        return None;
+    }
     let zone = session.zone();
     let scope = Scope {
         relations,
@@ -128,6 +132,21 @@ pub fn by_formulas(
     };
     let compute = || session.formulas.compute(expressions, &scope);
     if scope.rows_count() <= ROWS_FEW { compute() } else { beside_the_network(compute) }
+}
+
+fn calls_routine(session: &Session, expression: &ast::Expr) -> bool {
+    let is_routine = |name: Vec<String>| {
+        name.last().is_some_and(|own| {
+            name.len() > 1 || !planning::binding::is_hidden_function(session, own)
+        }) && !session.routines_named(&name).is_empty()
+    };
+    let found = visit_expressions(expression, |part| match part {
+        ast::Expr::Function(call) if sql::ast::parts(&call.name).is_ok_and(is_routine) => {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 /// Returns rows whose instants are in the session's zone.
