@@ -33,6 +33,7 @@ WRITES = {
     "single rows of an ordinary table": ("USING heap", INSERT, SINGLE_ROWS),
     "upserts": ("USING series", UPSERT, 100),
     "upserts of a hypertable": ("WITH (tsdb.hypertable)", UPSERT, 100),
+    "upserts with a condition": ("USING series", f"{UPSERT} WHERE single.time <= excluded.time", 100),
 }
 
 
