@@ -130,6 +130,20 @@ enum Origin {
     Other,
 }
 
+impl Origin {
+    fn of(parts: &[cluster::ScanPart]) -> Self {
+        // A sifted scan has other times of the same series.
+        let is_shard = |part: &cluster::ScanPart| {
+            part.times == parts[0].times && matches!(part.scan, Scan::Here(_) | Scan::There(_))
+        };
+        match parts.len() {
+            1 => Self::Vnode,
+            2.. if parts.iter().all(is_shard) => Self::Bucket,
+            _ => Self::Other,
+        }
+    }
+}
+
 /// What a cached plan takes from a scan.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum CacheUse {
@@ -468,20 +482,15 @@ impl TskvScanExec {
     ) -> Result<Self> {
         let ScanOptions { tags, time, schema, limit, partitions_wanted, stage_rows_min } = options;
         let buckets = (scans.buckets, scans.buckets_all);
-        let parts = scans.parts.into_iter().map(|part| part.scan);
-        let mut parts: Vec<Scan> = parts.filter(|scan| scan.counts().series > 0).collect();
-        parts.retain(|scan| request.lookups.is_empty() || scan.rows_about() > 0);
+        let mut parts = scans.parts;
+        parts.retain(|part| part.scan.counts().series > 0);
+        parts.retain(|part| request.lookups.is_empty() || part.scan.rows_about() > 0);
+        let origin = Origin::of(&parts);
+        let mut parts = Vec::from_iter(parts.into_iter().map(|part| part.scan));
         if let Some(limit) = limit {
             parts.iter_mut().for_each(|scan| scan.limit(limit));
         }
         let statistics = statistics::statistics(&request, &schema, &parts, limit);
-        // A sifted scan has other times of the same series.
-        let is_shard = |scan: &Scan| matches!(scan, Scan::Here(_) | Scan::There(_));
-        let origin = match parts.len() {
-            1 => Origin::Vnode,
-            2.. if scans.buckets == 1 && parts.iter().all(is_shard) => Origin::Bucket,
-            _ => Origin::Other,
-        };
         let partitions = partition(split(parts, partitions_wanted, limit));
         let orderings = ordering(&schema, &partitions, tags, time)?;
         let mut scan = Self {
