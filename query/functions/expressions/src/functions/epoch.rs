@@ -21,6 +21,10 @@ use crate::functions::{no_such_call, scalar_if};
 /// What `extract(epoch FROM x)` is planned as.
 pub const EPOCH_OF: &str = "__epoch_of";
 
+/// The greatest fraction of a timestamp's second. As a double or with six decimal places, a greater one may
+/// round to the next second, which would put its row into another window than its state.
+const FRACTION_MAX_NS: i64 = 999_999_000;
+
 pub(super) fn function() -> ScalarUDF {
     ScalarUDF::from(EpochOf(Signature::user_defined(Volatility::Immutable)))
 }
@@ -69,15 +73,17 @@ impl ScalarUDFImpl for EpochOf {
             }
             _ => {
                 let wall = DataType::Timestamp(TimeUnit::Nanosecond, None);
-                let times = match arrays[0].data_type() {
-                    DataType::Time64(_) => cast(&cast(&arrays[0], &DataType::Int64)?, &wall)?,
-                    _ => Arc::clone(&arrays[0]),
+                let (times, part_max) = match arrays[0].data_type() {
+                    DataType::Time64(_) => {
+                        (cast(&cast(&arrays[0], &DataType::Int64)?, &wall)?, SECOND_NS)
+                    }
+                    _ => (Arc::clone(&arrays[0]), FRACTION_MAX_NS),
                 };
                 let times = times.as_primitive::<TimestampNanosecondType>().iter();
                 // Whole seconds first: a double holds them exactly.
                 let seconds = |ns: i64| {
                     let (whole, part) = (ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS));
-                    whole as f64 + part as f64 / SECOND_NS as f64
+                    whole as f64 + part.min(part_max) as f64 / SECOND_NS as f64
                 };
                 times.map(|ns| ns.map(seconds)).collect()
             }
