@@ -187,7 +187,7 @@ SELECT * FROM signed('a')
 SELECT * FROM signed(NULL)
 DO 'DECLARE r record; s sign := ''A''; BEGIN SELECT * INTO r FROM listed; s := r.c; END'
 DO 'DECLARE r listed%ROWTYPE; BEGIN r.c := ''a''; END'
-CREATE TABLE copied AS SELECT b, c, c::varchar AS bare, k::amount AS made, b + 1 AS more, coalesce(b, b) AS either FROM orders
+CREATE TABLE copied AS SELECT b, c, c::varchar AS bare, k::amount AS made, b + 1 AS more, +b AS signed, coalesce(b, b) AS either FROM orders
 SELECT column_name, domain_name FROM information_schema.columns WHERE table_name = 'copied' ORDER BY 1
 INSERT INTO copied (c, bare, more) VALUES ('A', 'a', -1) RETURNING made
 UPDATE copied SET b = 10

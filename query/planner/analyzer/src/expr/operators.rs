@@ -2,7 +2,7 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::{Expr, Operator, try_cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use expressions::functions::intervals::OVERLAPS;
 use expressions::functions::json;
@@ -364,11 +364,14 @@ impl Analyzer<'_> {
             UnaryOperator::Minus => self.negative(tree),
             UnaryOperator::Plus => {
                 let value = self.expr(tree)?;
-                let value = if value.ty.is_unknown() {
+                let mut value = if value.ty.is_unknown() {
                     self.convert(value, &self.usual(pg::FLOAT8))?
                 } else {
                     value
                 };
+                if self.parameters.keeps_casts && value.expr.any_column_refs() {
+                    value.expr = try_cast(value.expr, value.ty.form.clone());
+                }
                 let is_signed = value.ty.is_number()
                     || matches!(value.ty.base, pg::INTERVAL | pg::TIMESTAMP | pg::TIMESTAMPTZ);
                 if is_signed { Ok(value) } else { Err(no_operator(None, "+", &value.ty)) }
