@@ -375,7 +375,7 @@ class Interface(WithApplication):
 
     def test_gap_filling_finds_its_bounds_within_boolean_expressions(self):
         query = "SELECT time_bucket_gapfill(2, n) FROM (VALUES (4), (99)) AS v (n) WHERE ({}) AND n < 7 GROUP BY 1 ORDER BY 1".format
-        starts = "(n >= 2) = true", "false = (n < 2)", "(n < 2) <> true", "(n >= 2) IS TRUE", "NOT (n < 2 OR n > 50)", "n >= 2 OR 1 = 0", "CASE WHEN 1 = 0 THEN n > 3 ELSE n >= 2 END"
+        starts = "(n >= 2) = true", "false = (n < 2)", "(n < 2) <> true", "n >= 2 AND (n >= 4) IS TRUE", "NULL OR n >= 2", "NOT (n < 2 OR n > 50)", "n >= 2 OR 1 = 0", "CASE WHEN 1 = 0 THEN n > 3 WHEN NULL THEN n > 5 ELSE n >= 2 END"
         self.check([(query(start), [(2,), (4,), (6,)]) for start in starts])
         self.check([(query(none), "22023") for none in ("(n >= 2) = false", "n >= 2 OR 1 = 1", "NOT (n < 2 AND n > 0)")])
         for start in 2, 4, 0:

@@ -377,9 +377,10 @@ impl Search<'_> {
         if let Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) = expr {
             // A term that never holds adds no times to the others.
             let terms =
-                split_binary(expr, *op).into_iter().filter(|term| truth(term) != Some(is_negated));
+                split_binary(expr, *op).into_iter().map(|expr| Condition { expr, is_negated });
             let parts = terms
-                .map(|expr| self.of_condition(from, wanted, Condition { expr, is_negated }))
+                .filter(|term| term.holds(truth) != Some(false))
+                .map(|term| self.of_condition(from, wanted, term))
                 .collect();
             return if (*op == Operator::And) != is_negated {
                 Bounds::all(parts)

@@ -21,28 +21,29 @@ impl Condition<'_> {
         self
     }
 
+    /// Returns whether it holds, if it is constant. NULL does not.
+    pub(super) fn holds(self, truth: Truth<'_>) -> Option<bool> {
+        let constant = (!self.expr.any_column_refs()).then(|| self.expr.clone())?;
+        truth(&if self.is_negated { constant.is_false() } else { constant.is_true() })
+    }
+
+    /// As in TimescaleDB, IS TRUE and its relatives give no bound.
     fn inner(self, truth: Truth<'_>) -> Option<Self> {
-        let (expr, negates) = match (self.expr, self.is_negated) {
-            // The other tests also pass NULL, which says nothing of a bound.
-            (Expr::IsTrue(inner), false) | (Expr::IsNotFalse(inner), true) => (inner, false),
-            (Expr::IsFalse(inner), false)
-            | (Expr::IsNotTrue(inner), true)
-            | (Expr::Not(inner), _) => (inner, true),
-            (
-                Expr::BinaryExpr(BinaryExpr {
-                    left,
-                    op: op @ (Operator::Eq | Operator::NotEq),
-                    right,
-                }),
-                _,
-            ) => {
+        let (expr, negates) = match self.expr {
+            Expr::Not(inner) => (inner, true),
+            Expr::BinaryExpr(BinaryExpr {
+                left,
+                op: op @ (Operator::Eq | Operator::NotEq),
+                right,
+            }) => {
                 let (inner, value) =
                     Some(left).zip(truth(right)).or_else(|| Some(right).zip(truth(left)))?;
                 (inner, value != (*op == Operator::Eq))
             }
-            (Expr::Case(case), _) if case.expr.is_none() => {
-                match case.when_then_expr.iter().find(|(when, _)| truth(when) != Some(false)) {
-                    Some((when, then)) => (truth(when).and(Some(then))?, false),
+            Expr::Case(case) if case.expr.is_none() => {
+                let holds = |expr: &Expr| Condition { expr, is_negated: false }.holds(truth);
+                match case.when_then_expr.iter().find(|(when, _)| holds(when) != Some(false)) {
+                    Some((when, then)) => (holds(when).and(Some(then))?, false),
                     None => (case.else_expr.as_ref()?, false),
                 }
             }
