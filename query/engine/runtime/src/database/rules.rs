@@ -149,6 +149,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Only::new(statistics, |plan| {
             guarded::has_plain_totals(plan) && !own::cached_totals::is_marked(plan)
         })),
+        needed(Physical("sorts_below_limits", own::requirements::keep_sorts_below_limits)),
         needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),
         faster(Physical("slot_estimates", own::slot_estimates::estimate_filters)),
         faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),

@@ -11,6 +11,7 @@ use datafusion::physical_optimizer::sanity_checker::{SanityCheckPlan, check_plan
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -35,6 +36,21 @@ pub fn keep_sorts_below_calls(plan: Plan, options: &ConfigOptions) -> Result<Pla
         false => Ok(Transformed::no(node)),
     };
     plan.transform_up(keep).data()
+}
+
+/// Moves LIMIT and OFFSET down to their sort, which would seem needless below a projection without its keys.
+pub fn keep_sorts_below_limits(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    let lower = |node: Plan| {
+        let input = node.downcast_ref::<GlobalLimitExec>().map(|limit| Arc::clone(limit.input()));
+        let Some(projection) = input.filter(|one| one.is::<ProjectionExec>() && reads_a_sort(one))
+        else {
+            return Ok(Transformed::no(node));
+        };
+        let sorted = projection.children().into_iter().cloned().collect();
+        let limit = node.replace_children(sorted, recomputed())?;
+        projection.replace_children(vec![limit], recomputed()).map(Transformed::yes)
+    };
+    plan.transform_down(lower).data()
 }
 
 fn reads_a_sort(plan: &Plan) -> bool {
