@@ -11,6 +11,7 @@ import argparse
 import random
 import statistics
 import tempfile
+from typing import Any
 from datetime import datetime, timezone
 
 import psycopg
@@ -60,6 +61,19 @@ def write_in_turn(servers: dict[int, str], storage: str, statement: str, keys: i
     return took
 
 
+def load_in_turn(systems: list[Any], texts: list[Any]) -> list[float]:
+    """Returns the CPU-seconds of each server. They take turns after each batch."""
+    for system in systems:
+        system.create()
+    began = [cpu_seconds(system.pid) for system in systems]
+    for text in texts:
+        for system in systems:
+            system.load(CPU, text)
+    for system in systems:
+        system.finish()
+    return [cpu_seconds(system.pid) - before for system, before in zip(systems, began, strict=True)]
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("before")
@@ -69,11 +83,6 @@ def main():
     parser.add_argument("--hours", type=int, default=12)
     wanted = parser.parse_args()
     texts = list(batches(wanted.hosts, wanted.hours))
-
-    def load(system):
-        for text in texts:
-            system.load(CPU, text)
-        system.finish()
 
     def ask(system, run):
         for number in range(ASKED):
@@ -91,12 +100,11 @@ def main():
                 systems.append((name, connect(f"cnosdb={url}@{process.pid}", [CPU]), url))
             ratios = {what: [] for what in ("loading", "queries", *WRITES)}
             for run in range(wanted.runs):
-                took = {}
+                loads = load_in_turn([system for _, system, _ in systems], texts)
+                took = {name: [own] for (name, *_), own in zip(systems, loads, strict=True)}
                 # Who begins changes: what one leaves in the CPU's caches meets each of the two.
                 for name, system, _ in systems[:: -1 if run % 2 else 1]:
-                    system.create()
-                    parts = (lambda: load(system), lambda: ask(system, run))
-                    took[name] = [spent(system.pid, part) for part in parts]
+                    took[name].append(spent(system.pid, lambda: ask(system, run)))
                 for write in WRITES.values():
                     seconds = write_in_turn({system.pid: url for _, system, url in systems}, *write)
                     for (name, *_), own in zip(systems, seconds):
