@@ -220,6 +220,14 @@ pub(crate) fn python(script: &str, arguments: &[String]) -> String {
     check(&Command::new(python).arg(here(script)).args(arguments).output().unwrap())
 }
 
+/// Runs classes of a `unittest` script, or all of them if none is named. The path begins in
+/// `tests`, and the script's first argument is the server binary.
+pub(crate) fn unittest(path: &str, classes: &[&str]) {
+    let mut arguments = vec![binary("cnosdb").display().to_string()];
+    arguments.extend(classes.iter().map(ToString::to_string));
+    python(&format!("../{path}"), &arguments);
+}
+
 #[test]
 fn psycopg_binds_copies_and_streams() {
     let folder = tempfile::tempdir().unwrap();

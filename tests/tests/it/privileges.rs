@@ -1,0 +1,1 @@
+//! Privileges, dumps and the history of views: the scripts of `tests/privileges`.

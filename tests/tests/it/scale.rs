@@ -1,0 +1,1 @@
+//! Many vnodes, tenants and large values within the memory budget: the scripts of `tests/scale`.
