@@ -299,8 +299,8 @@ fn bounds(memcache: &Memcache, partitions: usize) -> Vec<u64> {
 }
 
 /// Merges the rows of some series of a table that were not deleted meanwhile, in as many parts as text
-/// needs.
-fn merged(rows: &TableRows, series: &Range<u64>) -> Vec<Run> {
+/// and width need.
+fn merged(rows: &TableRows, series: &Range<u64>) -> impl Iterator<Item = Run> {
     let mut left: Vec<Arc<Run>> = Vec::with_capacity(rows.runs.len());
     for MemoryRun { order, run, .. } in &rows.runs {
         let masks = rows.masks(*order);
@@ -313,13 +313,12 @@ fn merged(rows: &TableRows, series: &Range<u64>) -> Vec<Run> {
             None => run,
         });
     }
-    if left.is_empty() {
-        return Vec::new();
-    }
-    let mut runs = Vec::new();
-    let left: Vec<&Run> = left.iter().map(AsRef::as_ref).collect();
-    merge_in_parts(&left, MERGE_TEXT_BYTES_MAX, &mut runs);
-    runs
+    crate::wide::split(left).flat_map(|pieces| {
+        let mut runs = Vec::new();
+        let pieces: Vec<&Run> = pieces.iter().map(AsRef::as_ref).collect();
+        merge_in_parts(&pieces, MERGE_TEXT_BYTES_MAX, &mut runs);
+        runs
+    })
 }
 
 /// Returns the rows of some series.

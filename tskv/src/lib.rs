@@ -23,6 +23,7 @@
 //! | `version`    | the files and tombstones valid together                                   |
 //! | `summary`    | the log of version edits                                                  |
 //! | `flush`      | memcache to file                                                          |
+//! | `wide`       | how many rows of a wide, sparse table are merged at once                  |
 //! | `compaction` | files to fewer files                                                      |
 //! | `reclaim`    | the space of deleted rows and of series without rows                      |
 //! | `census`     | the rows, series, bytes and times of each table                           |
@@ -86,6 +87,7 @@ mod tombstone;
 mod tsm;
 mod version;
 mod vnode;
+mod wide;
 mod windows;
 
 pub use changed_times::{join_ranges, ranges_of};

@@ -168,6 +168,8 @@ impl TableRows {
         let same = self.runs.iter().rev().take_while(|MemoryRun { order, run, .. }| {
             *order > barrier && run.rows() < SMALL_RUN_ROWS && tier(run) <= tier(newest)
         });
-        (same.count() >= MERGE_FACTOR).then_some(MERGE_FACTOR)
+        let same = same.take(MERGE_FACTOR).map(|one| one.run.as_ref());
+        (same.clone().count() == MERGE_FACTOR && !crate::wide::would_inflate(same))
+            .then_some(MERGE_FACTOR)
     }
 }

@@ -177,7 +177,7 @@ fn find_together(parts: &[Part], together: &mut Vec<Piece>) {
 fn shared(runs: &[&Run], pieces: &[Piece], wanted: &[(ColumnId, ValueType)]) -> Run {
     let (first, last) = (pieces[0], pieces[pieces.len() - 1]);
     let rows = runs[first.run].slice(first.start, last.end);
-    let columns = wanted.iter().map(|column| rows.column_or_nulls(*column)).collect();
+    let columns = columns_or_nulls(wanted, rows.rows(), |(id, _)| rows.column(id).cloned());
     if pieces.iter().all(|piece| runs[piece.run].series[piece.start] == piece.series) {
         return Run { columns, ..rows };
     }
@@ -244,11 +244,30 @@ fn assemble(runs: &[&Run], parts: &[Part], wanted: &[(ColumnId, ValueType)]) -> 
     }
     let rows = times.len();
     let scattered = scattered_rows(parts, rows);
-    let columns = wanted.iter().map(|column| {
-        let gathered = scattered.as_ref().and_then(|rows| gather_column(runs, rows, *column));
-        gathered.unwrap_or_else(|| assemble_column(runs, parts, rows, *column))
+    let columns = columns_or_nulls(wanted, rows, |column| {
+        runs.iter().find_map(|run| run.column(column.0))?;
+        let gathered = scattered.as_ref().and_then(|rows| gather_column(runs, rows, column));
+        Some(gathered.unwrap_or_else(|| assemble_column(runs, parts, rows, column)))
     });
-    Run { series: series.into(), times: times.into(), columns: columns.collect(), keyless }
+    Run { series: series.into(), times: times.into(), columns, keyless }
+}
+
+/// Returns the columns wanted. Those that `find` lacks share their NULLs: a sparse table has thousands.
+fn columns_or_nulls(
+    wanted: &[(ColumnId, ValueType)],
+    rows: usize,
+    find: impl Fn((ColumnId, ValueType)) -> Option<RunColumn>,
+) -> Vec<RunColumn> {
+    let mut nulls: Vec<RunColumn> = Vec::new();
+    let mut unwritten = |(id, value_type)| {
+        let known = nulls.iter().position(|column| column.value_type == value_type);
+        let index = known.unwrap_or_else(|| {
+            nulls.push(RunColumn::unwritten((id, value_type), rows));
+            nulls.len() - 1
+        });
+        RunColumn { id, ..nulls[index].clone() }
+    };
+    wanted.iter().map(|column| find(*column).unwrap_or_else(|| unwritten(*column))).collect()
 }
 
 /// Returns each row as (run, row), if the rows lie in short pieces and meet no others.

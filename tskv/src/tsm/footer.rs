@@ -137,8 +137,9 @@ impl RowGroup {
         if !columns.iter().all(|(_, value_type)| is_number(*value_type))
             && let Ok(own) = self.pages.decoded()
         {
-            let wanted =
-                own.columns.iter().filter(|column| columns.iter().any(|(id, _)| *id == column.id));
+            let wanted = own.columns.iter().filter(|column| {
+                column.text_bytes > 0 && columns.iter().any(|(id, _)| *id == column.id)
+            });
             bytes += wanted.map(|column| column.text_bytes as usize).sum::<usize>();
         }
         bytes

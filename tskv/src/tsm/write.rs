@@ -1,7 +1,7 @@
 //! Makes a TSM file from sorted runs.
 //! Invariant: the file and its name are durable when `finish` returns.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use super::value_index::{IndexPage, OpenSection, SECTION_GROUPS, Section};
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Result};
 use crate::schemas::{Schemas, TableStatus};
+use crate::wide;
 
 /// A row group may end at the end of a series once it has so many rows.
 const GROUP_ROWS_FEW: usize = PAGE_ROWS_MAX / 2;
@@ -55,6 +56,7 @@ pub(crate) struct TsmWriter {
     /// Rows of the present table that wait for more, in order.
     pending: Vec<Run>,
     pending_rows: usize,
+    pending_columns: BTreeSet<ColumnId>,
     pending_text_bytes: usize,
 }
 
@@ -97,6 +99,7 @@ impl TsmWriter {
             section: OpenSection::default(),
             pending: Vec::new(),
             pending_rows: 0,
+            pending_columns: BTreeSet::new(),
             pending_text_bytes: 0,
         }
     }
@@ -117,6 +120,13 @@ impl TsmWriter {
         if run.rows() == 0 {
             return Ok(());
         }
+        let run = wide::narrowed(run);
+        let ids = run.columns.iter().map(|column| column.id);
+        let added = ids.clone().filter(|id| !self.pending_columns.contains(id)).count();
+        if wide::is_too_large(self.pending_rows + run.rows(), self.pending_columns.len() + added) {
+            self.end_table()?;
+        }
+        self.pending_columns.extend(ids);
         self.pending_rows += run.rows();
         self.pending_text_bytes += run.text_bytes(0, run.rows());
         self.pending.push(run);
@@ -134,6 +144,7 @@ impl TsmWriter {
         if start < run.rows() {
             self.pending_rows = run.rows() - start;
             self.pending_text_bytes = run.text_bytes(start, run.rows());
+            self.pending_columns.extend(run.columns.iter().map(|column| column.id));
             self.pending.push(run.slice(start, run.rows()));
         }
         if self.pending_text_bytes >= GROUP_TEXT_BYTES {
@@ -178,6 +189,7 @@ impl TsmWriter {
 
     fn take_pending(&mut self) -> Run {
         let pending = std::mem::take(&mut self.pending);
+        self.pending_columns.clear();
         (self.pending_rows, self.pending_text_bytes) = (0, 0);
         let pending: Vec<&Run> = pending.iter().collect();
         merge(&pending, &Columns::All)
