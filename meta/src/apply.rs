@@ -12,6 +12,7 @@ pub(crate) mod expiry;
 mod instances;
 mod integer_times;
 pub(crate) mod jobs;
+mod limits;
 pub(crate) mod moves;
 mod nodes;
 pub(crate) mod ownership;
@@ -124,7 +125,9 @@ fn apply_all(catalog: &Catalog, commands: Vec<Command>) -> Result<(Vec<Change>, 
         return Err(Error::refused(ErrorKind::LimitReached, message));
     }
     let (mut copy, mut last) = (catalog.clone(), BTreeMap::new());
-    for command in commands {
+    let mut commands = commands.into_iter().peekable();
+    while let Some(command) = commands.next() {
+        let command = tables::add_leading_columns(&mut copy, command, &mut commands)?;
         if matches!(command, Command::All(_)) {
             return Err(nested());
         }

@@ -98,6 +98,10 @@ impl Leader {
                 database.alert_states().retain(|id| catalog.schedule_by_id(id).is_some());
                 self.order(&catalog);
             }
+            // Each turn looks at all schedules, so it serves all runs that have ended.
+            while let Some(Ok((run, outcome))) = self.runs.try_join_next() {
+                self.finish(&run, outcome);
+            }
             self.start_runs();
             if let Some(command) = self.timetable.record(database.now_ns()) {
                 record(&database, &command).await;

@@ -14,8 +14,10 @@ use crate::ordinary::{
 };
 use crate::shape::Shape;
 
-/// The most columns a table may have, dropped ones not counted.
+/// The most columns of an ordinary table or a hypertable, dropped ones not counted.
 pub const COLUMNS_MAX: usize = 4_096;
+/// The most columns of a series table, which may have a sparse field for each metric of a fleet.
+pub const SERIES_COLUMNS_MAX: usize = 16_384;
 /// The most tags a table may have before version 5 of the catalog.
 pub const TAGS_MAX: usize = 256;
 /// The zone that times are held in, as Arrow spells it.

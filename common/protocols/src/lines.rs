@@ -30,7 +30,7 @@ const REPORTED_MAX: usize = 100;
 const GROUPS_MAX: usize = 10_000;
 /// The most tags of a series, and fields of a line.
 const TAGS_MAX: usize = 256;
-const FIELDS_MAX: usize = 4_096;
+const FIELDS_MAX: usize = model::schema::SERIES_COLUMNS_MAX;
 
 /// What two backslashes in a name or tag mean.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -169,13 +169,15 @@ pub(super) fn check_definition(catalog: &Catalog, schema: &TableSchema) -> Resul
     let Some(table) = schema.as_defined() else { return Ok(()) };
     let keys = table.indexes.iter().map(|index| index.keys.len()).max().unwrap_or(0);
     let bytes = serde_json::to_vec(&table).map_or(usize::MAX, |json| json.len());
+    let columns_max =
+        if schema.is_plain_series() { catalog.series_columns_max() } else { COLUMNS_MAX };
     let sizes = [
-        (table.columns.len(), COLUMNS_MAX, "columns"),
+        (table.columns.len(), columns_max, "columns"),
         (table.indexes.len(), CONSTRAINTS_MAX, "indexes"),
         (table.checks.len(), CONSTRAINTS_MAX, "CHECK constraints"),
         (table.foreign_keys.len(), CONSTRAINTS_MAX, "foreign keys"),
         (keys, INDEX_KEYS_MAX, "columns in an index"),
-        (bytes, DEFINITION_BYTES_MAX, "bytes in its definition"),
+        (bytes, DEFINITION_BYTES_MAX * (columns_max / COLUMNS_MAX), "bytes in its definition"),
     ];
     if let Some((_, most, what)) = sizes.iter().find(|(size, most, _)| size > most) {
         return Err(limit(format!("table \"{}\" can have at most {most} {what}", schema.name)));

@@ -4,15 +4,14 @@ use model::time::{DAY_NS, SECOND_NS};
 use model::{DatabaseId, ErrorKind, ScheduleId, TenantId};
 
 use super::databases::database_of;
+use super::limits::{OLDER_SCHEDULES_MAX, SCHEDULES_MAX};
 use super::tenants::tenant_of;
 use super::users::user_of;
 use super::{Changes, check_name, nested};
 use crate::catalog::{Catalog, Entity, Key, Progress, Schedule, ScheduleDefinition, User};
-use crate::command::Command;
+use crate::command::{Command, Formats};
 use crate::error::{Error, Result};
 
-/// The most schedules of a tenant.
-const SCHEDULES_MAX: usize = 1_000;
 /// The longest text of a task.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 /// The longest interval and delay: ten years.
@@ -79,8 +78,12 @@ fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
         return refuse(ErrorKind::LimitReached, &message);
     }
     let own = catalog.schedules().filter(|one| one.definition.tenant == *tenant);
-    if own.filter(|one| one.job.is_none()).count() >= SCHEDULES_MAX {
-        let message = format!("a tenant has at most {SCHEDULES_MAX} schedules");
+    let (count_max, remedy) = match catalog.uses_formats(Formats::HIGHER_LIMITS) {
+        true => (SCHEDULES_MAX, ""),
+        false => (OLDER_SCHEDULES_MAX, ": upgrade all nodes for more"),
+    };
+    if own.filter(|one| one.job.is_none()).count() >= count_max {
+        let message = format!("a tenant has at most {count_max} schedules{remedy}");
         return refuse(ErrorKind::LimitReached, &message);
     }
     Ok(())

@@ -1,13 +1,15 @@
 //! What concerns tables and their columns.
 
-use model::schema::{COLUMNS_MAX, TAGS_MAX};
+use std::iter::Peekable;
+
+use model::schema::TAGS_MAX;
 use model::{
     Codec, Column, ColumnId, ColumnKind, DatabaseId, ErrorKind, Reason, TableId, TableSchema,
     ValueType,
 };
 
-use crate::catalog::{Catalog, Entity, GrantObject, Key};
-use crate::command::{AlterTable, Formats, NewColumn};
+use crate::catalog::{Catalog, Change, Entity, GrantObject, Key};
+use crate::command::{AlterTable, Command, Formats, NewColumn};
 use crate::error::{Error, Result};
 
 use super::databases::database_of;
@@ -115,8 +117,8 @@ fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) ->
         let message = format!("column \"{}\" cannot be stored so as {}", column.name, exact.sql());
         return Err(Error::refused(ErrorKind::InvalidInput, message));
     }
-    if table.columns.len() >= COLUMNS_MAX {
-        return limit(format!("table \"{}\" has {COLUMNS_MAX} columns", table.name));
+    if table.columns.len() >= catalog.series_columns_max() {
+        return limit(format!("table \"{}\" has {} columns", table.name, table.columns.len()));
     }
     // Older nodes apply this command too, and must come to the same result.
     if column.kind == ColumnKind::Tag
@@ -226,6 +228,38 @@ pub(super) fn alter_table(
     table.version += 1;
     changes.put(Entity::Table(table));
     Ok(())
+}
+
+/// Applies a run of `ADD COLUMN` that begins with `command` to one copy of its table, because a copy
+/// for each column takes seconds in a wide table. Returns the run's last command, which the caller
+/// applies as usual, so that dependent objects follow.
+pub(super) fn add_leading_columns(
+    catalog: &mut Catalog,
+    mut command: Command,
+    rest: &mut Peekable<impl Iterator<Item = Command>>,
+) -> Result<Command> {
+    let Some((id, _)) = added_column(&command) else { return Ok(command) };
+    let mut table = table_of(catalog, id)?.clone();
+    if table.relation.is_some() || !catalog.uses_formats(Formats::HIGHER_LIMITS) {
+        return Ok(command);
+    }
+    let continues = |next: &Command| added_column(next).is_some_and(|(other, _)| other == id);
+    while let Some((_, column)) = added_column(&command)
+        && let Some(next) = rest.next_if(continues)
+    {
+        add_column(catalog, &mut table, column)?;
+        table.version += 1;
+        command = next;
+    }
+    catalog.absorb(&Change::Put(Box::new(Entity::Table(table))));
+    Ok(command)
+}
+
+fn added_column(command: &Command) -> Option<(TableId, &NewColumn)> {
+    match command {
+        Command::AlterTable { table, change: AlterTable::Add(column) } => Some((*table, column)),
+        _ => None,
+    }
 }
 
 fn no_column(table: &TableSchema, name: &str) -> Error {

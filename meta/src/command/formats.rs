@@ -15,7 +15,7 @@ pub struct Formats {
 
 impl Formats {
     /// What this version reads.
-    pub const OWN: Self = Self { catalog: Self::KEY_RULES };
+    pub const OWN: Self = Self { catalog: Self::HIGHER_LIMITS };
     /// Since which version of the catalog there are tables without a key.
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
@@ -113,6 +113,8 @@ impl Formats {
     pub const USES: u32 = 6;
     /// The first version in which all failures between nodes have their reasons.
     pub const REASONS: u32 = 6;
+    /// The first version with more than 4,096 columns of a series table and 1,000 schedules.
+    pub const HIGHER_LIMITS: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

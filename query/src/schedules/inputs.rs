@@ -3,7 +3,7 @@
 //! Where a pattern leaves doubt, a schedule counts as a reader: it then only waits longer than it must.
 //! A selector that says nothing about names makes no dependency: it would wait for every schedule of its database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use influxql::{Measurement, Parameters, Statement};
 use meta::{Catalog, ScheduleDefinition, ScheduleKind};
@@ -38,8 +38,28 @@ pub(super) fn of(catalog: &Catalog) -> BTreeMap<ScheduleId, Vec<ScheduleId>> {
     let all =
         catalog.active_schedules().map(|one| (one.id, Footprint::of(catalog, &one.definition)));
     let all: Vec<(ScheduleId, Footprint)> = all.collect();
+    // Comparing all pairs of 10,000 rules takes seconds, so rules are looked up by their metric.
+    let (mut rules, mut other_writers) = (BTreeMap::<&str, Vec<usize>>::new(), BTreeSet::new());
+    for (index, (_, writer)) in all.iter().enumerate() {
+        for written in &writer.writes {
+            if let Names::Rule(metric) = &written.names {
+                rules.entry(metric).or_default().push(index);
+            } else {
+                other_writers.insert(index);
+            }
+        }
+    }
     let inputs = |reader: &Footprint| {
-        all.iter().filter(|(_, writer)| reader.reads_from(writer)).map(|(id, _)| *id).collect()
+        let mut candidates = other_writers.clone();
+        for read in &reader.reads {
+            match read.names.listed_metrics() {
+                Some(names) => candidates
+                    .extend(names.iter().filter_map(|name| rules.get(name.as_str())).flatten()),
+                None => candidates.extend(rules.values().flatten()),
+            }
+        }
+        let writers = candidates.into_iter().map(|index| &all[index]);
+        writers.filter(|(_, writer)| reader.reads_from(writer)).map(|(id, _)| *id).collect()
     };
     all.iter().map(|(id, reader)| (*id, inputs(reader))).collect()
 }
@@ -115,6 +135,15 @@ impl Footprint {
 }
 
 impl Names {
+    /// Returns the only metrics that can pass, if a matcher lists them.
+    fn listed_metrics(&self) -> Option<&[String]> {
+        let Self::Metrics(matchers) = self else { return None };
+        matchers.iter().find_map(|matcher| match &matcher.test {
+            Test::OneOf(names) if !matcher.is_negated => Some(names.as_slice()),
+            _ => None,
+        })
+    }
+
     fn may_include(&self, written: &Self) -> bool {
         match (self, written) {
             (Self::Measurement(read), Self::Rule(table)) => read.matches(table),

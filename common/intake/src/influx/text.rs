@@ -23,7 +23,7 @@ use crate::encoding::Encoding;
 use crate::input::Input;
 
 /// The most fields of a line.
-const FIELDS_MAX: usize = 4_096;
+const FIELDS_MAX: usize = model::schema::SERIES_COLUMNS_MAX;
 const CARRIAGE_RETURNS: &str = "lines end with a carriage return alone";
 
 /// What a header says. The joiner is flushed before each.
@@ -196,7 +196,7 @@ fn parse_line<'a>(
         let (name, value) = named.ok_or("a field has no name or no value")?;
         let Some((value_type, value, after)) = parse_value(value)? else { return Ok(None) };
         if fields.len() == FIELDS_MAX {
-            return Err("a line has more than 4096 fields");
+            return Err("a line has more fields than a table can have");
         }
         fields.push((name, value_type, value));
         match after {

@@ -14,7 +14,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use encodings::{Effort, PAGE_ROWS_MAX};
 use expressions::functions::stored::{from_stored, to_stored};
 use model::points::{array_bytes, decode_array, encode_array};
-use model::schema::{COLUMNS_MAX, time_type};
+use model::schema::{SERIES_COLUMNS_MAX, time_type};
 use model::wire::{Reader, Write};
 use model::{Codec, ColumnKind, DeclaredType, ValueType, sqlstate};
 use serde::{Deserialize, Serialize};
@@ -239,7 +239,7 @@ fn is_valid(shape: &TableShape) -> bool {
         (None, _) => column.declared.is_none(),
     };
     names.len() == shape.columns.len()
-        && names.len() <= COLUMNS_MAX
+        && names.len() <= SERIES_COLUMNS_MAX
         && times_count == usize::from(shape.kind != TableKind::Ordinary)
         && (1..=names.len()).contains(&shape.key.len())
         && shape.key.iter().all(|name| names.contains(name))

@@ -71,6 +71,9 @@ impl Session {
                 // If older nodes prevent it, the catalog refuses the tag that is one too many.
                 self.database.cluster().enable_formats(meta::Formats::MANY_TAGS).await;
             }
+            if self.catalog().may_need_higher_limits(&commands) {
+                self.database.cluster().enable_formats(meta::Formats::HIGHER_LIMITS).await;
+            }
             if commands.iter().any(defines_retention_policy) {
                 let needed = meta::Formats::RETENTION_POLICIES;
                 self.check_all_read(|reads| reads.catalog >= needed).await?;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn};
-use model::schema::COLUMNS_MAX;
+use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, Formats, NewColumn};
 use model::{Codec, ColumnKind, RowBatch, TableSchema};
 use values::error::{Error, Result};
 
@@ -24,7 +23,21 @@ pub(super) async fn grown_tables(
 ) -> Result<Vec<Arc<TableSchema>>> {
     for _ in 0..ATTEMPTS {
         let catalog = session.database().catalog();
-        let mut commands = changes(session, &catalog, database, batches)?;
+        let mut commands = match changes(session, &catalog, database, batches) {
+            // A single server turns a version of the catalog on only when it needs it.
+            Err(error)
+                if error.sqlstate == sqlstate::INVALID_PARAMETER_VALUE
+                    && !catalog.uses_formats(Formats::HIGHER_LIMITS)
+                    && session
+                        .database()
+                        .cluster()
+                        .enable_formats(Formats::HIGHER_LIMITS)
+                        .await =>
+            {
+                continue;
+            }
+            commands => commands?,
+        };
         if commands.is_empty() {
             let table = |batch: &&RowBatch| {
                 let table = catalog.table(database.id, &batch.table).map(Arc::clone);
@@ -77,7 +90,7 @@ pub(super) fn changes(
             );
         }
         let missing = missing.entry(&batch.table).or_default();
-        add_missing(table, batch, missing)?;
+        add_missing(table, batch, catalog.series_columns_max(), missing)?;
         if session.is_postgres_mode() && table.is_some() && !missing.is_empty() {
             session
                 .check(Need::Define(object))
@@ -113,6 +126,7 @@ pub(super) fn changes(
 fn add_missing(
     table: Option<&TableSchema>,
     batch: &RowBatch,
+    columns_max: usize,
     missing: &mut Vec<NewColumn>,
 ) -> Result<()> {
     let mut need = |name: &str, kind: ColumnKind, in_words: &str| {
@@ -134,9 +148,9 @@ fn add_missing(
                 Err(Error::new("42804", message))
             }
             // The time is a column too.
-            None if table.map_or(1, |table| table.columns.len()) + missing.len() >= COLUMNS_MAX => {
+            None if table.map_or(1, |table| table.columns.len()) + missing.len() >= columns_max => {
                 let message =
-                    format!("table \"{}\" can have at most {COLUMNS_MAX} columns", batch.table);
+                    format!("table \"{}\" can have at most {columns_max} columns", batch.table);
                 Err(Error::new("22023", message))
             }
             None => {
