@@ -178,7 +178,7 @@ class Single(unittest.TestCase):
 
     def test_a_run_only_reads_has_limits_and_fires_without_room_for_its_state(self):
         self.db.execute("CREATE SEQUENCE s; CREATE DATABASE strict WITH STRICT_WRITE 'true'")
-        queries = {"21000": "SELECT heat AS value FROM air", "25006": "SELECT nextval('s') AS value", "54000": "SELECT * FROM generate_series(1, 1001) t(n)"}
+        queries = {"21000": "SELECT heat AS value FROM air", "25006": "SELECT nextval('s') AS value", "54000": "SELECT repeat('x', 9000000) AS n"}
         with self.db.transaction():
             for code, query in queries.items():
                 self.db.execute(f"CREATE ALERT a{code} EVERY '1s' AS {query}")

@@ -7,6 +7,7 @@
 //! | `alert`     | the definition, as the catalog stores it                    |
 //! | `recording` | that of a recording rule                                    |
 //! | `template`  | Go's templates, for labels and annotations                  |
+//! | `results`   | the results of a run, as many as fit                        |
 //! | `state`     | the instances of an alert, from one run to the next         |
 //! | `cache`     | the latest states, on the node that runs schedules          |
 //! | `messages`  | the JSON for Alertmanager and for webhooks                  |
@@ -19,6 +20,7 @@ mod cache;
 mod messages;
 mod receivers;
 mod recording;
+mod results;
 mod state;
 mod template;
 
@@ -27,7 +29,8 @@ pub use cache::StateCache;
 pub use messages::{Origin, rfc3339};
 pub use receivers::{Receiver, ReceiverConfig, ReceiverKind, Receivers};
 pub use recording::RecordingRule;
-pub use state::{INSTANCES_MAX, Instance, Phase, STATE_BYTES_MAX, State, Tick};
+pub use results::{INSTANCES_MAX, Results};
+pub use state::{Instance, Phase, State, Tick};
 pub use template::Lookups;
 
 /// Why an alert cannot be defined, evaluated or sent.
@@ -39,13 +42,12 @@ pub enum Error {
     /// Two results have these labels.
     #[error("two results of the alert have the labels {0}: select columns that tell them apart")]
     Duplicate(String),
-    /// There are too many results, or they are too long.
-    #[error(
-        "an alert has at most {} results, of {} bytes together: aggregate them",
-        INSTANCES_MAX,
-        STATE_BYTES_MAX
-    )]
+    /// Not even one result fits.
+    #[error("the labels and annotations of the alert are too long: shorten them")]
     Limit,
+    /// So many results have no instance, while the others have.
+    #[error("{0} results of the alert are beyond its limits and were left out: aggregate them")]
+    LeftOut(usize),
     /// There are more results than the definition allows.
     #[error("exceeded the limit of {0} results")]
     OwnLimit(u32),

@@ -42,12 +42,16 @@ impl ReceiverKind {
         };
         let due: Vec<_> = state.instances.iter().filter(is_due).collect();
         (!due.is_empty()).then(|| match self {
-            Self::Alertmanager => due.iter().map(|it| for_alertmanager(it, origin)).collect(),
-            Self::Webhook if due.iter().any(is_firing) => for_webhook(receiver, &due, origin),
+            Self::Alertmanager => {
+                due.iter().map(|it| for_alertmanager(it, state, origin)).collect()
+            }
+            Self::Webhook if due.iter().any(is_firing) => {
+                for_webhook(receiver, &due, state, origin)
+            }
             // The status is that of the whole alert, and a receiver closes its incident on `resolved`.
             Self::Webhook => {
                 let all: Vec<_> = state.instances.iter().filter(is_firing).chain(due).collect();
-                for_webhook(receiver, &all, origin)
+                for_webhook(receiver, &all, state, origin)
             }
         })
     }
@@ -57,11 +61,14 @@ fn is_firing(instance: &&Instance) -> bool {
     instance.phase() == Phase::Firing
 }
 
-fn for_alertmanager(instance: &Instance, origin: Origin<'_>) -> Value {
+fn for_alertmanager(instance: &Instance, state: &State, origin: Origin<'_>) -> Value {
+    let mut annotations = with_plain_names(&instance.annotations);
+    annotations
+        .extend(state.left_out.map(|count| ("truncated_alerts".to_owned(), count.to_string())));
     let valid_ns = VALID_INTERVALS * origin.tick.every_ns.max(VALID_INTERVAL_NS_MIN);
     json!({
         "labels": with_plain_names(&instance.labels),
-        "annotations": with_plain_names(&instance.annotations),
+        "annotations": annotations,
         "startsAt": rfc3339(instance.fired_ns),
         "endsAt": rfc3339(instance.resolved_ns.or(Some(origin.now_ns.saturating_add(valid_ns)))),
     })
@@ -83,7 +90,12 @@ fn with_plain_names(labels: &Labels) -> Labels {
     renamed
 }
 
-fn for_webhook(receiver: &str, instances: &[&Instance], origin: Origin<'_>) -> Value {
+fn for_webhook(
+    receiver: &str,
+    instances: &[&Instance],
+    state: &State,
+    origin: Origin<'_>,
+) -> Value {
     let alerts = instances.iter().map(|instance| {
         json!({
             "status": instance.phase().name(),
@@ -105,7 +117,7 @@ fn for_webhook(receiver: &str, instances: &[&Instance], origin: Origin<'_>) -> V
     json!({
         "version": "4",
         "groupKey": format!("{{tenant={tenant:?},database={database:?}}}:{{{ALERT_NAME}={name:?}}}"),
-        "truncatedAlerts": 0,
+        "truncatedAlerts": state.left_out.unwrap_or(0),
         "status": phase.name(),
         "receiver": receiver,
         "groupLabels": { ALERT_NAME: instances[0].labels.get(ALERT_NAME) },

@@ -9,12 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::alert::{ALERT_NAME, Alert, Labels, RESERVED};
+use crate::results::{Capacity, Results};
 use crate::template::{Expansion, Lookups, Template, plain_number};
 
-/// The most results of a run, and the most resolved instances that wait for a receiver.
-pub const INSTANCES_MAX: usize = 1_000;
-/// The most bytes of the labels and annotations of each of these two sets.
-pub const STATE_BYTES_MAX: usize = 2 << 20;
 /// If runs are missing for longer than this, pending instances begin again: the condition may not have held.
 const GAP_NS_MAX: i64 = 5 * MINUTE_NS;
 /// How long a resolved instance waits for a receiver.
@@ -39,6 +36,9 @@ pub struct State {
     pub evaluated_ns: i64,
     /// The pending and firing instances, by their labels; then the resolved ones.
     pub instances: Vec<Instance>,
+    /// How many results of that run found no room.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<usize>,
 }
 
 /// What became of the results that have certain labels.
@@ -108,17 +108,18 @@ impl State {
     /// Returns the state after a run whose query gave these labels and values.
     ///
     /// # Errors
-    /// The results are beyond the limits, or two of them have the same labels.
+    /// No result fits, they exceed the alert's own limit, or two of them have the same labels.
     pub fn after(
         &self,
         alert: &Alert,
         tick: Tick<'_>,
-        results: Vec<(Labels, f64)>,
+        results: Results,
         lookups: &Lookups,
     ) -> Result<Self, Error> {
         let now = tick.time_ns;
         let has_gap = now.saturating_sub(self.evaluated_ns) > tick.every_ns + GAP_NS_MAX;
         let before: BTreeMap<_, _> = self.active().map(|it| (&it.labels, it)).collect();
+        let (result_count, capacity) = (results.count, results.capacity);
         let mut instances = new_instances(alert, tick, results, lookups)?;
         for instance in &mut instances {
             let old = before.get(&instance.labels);
@@ -130,36 +131,76 @@ impl State {
                 instance.fired_ns.get_or_insert(now);
             }
         }
-        self.keep_firing(alert, now, &mut instances);
+        let mut left_out = None;
+        if instances.len() < result_count {
+            instances = self.prefer_firing(instances, capacity);
+            left_out = Some(result_count.saturating_sub(instances.len()).max(1));
+        } else {
+            self.keep_firing(alert, now, capacity, &mut instances);
+        }
+        // A webhook gets only news, so one instance is sent again with the higher number.
+        if left_out > self.left_out
+            && let Some(first) = instances.iter_mut().find(|it| it.phase() == Phase::Firing)
+        {
+            first.told.clear();
+        }
         let firing = instances.iter().filter(|instance| instance.phase() == Phase::Firing);
         let firing: BTreeSet<_> = firing.map(|instance| &instance.labels).collect();
         let ended = self.instances.iter().filter(|old| !firing.contains(&old.labels));
         let mut resolved: Vec<_> = ended.filter_map(|old| old.resolved(now)).collect();
         resolved.sort_by_key(|instance| std::cmp::Reverse(instance.resolved_ns));
-        let mut bytes = 0;
-        instances.extend(resolved.into_iter().take(INSTANCES_MAX).take_while(|instance| {
-            bytes += instance.size_bytes();
-            bytes <= STATE_BYTES_MAX
-        }));
-        let mut next = Self { evaluated_ns: now, instances };
+        let mut room = capacity;
+        instances.extend(resolved.into_iter().filter(|instance| room.take(instance.size_bytes())));
+        let mut next = Self { evaluated_ns: now, instances, left_out };
         next.forget_delivered(alert);
         Ok(next)
     }
 
+    /// Returns the sorted instances of a run that has left results out. Those that fired before go on,
+    /// because their results may be among these. New ones get the room that remains.
+    fn prefer_firing(&self, found: Vec<Instance>, mut room: Capacity) -> Vec<Instance> {
+        let mut found: BTreeMap<_, _> =
+            found.into_iter().map(|it| (it.labels.clone(), it)).collect();
+        let firing = self.instances.iter().filter(|old| old.phase() == Phase::Firing);
+        let mut instances: Vec<_> =
+            firing.map(|old| found.remove(&old.labels).unwrap_or_else(|| old.clone())).collect();
+        let firing_count = instances.len();
+        instances.extend(found.into_values());
+        let mut kept = Vec::new();
+        for (index, mut instance) in instances.into_iter().enumerate() {
+            if room.take(instance.size_bytes()) {
+                kept.push(instance);
+            } else if index < firing_count {
+                // Annotations have grown, or this node has less memory. That resolves nothing.
+                instance.annotations.clear();
+                kept.push(instance);
+                room.bytes = 0;
+            }
+        }
+        kept.sort_by(|one, other| one.labels.cmp(&other.labels));
+        kept
+    }
+
     /// Adds to the sorted instances of a run those that fire although it lacks them, within the limits.
-    fn keep_firing(&self, alert: &Alert, now: i64, instances: &mut Vec<Instance>) {
+    fn keep_firing(
+        &self,
+        alert: &Alert,
+        now: i64,
+        mut room: Capacity,
+        instances: &mut Vec<Instance>,
+    ) {
         let (found_count, keep_ns) = (instances.len(), alert.options.keep_firing_ns);
-        let mut bytes: usize = instances.iter().map(Instance::size_bytes).sum();
+        for instance in instances.iter() {
+            room.take(instance.size_bytes());
+        }
         for old in self.instances.iter().filter(|it| keep_ns > 0 && it.phase() == Phase::Firing) {
             let missing_ns = old.missing_ns.unwrap_or(now);
             if now.saturating_sub(missing_ns) < keep_ns
                 && instances[..found_count]
                     .binary_search_by(|it| it.labels.cmp(&old.labels))
                     .is_err()
-                && instances.len() < INSTANCES_MAX
-                && bytes + old.size_bytes() <= STATE_BYTES_MAX
+                && room.take(old.size_bytes())
             {
-                bytes += old.size_bytes();
                 instances.push(Instance { missing_ns: Some(missing_ns), ..old.clone() });
             }
         }
@@ -204,31 +245,33 @@ impl Instance {
     }
 }
 
-/// Returns a pending instance for each result, sorted by labels.
+/// Returns a pending instance for each result that fits, sorted by labels.
 fn new_instances(
     alert: &Alert,
     tick: Tick<'_>,
-    results: Vec<(Labels, f64)>,
+    results: Results,
     lookups: &Lookups,
 ) -> Result<Vec<Instance>, Error> {
-    if let Some(limit) = alert.options.limit.filter(|limit| results.len() > *limit as usize) {
+    if let Some(limit) = alert.options.limit.filter(|limit| results.count > *limit as usize) {
         return Err(Error::OwnLimit(limit));
     }
     let (label_templates, annotation_templates) =
         (parsed(&alert.labels)?, parsed(&alert.annotations)?);
     let mut expansion = Expansion::new(alert, tick.time_ns, lookups);
-    let (mut instances, mut bytes) = (Vec::new(), 0);
-    for (mut labels, value) in results {
+    let (mut instances, mut room, mut obstacle) = (Vec::new(), results.capacity, Error::Limit);
+    for (mut labels, value) in results.samples {
         expansion.begin(&labels, value);
-        let (value, mut bytes_left) = (plain_number(value), STATE_BYTES_MAX - bytes);
-        let own = filled(&mut expansion, &label_templates, &mut bytes_left)?;
+        let (value, mut bytes_left) = (plain_number(value), room.bytes);
+        let own = filled(&mut expansion, &label_templates, &mut bytes_left);
         // The text of the error would make a new instance, and resolve the one that fires.
         if expansion.take_has_unanswered() {
             let message = "the queries in the labels are too many, or take too long";
-            return Err(Error::Invalid(message.to_owned()));
+            obstacle = Error::Invalid(message.to_owned());
+            continue;
         }
-        let annotations = filled(&mut expansion, &annotation_templates, &mut bytes_left)?;
+        let annotations = filled(&mut expansion, &annotation_templates, &mut bytes_left);
         expansion.take_has_unanswered();
+        let (Ok(own), Ok(annotations)) = (own, annotations) else { continue };
         labels.extend(own);
         labels.retain(|name, value| !value.is_empty() && !RESERVED.contains(&name.as_str()));
         for (name, value) in alert.options.external_labels.iter().filter(|it| !it.1.is_empty()) {
@@ -237,11 +280,12 @@ fn new_instances(
         labels.insert(ALERT_NAME.to_owned(), alert.name(tick.name).to_owned());
         let instance =
             Instance { labels, annotations, value, active_ns: tick.time_ns, ..Instance::default() };
-        bytes += instance.size_bytes();
-        if bytes > STATE_BYTES_MAX || instances.len() == INSTANCES_MAX {
-            return Err(Error::Limit);
+        if room.take(instance.size_bytes()) {
+            instances.push(instance);
         }
-        instances.push(instance);
+    }
+    if instances.is_empty() && results.count > 0 {
+        return Err(obstacle);
     }
     instances.sort_by(|one, other| one.labels.cmp(&other.labels));
     match instances.windows(2).find(|pair| pair[0].labels == pair[1].labels) {

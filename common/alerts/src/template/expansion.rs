@@ -1,7 +1,7 @@
 //! Fills in the templates of one run of an alert.
 //!
 //! Invariant: a template that fails gives the text of its error, as in Prometheus, so the alert
-//! still fires. Only too much output fails the run.
+//! still fires. Only too much output leaves a result out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,6 +18,8 @@ use crate::alert::{Alert, Labels};
 /// The most steps of a run. Calls and the turns of loops take steps; all other work is bounded by
 /// the length of the templates.
 const STEPS_MAX: usize = 10_000_000;
+/// Each result adds so many, so that a large outage does not use them up.
+const STEPS_PER_RESULT: usize = 1_000;
 /// A step stands for so many bytes of arguments, of a result, or of the body of a loop.
 const STEP_BYTES: usize = 4;
 /// The steps that compiling a regular expression takes.
@@ -75,6 +77,7 @@ impl<'a> Expansion<'a> {
 
     /// Turns to the next result of the alert.
     pub(crate) fn begin(&mut self, labels: &Labels, value: f64) {
+        self.steps_left += STEPS_PER_RESULT;
         let options = &self.alert.options;
         let fields = [
             ("Labels", Value::labels(labels)),

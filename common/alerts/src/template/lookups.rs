@@ -11,7 +11,7 @@ use regex::Regex;
 use super::value::Value;
 use super::{Expansion, Fallible, Template};
 use crate::alert::{Alert, Labels};
-use crate::state::{INSTANCES_MAX, STATE_BYTES_MAX};
+use crate::results::{INSTANCES_MAX, Results};
 
 /// The most different queries in a run.
 const QUERIES_MAX: usize = 1_000;
@@ -33,15 +33,15 @@ impl Lookups {
     }
 
     /// Returns the queries that the templates need next for these results of an alert.
-    pub fn missing(&self, alert: &Alert, time_ns: i64, results: &[(Labels, f64)]) -> Vec<String> {
+    pub fn missing(&self, alert: &Alert, time_ns: i64, results: &Results) -> Vec<String> {
         let parsed = alert.templates().filter_map(|text| Template::parse(text).ok());
         let asking: Vec<_> = parsed.filter(|template| template.uses.has_query).collect();
         if asking.is_empty() || self.bytes > ANSWERS_BYTES_MAX {
             return Vec::new();
         }
         let (mut expansion, mut bytes_left) =
-            (Expansion::new(alert, time_ns, self), STATE_BYTES_MAX);
-        for (labels, value) in results {
+            (Expansion::new(alert, time_ns, self), results.capacity.bytes);
+        for (labels, value) in &results.samples {
             expansion.begin(labels, *value);
             if asking.iter().any(|template| expansion.fill(template, &mut bytes_left).is_err()) {
                 break;

@@ -4,8 +4,8 @@
 
 use alerts::Phase::{Firing, Pending, Resolved};
 use alerts::{
-    Alert, Error, Instance, Labels, Lookups, Origin, Phase, ReceiverKind, RecordingRule, State,
-    Tick,
+    Alert, Error, Instance, Labels, Lookups, Origin, Phase, ReceiverKind, RecordingRule, Results,
+    State, Tick,
 };
 use model::time::MINUTE_NS;
 use serde_json::{Value, json};
@@ -32,7 +32,10 @@ fn run(state: &State, minute: i64, entities: &[&str]) -> Result<State, Error> {
 fn run_of(alert: &Alert, state: &State, minute: i64, entities: &[&str]) -> Result<State, Error> {
     let lookups = Lookups::new(|_| Err("these templates have no patterns".to_owned()));
     let result = |id: &&str| (Labels::from([("entity.id".to_owned(), (*id).to_owned())]), 31.5);
-    state.after(alert, tick(minute), entities.iter().map(result).collect(), &lookups)
+    let mut results = Results::new(0);
+    results.extend(entities.len(), |index| Ok::<_, Error>(result(&entities[index])))?;
+    results.trim();
+    state.after(alert, tick(minute), results, &lookups)
 }
 
 fn hot_at(minutes: &[i64]) -> State {
@@ -139,11 +142,14 @@ fn alertmanager_is_told_again_and_with_names_that_it_takes() {
 }
 
 #[test]
-fn results_that_are_equal_or_beyond_the_limits_are_refused() {
+fn equal_results_are_refused_and_those_beyond_the_limits_are_counted() {
     let (none, names) = (State::default(), Vec::from_iter((0..=1_000).map(|it| it.to_string())));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     assert_eq!(run(&none, 1, &names[1..]).unwrap().instances.len(), 1_000);
-    assert_eq!(run(&none, 1, &names), Err(Error::Limit));
+    let full = run(&none, 1, &names).unwrap();
+    assert_eq!((full.instances.len(), full.left_out), (1_000, Some(1)));
+    assert!(full.encode().ends_with(r#"],"left_out":1}"#));
+    assert_eq!(run(&none, 1, &[&"x".repeat(1 << 20), "y"]).unwrap().left_out, Some(1));
     assert_eq!(run(&none, 1, &[&"x".repeat(1 << 20)]), Err(Error::Limit));
     assert!(matches!(run(&none, 1, &["a", "b", "a"]), Err(Error::Duplicate(_))));
 }

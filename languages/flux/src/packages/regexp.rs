@@ -4,7 +4,7 @@ use go_regex::Pattern;
 
 use super::strings::list;
 use crate::arguments::{Arguments, Builtin, builtin};
-use crate::error::Result;
+use crate::error::{Result, over_limit};
 use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
@@ -14,11 +14,19 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
         Ok(Value::Bool(pattern(call)?.is_match(&call.text("v")?)))
     }),
     builtin("findString", "r v", |call| {
-        Ok(pattern(call)?.regex().find(&call.text("v")?).map_or("", |found| found.as_str()).into())
+        Ok(pattern(call)?
+            .regex()
+            .or_else(over_limit)?
+            .find(&call.text("v")?)
+            .map_or("", |found| found.as_str())
+            .into())
     }),
     builtin("findStringIndex", "r v", |call| {
-        let ends =
-            pattern(call)?.regex().find(&call.text("v")?).map(|found| [found.start(), found.end()]);
+        let ends = pattern(call)?
+            .regex()
+            .or_else(over_limit)?
+            .find(&call.text("v")?)
+            .map(|found| [found.start(), found.end()]);
         Ok(Value::array(ends.into_iter().flatten().map(|index| Value::Int(index as i64)).collect()))
     }),
     builtin("quoteMeta", "v", |call| {
@@ -38,7 +46,7 @@ fn pattern(call: &Arguments<'_>) -> Result<Pattern> {
 fn replace(call: &Arguments<'_>) -> Result<Value> {
     let (text, template, memory) = (call.text("v")?, call.text("t")?, call.ctx.meter.reservation());
     let (mut result, mut end, references) = (String::new(), 0, template.matches('$').count());
-    for captures in pattern(call)?.regex().captures_iter(&text) {
+    for captures in pattern(call)?.regex().or_else(over_limit)?.captures_iter(&text) {
         let whole = captures.get_match();
         memory.grow(template.len().saturating_add(references.saturating_mul(whole.len())))?;
         result.push_str(&text[end..whole.start()]);
@@ -52,6 +60,7 @@ fn split(call: &Arguments<'_>) -> Result<Value> {
     let (pattern, text) = (pattern(call)?, call.text("v")?);
     let cuts = pattern
         .regex()
+        .or_else(over_limit)?
         .find_iter(&text)
         .filter(|found| found.end() > 0 && found.start() < text.len());
     list(call, &text, &mut cuts.map(|found| found.range()))

@@ -145,7 +145,9 @@ fn error(error: alerts::Error) -> Error {
     let code = match error {
         alerts::Error::Invalid(_) => sqlstate::INVALID_PARAMETER_VALUE,
         alerts::Error::Duplicate(_) => sqlstate::CARDINALITY_VIOLATION,
-        alerts::Error::Limit | alerts::Error::OwnLimit(_) => sqlstate::PROGRAM_LIMIT_EXCEEDED,
+        alerts::Error::Limit | alerts::Error::LeftOut(_) | alerts::Error::OwnLimit(_) => {
+            sqlstate::PROGRAM_LIMIT_EXCEEDED
+        }
         alerts::Error::Undelivered(_) => sqlstate::CONNECTION_FAILURE,
     };
     Error::new(code, error.to_string())

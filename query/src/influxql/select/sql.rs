@@ -238,7 +238,7 @@ impl<'a> Writer<'a> {
 
 /// Returns a regular expression in PostgreSQL's syntax, if it uses only what means the same there.
 fn in_sql(pattern: &Pattern) -> Option<String> {
-    let text = pattern.translated();
+    let text = pattern.regex().ok()?.as_str();
     let (flags, text) = text.strip_prefix("(?i)").map_or(("(?p)", text), |rest| ("(?pi)", rest));
     let (mut chars, mut in_class) = (text.chars(), false);
     while let Some(char) = chars.next() {

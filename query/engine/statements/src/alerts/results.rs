@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alerts::{Alert, Condition, INSTANCES_MAX, Labels, Lookups, STATE_BYTES_MAX};
+use alerts::{Alert, Condition, INSTANCES_MAX, Labels, Lookups, Results};
 use bytes::BytesMut;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::MemoryLimit;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use go_regex::Pattern;
@@ -23,7 +24,6 @@ use values::error::{Error, Result};
 use values::numeric::arrays::is_free;
 use values::text::{TypedColumn, typed_columns};
 
-use super::error;
 use crate::execute::run_refreshed;
 use crate::output::Output;
 
@@ -37,11 +37,29 @@ pub(super) async fn evaluate(
     session: &Arc<Session>,
     condition: &Condition,
     time_ns: i64,
-) -> Result<Vec<(Labels, f64)>> {
+) -> Result<Results> {
+    let mut results = Results::new(match session.runtime().memory_pool.memory_limit() {
+        MemoryLimit::Finite(bytes) => bytes,
+        MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
+    });
     match condition {
-        Condition::Sql(query) => of_sql(session, query).await,
-        Condition::Promql(expression) => of_promql(session, expression, time_ns).await,
+        Condition::Sql(query) => add_rows(session, query, &mut results).await?,
+        Condition::Promql(expression) => {
+            let found =
+                crate::promql::instant(session, expression, time_ns.div_euclid(MILLISECOND_NS))
+                    .await?;
+            results.extend(found.len(), |index| {
+                let (labels, sample) = &found[index];
+                Ok::<_, Error>((owned_labels(labels.iter()), sample.value()))
+            })?;
+        }
     }
+    results.trim();
+    Ok(results)
+}
+
+fn owned_labels<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Labels {
+    labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// Runs the queries that the templates of an alert have for its results.
@@ -49,9 +67,9 @@ pub(super) async fn look_up(
     session: &Session,
     alert: &Alert,
     time_ns: i64,
-    results: &[(Labels, f64)],
+    results: &Results,
 ) -> Lookups {
-    let mut lookups = Lookups::new(|text| Pattern::new(text).map(|it| it.regex().clone()));
+    let mut lookups = Lookups::new(|text| Pattern::new(text)?.regex().cloned());
     let deadline = Instant::now() + LOOKUPS_TIMEOUT;
     for _ in 0..LOOKUP_ROUNDS_MAX {
         let missing = lookups.missing(alert, time_ns, results);
@@ -77,9 +95,10 @@ async fn of_promql(
     let found =
         crate::promql::instant(session, expression, time_ns.div_euclid(MILLISECOND_NS)).await?;
     // One result too many is enough for the error.
-    let results = found.iter().take(INSTANCES_MAX + 1).map(|(labels, sample)| {
-        (labels.iter().map(|(name, it)| (name.to_owned(), it.to_owned())).collect(), sample.value())
-    });
+    let results = found
+        .iter()
+        .take(INSTANCES_MAX + 1)
+        .map(|(labels, sample)| (owned_labels(labels.iter()), sample.value()));
     Ok(results.collect())
 }
 
@@ -123,30 +142,25 @@ pub(super) fn text_at(column: &TypedColumn, row: usize) -> Result<String> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-async fn of_sql(session: &Arc<Session>, stored: &str) -> Result<Vec<(Labels, f64)>> {
+async fn add_rows(session: &Arc<Session>, stored: &str, results: &mut Results) -> Result<()> {
     let (dialect, text) = dialect_marks::unmarked(stored);
     let _imposed = session.impose(dialect);
     session.set(READ_ONLY_DEFAULT, Some("on"))?;
     let mut batches = rows(session, parse_query(text)?).await?;
     let (names, value) = (label_columns(&batches.schema())?, batches.schema().index_of(VALUE).ok());
-    let (mut results, mut bytes) = (Vec::new(), 0);
     while let Some(batch) = batches.try_next().await? {
         let columns = typed_columns(&batch, &session.zone())?;
-        for row in 0..batch.num_rows() {
+        results.extend(batch.num_rows(), |row| {
             let mut labels = Labels::new();
             for (name, index) in &names {
                 labels.insert(name.clone(), text_at(&columns[*index], row)?);
             }
-            bytes += labels.values().map(String::len).sum::<usize>();
-            if bytes > STATE_BYTES_MAX || results.len() == INSTANCES_MAX {
-                return Err(error(alerts::Error::Limit));
-            }
             // By way of its text, a real of 0.1 does not become 0.10000000149.
             let value = value.map(|index| text_at(&columns[index], row)).transpose()?;
-            results.push((labels, value.map_or(1.0, |text| text.parse().unwrap_or(f64::NAN))));
-        }
+            Ok::<_, Error>((labels, value.map_or(1.0, |text| text.parse().unwrap_or(f64::NAN))))
+        })?;
     }
-    Ok(results)
+    Ok(())
 }
 
 /// Reads a text that must be a query which changes nothing.

@@ -55,7 +55,8 @@ pub fn run<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<
                 stored.and(tables::write(session, &[tables::state_row(tick, &delivered)]).await);
         }
         cache.put(id, &delivered, stored.is_ok());
-        evaluated.and(notified).and(stored)
+        evaluated.and(notified).and(stored)?;
+        state.left_out.map_or(Ok(()), |count| Err(error(alerts::Error::LeftOut(count))))
     })
 }
 
