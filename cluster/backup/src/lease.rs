@@ -51,7 +51,7 @@ impl Lease {
         progress.begin("waiting for the store", 0);
         let start = Instant::now();
         loop {
-            match Self::try_take(store).await? {
+            match Self::try_take(store, progress).await? {
                 Some(lease) => return Ok(lease),
                 None if start.elapsed() >= patience => return Err(busy(store)),
                 None => sleep(RENEWAL).await,
@@ -74,7 +74,7 @@ impl Lease {
         outcome
     }
 
-    async fn try_take(store: &Store) -> Result<Option<Self>> {
+    async fn try_take(store: &Store, progress: &Progress) -> Result<Option<Self>> {
         let older = numbers(store).await?;
         let last = older.last().copied();
         if let Some(last) = last
@@ -93,6 +93,16 @@ impl Lease {
         match lease.confirm().await {
             Err(Error::Busy(_)) => return Ok(None),
             confirmed => confirmed?,
+        }
+        // Creating it again must fail. No renewal writes these bytes.
+        match store.create(Folder::Leases, &number.to_string(), held(&random_name()?, 0)).await {
+            Ok(false) => {}
+            Ok(true) => progress.warn(format!(
+                "store \"{}\" ignores If-None-Match, so its lease does not keep others out: \
+                 never run two backups or removals in it at once",
+                store.name()
+            )),
+            Err(error) => tracing::debug!(%error, "the second creation of a lease was refused"),
         }
         for old in older {
             if let Err(error) = store.remove(Folder::Leases, &old.to_string()).await {

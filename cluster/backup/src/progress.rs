@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 
 /// The step that a statement is at.
 #[derive(Debug, Default)]
-pub struct Progress(Mutex<Step>);
+pub struct Progress {
+    step: Mutex<Step>,
+    warning: Mutex<Option<String>>,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Step {
@@ -17,18 +20,29 @@ struct Step {
 }
 
 impl Progress {
+    /// Returns the warning about the store, if there is one.
+    pub fn take_warning(&self) -> Option<String> {
+        self.warning.lock().take()
+    }
+
+    /// Also logs the warning, because a schedule has no client.
+    pub(crate) fn warn(&self, message: String) {
+        tracing::warn!("{message}");
+        *self.warning.lock() = Some(message);
+    }
+
     pub(crate) fn begin(&self, doing: &'static str, total_bytes: u64) {
-        *self.0.lock() = Step { doing, bytes: 0, total_bytes };
+        *self.step.lock() = Step { doing, bytes: 0, total_bytes };
     }
 
     pub(crate) fn add(&self, bytes: u64) {
-        self.0.lock().bytes += bytes;
+        self.step.lock().bytes += bytes;
     }
 }
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Step { doing, bytes, total_bytes } = *self.0.lock();
+        let Step { doing, bytes, total_bytes } = *self.step.lock();
         f.write_str(if doing.is_empty() { "reading the store" } else { doing })?;
         match (bytes, total_bytes) {
             (0, 0) => Ok(()),

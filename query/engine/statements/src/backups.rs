@@ -111,7 +111,16 @@ async fn take(session: &Session, statement: &BackupStatement, name: Option<&str>
         session.notice(Notice::warning("01000", message));
     }
     let wanted = Wanted { database, ..Wanted::default() };
-    backup::take(&begin(session)?, &store, &wanted).await.map_err(backup_error)
+    let job = begin(session)?;
+    let list = backup::take(&job, &store, &wanted).await;
+    send_warning(session, &job.progress);
+    list.map_err(backup_error)
+}
+
+fn send_warning(session: &Session, progress: &Progress) {
+    if let Some(message) = progress.take_warning() {
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
 }
 
 async fn show(session: &Session, statement: &BackupStatement) -> Result<Vec<Vec<String>>> {
@@ -164,7 +173,9 @@ async fn drop_backup(
         let skipped = if_exists.then(|| skip(session, "backup", name, "does not exist", tag));
         return skipped.ok_or_else(|| missing(message));
     }
-    let removed = backup::remove(&store, name, &begin(session)?.progress).await;
+    let progress = begin(session)?.progress;
+    let removed = backup::remove(&store, name, &progress).await;
+    send_warning(session, &progress);
     if let Removed { kept_for: Some(error), .. } = removed.map_err(backup_error)? {
         session.notice(Notice::warning("01000", format!("no space was freed, because {error}")));
     }
