@@ -356,13 +356,15 @@ impl KafkaConsumer {
             requests.push(async move {
                 let mut broker = broker.await?;
                 let partitions = broker.fetch(&offsets, bytes_min..=bytes_max, wait).await?;
-                Ok::<_, Error>((leader, broker, partitions))
+                let topics = broker.describe_fetched(&partitions).await?;
+                Ok::<_, Error>((leader, broker, partitions, topics))
             });
         }
         let mut all = Vec::new();
         for answer in join_all(requests).await {
             match answer {
-                Ok((leader, broker, partitions)) => {
+                Ok((leader, broker, mut partitions, topics)) => {
+                    self.discard_replaced(&mut partitions, &topics);
                     self.brokers.insert(leader, broker);
                     all.extend(partitions);
                 }
@@ -370,6 +372,28 @@ impl KafkaConsumer {
             }
         }
         all
+    }
+
+    /// Drops what was fetched from another topic than the offsets belong to. A fetch goes by name, but
+    /// an id never returns: if it is the known one after the fetch, it was so during the fetch.
+    fn discard_replaced(
+        &mut self,
+        partitions: &mut Vec<(Partition, PartitionData)>,
+        topics: &[MetadataResponseTopic],
+    ) {
+        for topic in topics {
+            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+            let Some(id) = self.position.get(name).and_then(|it| it.id.as_ref()) else { continue };
+            let is_replaced = !topic.topic_id.is_nil() && *id != topic.topic_id.to_string();
+            let subject = format!("topic \"{name}\"");
+            let replaced =
+                is_replaced.then(|| Error::unavailable(format!("{subject} has another id")));
+            if let Some(error) = refusal(topic.error_code, &subject).or(replaced) {
+                partitions.retain(|(partition, _)| *partition.topic != *name);
+                // The next round begins with a discovery, which reports the gap.
+                self.trouble = Some(error);
+            }
+        }
     }
 
     async fn receive(

@@ -68,10 +68,21 @@ pub struct Effects {
     pub commands: Vec<(String, Bytes)>,
 }
 
+/// What a decoder of Sparkplug must know of its source.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SourceContext {
+    /// The table refuses rows from before this time.
+    pub oldest_ns: Option<i64>,
+    /// The memory of queries, which the room for births follows.
+    pub memory_bytes: usize,
+    /// Whether an earlier run may have stored deaths.
+    pub is_resumed: bool,
+}
+
 enum Reader {
     Plain,
     Stateless(fn(&[u8], i64) -> Result<Documents>),
-    Sparkplug(Sparkplug),
+    Sparkplug(Box<Sparkplug>),
     Protobuf(Protobuf),
     Avro(Avro),
 }
@@ -93,7 +104,7 @@ impl Decoder {
             Encoding::MessagePack => Reader::Stateless(|bytes, _| packed::message_pack(bytes)),
             Encoding::Senml => Reader::Stateless(senml::resolve),
             Encoding::Sparkplug { asks_for_rebirths } => {
-                Reader::Sparkplug(Sparkplug::new(*asks_for_rebirths))
+                Reader::Sparkplug(Box::new(Sparkplug::new(*asks_for_rebirths)))
             }
             Encoding::Protobuf { descriptor, message_type } => {
                 Reader::Protobuf(Protobuf::new(descriptor, message_type)?)
@@ -116,11 +127,33 @@ impl Decoder {
             Reader::Plain => return Ok(bytes),
             _ if bytes.is_empty() => return Ok(bytes),
             Reader::Stateless(read) => read(&bytes, message.time_ns.unwrap_or(now_ns)),
-            Reader::Sparkplug(nodes) => nodes.read(&message.topic, bytes, now_ns),
+            Reader::Sparkplug(nodes) => {
+                nodes.read(&message.topic, bytes, message.time_ns.unwrap_or(now_ns))
+            }
             Reader::Protobuf(reader) => reader.read(&bytes),
             Reader::Avro(reader) => Box::pin(reader.read(&bytes)).await,
         };
         Ok(documents?.0.into())
+    }
+
+    /// Sets the context of the next messages.
+    pub fn set_context(&mut self, context: SourceContext) {
+        if let Reader::Sparkplug(nodes) = &mut self.reader {
+            nodes.context = context;
+        }
+    }
+
+    /// Returns whether a document may be stored although another of its message is rejected.
+    pub fn has_independent_documents(&self) -> bool {
+        matches!(self.reader, Reader::Sparkplug(_))
+    }
+
+    /// Returns why a part of the last message was left out, if any was.
+    pub fn take_partial_fault(&mut self) -> Option<Error> {
+        match &mut self.reader {
+            Reader::Sparkplug(nodes) => nodes.partial_fault.take(),
+            _ => None,
+        }
     }
 
     /// Takes in a birth that an earlier run has stored.

@@ -2,7 +2,9 @@
 //! After an error the caller opens a new producer, and sends the same messages again.
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
+use crate::consumer::DISCOVER_EVERY;
 use crate::kafka::producer::KafkaProducer;
 use crate::pulsar::producer::PulsarProducer;
 use crate::{Connection, Error, Result, System};
@@ -25,7 +27,13 @@ pub struct Producer(Protocol);
 
 enum Protocol {
     Kafka(KafkaProducer),
-    Pulsar(PulsarProducer),
+    Pulsar { producer: PulsarProducer, opened_at: Instant },
+}
+
+impl KeyedMessage {
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.key.len() + self.value.len() + OVERHEAD_BYTES
+    }
 }
 
 impl Producer {
@@ -36,17 +44,28 @@ impl Producer {
                 Protocol::Kafka(Box::pin(KafkaProducer::open(connection, topic)).await?)
             }
             System::Pulsar => {
-                Protocol::Pulsar(Box::pin(PulsarProducer::open(connection, topic)).await?)
+                let producer = Box::pin(PulsarProducer::open(connection, topic)).await?;
+                Protocol::Pulsar { producer, opened_at: Instant::now() }
             }
             _ => return Err(Error::invalid("messages are sent only to Kafka and Pulsar")),
         }))
     }
 
-    /// Returns once the brokers have stored all messages.
-    pub async fn send(&mut self, messages: &[KeyedMessage], now_ms: i64) -> Result<()> {
+    /// Returns false if the topic may have other partitions now. The caller then opens a new producer.
+    pub async fn is_current(&mut self) -> bool {
+        match &mut self.0 {
+            Protocol::Kafka(producer) => producer.is_current().await,
+            Protocol::Pulsar { opened_at, .. } => opened_at.elapsed() < DISCOVER_EVERY,
+        }
+    }
+
+    /// Waits until the brokers have stored the messages. Returns those that are too large for the topic.
+    pub async fn send(&mut self, messages: &[KeyedMessage], now_ms: i64) -> Result<Vec<Bytes>> {
         match &mut self.0 {
             Protocol::Kafka(producer) => producer.send(messages, now_ms).await,
-            Protocol::Pulsar(producer) => producer.send(messages, now_ms).await,
+            Protocol::Pulsar { producer, .. } => {
+                producer.send(messages, now_ms).await.map(|()| Vec::new())
+            }
         }
     }
 }
@@ -61,8 +80,7 @@ pub(crate) fn batches(
     for message in messages {
         let index = (hash(&message.key) & (u32::MAX >> 1)) as usize % partitions_count;
         for index in if message.is_for_all { 0..partitions_count } else { index..index + 1 } {
-            let ((bytes, batch), more) =
-                (&mut open[index], message.key.len() + message.value.len() + OVERHEAD_BYTES);
+            let ((bytes, batch), more) = (&mut open[index], message.size_bytes());
             if *bytes + more > BATCH_BYTES_MAX {
                 full.push((index, std::mem::take(batch)));
                 *bytes = 0;

@@ -1,16 +1,19 @@
 //! Stores the batches of a broker. Each is one transaction with its rejects and its position.
 //!
 //! A message is stored whole or rejected whole. If a part of a batch fails, the transaction returns to a
-//! savepoint and tries smaller parts, in order, down to single messages.
+//! savepoint and tries smaller parts, in order, down to single messages. Only the metrics of a message
+//! of Sparkplug are independent: the good ones are stored, and the message is also kept as a reject.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connectors::{Batch, Decoder, Effects, Message, bytea_text};
+use connectors::{Batch, Decoder, Effects, Message, SourceContext, bytea_text};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit};
 use futures::FutureExt;
 use meta::Schedule;
 use model::sqlstate;
+use model::time::{MINUTE_NS, Span};
 use runtime::database::threads::beside_the_network;
 use session::Session;
 use session::write::lines::hold_batches;
@@ -29,6 +32,10 @@ use statements::supervision::owner_session;
 const SAVEPOINT: &str = "messages";
 /// Into how many parts the messages are split after a refusal.
 const PARTS: usize = 16;
+/// How often the documents of one message are split to find those that are refused.
+const SPLITS_MAX: usize = 64;
+/// A row that expires this soon, or within a tenth of the TTL, may do so before its commit.
+const EXPIRY_MARGIN_NS: i64 = MINUTE_NS;
 /// A batch ends once it takes so much memory, or this part of a small pool.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 const POOL_SHARE: usize = 16;
@@ -54,6 +61,9 @@ struct Writer<'a> {
     /// The topics and payloads that are published after the commit.
     commands: Vec<(String, bytes::Bytes)>,
 }
+
+/// Why messages are rejected, in whole or in part, by their index.
+type Refusals = BTreeMap<usize, Error>;
 
 pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
     let options = BrokerOptions::read(&run.name, &run.source, run.connection.system)?;
@@ -97,9 +107,13 @@ fn growth(options: &BrokerOptions) -> usize {
 }
 
 fn batch_bytes(run: &SourceRun) -> usize {
+    (memory_bytes(run) / POOL_SHARE).clamp(1, BATCH_BYTES_MAX)
+}
+
+fn memory_bytes(run: &SourceRun) -> usize {
     match run.session.runtime().memory_pool.memory_limit() {
-        MemoryLimit::Finite(bytes) => (bytes / POOL_SHARE).clamp(1, BATCH_BYTES_MAX),
-        MemoryLimit::Infinite | MemoryLimit::Unknown => BATCH_BYTES_MAX,
+        MemoryLimit::Finite(bytes) => bytes,
+        MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
     }
 }
 
@@ -117,15 +131,18 @@ impl Writer<'_> {
                 + held_bytes,
         )?;
         self.clock.arrival_ns = run.session.now_ns();
-        self.check_columns().await?;
+        self.follow_table().await?;
         run.begin().await?;
         // At COMMIT nobody could tell which message has violated one.
         execute(&run.session, &Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE").statement()?, &[])
             .await?;
         let (mut left, mut rejects) = (messages.as_slice(), 0);
         while !left.is_empty() {
-            let decoded = self.decode(left).boxed().await?;
-            rejects += self.hold_or_reject(left, &decoded).boxed().await?;
+            let mut refusals = Refusals::new();
+            let decoded = self.decode(left, &mut refusals).boxed().await?;
+            self.hold_messages(&decoded, &mut refusals).boxed().await?;
+            rejects += refusals.len() as u64;
+            self.hold_rejects(left, refusals).boxed().await?;
             left = &left[decoded.len()..];
         }
         let Effects { births, commands } = self.decoder.take_effects();
@@ -137,11 +154,25 @@ impl Writer<'_> {
         run.commit_despite(Advance { position, ..self.advance }, trouble.as_ref()).await
     }
 
+    /// Tells the decoder what the table takes now.
     /// Fails if a column of the options was dropped, which is the fault of no message.
-    async fn check_columns(&self) -> Result<()> {
+    async fn follow_table(&mut self) -> Result<()> {
         let SourceRun { session, source, .. } = self.run;
         let Some(table) = &source.table else { return Ok(()) };
-        self.options.check_columns(&Target::find(session, &session.database_name(), table).await?)
+        let target = Target::find(session, &session.database_name(), table).await?;
+        let oldest_ns = match session
+            .catalog()
+            .database_by_id(target.table.database)
+            .map(|database| database.options.ttl)
+        {
+            Some(Span::Ns(ttl_ns)) if target.table.is_series() => {
+                Some(session.now_ns().saturating_sub(ttl_ns - EXPIRY_MARGIN_NS.min(ttl_ns / 10)))
+            }
+            _ => None,
+        };
+        let (memory_bytes, is_resumed) = (memory_bytes(self.run), !self.run.position.is_empty());
+        self.decoder.set_context(SourceContext { oldest_ns, memory_bytes, is_resumed });
+        self.options.check_columns(&target)
     }
 
     /// Fails if the query no longer fits its tables, which is the fault of no message either.
@@ -153,7 +184,11 @@ impl Writer<'_> {
     }
 
     /// Decodes the first messages, as many as fill a batch. Those that are bad get a fault.
-    async fn decode<'m>(&mut self, messages: &'m [Message]) -> Result<Cow<'m, [Message]>> {
+    async fn decode<'m>(
+        &mut self,
+        messages: &'m [Message],
+        refusals: &mut Refusals,
+    ) -> Result<Cow<'m, [Message]>> {
         if self.options.decoding.is_plain() {
             return Ok(messages.into());
         }
@@ -176,6 +211,10 @@ impl Writer<'_> {
                 Err(fault) if fault.is_of_rows() => next.fault = Some(fault.message.into()),
                 Err(other) => return Err(other),
             }
+            if let Some(fault) = self.decoder.take_partial_fault() {
+                refusals
+                    .insert(decoded.len(), Error::new(sqlstate::DATA_EXCEPTION, fault.to_string()));
+            }
             room = room.saturating_sub(next.payload.len());
             decoded.push(next);
             if room == 0 {
@@ -186,43 +225,85 @@ impl Writer<'_> {
         Ok(decoded.into())
     }
 
-    /// Returns the number of rejects. They keep their messages as those were `received`.
-    async fn hold_or_reject(&mut self, received: &[Message], decoded: &[Message]) -> Result<u64> {
-        let (session, mut rejects, mut count) = (&self.run.session, CopyText::default(), 0);
-        let mut left = vec![(&received[..decoded.len()], decoded)];
-        while let Some((received, part)) = left.pop() {
-            session.set_savepoint(SAVEPOINT)?;
-            if let Err(refusal) = self.hold(part).await {
-                if !self.is_of_messages(&refusal) {
-                    return Err(refusal);
-                }
-                session.roll_back_to(SAVEPOINT).await?;
-                if part.len() == decoded.len() {
-                    self.check_query().await?;
-                }
-                if let [message] = received {
-                    self.reject(message, refusal, &mut rejects)?;
-                    count += 1;
-                } else {
-                    let len = part.len().div_ceil(PARTS);
-                    left.extend(received.chunks(len).zip(part.chunks(len)).rev());
-                }
-                tokio::task::coop::consume_budget().await;
+    /// Holds the messages that the table takes, and notes why it refuses the others.
+    async fn hold_messages(&mut self, decoded: &[Message], refusals: &mut Refusals) -> Result<()> {
+        let mut left = vec![(0, decoded)];
+        while let Some((first, part)) = left.pop() {
+            let Some(refusal) = self.try_hold(part).boxed().await? else { continue };
+            if part.len() == decoded.len() {
+                self.check_query().await?;
             }
-            session.release_savepoint(SAVEPOINT)?;
+            let [message] = part else {
+                let len = part.len().div_ceil(PARTS);
+                left.extend(
+                    part.chunks(len).enumerate().map(|(nth, part)| (first + nth * len, part)).rev(),
+                );
+                continue;
+            };
+            refusals.insert(first, refusal);
+            if self.stops_at(message) {
+                break;
+            }
+            if message.fault.is_none() && self.decoder.has_independent_documents() {
+                self.hold_documents(message).boxed().await?;
+            }
         }
-        if count > 0 {
-            let table =
-                rejects_table(&self.definer, &session.database_name(), &self.run.name).await?;
-            rejects
-                .store(
-                    session,
-                    &table,
-                    &Fragment::names(["topic", "position", "sqlstate", "error", "message"]),
-                )
-                .await?;
+        Ok(())
+    }
+
+    /// Holds those documents of a refused message that the table takes.
+    async fn hold_documents(&mut self, message: &Message) -> Result<()> {
+        let documents: Vec<_> = message.payload.split_inclusive(|byte| *byte == b'\n').collect();
+        let (mut left, mut splits) = (vec![documents.as_slice()], 0);
+        while let Some(part) = left.pop() {
+            let is_refused = part.len() == documents.len() || {
+                let piece = Message { payload: part.concat().into(), ..message.clone() };
+                self.try_hold(&[piece]).boxed().await?.is_some()
+            };
+            if is_refused && part.len() > 1 && splits < SPLITS_MAX {
+                splits += 1;
+                left.extend(part.chunks(part.len().div_ceil(PARTS)).rev());
+            }
         }
-        Ok(count)
+        Ok(())
+    }
+
+    /// Holds all of these messages, or returns why it holds none.
+    async fn try_hold(&mut self, messages: &[Message]) -> Result<Option<Error>> {
+        let session = &self.run.session;
+        session.set_savepoint(SAVEPOINT)?;
+        let refusal = match self.hold(messages).await {
+            Ok(()) => None,
+            Err(refusal) if self.is_of_messages(&refusal) => {
+                session.roll_back_to(SAVEPOINT).await?;
+                tokio::task::coop::consume_budget().await;
+                Some(refusal)
+            }
+            Err(error) => return Err(error),
+        };
+        session.release_savepoint(SAVEPOINT)?;
+        Ok(refusal)
+    }
+
+    /// Holds the rejects, which keep their messages as those were `received`.
+    async fn hold_rejects(&self, received: &[Message], refusals: Refusals) -> Result<()> {
+        if refusals.is_empty() {
+            return Ok(());
+        }
+        let (session, mut rejects) = (&self.run.session, CopyText::default());
+        for (index, refusal) in refusals {
+            self.reject(&received[index], refusal, &mut rejects)?;
+        }
+        let table = rejects_table(&self.definer, &session.database_name(), &self.run.name).await?;
+        let columns = Fragment::names(["topic", "position", "sqlstate", "error", "message"]);
+        rejects.store(session, &table, &columns).await?;
+        Ok(())
+    }
+
+    /// Returns whether the refusal of a message stops the source.
+    fn stops_at(&self, message: &Message) -> bool {
+        let is_gap = message.fault.is_some() && message.payload.is_empty();
+        self.options.stops_on_error && !is_gap
     }
 
     async fn hold(&mut self, messages: &[Message]) -> Result<()> {
@@ -264,9 +345,8 @@ impl Writer<'_> {
     }
 
     fn reject(&self, message: &Message, refusal: Error, rejects: &mut CopyText) -> Result<()> {
-        let Message { topic, id, payload, fault, .. } = message;
-        let is_gap = fault.is_some() && payload.is_empty();
-        if self.options.stops_on_error && !is_gap {
+        let Message { topic, id, payload, .. } = message;
+        if self.stops_at(message) {
             let message = format!("message {id} of \"{topic}\": {}", refusal.message);
             return Err(Error::new(refusal.sqlstate, message)
                 .hint("remove the cause, or set the option on_error = 'reject'"));

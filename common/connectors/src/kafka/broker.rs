@@ -1,5 +1,6 @@
 //! A socket to one broker of Kafka: versions, the login, and one request at a time.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse,
@@ -31,6 +33,8 @@ use crate::{Address, Connection, Error, Result, Sasl, Stream};
 
 /// A broker sends the first record batch whole, whatever was asked for. By default it takes no larger request.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
+/// The first version of the metadata with the ids of topics.
+const TOPIC_IDS_VERSION: i16 = 10;
 const READ_COMMITTED: i8 = 1;
 const ALL_IN_SYNC_REPLICAS: i16 = -1;
 const PRODUCE_TIMEOUT_MS: i32 = 20_000;
@@ -142,6 +146,28 @@ impl Broker {
             .with_topics((!topics.is_empty()).then_some(named))
             .with_allow_auto_topic_creation(false);
         self.ask(&request, 4..=12).await
+    }
+
+    /// Describes the topics for which a fetch has given records or errors, if topics have ids.
+    pub(super) async fn describe_fetched(
+        &mut self,
+        partitions: &[(Partition, PartitionData)],
+    ) -> Result<Vec<MetadataResponseTopic>> {
+        let names: BTreeSet<_> = partitions
+            .iter()
+            .filter(|(_, data)| {
+                data.error_code != 0 || data.records.as_ref().is_some_and(|bytes| !bytes.is_empty())
+            })
+            .map(|(partition, _)| partition.topic.to_string())
+            .collect();
+        let has_ids = self
+            .versions
+            .iter()
+            .any(|api| api.api_key == MetadataRequest::KEY && api.max_version >= TOPIC_IDS_VERSION);
+        if names.is_empty() || !has_ids {
+            return Ok(Vec::new());
+        }
+        Ok(self.metadata(&Vec::from_iter(names)).await?.topics)
     }
 
     pub(super) async fn edge(&mut self, partition: &Partition, edge: Edge) -> Result<i64> {

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use futures::FutureExt;
 use futures::future::try_join_all;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::Partition;
 use super::broker::{Broker, refusal};
@@ -21,6 +23,10 @@ const SNAPPY: i16 = 2;
 /// How a broker refuses a codec. The second is the answer of Azure Event Hubs.
 const CODEC_REFUSALS: [ResponseError; 2] =
     [ResponseError::UnsupportedCompressionType, ResponseError::UnsupportedForMessageFormat];
+const SIZE_REFUSALS: [ResponseError; 2] =
+    [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
+/// How long the number of partitions is trusted.
+const METADATA_AGE_MAX: Duration = Duration::from_secs(1);
 const VERSION: u8 = 2;
 /// The leader's epoch, the version and the checksum.
 const UNCHECKED_BYTES: usize = 9;
@@ -29,8 +35,15 @@ pub(crate) struct KafkaProducer {
     topic: Arc<str>,
     /// By the index of the partition.
     leaders: Vec<Address>,
-    /// With the codec that each takes.
-    brokers: BTreeMap<Address, (Broker, i16)>,
+    brokers: BTreeMap<Address, Leader>,
+    checked_at: Instant,
+}
+
+/// A broker, with the codec and the size of batches that it takes.
+struct Leader {
+    broker: Broker,
+    codec: i16,
+    batch_bytes_max: usize,
 }
 
 impl KafkaProducer {
@@ -63,37 +76,92 @@ impl KafkaProducer {
                 .ok_or_else(leaderless)?;
             let address = Address { host: leader.host.to_string(), port: leader.port as u16 };
             if let Entry::Vacant(entry) = brokers.entry(address.clone()) {
-                entry.insert((Broker::open(connection, &address, CLIENT_ID).await?, SNAPPY));
+                let broker = Broker::open(connection, &address, CLIENT_ID).await?;
+                entry.insert(Leader { broker, codec: SNAPPY, batch_bytes_max: usize::MAX });
             }
             leaders.push(address);
         }
-        Ok(Self { topic: topic.into(), leaders, brokers })
+        Ok(Self { topic: topic.into(), leaders, brokers, checked_at: Instant::now() })
     }
 
-    pub(crate) async fn send(&mut self, messages: &[KeyedMessage], now_ms: i64) -> Result<()> {
+    /// Returns whether the logins still hold, and the topic has as many partitions as before.
+    pub(crate) async fn is_current(&mut self) -> bool {
+        if self.brokers.values().any(|leader| leader.broker.has_expired()) {
+            return false;
+        }
+        if self.checked_at.elapsed() < METADATA_AGE_MAX {
+            return true;
+        }
+        self.checked_at = Instant::now();
+        let Some(leader) = self.brokers.values_mut().next() else { return false };
+        leader.broker.metadata(&[self.topic.to_string()]).await.is_ok_and(|metadata| {
+            metadata
+                .topics
+                .first()
+                .is_some_and(|topic| topic.partitions.len() == self.leaders.len())
+        })
+    }
+
+    pub(crate) async fn send(
+        &mut self,
+        messages: &[KeyedMessage],
+        now_ms: i64,
+    ) -> Result<Vec<Bytes>> {
         let (topic, leaders) = (&self.topic, &self.leaders);
         let (batches, mut sending) = (&batches(messages, leaders.len(), murmur2), Vec::new());
-        for (address, (broker, codec)) in &mut self.brokers {
+        for (address, leader) in &mut self.brokers {
             sending.push(async move {
+                let mut too_large = Vec::new();
                 for (index, batch) in batches {
                     if leaders[*index] == *address {
                         let partition =
                             Partition { topic: Arc::clone(topic), index: *index as i32 };
-                        let mut code = broker
-                            .produce(&partition, record_batch(batch, *codec, now_ms)?)
-                            .await?;
-                        if CODEC_REFUSALS.iter().any(|one| one.code() == code) {
-                            *codec = PLAIN;
-                            let plain = record_batch(batch, PLAIN, now_ms)?;
-                            code = broker.produce(&partition, plain).await?;
-                        }
-                        refusal(code, &partition).map_or(Ok(()), Err)?;
+                        too_large.extend(leader.send(&partition, batch, now_ms).await?);
                     }
                 }
-                Ok::<_, Error>(())
+                Ok::<_, Error>(too_large)
             });
         }
-        try_join_all(sending).await.map(drop)
+        Ok(try_join_all(sending).await?.concat())
+    }
+}
+
+impl Leader {
+    /// Sends messages in order, and halves its batches until the topic takes them. Returns the
+    /// messages that are too large by themselves.
+    async fn send(
+        &mut self,
+        partition: &Partition,
+        mut messages: &[&KeyedMessage],
+        now_ms: i64,
+    ) -> Result<Vec<Bytes>> {
+        let mut too_large = Vec::new();
+        while let Some(first) = messages.first() {
+            let (mut count, mut bytes) = (1, first.size_bytes());
+            while let Some(next) = messages.get(count)
+                && bytes + next.size_bytes() <= self.batch_bytes_max
+            {
+                (count, bytes) = (count + 1, bytes + next.size_bytes());
+            }
+            let batch = record_batch(&messages[..count], self.codec, now_ms)?;
+            let code = self.broker.produce(partition, batch).await?;
+            match ResponseError::try_from_code(code) {
+                Some(error) if CODEC_REFUSALS.contains(&error) && self.codec != PLAIN => {
+                    self.codec = PLAIN;
+                    continue;
+                }
+                Some(error) if SIZE_REFUSALS.contains(&error) && count > 1 => {
+                    self.batch_bytes_max = bytes / 2;
+                    continue;
+                }
+                Some(error) if SIZE_REFUSALS.contains(&error) => {
+                    too_large.push(first.value.clone())
+                }
+                _ => refusal(code, partition).map_or(Ok(()), Err)?,
+            }
+            messages = &messages[count..];
+        }
+        Ok(too_large)
     }
 }
 

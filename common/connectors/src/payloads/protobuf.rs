@@ -47,9 +47,7 @@ impl Protobuf {
         // No field begins with a zero. A registry's serializer puts it before an id and a path.
         if let [0, _, _, _, _, rest @ ..] = bytes {
             bytes = rest;
-            for _ in 0..decode_varint(&mut bytes).map_err(malformed)? / 2 {
-                decode_varint(&mut bytes).map_err(malformed)?;
-            }
+            self.check_type(&read_path(&mut bytes)?)?;
         }
         let message = DynamicMessage::decode(self.0.clone(), bytes).map_err(malformed)?;
         if message.fields().next().is_none() && message.unknown_fields().next().is_some() {
@@ -58,6 +56,36 @@ impl Protobuf {
         let mut json = serde_json::Serializer::with_formatter(Vec::new(), Limits::default());
         message.serialize_with_options(&mut json, &MAPPING).map_err(malformed)?;
         String::from_utf8(json.into_inner()).map(Documents).map_err(malformed)
+    }
+
+    /// Refuses a path that names another type in the file of the expected one.
+    fn check_type(&self, path: &[usize]) -> Result<()> {
+        let resolve = |counts: fn(&MessageDescriptor) -> bool| {
+            let (first, nested) = path.split_first()?;
+            let outer = self.0.parent_file().messages().nth(*first)?;
+            nested
+                .iter()
+                .try_fold(outer, |parent, index| parent.child_messages().filter(counts).nth(*index))
+        };
+        // A serializer that counts in the text of the schema does not see the entry types of maps.
+        let named = [resolve(|child| !child.is_map_entry()), resolve(|_| true)];
+        match named.iter().flatten().next() {
+            Some(other) if !named.iter().flatten().any(|named| *named == self.0) => Err(malformed(
+                format!("its type is {}, not {}", other.full_name(), self.0.full_name()),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Reads the indexes of a type and of those around it, the outermost first. They follow their count,
+/// all in zigzag encoding. No index stands for the first type.
+fn read_path(bytes: &mut &[u8]) -> Result<Vec<usize>> {
+    let mut next = || decode_varint(bytes).map(|zigzag| (zigzag / 2) as usize).map_err(malformed);
+    match next()? {
+        0 => Ok(vec![0]),
+        count @ 1..=DEPTH_MAX => (0..count).map(|_| next()).collect(),
+        _ => Err(malformed("its type is nested too deeply")),
     }
 }
 

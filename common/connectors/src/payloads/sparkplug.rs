@@ -1,7 +1,11 @@
 //! Sparkplug B. Each metric of a birth, of data or of a death becomes a document.
 //!
 //! A birth gives the metrics their aliases and types, until the next birth or a death. Data that
-//! needs a birth which is not known is rejected, and its node is asked for a rebirth.
+//! needs a birth which is not known is rejected, and its node is asked for a rebirth. A bad metric
+//! is left out alone.
+//!
+//! A birth may give a metric the time of its last change, which lies before the last death. Such a
+//! value is repeated after the death, so that the newest row of a living metric has its value.
 
 mod wire;
 
@@ -14,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::wire::{Metric, Payload, Value};
-use super::{DEPTH_MAX, Documents, Effects, GZIP_MAGIC, check_size, malformed};
-use crate::Result;
+use super::{DEPTH_MAX, Documents, Effects, GZIP_MAGIC, SourceContext, check_size, malformed};
 use crate::compression::Codec;
 use crate::consumer::MESSAGE_BYTES_MAX;
+use crate::{Error, Result};
 
 const NAMESPACE: &str = "spBv1.0";
 const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
@@ -25,11 +29,18 @@ const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
 const SESSION: &str = "bdSeq";
 const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 const TOPIC_BYTES_MAX: usize = 512;
-/// The most that the births of one source take as they are stored.
-const BIRTHS_BYTES_MAX: usize = 64 << 20;
+/// The births of one source, as they are stored, take this part of the memory of queries.
+const BIRTHS_SHARE: usize = 8;
+const BIRTHS_BYTES_MIN: usize = 64 << 20;
+const BIRTHS_BYTES_MAX: usize = 1 << 30;
 /// One of them must fit into a row.
 const BIRTH_BYTES_MAX: usize = 3 << 20;
 const NODES_MAX: usize = 100_000;
+/// The most ended births that are remembered.
+const ENDS_MAX: usize = 100_000;
+/// The documents of one message take this part of that memory. A node's death covers all its devices.
+const DOCUMENTS_SHARE: usize = 32;
+const DOCUMENTS_BYTES_MAX: usize = 128 << 20;
 const REBIRTH_PAUSE_NS: i64 = 10 * SECOND_NS;
 
 #[derive(Default)]
@@ -38,6 +49,11 @@ pub(super) struct Sparkplug {
     /// By group and name.
     nodes: HashMap<(String, String), Node>,
     births_bytes: usize,
+    /// By the topic of each ended birth: the first millisecond that its death does not hide, or 0.
+    ends: HashMap<String, u64>,
+    has_lost_ends: bool,
+    pub(super) context: SourceContext,
+    pub(super) partial_fault: Option<Error>,
     pub(super) effects: Effects,
 }
 
@@ -46,6 +62,8 @@ struct Node {
     /// By device; `None` is the node itself.
     births: BTreeMap<Option<String>, Birth>,
     next_sequence: Option<u8>,
+    /// Whether no sequence number is missing since a message that belongs to the present births.
+    is_in_sequence: bool,
     asked_ns: Option<i64>,
 }
 
@@ -54,10 +72,22 @@ struct Node {
 struct Birth {
     time_ms: Option<u64>,
     session: Option<u64>,
+    /// The name is empty if the alias stands for no single metric.
     aliases: BTreeMap<u64, String>,
     types: BTreeMap<String, u32>,
     #[serde(skip)]
     stored_bytes: usize,
+    /// The time of its repeated values, if the death before it arrived after `time_ms`.
+    #[serde(skip)]
+    repeated_ms: Option<u64>,
+}
+
+/// The documents of one message, and the first reason to leave something out.
+struct Output {
+    documents: Documents,
+    bytes_max: usize,
+    fault: Option<Error>,
+    fault_count: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -87,9 +117,17 @@ impl Sparkplug {
         match topic.kind {
             "CMD" => return Ok(Documents::default()),
             // Even a birth that cannot be read ends the aliases of the last one.
-            "BIRTH" => drop(self.forget(topic)?),
+            "BIRTH" => {
+                for (device, birth) in self.forget(topic)? {
+                    self.note_end(
+                        Topic { device: device.as_deref(), ..topic },
+                        birth.repeated_ms.unwrap_or(0),
+                    );
+                }
+            }
             _ => {}
         }
+        let mut output = Output::new(self.context);
         let (payload, node) = (unpack(bytes)?, self.node(topic)?);
         let mut has_gap = false;
         if let Some(sequence) = payload.sequence.map(|number| number as u8) {
@@ -97,55 +135,109 @@ impl Sparkplug {
             has_gap =
                 expected != Some(sequence) && (topic.device.is_some() || topic.kind == "DATA");
         }
-        let documents = match topic.kind {
-            "BIRTH" => self.read_birth(topic, &payload),
-            "DEATH" => self.read_death(topic, &payload),
-            _ => read_data(topic, &payload, node.births.get(&topic.device.map(str::to_owned))),
+        let begins_session = topic.kind == "BIRTH" && topic.device.is_none();
+        node.is_in_sequence = begins_session || node.is_in_sequence && !has_gap;
+        let outcome = match topic.kind {
+            "BIRTH" => self.read_birth(topic, &payload, &mut output),
+            "DEATH" => self.read_death(topic, &payload, now_ns, &mut output),
+            _ => read_data(topic, &payload, node.birth_of_data(topic, &payload), &mut output),
         };
-        if self.asks_for_rebirths && (has_gap || topic.kind == "DATA" && documents.is_err()) {
+        if self.asks_for_rebirths && (has_gap || topic.kind == "DATA" && outcome.is_err()) {
             self.ask_for_rebirth(topic, now_ns)?;
         }
-        documents
+        outcome?;
+        match output.take_fault() {
+            Some(fault) if output.documents.0.is_empty() => return Err(fault),
+            fault => self.partial_fault = fault,
+        }
+        Ok(output.documents)
     }
 
-    fn read_birth(&mut self, topic: Topic<'_>, payload: &Payload) -> Result<Documents> {
+    fn read_birth(
+        &mut self,
+        topic: Topic<'_>,
+        payload: &Payload,
+        output: &mut Output,
+    ) -> Result<()> {
+        let (time_ms, key) = (payload.time_ms, topic.of_birth());
+        let may_have_died = self.context.is_resumed || self.has_lost_ends;
+        let visible_ms = self.ends.get(&key).copied().or(time_ms.filter(|_| may_have_died));
+        let repeated_ms = time_ms.and(visible_ms).filter(|_| visible_ms > time_ms);
         let mut birth =
-            Birth { time_ms: payload.time_ms, session: session(payload), ..Birth::default() };
-        let mut documents = Documents::default();
+            Birth { time_ms, session: session(payload), repeated_ms, ..Birth::default() };
+        let oldest_ms =
+            self.context.oldest_ns.and_then(|ns| u64::try_from(ns / MILLISECOND_NS).ok());
         walk(payload, &mut |metric| {
-            let known =
-                metric.alias.and_then(|alias| birth.aliases.insert(alias, metric.name.clone()));
-            if metric.name.is_empty() || known.is_some_and(|name| name != metric.name) {
-                return Err(malformed("a metric of a birth has no name, or the alias of another"));
+            if let Err(fault) = birth.define(metric) {
+                output.note_fault(&metric.name, fault);
             }
-            if is_stored(metric) {
-                birth.types.insert(metric.name.clone(), metric.data_type);
+            if metric.name.is_empty() {
+                return Ok(());
             }
-            topic.write(metric, &mut documents)
+            if metric.time_ms < oldest_ms {
+                metric.time_ms = time_ms;
+            }
+            if output.write(topic, metric, metric.time_ms)
+                && metric.time_ms.is_some()
+                && metric.time_ms < visible_ms
+            {
+                output.write(topic, metric, repeated_ms.or(time_ms));
+            }
+            Ok(())
         })?;
+        self.ends.remove(&key);
         let stored = Bytes::from(serde_json::to_vec(&birth).map_err(malformed)?);
-        check_size(stored.len(), BIRTH_BYTES_MAX)?;
+        let bytes_max =
+            (self.context.memory_bytes / BIRTHS_SHARE).clamp(BIRTHS_BYTES_MIN, BIRTHS_BYTES_MAX);
+        if stored.len() > BIRTH_BYTES_MAX || self.births_bytes + stored.len() > bytes_max {
+            output.fault = Some(malformed(format!(
+                "its aliases are not kept: a birth takes at most {} MiB, and all of a source {} MiB",
+                BIRTH_BYTES_MAX >> 20,
+                bytes_max >> 20
+            )));
+            return Ok(());
+        }
         self.remember(topic, Birth { stored_bytes: stored.len(), ..birth })?;
-        self.effects.births.insert(topic.of_birth(), Some(stored));
-        Ok(documents)
+        self.effects.births.insert(key, Some(stored));
+        Ok(())
     }
 
-    fn read_death(&mut self, topic: Topic<'_>, payload: &Payload) -> Result<Documents> {
-        let mut documents = Documents::default();
+    fn read_death(
+        &mut self,
+        topic: Topic<'_>,
+        payload: &Payload,
+        now_ns: i64,
+        output: &mut Output,
+    ) -> Result<()> {
         let living = self.node(topic)?.births.get(&None).and_then(|birth| birth.session);
         // The broker may notice the end of a session only after the next one has begun.
         if living.zip(session(payload)).is_some_and(|(living, dead)| living != dead) {
-            return Ok(documents);
+            return Ok(());
         }
         // A node writes its death when it connects, so that time means nothing.
-        let time_ms = topic.device.and(payload.time_ms);
+        let sent_ms = topic.device.and(payload.time_ms);
+        let died_ms = sent_ms.unwrap_or((now_ns / MILLISECOND_NS).unsigned_abs());
         for (device, birth) in self.forget(topic)? {
+            let topic = Topic { device: device.as_deref(), ..topic };
+            let died_ms = died_ms.max(birth.repeated_ms.map_or(0, |ms| ms.saturating_add(1)));
+            if wire::time(died_ms).is_ok() {
+                self.note_end(topic, died_ms.saturating_add(1));
+            }
+            // The rows of a node without a clock get their times from the source, in their order.
+            let time_ms = sent_ms.or(birth.time_ms).and(Some(died_ms));
             for name in birth.types.into_keys() {
-                let metric = Metric { name, time_ms, ..Metric::default() };
-                Topic { device: device.as_deref(), ..topic }.write(&metric, &mut documents)?;
+                output.write(topic, &Metric { name, ..Metric::default() }, time_ms);
             }
         }
-        Ok(documents)
+        Ok(())
+    }
+
+    fn note_end(&mut self, topic: Topic<'_>, visible_ms: u64) {
+        if self.ends.len() >= ENDS_MAX {
+            self.ends.clear();
+            self.has_lost_ends = true;
+        }
+        self.ends.insert(topic.of_birth(), visible_ms);
     }
 
     fn node(&mut self, topic: Topic<'_>) -> Result<&mut Node> {
@@ -157,12 +249,6 @@ impl Sparkplug {
     }
 
     fn remember(&mut self, topic: Topic<'_>, birth: Birth) -> Result<()> {
-        if self.births_bytes + birth.stored_bytes > BIRTHS_BYTES_MAX {
-            return Err(malformed(format!(
-                "the births of the source exceed {} MiB",
-                BIRTHS_BYTES_MAX >> 20
-            )));
-        }
         self.births_bytes += birth.stored_bytes;
         self.node(topic)?.births.insert(topic.device.map(str::to_owned), birth);
         Ok(())
@@ -206,6 +292,73 @@ impl Sparkplug {
     }
 }
 
+impl Node {
+    /// Returns the birth that data belongs to. A broker may repeat data from before the last birth,
+    /// when an alias meant something else. In an unbroken sequence, the node's clock was set back.
+    fn birth_of_data(&mut self, topic: Topic<'_>, payload: &Payload) -> Option<&Birth> {
+        let birth = self.births.get(&topic.device.map(str::to_owned))?;
+        let is_later = payload.time_ms.is_none() || payload.time_ms >= birth.time_ms;
+        self.is_in_sequence = is_later || self.is_in_sequence && payload.sequence.is_some();
+        self.is_in_sequence.then_some(birth)
+    }
+}
+
+impl Birth {
+    /// Notes the alias and the type of a metric.
+    fn define(&mut self, metric: &Metric) -> Result<()> {
+        let aliased = metric
+            .alias
+            .map(|alias| self.aliases.entry(alias).or_insert_with(|| metric.name.clone()));
+        let is_ambiguous =
+            aliased.filter(|name| **name != metric.name).map(std::mem::take).is_some();
+        if metric.name.is_empty() {
+            return Err(malformed("a metric of a birth has no name"));
+        }
+        if is_stored(metric) {
+            self.types.insert(metric.name.clone(), metric.data_type);
+        }
+        if is_ambiguous { Err(malformed("a metric has the alias of another")) } else { Ok(()) }
+    }
+}
+
+impl Output {
+    fn new(context: SourceContext) -> Self {
+        let bytes_max =
+            (context.memory_bytes / DOCUMENTS_SHARE).clamp(MESSAGE_BYTES_MAX, DOCUMENTS_BYTES_MAX);
+        Self { documents: Documents::default(), bytes_max, fault: None, fault_count: 0 }
+    }
+
+    /// Returns whether the metric got a document.
+    fn write(&mut self, topic: Topic<'_>, metric: &Metric, time_ms: Option<u64>) -> bool {
+        if !is_stored(metric) {
+            return false;
+        }
+        let text = &mut self.documents.0;
+        let written = check_size(text.len(), self.bytes_max)
+            .and_then(|()| topic.document(metric, time_ms))
+            .map(|document| {
+                text.extend((!text.is_empty()).then_some('\n'));
+                text.push_str(&document);
+            });
+        written.map_err(|fault| self.note_fault(&metric.name, fault)).is_ok()
+    }
+
+    fn note_fault(&mut self, metric: &str, fault: Error) {
+        self.fault_count += 1;
+        self.fault.get_or_insert_with(|| {
+            Error::new(fault.sqlstate, format!("{fault}, in metric \"{metric:.200}\""))
+        });
+    }
+
+    fn take_fault(&mut self) -> Option<Error> {
+        let fault = self.fault.take()?;
+        Some(match self.fault_count {
+            0 | 1 => fault,
+            count => Error::new(fault.sqlstate, format!("{fault}; {count} metrics have faults")),
+        })
+    }
+}
+
 impl<'a> Topic<'a> {
     fn parse(text: &'a str) -> Result<Self> {
         let wrong = || malformed("its topic is not spBv1.0/GROUP/TYPE/NODE[/DEVICE]");
@@ -228,13 +381,10 @@ impl<'a> Topic<'a> {
         }
     }
 
-    fn write(self, metric: &Metric, documents: &mut Documents) -> Result<()> {
-        if !is_stored(metric) {
-            return Ok(());
-        }
+    fn document(self, metric: &Metric, time_ms: Option<u64>) -> Result<String> {
         let (key, value) = metric.member()?;
         let mut document = json!({
-            "time": metric.time_ms.map(wire::time).transpose()?,
+            "time": time_ms.map(wire::time).transpose()?,
             "group_id": self.group,
             "node": self.node,
             "device": self.device,
@@ -245,14 +395,16 @@ impl<'a> Topic<'a> {
             "quality": metric.quality(),
         });
         document[key] = value;
-        documents.push(&document)
+        Ok(document.to_string())
     }
 }
 
-fn read_data(topic: Topic<'_>, payload: &Payload, birth: Option<&Birth>) -> Result<Documents> {
-    // A broker may repeat data from before the last birth, when an alias meant something else.
-    let birth = birth.filter(|birth| payload.time_ms.is_none() || payload.time_ms >= birth.time_ms);
-    let mut documents = Documents::default();
+fn read_data(
+    topic: Topic<'_>,
+    payload: &Payload,
+    birth: Option<&Birth>,
+    output: &mut Output,
+) -> Result<()> {
     walk(payload, &mut |metric| {
         if metric.name.is_empty() {
             let alias = metric.alias.ok_or_else(|| malformed("a metric has no name or alias"))?;
@@ -260,6 +412,10 @@ fn read_data(topic: Topic<'_>, payload: &Payload, birth: Option<&Birth>) -> Resu
             metric.name = name.ok_or_else(|| {
                 malformed(format!("no earlier birth is known with alias {alias}"))
             })?;
+            if metric.name.is_empty() {
+                output.note_fault("", malformed(format!("alias {alias} names no single metric")));
+                return Ok(());
+            }
         }
         if metric.data_type == 0 && is_stored(metric) {
             let known = birth.and_then(|birth| birth.types.get(&metric.name));
@@ -267,9 +423,15 @@ fn read_data(topic: Topic<'_>, payload: &Payload, birth: Option<&Birth>) -> Resu
                 malformed(format!("no earlier birth is known with metric \"{}\"", metric.name))
             })?;
         }
-        topic.write(metric, &mut documents)
-    })?;
-    Ok(documents)
+        // The repeated value of the birth must not hide a newer one.
+        if output.write(topic, metric, metric.time_ms)
+            && let Some(birth) = birth
+            && (birth.time_ms..birth.repeated_ms).contains(&metric.time_ms)
+        {
+            output.write(topic, metric, birth.repeated_ms);
+        }
+        Ok(())
+    })
 }
 
 /// Visits the metrics in their order. The members of a template follow it, and inherit its name
@@ -292,6 +454,7 @@ fn walk(payload: &Payload, visit: &mut dyn FnMut(&mut Metric) -> Result<()>) -> 
         check_size(names_bytes, MESSAGE_BYTES_MAX)?;
         if let Some(Value::Template(template)) = metric.value
             && !template.is_definition
+            && !metric.name.is_empty()
         {
             if levels.len() >= DEPTH_MAX {
                 return Err(malformed("it is nested too deeply"));

@@ -7,6 +7,7 @@ use connectors::{Headers, Message};
 use datafusion::arrow::datatypes::SchemaRef;
 use runtime::access::Need;
 use session::Session;
+use session::state::notice::Notice;
 use sql::statement::sources::{QUERY, SourceTrial};
 use values::error::Result;
 
@@ -24,6 +25,9 @@ pub(crate) async fn run(session: &Arc<Session>, trial: &SourceTrial) -> Result<O
     query.columns(session).await?;
     let (now_ns, mut decoder) = (session.now_ns(), decoding.decoder(session)?);
     message.payload = decoder.decode(&message, now_ns).await.map_err(error)?;
+    if let Some(fault) = decoder.take_partial_fault() {
+        session.notice(Notice::warning(model::sqlstate::WARNING, fault.to_string()));
+    }
     Ok(output::rows(query.run(session, &[message], &[now_ns]).await?.rows))
 }
 

@@ -20,7 +20,7 @@ use crate::rejects::Reject;
 /// otherwise, it is one reject.
 const LINES_BYTES_MAX: usize = 1 << 20;
 const TOO_LARGE: u16 = 413;
-/// A client is made again after so long, and so finds new partitions and certificates.
+/// A client is made again after so long, and so finds new certificates.
 const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
 
 pub(super) enum Payload {
@@ -94,11 +94,17 @@ impl Link {
     }
 
     async fn send_to_first(&mut self, payload: &Payload, now_ns: i64) -> Result<Answer> {
-        let (mut client, opened_at) =
-            match self.open.take().filter(|(_, at)| at.elapsed() < CLIENT_AGE_MAX) {
-                Some(open) => open,
-                None => (self.connect().await.map_err(error)?, Instant::now()),
-            };
+        // It is taken out first, so that a cancelled request leaves no socket behind.
+        let mut open = self.open.take().filter(|(_, at)| at.elapsed() < CLIENT_AGE_MAX);
+        if let Some((Client::Broker(producer), _)) = &mut open
+            && !producer.is_current().await
+        {
+            open = None;
+        }
+        let (mut client, opened_at) = match open {
+            Some(open) => open,
+            None => (self.connect().await.map_err(error)?, Instant::now()),
+        };
         let mut answer = Answer::default();
         match (&mut client, payload) {
             (Client::Http(client), Payload::Body(body)) => {
@@ -111,7 +117,13 @@ impl Link {
                 answer.rejects = post_lines(client, lines, &mut self.lines_bytes_max).await?
             }
             (Client::Broker(producer), Payload::Messages(messages)) => {
-                producer.send(messages, now_ns / MILLISECOND_NS).await.map_err(error)?
+                for message in
+                    producer.send(messages, now_ns / MILLISECOND_NS).await.map_err(error)?
+                {
+                    let reason = "the message is larger than max.message.bytes of the topic";
+                    let error = Error::new(sqlstate::DATA_EXCEPTION, reason);
+                    answer.rejects.push(Reject::new(String::new(), error, message));
+                }
             }
             (Client::Broker(_), Payload::Body(_)) => {
                 return Err(Error::internal("a broker takes messages"));
