@@ -33,8 +33,8 @@ pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
 const PRIVATE_KEY: &str = "x-cnosdb-privatekey";
 /// How long a check that succeeded is remembered.
 const REMEMBERED: Duration = Duration::from_secs(300);
-/// How many are.
-const REMEMBERED_MAX: usize = 1_024;
+/// How many are. Each device of a fleet may have its own user.
+const REMEMBERED_MAX: usize = 50_000;
 
 /// What a request says beside its body: where it goes, who it is from, how it is to be taken.
 #[derive(Debug, Default, Deserialize)]
@@ -292,12 +292,15 @@ impl Authenticator {
         };
         let Some(password) = password else { return Err(refused()) };
         let proof = verifier.remember(user, password);
-        let mut remembered = self.remembered.lock().await;
-        remembered.retain(|_, since| since.elapsed() < REMEMBERED);
-        if remembered.contains_key(&proof) {
+        if self
+            .remembered
+            .lock()
+            .await
+            .get(&proof)
+            .is_some_and(|since| since.elapsed() < REMEMBERED)
+        {
             return Ok(());
         }
-        drop(remembered);
         self.database.check_login(user, peer.ip())?;
         let password = password.to_owned();
         let checked = tokio::task::spawn_blocking(move || verifier.matches(&password)).await;
@@ -307,8 +310,10 @@ impl Authenticator {
             return Err(refused());
         }
         let mut remembered = self.remembered.lock().await;
+        let now = Instant::now();
+        remembered.retain(|_, since| now - *since < REMEMBERED);
         if remembered.len() < REMEMBERED_MAX {
-            remembered.insert(proof, Instant::now());
+            remembered.insert(proof, now);
         }
         Ok(())
     }

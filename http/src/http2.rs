@@ -6,13 +6,14 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::HOST;
 use axum::response::Response;
+use bytes::{Buf, BytesMut};
 use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -20,7 +21,7 @@ use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
@@ -63,7 +64,7 @@ where
         let (running, answered) = (Arc::clone(&requests_count), answer(with_host(request)));
         async move { answered.await.map(|response| holding(response, running)) }
     });
-    let writer = Arc::new(Mutex::new(BufWriter::with_capacity(PIECE_BYTES as usize, socket)));
+    let writer = Arc::new(Mutex::new(BufferedSocket { socket, unsent: BytesMut::new() }));
     let io = TokioIo::new(GatheredWrites(Arc::clone(&writer)));
     let (mut connection, mut stopped) =
         (pin!(builder().serve_connection(io, service)), pin!(stop.cancelled()));
@@ -85,7 +86,13 @@ where
             connection.as_mut().graceful_shutdown();
         }
         let served = connection.as_mut().poll(cx).map_err(io::Error::other);
-        match Pin::new(&mut *writer.lock()).poll_flush(cx) {
+        let mut writer = writer.lock();
+        let flushed = writer.poll_flush(cx);
+        // Thousands of agents wait between their requests, and need no buffer meanwhile.
+        if writer.unsent.is_empty() && Arc::strong_count(&requests_count) == 1 {
+            writer.unsent = BytesMut::new();
+        }
+        match flushed {
             Poll::Ready(Err(error)) if served.is_pending() => Poll::Ready(Err(error)),
             _ => served,
         }
@@ -117,7 +124,8 @@ fn with_host(mut request: Request<Incoming>) -> Request<Incoming> {
     request
 }
 
-fn holding(response: Response, running: Arc<AtomicU64>) -> Response {
+/// Keeps a value until the body of a response has been sent.
+pub(crate) fn holding(response: Response, running: impl Send + 'static) -> Response {
     // Unlike `map_frame`, this keeps the body's length known.
     let keep = move |error: axum::Error| {
         let _running = &running;
@@ -128,7 +136,24 @@ fn holding(response: Response, running: Arc<AtomicU64>) -> Response {
 
 /// Leaves flushing to [`serve`], which does it when the connection has nothing more to send.
 /// Otherwise each frame is a system call, and clients in Go take no frames above 16 KiB.
-struct GatheredWrites(Arc<Mutex<BufWriter<Box<dyn Socket>>>>);
+struct GatheredWrites(Arc<Mutex<BufferedSocket>>);
+
+struct BufferedSocket {
+    socket: Box<dyn Socket>,
+    unsent: BytesMut,
+}
+
+impl BufferedSocket {
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.unsent.is_empty() {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.unsent))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.unsent.advance(count),
+            }
+        }
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+}
 
 impl AsyncRead for GatheredWrites {
     fn poll_read(
@@ -136,7 +161,7 @@ impl AsyncRead for GatheredWrites {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_read(cx, buffer)
+        Pin::new(&mut self.0.lock().socket).poll_read(cx, buffer)
     }
 }
 
@@ -146,7 +171,15 @@ impl AsyncWrite for GatheredWrites {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.lock()).poll_write(cx, bytes)
+        let mut writer = self.0.lock();
+        if writer.unsent.len() + bytes.len() >= PIECE_BYTES as usize {
+            ready!(writer.poll_flush(cx))?;
+        }
+        if bytes.len() >= PIECE_BYTES as usize {
+            return Pin::new(&mut writer.socket).poll_write(cx, bytes);
+        }
+        writer.unsent.extend_from_slice(bytes);
+        Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -154,7 +187,9 @@ impl AsyncWrite for GatheredWrites {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_shutdown(cx)
+        let mut writer = self.0.lock();
+        ready!(writer.poll_flush(cx))?;
+        Pin::new(&mut writer.socket).poll_shutdown(cx)
     }
 }
 

@@ -4,6 +4,7 @@
 //! | module    | holds                                                                |
 //! |-----------|----------------------------------------------------------------------|
 //! | `sockets` | a port: accepts so many connections at once, until it is closed       |
+//! | `slots`   | which idle connection makes room for a new one                        |
 //! | `server`  | TLS, routes, the graceful stop                                        |
 //! | `http2`, `grpc` | connections of HTTP/2; the messages and statuses of gRPC        |
 //! | `request_id` | a name for each request                                            |
@@ -14,6 +15,7 @@
 //! | `body`    | request bodies, read at a pace and unpacked within limits             |
 //! | `pack`    | answers, packed as their reader accepts                               |
 //! | `write`   | the write routes of line protocol                                     |
+//! | `utf8`    | replaces the bytes of a write that are not UTF-8                      |
 //! | `influxql` | InfluxDB's `/query`: parameters, JSON, CSV, chunks                   |
 //! | `flux`    | InfluxDB 2's queries, deletes, buckets and organizations              |
 //! | `influx3` | InfluxDB 3's queries, by HTTP and by Flight                           |
@@ -71,10 +73,12 @@ mod request_id;
 mod route;
 mod script;
 mod server;
+mod slots;
 mod sockets;
 mod sql;
 mod status;
 mod telnet;
+mod utf8;
 mod write;
 
 pub use console::{ConsoleConfig, ConsoleFiles};

@@ -48,7 +48,8 @@ impl Bad {
 }
 
 /// Takes lines.
-pub(crate) async fn lines(call: AuthenticatedRequest) -> Result<Response, Failure> {
+pub(crate) async fn lines(mut call: AuthenticatedRequest) -> Result<Response, Failure> {
+    let _memory = crate::utf8::repair(&mut call)?;
     let mut points = Points { unit: call.parameters.precision()?, ..Points::default() };
     for (line, number) in call.text()?.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty())
     {
@@ -60,7 +61,8 @@ pub(crate) async fn lines(call: AuthenticatedRequest) -> Result<Response, Failur
 }
 
 /// Takes JSON: a point, or a list of points.
-pub(crate) async fn put(call: AuthenticatedRequest) -> Result<Response, Failure> {
+pub(crate) async fn put(mut call: AuthenticatedRequest) -> Result<Response, Failure> {
+    let _memory = crate::utf8::repair(&mut call)?;
     let mut points = Points { unit: call.parameters.precision()?, ..Points::default() };
     let text = call.text()?;
     let read = tokio::task::block_in_place(|| points.read_json(text));

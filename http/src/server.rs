@@ -1,7 +1,8 @@
 //! Sockets, TLS, routes, and the stop that finishes what was begun.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use axum::Router;
@@ -12,11 +13,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use protocols::lines::Backslashes;
 use query::{CertifiedName, QueryRuntime};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use crate::auth::Authenticator;
@@ -32,6 +33,7 @@ use crate::origin::OwnNames;
 use crate::prometheus::api;
 use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
+use crate::slots::Slot;
 use crate::sockets::{NewestTls, Port, accept};
 use crate::{
     console, cors, flight, flux, http2, import, influx3, influxql, login, metrics, opentsdb, otlp,
@@ -42,8 +44,10 @@ use crate::{
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the headers of a request may take, and a connection may be idle before them.
 pub(crate) const HEADERS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most bytes of the headers of a request; more is 431.
-pub(crate) const HEADERS_BYTES_MAX: usize = 32 << 10;
+/// The most bytes of the headers of a request; more is 431. hyper takes no longer URL.
+pub(crate) const HEADERS_BYTES_MAX: usize = 64 << 10;
+/// How long a new connection waits while all others run requests.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings of the front end.
 #[derive(Clone)]
@@ -214,6 +218,7 @@ impl HttpServer {
             bodies,
             described,
             backslashes,
+            utf8_warning: Once::new(),
             strict_types: config.strict_types,
             console,
         });
@@ -237,13 +242,15 @@ impl HttpServer {
 }
 
 async fn serve(listener: TcpListener, routes: Router, config: HttpConfig, stop: CancellationToken) {
-    let graceful = GracefulShutdown::new();
-    accept(listener, config.connections_max, &stop, |tcp, peer| {
-        let (routes, watcher, stop) = (routes.clone(), graceful.watcher(), stop.child_token());
-        Connection { peer, certified: None, routes, watcher, stop }.open(tcp, config.tls.clone())
+    let connections = TaskTracker::new();
+    accept(listener, config.connections_max, SLOT_TIMEOUT, &stop, |tcp, peer, slot| {
+        let connection =
+            Connection { peer, certified: None, routes: routes.clone(), slot: Arc::clone(slot) };
+        connections.track_future(connection.open(tcp, config.tls.clone()))
     })
     .await;
-    graceful.shutdown().await;
+    connections.close();
+    connections.wait().await;
 }
 
 /// A client's connection. The stop waits until it is dropped.
@@ -251,45 +258,58 @@ struct Connection {
     peer: SocketAddr,
     certified: Option<CertifiedName>,
     routes: Router,
-    watcher: Watcher,
-    stop: CancellationToken,
+    slot: Arc<Slot>,
 }
 
 impl Connection {
     /// Finds out the version of HTTP, from TLS or from the first bytes, and serves the connection.
     async fn open(mut self, tcp: TcpStream, tls: Option<NewestTls>) {
         if let Some(tls) = tls {
-            let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls().accept(tcp)).await;
-            let Ok(Ok(stream)) = shaken else { return };
+            let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls().accept(tcp));
+            let shaken = self.slot.close.run_until_cancelled(Box::pin(shaken)).await;
+            let Some(Ok(Ok(stream))) = shaken else { return };
             self.certified = stream.get_ref().1.peer_certificates().and_then(CertifiedName::of);
             let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
             return self.serve(Box::new(stream), is_http2).await;
         }
         let first_bytes = tokio::time::timeout(HEADERS_TIMEOUT, http2::has_preface(&tcp));
-        if let Some(Ok(is_http2)) = self.stop.run_until_cancelled(first_bytes).await {
+        if let Some(Ok(is_http2)) = self.slot.close.run_until_cancelled(first_bytes).await {
             self.serve(Box::new(tcp), is_http2).await;
         }
     }
 
     async fn serve(self, socket: Box<dyn Socket>, is_http2: bool) {
-        let Self { peer, certified, routes, watcher, stop } = self;
+        let Self { peer, certified, routes, slot } = self;
+        let close = slot.close.clone();
         let answer = move |mut request: hyper::Request<Incoming>| {
             request.extensions_mut().insert(PeerAddr(peer));
             if let Some(name) = &certified {
                 request.extensions_mut().insert(name.clone());
             }
             route::move_prefixes_to_query(request.uri_mut());
-            routes.clone().oneshot(request.map(Body::new))
+            let (busy, answered) =
+                (slot.mark_busy(), routes.clone().oneshot(request.map(Body::new)));
+            async move { answered.await.map(|response| http2::holding(response, busy)) }
         };
         let served = if is_http2 {
-            Box::pin(http2::serve(socket, &stop, answer)).await
+            Box::pin(http2::serve(socket, &close, answer)).await
         } else {
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADERS_TIMEOUT)
                 .max_buf_size(HEADERS_BYTES_MAX)
                 .serve_connection(TokioIo::new(socket), service_fn(answer));
-            watcher.watch(connection).await.map_err(std::io::Error::other)
+            let mut connection = pin!(connection);
+            let served = tokio::select! {
+                // A request that has arrived is still answered.
+                biased;
+                served = &mut connection => served,
+                () = close.cancelled() => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.await
+                }
+            };
+            served.map_err(std::io::Error::other)
         };
         if let Err(error) = served {
             tracing::debug!(%peer, %error, "a connection ended early");

@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::slots::{Slot, Slots};
+
+/// How often a full port is logged.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait when the system gives no socket.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -43,16 +47,17 @@ impl Port {
 }
 
 /// Accepts until `stop` is cancelled, and serves each connection beside the others: a slow client holds up
-/// nobody. One too many is closed.
+/// nobody. One too many waits up to `wait_max` for a slot, and is then closed.
 pub(crate) async fn accept<F>(
     listener: TcpListener,
     connections_max: usize,
+    wait_max: Duration,
     stop: &CancellationToken,
-    mut serve: impl FnMut(TcpStream, SocketAddr) -> F,
+    mut serve: impl FnMut(TcpStream, SocketAddr, &Arc<Slot>) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let places = Arc::new(Semaphore::new(connections_max));
+    let (mut slots, mut next_warning) = (Slots::new(connections_max, stop.clone()), Instant::now());
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => return,
@@ -66,9 +71,12 @@ pub(crate) async fn accept<F>(
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&places).try_acquire_owned() else {
+        if slots.are_all_taken() && Instant::now() >= next_warning {
             let local = listener.local_addr().ok();
-            tracing::warn!(%peer, ?local, "too many connections");
+            tracing::warn!(%peer, ?local, connections_max, "too many connections");
+            next_warning = Instant::now() + WARNING_INTERVAL;
+        }
+        let Some(Some(slot)) = stop.run_until_cancelled(slots.acquire(wait_max)).await else {
             continue;
         };
         // Otherwise the end of a streamed answer waits 40 ms for the client's delayed ACK.
@@ -76,9 +84,9 @@ pub(crate) async fn accept<F>(
             tracing::debug!(%peer, %error, "a connection ended early");
             continue;
         }
-        let served = serve(tcp, peer);
+        let served = Box::pin(serve(tcp, peer, &slot));
         tokio::spawn(async move {
-            let _permit = permit;
+            let _slot = slot;
             served.await;
         });
     }
@@ -93,7 +101,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stop, mut is_immediate) = (CancellationToken::new(), false);
-        accept(listener, 1, &stop, |tcp, _| {
+        accept(listener, 1, Duration::ZERO, &stop, |tcp, _, _| {
             is_immediate = tcp.nodelay().unwrap();
             stop.cancel();
             async {}

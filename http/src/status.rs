@@ -81,20 +81,28 @@ pub async fn refuse_while_starting(listener: TcpListener, tls: Option<NewestTls>
 }
 
 async fn serve(listener: TcpListener, routes: Router, tls: Option<NewestTls>) {
-    accept(listener, CONNECTIONS_MAX, &CancellationToken::new(), |tcp, peer| {
-        let (routes, tls) = (routes.clone(), tls.clone());
-        let served = async move {
-            let Some(tls) = tls else { return answer_once(tcp, peer, routes).await };
-            if let Ok(stream) = tls().accept(tcp).await {
-                answer_once(stream, peer, routes).await;
+    accept(
+        listener,
+        CONNECTIONS_MAX,
+        CONNECTION_TIMEOUT,
+        &CancellationToken::new(),
+        |tcp, peer, slot| {
+            let busy = slot.mark_busy();
+            let (routes, tls) = (routes.clone(), tls.clone());
+            let served = async move {
+                let Some(tls) = tls else { return answer_once(tcp, peer, routes).await };
+                if let Ok(stream) = tls().accept(tcp).await {
+                    answer_once(stream, peer, routes).await;
+                }
+            };
+            async move {
+                let _busy = busy;
+                if tokio::time::timeout(CONNECTION_TIMEOUT, Box::pin(served)).await.is_err() {
+                    tracing::debug!(%peer, "a connection took too long");
+                }
             }
-        };
-        async move {
-            if tokio::time::timeout(CONNECTION_TIMEOUT, Box::pin(served)).await.is_err() {
-                tracing::debug!(%peer, "a connection took too long");
-            }
-        }
-    })
+        },
+    )
     .await;
 }
 

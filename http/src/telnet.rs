@@ -8,11 +8,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use protocols::opentsdb::add_line;
 use protocols::samples::Samples;
 use query::{QueryRuntime, Session};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
+use tokio::net::tcp::ReadHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -70,9 +71,12 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let connections = TaskTracker::new();
-    accept(listener, config.connections_max, &stop, |tcp, peer| {
+    accept(listener, config.connections_max, Duration::ZERO, &stop, |tcp, peer, slot| {
+        // Lines are not acknowledged, so a sender would lose some if it had to give up its slot.
+        let busy = slot.mark_busy();
         let (database, config, stop) = (Arc::clone(&database), Arc::clone(&config), stop.clone());
         connections.track_future(async move {
+            let _busy = busy;
             if let Err(error) = connection(tcp, peer, &database, &config, stop).await {
                 tracing::debug!(%peer, %error, "a connection ended early");
             }
@@ -103,11 +107,10 @@ async fn connection(
             return tcp.write_all(format!("error: {}\n", error.message).as_bytes()).await;
         }
     };
-    let (mut reader, mut writer) = tcp.split();
+    let (reader, mut writer) = tcp.split();
     let (mut buffer, mut unsent) = (BytesMut::new(), BytesMut::new());
     let (mut last_read, mut next_warning) = (Instant::now(), Instant::now());
     loop {
-        buffer.reserve(READ_BYTES);
         let read = tokio::select! {
             biased;
             () = stop.cancelled() => return Ok(()),
@@ -118,15 +121,15 @@ async fn connection(
                 }
                 continue;
             }
-            read = timeout_at(last_read + IDLE_TIMEOUT, reader.read_buf(&mut buffer)) => read,
+            read = timeout_at(last_read + IDLE_TIMEOUT, read_more(&reader, &mut buffer)) => read,
         };
         if !matches!(read, Ok(Ok(bytes)) if bytes > 0) {
             break;
         }
         last_read = Instant::now();
         let whole = memchr::memrchr(b'\n', &buffer).map_or(0, |end| end + 1);
-        let mut answer = take(&session, &buffer[..whole]).await;
-        buffer.advance(whole);
+        let mut answer = Box::pin(take(&session, &buffer[..whole])).await;
+        buffer = BytesMut::from(&buffer[whole..]);
         // The protocol has no place for them, and the session lives long.
         session.take_notices();
         if buffer.len() > LINE_BYTES_MAX {
@@ -150,6 +153,20 @@ async fn connection(
     tokio::select! {
         () = stop.cancelled() => Ok(()),
         written = timeout(CLOSE_TIMEOUT, writer.write_all(&unsent)) => written?,
+    }
+}
+
+/// Appends the next bytes, and returns their number. A sender that waits holds no spare memory.
+async fn read_more(reader: &ReadHalf<'_>, buffer: &mut BytesMut) -> std::io::Result<usize> {
+    loop {
+        reader.readable().await?;
+        // `readable` never yields while a sender keeps the socket full.
+        tokio::task::coop::consume_budget().await;
+        let mut bytes = Vec::with_capacity(READ_BYTES);
+        match reader.try_read_buf(&mut bytes) {
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
+            read => return read.inspect(|_| buffer.extend_from_slice(&bytes)),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
 use crate::form::json_response;
-use crate::prometheus;
+use crate::{prometheus, utf8};
 
 /// The most threads that read one body.
 const THREADS_MAX: usize = 8;
@@ -21,21 +21,21 @@ const REPORTED_MAX: usize = 100;
 const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * DAY_NS;
 
 /// Takes lines as InfluxDB 1 and 2 do.
-pub(crate) async fn influx(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
-    write(&call, Precision::Ns).await.map(|_| StatusCode::NO_CONTENT)
+pub(crate) async fn influx(mut call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
+    write(&mut call, Precision::Ns).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// Takes lines as InfluxDB 3 does.
-pub(crate) async fn influx3(call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
-    write(&call, Precision::Auto).await.map(|_| StatusCode::NO_CONTENT)
+pub(crate) async fn influx3(mut call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
+    write(&mut call, Precision::Auto).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// Serves `/api/v1/write`, which is our path for lines and Prometheus' for remote write.
-pub(crate) async fn own(call: AuthenticatedRequest) -> Result<Response, Failure> {
+pub(crate) async fn own(mut call: AuthenticatedRequest) -> Result<Response, Failure> {
     if prometheus::is_remote_write(&call.headers) {
         return prometheus::write(call).await;
     }
-    let batches = write(&call, Precision::Ns).await?;
+    let batches = write(&mut call, Precision::Ns).await?;
     let in_1970 =
         batches.iter().flat_map(|batch| &batch.times).all(|time| YEAR_1970_NS.contains(time));
     if in_1970 && !batches.is_empty() && call.parameters.precision()?.is_none() {
@@ -46,8 +46,12 @@ pub(crate) async fn own(call: AuthenticatedRequest) -> Result<Response, Failure>
 }
 
 /// Stores the lines of a request, and returns their rows if all are stored.
-async fn write(call: &AuthenticatedRequest, default: Precision) -> Result<Vec<RowBatch>, Failure> {
+async fn write(
+    call: &mut AuthenticatedRequest,
+    default: Precision,
+) -> Result<Vec<RowBatch>, Failure> {
     let precision = call.parameters.precision()?.unwrap_or(default);
+    let _memory = utf8::repair(call)?;
     let (body, now) = (call.body.clone(), call.session.now_ns());
     let backslashes = call.shared.backslashes;
     let parsed = tokio::task::spawn_blocking(move || {

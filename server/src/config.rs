@@ -16,6 +16,8 @@ use crate::memory;
 /// The default settings, as `cnosdb config` prints them; parsed to give the defaults, so that the two
 /// cannot differ.
 pub(crate) const DEFAULTS: &str = include_str!("default.toml");
+/// The variable in which the program hands settings from a pipe on when it starts itself again.
+pub(crate) const PIPED_SETTINGS: &str = "_CNOSDB_PIPED_SETTINGS";
 
 /// Settings that may be given on the command line.
 #[derive(clap::Args, Default)]
@@ -84,6 +86,9 @@ struct ClusterFlags {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
+    /// The text of the settings, if their file cannot be read a second time.
+    #[serde(skip)]
+    pub(crate) piped_text: Option<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) init_sql: String,
     pub(crate) postgres: bool,
@@ -483,16 +488,23 @@ pub(crate) fn root_password() -> Result<Option<String>, String> {
 fn read(file: Option<&Path>) -> Result<Config, String> {
     let mut table: toml::Table =
         DEFAULTS.parse().map_err(|error| format!("default settings: {error}"))?;
+    let mut piped_text = None;
     if let Some(path) = file {
-        let file = parse(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        overlay(&mut table, file, "", path)?;
+        let at = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        let text = read_text(path).map_err(|error| at(&error))?;
+        overlay(&mut table, text.parse::<toml::Table>().map_err(|error| at(&error))?, "", path)?;
+        piped_text = (!path.is_file()).then_some(text);
     }
-    table.try_into().map_err(|error| format!("settings: {error}"))
+    let config: Config = table.try_into().map_err(|error| format!("settings: {error}"))?;
+    Ok(Config { piped_text, ..config })
 }
 
-fn parse(path: &Path) -> Result<toml::Table, Box<dyn std::error::Error>> {
+fn read_text(path: &Path) -> Result<String, Box<dyn std::error::Error>> {
+    if let Ok(text) = std::env::var(PIPED_SETTINGS) {
+        return Ok(text);
+    }
     let bytes = std::fs::read(path)?;
-    Ok(query::utf8(&query::clean_text(&bytes)?)?.parse()?)
+    Ok(query::utf8(&query::clean_text(&bytes)?)?.to_owned())
 }
 
 /// Replaces a leading `~` by the home folder, which no shell does in a file or after `--flag=`.
@@ -587,10 +599,8 @@ impl Config {
         if self.storage.wal_segments_max < 2 {
             return Err("storage.wal_segments_max must be at least 2".to_owned());
         }
-        let connections =
-            [self.pg.connections_max, self.http.connections_max, self.opentsdb.connections_max];
-        if connections.contains(&0) {
-            return Err("connections_max of pg, http and opentsdb must be at least 1".to_owned());
+        if self.pg.connections_max == 0 {
+            return Err("pg.connections_max must be at least 1".to_owned());
         }
         if self.security.certificate.is_empty() != self.security.private_key.is_empty() {
             return Err("security.certificate and security.private_key go together".to_owned());

@@ -3,6 +3,7 @@
 mod catalog;
 mod certificate;
 mod config;
+mod connections;
 mod console;
 mod health;
 mod init_sql;
@@ -31,7 +32,7 @@ const STACK_BYTES: usize = if cfg!(debug_assertions) { 256 << 20 } else { 64 << 
 /// Walks that grow their stack leave so much for those below them that cannot, such as a clone.
 const STACK_BYTES_LEFT_MIN: usize = STACK_BYTES / 2;
 const _: () = assert!(STACK_BYTES >= query::flux::STACK_BYTES);
-/// A lower limit of open files gets a warning: the default numbers of connections take 1,100.
+/// A lower limit of open files gets a warning: connections alone may take 1,100.
 const OPEN_FILES_MIN: u64 = 4_096;
 
 /// A time-series SQL database that speaks PostgreSQL.
@@ -93,7 +94,7 @@ fn main() -> ExitCode {
         CommandKind::Catalog(arguments) => catalog::run(&arguments),
         CommandKind::Run(flags) => config::load(&flags).and_then(|config| {
             if config.memory.bytes != 0 || memory::is_limited_by_group() {
-                memory::bound_allocator();
+                memory::bound_allocator(&config);
             }
             run(config)
         }),
@@ -110,11 +111,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(config: Config) -> Result<(), String> {
+fn run(mut config: Config) -> Result<(), String> {
     // Every node checks it, although only the founder uses it.
     config::root_password()?;
     start_log(&config)?;
     raise_open_files_limit();
+    let budget_bytes = memory::shares(&config)?.whole;
+    connections::derive_limits(&mut config, budget_bytes);
     // A connection that panics ends alone; one line of it is enough.
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "a task panicked")));
     if rustls::crypto::ring::default_provider().install_default().is_err() {

@@ -13,7 +13,7 @@ use std::process::Command;
 
 use heap::Ceiling;
 
-use crate::config::Config;
+use crate::config::{Config, PIPED_SETTINGS};
 
 /// Where the allocator reads its options from, before the program begins.
 const ALLOCATOR_OPTIONS: &str = "_RJEM_MALLOC_CONF";
@@ -127,12 +127,13 @@ pub(crate) fn is_limited_by_group() -> bool {
 
 /// Begins the program anew with an allocator that keeps little of what was freed. Otherwise it keeps that for ten
 /// seconds, which is faster, and the process may exceed its budget meanwhile.
-pub(crate) fn bound_allocator() {
+pub(crate) fn bound_allocator(config: &Config) {
     if std::env::var_os(ALLOCATOR_OPTIONS).is_some() {
         return;
     }
     let Ok(program) = std::env::current_exe() else { return };
     let mut anew = Command::new(program);
+    anew.envs(config.piped_text.iter().map(|text| (PIPED_SETTINGS, text)));
     let failed = anew.args(std::env::args_os().skip(1)).env(ALLOCATOR_OPTIONS, FRUGAL).exec();
     // It runs as it is: larger, but right.
     tracing::warn!(%failed, "memory is not given back");

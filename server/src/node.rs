@@ -13,7 +13,7 @@ use model::{ErrorKind, NodeId, SystemClock};
 use pg::{PgConfig, PgServer};
 use query::{DatabaseConfig, FilesConfig, QueryRuntime, Supervisor, UsageKeeper};
 use ring::rand::SecureRandom;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -29,6 +29,8 @@ use crate::membership::Membership;
 use crate::memory::{self, Shares};
 use crate::ports::{Listeners, StartingPorts, https_acceptor};
 
+/// Connections that wait to be accepted: a whole fleet connects at once. The system may allow fewer.
+const LISTEN_BACKLOG: u32 = 16_384;
 /// The version of the data directory's layout.
 const FORMAT: &str = "1\n";
 /// How long one round of hand-overs may take. It must leave time for the transactions of clients.
@@ -433,7 +435,10 @@ pub(crate) fn check_reach(addr: SocketAddr, config: &Config) -> Result<(), Strin
 
 pub(crate) async fn listen(addr: SocketAddr) -> Result<(TcpListener, SocketAddr), String> {
     let at = |error: std::io::Error| format!("listen on {addr}: {error}");
-    let listener = TcpListener::bind(addr).await.map_err(at)?;
+    let socket =
+        if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(at)?;
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(addr)).map_err(at)?;
+    let listener = socket.listen(LISTEN_BACKLOG).map_err(at)?;
     let addr = listener.local_addr().map_err(at)?;
     Ok((listener, addr))
 }

@@ -94,6 +94,7 @@ const RUNS: &[&str] = &[
     "clients/frameworks.py",
     // These skip themselves without CNOSDB_OLD_BINARY or CNOSDB_LAST_BINARY.
     "clients/expiry.py Upgrade",
+    "fleets/fleet_agents.py Upgrade",
     "clients/guarantees.py RollingUpgrade",
     "clients/encryption.py Upgrade",
     "clients/logins.py Upgrade",

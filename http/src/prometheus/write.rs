@@ -99,7 +99,13 @@ fn of_version_1(request: &WriteRequest) -> Result<Decoded, Failure> {
     let (mut samples, mut refused) = (Samples::default(), Refused::default());
     let (mut series, mut histograms) = (SentSeries::default(), 0);
     for bytes in &request.timeseries {
-        series.decode(bytes).map_err(malformed)?;
+        match series.decode(bytes) {
+            Err(error) if error.is::<std::str::Utf8Error>() => {
+                refused.note(Err("a label is not UTF-8".to_owned()));
+                continue;
+            }
+            decoded => decoded.map_err(malformed)?,
+        }
         histograms += series.histograms.len();
         check_histograms(histograms)?;
         refused.note(add_series(

@@ -1,0 +1,165 @@
+"""Many agents, wide measurements, bad bytes and piped settings: fleet_agents.py CNOSDB_BINARY [TEST…]
+
+`Upgrade` needs 0.4.0 or 0.3.0 as CNOSDB_LAST_BINARY.
+"""
+
+import http.client
+import os
+import pathlib
+import re
+import resource
+import socket
+import sys
+import unittest
+
+import clusters
+import node
+import remote
+import requests
+from clusters import until
+from pods import main
+
+FILES_MAX = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+resource.setrlimit(resource.RLIMIT_NOFILE, (FILES_MAX, FILES_MAX))
+
+
+def status(agent):
+    answer = agent.getresponse()
+    answer.read()
+    return answer.status
+
+
+def write_fields(server, numbers):
+    """Writes ten fields in each line, and returns the status."""
+    lines = ("wide,host=a " + ",".join(f"f{n}={n}" for n in numbers[at : at + 10]) + " 1" for at in range(0, len(numbers), 10))
+    return requests.post(f"{server.http}/write?db=public", "\n".join(lines)).status_code
+
+
+class Agents(unittest.TestCase):
+    def start(self, settings="", wrapper=()):
+        self.node = self.enterContext(node.started(sys.argv[1], settings, wrapper))
+        self.db = self.enterContext(self.node.connect())
+
+    def query(self, sql):
+        return self.db.execute(sql).fetchall()
+
+    def agent(self):
+        agent = http.client.HTTPConnection(self.node.http.removeprefix("http://"), timeout=120)
+        self.addCleanup(agent.close)
+        return agent
+
+    def test_5000_agents_with_lasting_connections_write_while_a_query_is_answered(self):
+        self.start()
+        self.node.post(204, "/write?db=public", "cpu,host=0 v=1 1")
+        agents = [self.agent() for _ in range(5_000)]
+        # In waves, so that no write times out on a busy machine. All connections stay open.
+        for first in range(0, 5_000, 500):
+            wave = agents[first : first + 500]
+            for host, agent in enumerate(wave, first):
+                agent.request("POST", "/write?db=public", f"cpu,host={host} v=1 1")
+            self.assertTrue(self.node.influxql("SELECT count(v) FROM cpu"))
+            self.assertEqual({status(agent) for agent in wave}, {204})
+        self.assertEqual(self.query("SELECT count(*) FROM cpu"), [(5_000,)])
+        if FILES_MAX >= 2 * 5_100:
+            self.assertNotIn("too many connections", self.node.log())
+
+    def test_a_full_port_closes_the_longest_idle_connection_and_no_busy_one(self):
+        self.start("[http]\nconnections_max = 4")
+        self.db.execute("SELECT pg_advisory_lock(1)")
+        busy, *others = (self.agent() for _ in range(12))
+        busy.request("POST", "/api/v1/sql", "SELECT pg_advisory_lock(1)")
+        until(lambda: len(self.query("SHOW QUERIES")) > 1)
+        for host, agent in enumerate(others):
+            agent.request("GET", "/ping")
+            self.assertEqual(status(agent), 204)
+            if host >= 3:
+                others[host - 3].sock.settimeout(30)
+                self.assertEqual(others[host - 3].sock.recv(1), b"")
+        self.db.execute("SELECT pg_advisory_unlock(1)")
+        self.assertEqual(status(busy), 200)
+        busy.request("GET", "/ping")
+        self.assertEqual(status(busy), 204)
+
+    def test_connections_that_never_send_make_room_too(self):
+        self.start("[http]\nconnections_max = 2")
+        for _ in range(2):
+            self.agent().connect()
+        self.node.post(204, "/write?db=public", "cpu v=1")
+
+    def test_300_senders_of_opentsdb_write(self):
+        reserved = self.enterContext(socket.socket())
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        self.start(f"[opentsdb]\naddr = '127.0.0.1:{reserved.getsockname()[1]}'")
+        senders = [self.enterContext(socket.create_connection(reserved.getsockname(), 120)) for _ in range(300)]
+        for host, sender in enumerate(senders):
+            sender.sendall(b"put cpu 1700000000 1 host=%d\nversion\n" % host)
+        self.assertEqual({sender.recv(6) for sender in senders}, {b"CnosDB"})
+        self.assertEqual(self.query("SELECT count(*) FROM cpu"), [(300,)])
+
+    def test_a_measurement_has_6000_fields_also_after_a_restart(self):
+        self.start()
+        self.assertEqual([write_fields(self.node, it) for it in (range(4_500), range(4_500, 6_000))], [204, 204])
+        self.db.execute("ALTER TABLE wide ADD CHECK (f1 > 0)")
+        self.node.stop()
+        self.node.start()
+        self.assertEqual(self.node.influxql("SELECT f1, f4500, f5999 FROM wide")[0]["values"], [[0, 1, 4_500, 5_999]])
+
+    def test_sparse_rows_reach_their_files_without_a_cell_for_each_field(self):
+        self.start("[memory]\nbytes = 268435456")
+        self.node.post(204, "/write?db=public", "\n".join(f"m,k={n} f{n}={time} {time}" for n in range(2_000) for time in range(30)))
+        self.node.post(204, "/write?db=public", "m,k=7 f7=1000,f8=1 0")
+        self.db.execute("COMPACT DATABASE public")
+        self.assertEqual(self.query("SELECT count(*), sum(f7), sum(f8), sum(f1999) FROM m"), [(60_000, 1_435, 436, 435)])
+        # All cells would take 960 MB.
+        peak_kib = re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{self.node.process.pid}/status").read_text())[1]
+        self.assertLess(int(peak_kib), 700_000)
+
+    def test_bytes_that_are_not_utf8_cost_no_other_value(self):
+        self.start()
+        line = b'm,site=\xe4 other=2,place="K\xf6ln" 1'
+        self.node.post(400, "/write?db=public&strict=true", line)
+        self.assertIn("not UTF-8", self.node.post(204, "/write?db=public", line).headers["cnosdb-warning"])
+        self.assertEqual(self.query("SELECT site, other, place FROM m"), [("\ufffd", 2, "K\ufffdln")])
+        self.node.post(204, "/api/put", b'{"metric": "o", "timestamp": 1700000000, "value": 1, "tags": {"site": "\xe4"}}')
+        self.node.post(400, "/api/v1/prom/write", remote.write([({"__name__": "p", "site": it}, [(1, 1.0)]) for it in (b"\xe4", "a")]))
+        self.assertEqual(self.query("SELECT o.site, p.site FROM o, p"), [("\ufffd", "a")])
+
+    def test_a_variable_of_grafana_lists_thousands_of_hosts(self):
+        self.start()
+        self.node.post(204, "/write?db=public", "cpu,host=web-2999.prod.example.org v=1 1\ncpu,host=other v=2 1")
+        names = [rf"web-{n:04}\.prod\.example\.org" for n in range(3_000)]
+        pattern = f"/^({'|'.join(names)})$/"
+        self.assertEqual(self.node.influxql(f"SELECT v FROM cpu WHERE host =~ {pattern}")[0]["values"], [[0, 1]])
+        self.assertEqual(self.node.influxql(f"SHOW TAG VALUES WITH KEY = host WHERE host !~ {pattern}")[0]["values"], [["host", "other"]])
+        script = f'from(bucket: "public") |> range(start: 0) |> filter(fn: (r) => r.host =~ {pattern})'
+        found = self.node.post(200, "/api/v2/query", script, headers={"Content-Type": "application/vnd.flux"}).text
+        self.assertEqual(("web-2999" in found, "other" in found), (True, False))
+        match = {"match[]": f"{{host=~`{'|'.join(names[-1_500:])}`}}", "start": 0, "end": 1}
+        self.assertEqual(requests.get(f"{self.node.http}/api/v1/label/host/values", match).json()["data"], ["web-2999.prod.example.org"])
+
+    def test_settings_from_a_pipe_hold_with_a_memory_budget(self):
+        # The last argument is the file of settings.
+        piped = ["bash", "-c", 'exec "${@:1:$#-1}" /dev/stdin < <(cat "${@: -1}")', "bash"]
+        self.start("[memory]\nbytes = 536870912\n[http]\nconsole = 'off'", piped)
+        self.assertEqual(requests.get(f"{self.node.http}/console/").status_code, 404)
+
+
+@unittest.skipUnless("CNOSDB_LAST_BINARY" in os.environ, "needs the last release")
+class Upgrade(unittest.TestCase):
+    def test_the_limit_of_columns_rises_once_all_nodes_know_it(self):
+        cluster = self.enterContext(clusters.Cluster(os.environ["CNOSDB_LAST_BINARY"]))
+        nodes = [cluster.add() for _ in range(3)]
+        self.assertEqual(write_fields(nodes[0], range(4_090)), 204)
+        for one in nodes:
+            until(lambda: write_fields(nodes[0], range(4_090, 4_100)) == 400)
+            one.stop()
+            one.binary = sys.argv[1]
+            one.start()
+        until(lambda: write_fields(nodes[0], range(4_090, 4_100)) == 204)
+        for one in nodes:
+            self.assertEqual(one.connect().execute("SELECT f1, f4099 FROM wide").fetchall(), [(1, 4_099)])
+
+
+if __name__ == "__main__":
+    main()
