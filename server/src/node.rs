@@ -479,6 +479,9 @@ fn database_config(
     shares: &Shares,
     cold: Arc<ColdTier>,
 ) -> Result<DatabaseConfig, String> {
+    for (connection, _) in config.connections.iter().filter(|(_, one)| !one.verifies_name()) {
+        tracing::warn!(connection, "sslmode=verify-ca checks no host name: verify-full does");
+    }
     Ok(DatabaseConfig {
         memory_bytes: shares.queries,
         column_cache_bytes: shares.column_cache,
