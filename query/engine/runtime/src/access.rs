@@ -288,6 +288,25 @@ pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
     Err(error.hint("an administrator allows it by ALTER USER name REPLICATION"))
 }
 
+/// Refuses a command that makes the role of an instance a member of another tenant, unless an
+/// administrator sends it. The instance could no longer alter or drop that role.
+pub fn check_new_member(catalog: &Catalog, who: Identity, command: &meta::Command) -> Result<()> {
+    if let meta::Command::AlterTenant { tenant, change: meta::TenantChange::AddMember(id, _) } =
+        command
+        && catalog.tenant_by_id(*tenant).is_some_and(|tenant| !tenant.members.contains_key(id))
+        && let Some(user) = catalog.user_by_id(*id)
+        && postgres::instance_of_role(catalog, user).is_some()
+        && check(catalog, who, Need::Administer).is_err()
+    {
+        return Err(postgres::denied(format_args!(
+            "to add \"{}\", which is a role of another tenant",
+            user.name
+        ))
+        .hint("choose another user, or ask an administrator for ALTER TENANT … ADD USER"));
+    }
+    Ok(())
+}
+
 /// Returns whether a user may enter a tenant at all.
 pub fn may_enter(catalog: &Catalog, user: &User, tenant: &Tenant) -> bool {
     match catalog.instance(tenant.id) {

@@ -6,6 +6,7 @@ use cluster::census::Activity;
 use cluster::{Consistency, ReadFrom};
 use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
+use model::sqlstate;
 use sql::parser::DISCARD_TEMP;
 use sql::statement::definition::{Definition, UserAction};
 use sql::statement::{Show, Statement};
@@ -17,6 +18,7 @@ use crate::ddl::ordinary::truncate_tables;
 use crate::ddl::undecided;
 use crate::functions;
 use crate::output::Output;
+use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
 use crate::supervision::Supervision;
 use crate::{
     channels, copy, copy_into, cursors, ddl, explain, lock, nodes, output, prepared, running, show,
@@ -35,6 +37,15 @@ use session::write;
 const TRUNCATE: &str = "TRUNCATE TABLE";
 /// How often a query starts again because an ordinary table was altered while it was planned.
 const OUTDATED_ATTEMPTS: usize = 5;
+
+/// The errors of a definition whose name another object has.
+const NAME_IS_TAKEN: [&str; 5] = [
+    sqlstate::DUPLICATE_TABLE,
+    sqlstate::DUPLICATE_COLUMN,
+    sqlstate::DUPLICATE_OBJECT,
+    sqlstate::DUPLICATE_SCHEMA,
+    sqlstate::DUPLICATE_DATABASE,
+];
 
 /// Returns what writers are told that are to wait for less than a majority.
 fn caution(consistency: Consistency) -> Option<&'static str> {
@@ -93,6 +104,11 @@ async fn write_rows(
 ) -> Result<Output> {
     // Before the write, because after its commit the same lookup misses the CPU's caches.
     let table = write::table_of(session, statement);
+    if table.is_err()
+        && let Some(delete) = ViewDelete::try_from(session, statement)?
+    {
+        return Box::pin(delete.run(session, params)).await;
+    }
     let written = write::run(session, statement, params).await?;
     let activity = match statement {
         Statement::Insert(_) => Activity::Inserted,
@@ -101,6 +117,7 @@ async fn write_rows(
     };
     if let Ok(table) = table {
         session.system.count_rows(table.id, activity, written.count);
+        warn_of_sealed_windows(session, &table);
         if matches!(statement, Statement::Delete(_)) {
             session::timescale::freshness::tell_of_delete(session, &table);
         }
@@ -175,7 +192,7 @@ fn needs_catalog(session: &Session, statement: &Statement) -> bool {
     )
 }
 
-/// Runs a statement, and once more if it names an object that another node has just created.
+/// Runs a statement, and once more if it names an object that another session has just created.
 pub fn run_refreshed<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
@@ -190,6 +207,8 @@ pub fn run_refreshed<'a>(
             )
         };
         let before = progress();
+        let defines = matches!(statement, Statement::Definition(_) | Statement::CreateTableAs(_));
+        let first_version = defines.then(|| session.database.catalog().version());
         let mut outcome = run(session, statement, params).await;
         for _ in 0..OUTDATED_ATTEMPTS {
             let only_reads = matches!(statement, Statement::Query(_) | Statement::Copy(_));
@@ -210,6 +229,16 @@ pub fn run_refreshed<'a>(
                     && progress() == before
                     && session.database.meta().refresh().await =>
             {
+                run(session, statement, params).await
+            }
+            // Another session may have taken the name after IF NOT EXISTS found it free.
+            Err(error)
+                if defines && NAME_IS_TAKEN.contains(&error.sqlstate) && progress() == before =>
+            {
+                session.database.meta().refresh().await;
+                if first_version == Some(session.database.catalog().version()) {
+                    return Err(error);
+                }
                 run(session, statement, params).await
             }
             other => other,

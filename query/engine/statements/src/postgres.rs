@@ -23,7 +23,7 @@ use meta::{
 use model::sqlstate::{INVALID_CATALOG_NAME, UNDEFINED_OBJECT, WRONG_OBJECT_TYPE};
 use model::{DatabaseId, TenantId, UserId};
 use runtime::access::Need;
-use runtime::access::postgres::Actor;
+use runtime::access::postgres::{Actor, instance_of_role};
 use session::Session;
 use session::write::ordinary::atomically;
 use sql::statement::postgres::{PostgresDefinition, PostgresStatement, RoleName};
@@ -227,11 +227,8 @@ impl<'a> Draft<'a> {
 
 /// Refuses the role of another instance. A script whose CREATE ROLE has failed would give it a customer's data.
 fn check_is_of_no_instance(catalog: &Catalog, user: UserId) -> Result<()> {
-    let has_it = |one: &&Arc<Tenant>| {
-        one.postgres.as_ref().is_some_and(|mode| mode.roles.contains_key(&user))
-    };
-    let role = catalog.user_by_id(user).filter(|one| !one.admin);
-    let Some((role, other)) = role.zip(catalog.tenants().find(has_it)) else { return Ok(()) };
+    let Some(role) = catalog.user_by_id(user) else { return Ok(()) };
+    let Some(other) = instance_of_role(catalog, role) else { return Ok(()) };
     let message =
         format!("role \"{}\" belongs to the instance of database \"{}\"", role.name, other.name);
     Err(Error::new(UNDEFINED_OBJECT, message).hint("connect to that database, choose another role, or share this one by ALTER TENANT … ADD USER"))

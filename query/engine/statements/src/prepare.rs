@@ -9,23 +9,29 @@ use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::TableSchema;
-use sql::parameters::{Place, cast_selected, declared_by_place, places, with_types};
+use sql::parameters::{
+    Place, cast_selected, declared_by_place, places, with_types, without_decimals,
+};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use sql::statement::routines::RoutineStatement;
 use values::error::Result;
+use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
 use writer::describe;
 
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows::complete;
+use crate::parameters::declared::with_declared_types;
 use crate::supervision::Preparation;
 use crate::text_parameters::{cast_compared, text_type};
 use crate::transaction;
 use crate::{copy_into, explain, show};
+use runtime::database::plans::Description;
 use runtime::database::threads::{caught, run_inline_first};
 use session::Session;
+use session::planning::parameters::RowUse;
 use session::planning::{integers, plan_cache};
 use session::state::prepared::Prepared;
 use session::write::insert::parameter_columns;
@@ -63,10 +69,11 @@ async fn prepare_text(
     transaction::check_not_failed(session, &statement)?;
     // If it cannot be confirmed, that is told when the statement runs.
     session.database().meta().confirm().await;
+    cast_compared(session, &mut statement, &Vec::from_iter(oids.iter().copied().map(text_type)));
+    let typed = with_declared_types(session, &statement, oids);
     if let Statement::Query(query) = &mut statement {
         cast_selected(query, oids);
     }
-    cast_compared(session, &mut statement, &Vec::from_iter(oids.iter().copied().map(text_type)));
     let prepare = |statement: Statement| {
         if !is_planned(&statement) {
             return caught(prepare_statement(session, statement, declared)).boxed();
@@ -76,15 +83,22 @@ async fn prepare_text(
         run_inline_first(session.database().query_threads(), prepare).boxed()
     };
     let places = places_of(&statement, session.is_postgres_mode());
-    let mut prepared = match prepare(statement.clone()).await {
-        Err(error) if error.names_unknown() && session.database().meta().refresh().await => {
-            prepare(statement).await
-        }
-        other => other,
-    }?;
-    prepared.casts.resize(places.len(), None);
-    for (cast, place) in prepared.casts.iter_mut().zip(places) {
-        *cast = place.type_name().or(*cast);
+    let mut prepared = if let Some(typed) = typed
+        && let Ok(prepared) = prepare(typed).await
+    {
+        prepared
+    } else {
+        // Released versions take a value of such a type wherever a text is wanted.
+        match prepare(statement.clone()).await {
+            Err(error) if error.names_unknown() && session.database().meta().refresh().await => {
+                prepare(statement).await
+            }
+            other => other,
+        }?
+    };
+    prepared.oids.resize(prepared.parameters.len(), None);
+    for ((oid, form), place) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(places) {
+        *oid = place.described_oid(form).or(*oid);
     }
     Ok(integers::described(prepared))
 }
@@ -102,27 +116,14 @@ pub(crate) async fn prepare_statement(
         let prepared = Box::pin(prepare_statement(session, of_table, declared)).await?;
         return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });
     }
+    if let Some(delete) = crate::sealing::deletion::ViewDelete::try_from(session, &statement)? {
+        let prepared = Box::pin(prepare_statement(session, delete.query(), declared)).await?;
+        return Ok(Prepared { statement: Some(Arc::new(statement)), columns: None, ..prepared });
+    }
     let _preview = undecided::preview_decision(session, &statement)?;
     match statement {
         Statement::Query(query) => {
-            let places = query_places(&query, session.is_postgres_mode());
-            let declared = declared_by_place(&places, declared);
-            let declared = &session.with_numerics(&query, declared).await;
-            let query = with_types(*query, declared);
-            // Descriptions of catalog queries, which have OIDs, are not cached.
-            let mut casts = Vec::new();
-            let describe = Box::pin(async {
-                let described = session.describe(&query, declared).await?;
-                casts = described.casts;
-                Ok((described.parameters, described.columns))
-            });
-            let (parameters, columns) =
-                plan_cache::description(session, &query, declared, describe).await?;
-            let query = Statement::Query(Box::new(query));
-            let columns =
-                explain::in_postgres_mode(session, &query).map_or(columns, |(_, one)| one);
-            let statement = Some(Arc::new(query));
-            Ok(Prepared { statement, source: None, parameters, columns: Some(columns), casts })
+            Box::pin(prepare_query(session, *query, declared, RowUse::Sent)).await
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             let table = write::table_of(session, &statement)?;
@@ -151,6 +152,30 @@ pub(crate) async fn prepare_statement(
             Ok(Prepared { statement: Some(Arc::new(other)), columns, ..Prepared::default() })
         }
     }
+}
+
+/// Finds out the parameters and columns of a query.
+pub(crate) async fn prepare_query(
+    session: &Session,
+    query: DfStatement,
+    declared: &[Option<DataType>],
+    row_use: RowUse,
+) -> Result<Prepared> {
+    let declared = declared_by_place(&query_places(&query, session.is_postgres_mode()), declared);
+    let declared = &session.with_numerics(&query, declared, row_use).await;
+    let query = with_types(query, &without_decimals(declared));
+    let describe = session.describe(&query, declared);
+    let Description { parameters, oids, columns } =
+        plan_cache::description(session, &query, declared, describe).await?;
+    let query = Statement::Query(Box::new(query));
+    let columns = explain::in_postgres_mode(session, &query).map_or(columns, |(_, one)| one);
+    Ok(Prepared {
+        statement: Some(Arc::new(query)),
+        source: None,
+        parameters,
+        columns: Some(columns),
+        oids,
+    })
 }
 
 /// The rows of a series table go straight to its columns. The writer has the other clauses.
@@ -192,10 +217,20 @@ async fn insert_parameters(
     for (found, place) in types.iter_mut().zip(&places) {
         *found = found.take().or_else(|| place.arrow());
     }
+    let has_numerics = target
+        .columns
+        .iter()
+        .map(values::declared::field)
+        .any(|column| values::pg_type::type_oid(&column) == values::pg_type::NUMERIC);
     for (found, declared) in types.iter_mut().zip(declared) {
+        if has_numerics && *declared == Some(NUMERIC) {
+            found.get_or_insert_with(free_form);
+        }
         let is_number = [Some(DataType::Float64), Some(NUMERIC)].contains(declared);
         let keeps_digits = |found: &DataType| {
-            found.is_integer() || matches!(found, DataType::Utf8 | DataType::Decimal128(..))
+            found.is_integer()
+                || is_free(found)
+                || matches!(found, DataType::Utf8 | DataType::Decimal128(..))
         };
         let is_exact = declared == &Some(NUMERIC) && found.as_ref().is_some_and(keeps_digits);
         // A double has not all numbers without a sign.
@@ -210,9 +245,9 @@ async fn insert_parameters(
         let query = ast::Statement::Query(source.clone());
         let query = DfStatement::Statement(Box::new(query));
         let declared = declared_by_place(&places, declared);
-        let declared = &session.with_numerics(&query, declared).await;
-        let query = with_types(query, declared);
-        return Ok(session.describe(&query, declared).await?.parameters);
+        return Ok(Box::pin(prepare_query(session, query, &declared, RowUse::Stored))
+            .await?
+            .parameters);
     }
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
 }

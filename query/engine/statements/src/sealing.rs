@@ -2,10 +2,12 @@
 //!
 //! `ttl` seals the buckets that the TTL is about to remove, `followers` takes states along when a
 //! type or a query changes, `swaps` when the table does, and `dumps` waits for `pg_dump`.
+//! `deletion` runs the DELETE of a view.
 //! `constraints` checks the hidden rows that dumps will have. Invariant: of two transactions that
 //! change the states of one view, or its states and its query, only one commits.
 
 pub(crate) mod constraints;
+pub(crate) mod deletion;
 pub(crate) mod dumps;
 pub(crate) mod followers;
 pub(crate) mod swaps;
@@ -19,7 +21,7 @@ use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
-use runtime::access::Need;
+use runtime::access::{Need, Object};
 use session::state::hidden_rows::hidden_times;
 use session::state::notice::Notice;
 use session::timescale::drops::watch;
@@ -196,6 +198,7 @@ fn write<'a>(
             .await?;
         if !is_sealed {
             create_table(session, view, &name).await?;
+            Box::pin(adopt_zone(session, aggregate)).await?;
         }
         let table = session
             .catalog()
@@ -212,6 +215,8 @@ fn write<'a>(
                 aggregate.edits_count,
             ))])
             .await?;
+        // The caller may change the windows, and the table runs no code of users.
+        let open = session.open_table(table);
         let delete = name.clause("DELETE FROM {0} WHERE id BETWEEN $1 AND $2").statement()?;
         for ids in &edit.removed {
             change(session, &delete, &[(*ids.start()).into(), (*ids.end()).into()]).await?;
@@ -221,6 +226,7 @@ fn write<'a>(
         for row in edit.into_rows(session.database().now_ns()) {
             change(session, &insert, &row).await?;
         }
+        drop(open);
         if !is_sealed {
             // No row may go for states that the view cannot read.
             let all = Fragment::dotted([&database, &view.name])
@@ -232,20 +238,38 @@ fn write<'a>(
     })
 }
 
-/// Creates the table. A view of an earlier version has the session's zone from now on.
+/// Creates the table. In PostgreSQL mode it is a part of its view, and needs no CREATE on the schema.
 async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> Result<()> {
     if let Statement::Definition(definition) = name.clause(CREATE_TABLE).statement()?
         && let Definition::CreateTable(create) = *definition
     {
-        // Version 0.3.0 asked for more only when it created the history.
-        let need =
-            if session.catalog().history_of(view).is_some() { Need::Write } else { Need::Define };
+        let need: fn(Object) -> Need = match session.catalog().history_of(view) {
+            _ if session.is_postgres_mode() => |_| Need::See,
+            // Version 0.3.0 asked for more only when it created the history.
+            Some(_) => Need::Write,
+            None => Need::Define,
+        };
         apply_ddl_needing(session, &Ddl::CreateTable(create.table), need).await?;
     }
+    Ok(())
+}
+
+/// Gives a view of an earlier version the session's zone, in which 0.3.0 stored its windows too.
+async fn adopt_zone(session: &Session, aggregate: &Aggregate) -> Result<()> {
+    let view = &aggregate.view;
     let Some(mut materialized) = view.materialized.clone().filter(|own| own.zone.is_none()) else {
         return Ok(());
     };
-    materialized.zone = Some(session.zone().name().to_owned());
+    let zone = session.zone().name().to_owned();
+    if aggregate.follows_zone(session).await? {
+        let message = format!(
+            "materialized view \"{}\" keeps its expired windows in the time zone {zone} from now on",
+            view.name
+        );
+        tracing::info!("{message}");
+        session.notice(Notice::plain(message));
+    }
+    materialized.zone = Some(zone);
     session
         .submit_all(vec![Command::Materialize {
             database: view.database,

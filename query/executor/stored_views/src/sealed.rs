@@ -6,8 +6,10 @@
 //!
 //! `table` has the rows of `_sealed_VIEW`, `measures` the columns of a piece, and `layout` their
 //! identity. `merge` and `from_states` answer queries. `spans` and `late` tell which rows count
-//! already, and `returned` those of another table. `seal` adds pieces, and `retention` removes them.
+//! already, and `returned` those of another table. `seal` adds pieces. `retention` removes them by
+//! their windows, and `deletion` by their keys.
 
+mod deletion;
 mod from_states;
 mod late;
 mod layout;
@@ -29,6 +31,7 @@ use futures::future::BoxFuture;
 use model::TimeRange;
 use values::error::Result;
 
+pub use self::late::LateCounts;
 pub use self::layout::Change;
 pub use self::returned::DoubtfulRows;
 pub use self::seal::Expiring;

@@ -101,7 +101,7 @@ impl Window {
         self.at(self.first_time_after(window)).filter(|found| *found > window)
     }
 
-    fn first_time_after(&self, window: i64) -> i64 {
+    pub(crate) fn first_time_after(&self, window: i64) -> i64 {
         let (mut low, mut high) = (i64::MIN, i64::MAX);
         while low + 1 < high {
             let middle = low.midpoint(high);

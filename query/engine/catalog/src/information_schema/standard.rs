@@ -345,8 +345,11 @@ impl Source<'_> {
             let held = PRIVILEGES.into_iter().filter(|privilege| writes || *privilege == "SELECT");
             return held.map(|privilege| grant(OWNER, self.user, privilege, false)).collect();
         };
-        let (actor, acl, mut all) =
-            (Actor::of(instance, who.user), catalog.acl(one.securable()), Vec::new());
+        let (actor, acl, mut all) = (
+            Actor::of(instance, who.user),
+            runtime::access::postgres::effective_acl(instance.catalog, one.securable()),
+            Vec::new(),
+        );
         let name = |role| catalog.role_name(role).unwrap_or("PUBLIC");
         for item in &acl.items {
             if item.grantee == meta::PUBLIC_ROLE

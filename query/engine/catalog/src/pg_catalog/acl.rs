@@ -28,7 +28,7 @@ pub struct Ownership {
 impl Ownership {
     /// Outside of PostgreSQL mode, all objects belong to the first user and have no list of their own.
     pub(crate) fn of(catalog: &Catalog, object: Securable) -> Self {
-        let acl = catalog.acl(object);
+        let acl = runtime::access::postgres::effective_acl(catalog, object);
         let is_usual = *acl == Acl::new(catalog.kind_of(object), acl.owner);
         Self {
             oid: user_oid(acl.owner),

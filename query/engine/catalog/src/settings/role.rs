@@ -36,6 +36,8 @@ pub struct Loan {
     pub is_in_routine: bool,
     /// See [`Identity::target`].
     pub target: Option<TableId>,
+    /// The view through which the target is written. Its subqueries read as its owner.
+    pub view: Option<TableId>,
     /// The partition that a write of a partitioned table is confined to.
     pub partition: Option<TableId>,
 }

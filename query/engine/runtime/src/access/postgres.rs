@@ -2,7 +2,11 @@
 //!
 //! A need of a whole schema, such as that of a backup or a subscription, takes the privilege on each of its tables.
 
-use meta::{Instance, InstanceRole, PredefinedRole, Privileges, Securable, User};
+use std::sync::Arc;
+
+use meta::{
+    Acl, Catalog, Instance, InstanceRole, PredefinedRole, Privileges, Securable, Tenant, User,
+};
 use model::sqlstate::{INSUFFICIENT_PRIVILEGE, OBJECT_NOT_IN_PREREQUISITE_STATE};
 use model::{DatabaseId, UserId};
 use values::error::{Error, Result};
@@ -24,6 +28,25 @@ pub struct Actor<'a> {
 /// Returns the error 42501.
 pub fn denied(what: impl std::fmt::Display) -> Error {
     Error::new(INSUFFICIENT_PRIVILEGE, format!("permission denied {what}"))
+}
+
+/// Returns the grants that decide on an object. The tables with the expired windows of a view have
+/// those of the view, whatever was granted on them.
+pub fn effective_acl(catalog: &Catalog, object: Securable) -> Arc<Acl> {
+    let own = catalog.acl(object);
+    let Securable::Relation(id) = object else { return own };
+    let view = catalog.table_by_id(id).and_then(|table| catalog.view_kept_in(table));
+    let of_view = view.map(|view| catalog.acl(Securable::Relation(view.id)));
+    // Only their names tie the two together, which must not open the table of another role.
+    of_view.filter(|acl| acl.owner == own.owner).unwrap_or(own)
+}
+
+/// Returns the first database of an instance that has a user as its role. Administrators belong to none.
+pub fn instance_of_role<'a>(catalog: &'a Catalog, user: &User) -> Option<&'a Arc<Tenant>> {
+    catalog.tenants().find(|tenant| {
+        !user.admin
+            && tenant.postgres.as_ref().is_some_and(|mode| mode.roles.contains_key(&user.id))
+    })
 }
 
 impl<'a> Actor<'a> {
@@ -103,7 +126,7 @@ impl<'a> Actor<'a> {
         if self.is_superuser || object == Securable::Schema(DatabaseId::TEMPORARY) {
             catalog.kind_of(object).all()
         } else {
-            catalog.acl(object).held_by(&self.roles) | implied.collect()
+            effective_acl(catalog, object).held_by(&self.roles) | implied.collect()
         }
     }
 

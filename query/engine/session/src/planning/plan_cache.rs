@@ -220,7 +220,7 @@ pub async fn description(
     declared: &[Option<DataType>],
     describe: impl Future<Output = Result<Description>>,
 ) -> Result<Description> {
-    let in_text = |declared: &DataType| sql_type(declared).is_some();
+    let in_text = |declared: &DataType| sql_type(declared).is_some() && !declared.is_decimal();
     let are_in_text = declared.iter().flatten().all(in_text);
     let asked = session.asked(query, &[]);
     let asked = asked.filter(|asked| are_in_text && declared.len() <= asked.parameters);
@@ -300,7 +300,10 @@ impl Session {
     fn asked<'a>(&self, query: &DfStatement, params: &'a [ScalarValue]) -> Option<CacheLookup<'a>> {
         let is_array = |param: &ScalarValue| matches!(param.data_type(), DataType::List(_));
         let is_dump = self.transaction.lock().dump_catalog.is_some();
-        if is_dump || params.iter().any(is_array) || !self.settings.lock().caches_plans() {
+        // The key of a plan does not tell whose privileges a view has lent.
+        let is_lent = self.system.loan().view.is_some();
+        if is_dump || is_lent || params.iter().any(is_array) || !self.settings.lock().caches_plans()
+        {
             return None;
         }
         let taken = normalize(query)?;

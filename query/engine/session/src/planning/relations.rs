@@ -220,6 +220,7 @@ impl<'a> Relations<'a> {
                 return Err(Error::syntax(format!("improper qualified name: {}", parts.join("."))));
             }
         };
+        let reader = reader.or_else(|| crate::write::privileges::lender_of(session, &parts));
         if let Some(view) = session.view_named(&parts) {
             let (catalog, reader) = (session.catalog(), self.reader_within(&view, reader)?);
             if let Some(history) = catalog.history_of(&view) {
@@ -344,6 +345,12 @@ impl Catalog for Relations<'_> {
             self.session.check_execute(database, &routine, !is_in_view)?;
         }
         Ok(self.callable(database, routine, is_in_from))
+    }
+
+    fn row_type_oid(&self, path: &[String]) -> Option<i32> {
+        let table =
+            self.session.relation_named(path).filter(|_| self.session.is_postgres_mode())?;
+        Some(catalog::pg_catalog::objects::row_type_oid(table.id))
     }
 
     fn is_postgres_mode(&self) -> bool {

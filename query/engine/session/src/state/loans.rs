@@ -40,7 +40,12 @@ impl Session {
     pub fn open_as_owner(&self, table: TableId) -> Borrowing<'_> {
         let loan = self.system.loan();
         let table_owner = self.owner_of(table).or(loan.table_owner);
-        self.borrow_privileges(Loan { target: Some(table), table_owner, ..loan })
+        self.borrow_privileges(Loan { target: Some(table), table_owner, view: None, ..loan })
+    }
+
+    /// Does [`Self::open_table`] for a write through a view, and opens what the view's subqueries read.
+    pub(crate) fn open_through_view(&self, table: TableId, view: TableId) -> Borrowing<'_> {
+        self.borrow_privileges(Loan { target: Some(table), view: Some(view), ..self.system.loan() })
     }
 
     /// Lets the session read and write a table. No expression of the user may then see its rows.

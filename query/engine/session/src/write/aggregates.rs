@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
+use analyzer::Parameters;
 use catalog::uses::{in_order, read_by, read_through};
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::LogicalPlan;
 use execution::plan_template::is_immutable;
 use futures::future::BoxFuture;
@@ -17,9 +19,10 @@ use model::{ColumnId, TableId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Identity, Need, Object, check};
 use sql::fragment::Fragment;
 use sql::relations::tables_of;
+use sql::statement::Statement;
 use sql::view_sources::definition;
 use sql::windowed::takes_backfill;
-use stored_views::sealed::Sealed;
+use stored_views::sealed::{Edit, Sealed};
 use table_definitions::define::column_of_query;
 use values::error::{Error, Result};
 
@@ -175,7 +178,7 @@ impl Aggregate {
                     && (source.is_none() || source == own.source_id())
             });
         let reason = match found.map(|one| (one.obstacle(session), one)) {
-            Some((None, found)) => return found.check_zone(session).await.map(|()| found),
+            Some((None, found)) => return Ok(found),
             Some((Some(reason), _)) => reason,
             None => "it must read them once, and aggregate them without ROLLUP, after nothing but filters and joins that they drive".to_owned(),
         };
@@ -216,24 +219,38 @@ impl Aggregate {
         Ok(window.start_of(self.now(session).await?.map_or(time, |now| now.min(time))))
     }
 
-    /// Refuses a view of an earlier version whose windows follow the reader's zone, until it has its own.
-    async fn check_zone(&self, session: &Session) -> Result<()> {
+    /// Returns whether its windows or groups are others in another time zone.
+    ///
+    /// # Errors
+    /// Those of a query that reads it.
+    pub async fn follows_zone(&self, session: &Session) -> Result<bool> {
         let mut view = View::clone(&self.view);
-        let Some(own) = view.materialized.as_mut().filter(|own| own.zone.is_none()) else {
-            return Ok(());
-        };
-        own.zone = Some(ODD_ZONE.to_owned());
+        view.materialized.get_or_insert_default().zone = Some(ODD_ZONE.to_owned());
         let elsewhere =
             Self::open(session, &view).await?.and_then(|one| one.sealed.sampled_windows());
-        if elsewhere == self.sealed.sampled_windows() && !self.sealed.has_local_groups() {
-            return Ok(());
-        }
-        let message = format!(
-            "materialized view \"{}\" cannot outlive the rows until it has a time zone",
-            view.name
-        );
-        Err(Error::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
-            .hint("run ALTER MATERIALIZED VIEW … SET (timezone = …) with the zone of its readers"))
+        Ok(elsewhere != self.sealed.sampled_windows() || self.sealed.has_local_groups())
+    }
+
+    /// Returns the edit that deletes the sealed groups for which a query of the view selects true,
+    /// and their number.
+    ///
+    /// # Errors
+    /// Those of the query; 0A000 if it reads more than the keys of the groups.
+    pub async fn delete_groups(
+        &self,
+        session: &Session,
+        query: &Statement,
+        params: &[ScalarValue],
+    ) -> Result<(Edit, u64)> {
+        let Statement::Query(query) = query else {
+            return Err(Error::internal("a query was expected"));
+        };
+        let mut state = session.state()?;
+        state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
+        let analyzed =
+            session.analyze(&state, query, session.dialect(), Parameters::Values(params));
+        let plan = Box::pin(analyzed).await?.plan;
+        Box::pin(self.sealed.delete_groups(&plan, &state)).await
     }
 
     /// Returns why it cannot seal.

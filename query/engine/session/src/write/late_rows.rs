@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use meta::{Catalog, LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
 use stored_views::NodeViews;
+use stored_views::sealed::LateCounts;
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -31,12 +32,21 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
     for view in &session.outliving_views(table.id) {
         let refuses =
             view.materialized.as_ref().is_some_and(|own| own.late_rows == Some(LateRows::Refuse));
-        let count = match count_left_out(session, view, table, points).await {
+        let counts = match count_late(session, view, table, points).await {
             Err(error) if refuses => return Err(error),
             // A view that fails holds back expiry, and shows its error there.
-            Ok(0) | Err(_) => continue,
-            Ok(count) => count,
+            Err(_) => continue,
+            Ok(counts) => counts,
         };
+        if counts.repeated > 0 {
+            session.warn_once(format!(
+                "materialized view \"{}\" adds late rows of \"{}\" to sealed windows that may count them already: set its option late_rows to 'skip' or 'merge'",
+                view.name, table.name
+            ));
+        }
+        if counts.left_out == 0 {
+            continue;
+        }
         // Over another view, only the times of the rows are known.
         let is_lowest = views_over(session, table.id).iter().any(|one| one.id == view.id);
         let leaves = if is_lowest { "leaves" } else { "may leave" };
@@ -50,7 +60,7 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
         }
         NodeViews::of(session.database().template().config())?
             .late_rows_count
-            .fetch_add(count as u64, Ordering::Relaxed);
+            .fetch_add(counts.left_out as u64, Ordering::Relaxed);
         session.warn_once(format!(
             "materialized view \"{view}\" {leaves} out late rows of \"{table}\": its sealed windows may count them already, or cannot merge them"
         ));
@@ -125,20 +135,20 @@ pub(crate) async fn check_joined(writer: &Session, joined: &TableSchema) -> Resu
 }
 
 /// It asks in a session of its own, because a writer need not be allowed to read.
-fn count_left_out<'a>(
+fn count_late<'a>(
     writer: &'a Session,
     view: &'a View,
     table: &'a TableSchema,
     points: &'a [Points],
-) -> BoxFuture<'a, Result<usize>> {
+) -> BoxFuture<'a, Result<LateCounts>> {
     Box::pin(async move {
         let session = Session::of_administrator(writer.database(), view.database)?;
         let found = Aggregate::open(&session, view).await?;
         let Some(found) = found.filter(|one| one.table().is_ok_and(|own| own.id == table.id))
         else {
-            return Ok(0);
+            return Ok(LateCounts::default());
         };
         let frozen = frozen_windows(&session, view).await?;
-        found.sealed.count_left_out(&rows_of(table, points)?, times_of(points), frozen).await
+        found.sealed.count_late(&rows_of(table, points)?, times_of(points), frozen).await
     })
 }

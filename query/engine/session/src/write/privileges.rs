@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{Catalog, Privileges, Securable};
 use model::ordinary::ColumnDefault;
-use model::{TableId, TableSchema, TenantId};
+use model::{TableId, TableSchema, TenantId, UserId};
 use runtime::access::{Identity, Need, Object, check};
 use sql::relations::each_source;
 use sql::statement::Statement;
@@ -110,7 +110,71 @@ pub fn permit<'a>(
     if hides_rows && mentions_count(session, written, table.id)? > usize::from(view.is_none()) {
         reading?;
     }
-    Ok(Permit { _open: Some(session.open_table(table.id)), hides_rows })
+    let open = match view {
+        Some(view) => open_view(session, written, view.id, &table)?,
+        None => session.open_table(table.id),
+    };
+    Ok(Permit { _open: Some(open), hides_rows })
+}
+
+/// Opens the table of a view and the relations of its subqueries. These become a part of the
+/// statement, so the user must be allowed to read those that its own clauses name too.
+fn open_view<'a>(
+    session: &'a Session,
+    written: &Statement,
+    view: TableId,
+    table: &TableSchema,
+) -> Result<Borrowing<'a>> {
+    let catalog = session.catalog();
+    let lent = lent_relations(&catalog, view, table);
+    if lent.is_empty() {
+        return Ok(session.open_table(table.id));
+    }
+    each_mention(written, |name, _| {
+        // The analyzer tries two spellings of a name beyond ASCII.
+        let meant = relation_id(session, name).filter(|_| name.iter().all(|part| part.is_ascii()));
+        for (id, _) in &lent {
+            let Some((database, own)) = catalog.relation_name(*id) else { continue };
+            let is_alike =
+                name.last().is_some_and(|last| last.to_lowercase() == own.to_lowercase());
+            if meant.map_or(is_alike, |meant| meant == *id) {
+                session.check(Need::Read(Object::table(database, *id)))?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(session.open_through_view(table.id, view))
+}
+
+/// Returns the other relations that the views above a table read, each with the owner of such a view.
+fn lent_relations(catalog: &Catalog, view: TableId, table: &TableSchema) -> Vec<(TableId, UserId)> {
+    let mut lent = Vec::new();
+    for upper in read_through(catalog, view) {
+        if upper != table.id && read_through(catalog, upper).contains(&table.id) {
+            let owner = catalog.acl(Securable::Relation(upper)).owner;
+            let others = read_by(catalog, upper).into_iter().filter(|id| *id != table.id);
+            lent.extend(others.map(|id| (id, owner)));
+        }
+    }
+    lent
+}
+
+/// During a write through a view, returns the owner with whose privileges a relation is read.
+pub(crate) fn lender_of(session: &Session, name: &[String]) -> Option<UserId> {
+    let loan = session.system.loan();
+    let (view, id, catalog) = (loan.view?, relation_id(session, name)?, session.catalog());
+    let need = Need::Read(Object::table(catalog.relation_name(id)?.0, id));
+    let lent = lent_relations(&catalog, view, catalog.table_by_id(loan.target?)?);
+    let owners = lent.into_iter().filter(|(lent, _)| *lent == id).map(|(_, owner)| owner);
+    // Each of several owners needs the privilege, so one who lacks it decides.
+    owners.min_by_key(|owner| {
+        check(&catalog, Identity::of_view(*owner, session.identity().tenant), need).is_ok()
+    })
+}
+
+fn relation_id(session: &Session, name: &[String]) -> Option<TableId> {
+    let view = session.view_named(name).or_else(|| Some(session.external(name)?.1));
+    view.map(|view| view.id).or_else(|| Some(session.relation_named(name)?.id))
 }
 
 /// Refuses the numbers of a `serial` column's sequence to who may not use it. Those of an identity column are free.
@@ -215,11 +279,19 @@ fn mentions_count(session: &Session, statement: &Statement, table: TableId) -> R
         count += usize::from(!(is_other && is_plain));
         Ok(())
     };
+    each_mention(statement, visit)?;
+    Ok(count)
+}
+
+fn each_mention(
+    statement: &Statement,
+    visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
+) -> Result<()> {
     match statement.clone() {
         Statement::Insert(mut insert) => each_source(&mut insert, visit)?,
         Statement::Update(mut update) => each_source(&mut update, visit)?,
         Statement::Delete(mut delete) => each_source(&mut delete, visit)?,
         _ => {}
     }
-    Ok(count)
+    Ok(())
 }

@@ -28,6 +28,7 @@ use crate::sealing::followers::Followers;
 use crate::sealing::swaps::Swap;
 use crate::views;
 use catalog::deferred::catalog_conflict;
+use catalog::uses::check_sources;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use session::Session;
@@ -236,7 +237,10 @@ pub(crate) async fn truncate_tables(
         })
     };
     in_transaction(session, ddl.first_name(), work).await?;
-    tables.iter().for_each(|table| session::timescale::freshness::tell_of_removal(session, table));
+    for table in &tables {
+        session::timescale::freshness::tell_of_removal(session, table);
+        crate::sealing::deletion::warn_of_sealed_windows(session, table);
+    }
     Ok(())
 }
 
@@ -417,6 +421,11 @@ fn plan_ddl(
         (_, Need::Define(Object { table: None, .. })) => session.check(Need::Create(database)),
         // The statement is creating it.
         _ if table.is_some_and(|id| catalog.table_by_id(id).is_none()) && is_new(ddl) => Ok(()),
+        (Ddl::Truncate { .. }, need) => {
+            session.check(need)?;
+            let table = table.and_then(|id| catalog.table_by_id(id));
+            table.map_or(Ok(()), |table| check_sources(catalog, session.identity(), table))
+        }
         (Ddl::Drop { .. }, need) => session.check_drop(need, database),
         (Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. }, need)
             if session.is_postgres_mode() =>

@@ -21,6 +21,15 @@ impl Draft<'_> {
         for object in objects {
             let wanted = privileges_for(grant, self.catalog.kind_of(object))?;
             let (grantor, able) = self.actor.grantor(object, wanted)?;
+            // REVOKE goes on, because a stored grant would keep its role from being dropped.
+            if let (Securable::Relation(id), false) = (object, grant.revoke)
+                && let Some(table) = self.catalog.table_by_id(id)
+                && let Some(view) = self.catalog.view_kept_in(table)
+            {
+                let reason = format!("has the privileges of its view \"{}\"", view.name);
+                self.skip("table", &table.name, &reason);
+                continue;
+            }
             // PostgreSQL revokes these from each column too, which takes one of them.
             let of_columns = Privileges::SELECT
                 | Privileges::INSERT

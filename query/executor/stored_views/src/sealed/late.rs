@@ -65,23 +65,35 @@ pub(super) struct Places {
     pub(super) groups: BinaryArray,
 }
 
+/// What a view does with some new rows, other than counting them once.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LateCounts {
+    /// How many it leaves out; over another view, how many it may.
+    pub left_out: usize,
+    /// How many it merges within the sealed times of their series, though no option says so.
+    pub repeated: usize,
+}
+
 impl Sealed {
-    /// Returns how many of some new rows of the series table the view will leave out; over another
-    /// view, how many it may. The `frozen` windows are those of its history.
+    /// Counts the late ones among new rows of the series table. The `frozen` windows are those of
+    /// its history.
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
-    pub async fn count_left_out(
+    pub async fn count_late(
         &self,
         rows: &RecordBatch,
         times: TimeRange,
         frozen: TimeRange,
-    ) -> Result<usize> {
+    ) -> Result<LateCounts> {
         if let Some(lower) = &self.rows.lower {
             let is_guarded = !self.guard_entries(lower.above(BOTTOM, times)).is_empty();
-            return Ok(if is_guarded { rows.num_rows() } else { 0 });
+            return Ok(LateCounts {
+                left_out: if is_guarded { rows.num_rows() } else { 0 },
+                repeated: 0,
+            });
         }
-        let guards = self.guards(times, frozen).await?;
+        let mut guards = self.guards(times, frozen).await?;
         let mut columns = Vec::new();
         for Column { name, .. } in &guards.columns {
             let form = self
@@ -93,7 +105,15 @@ impl Sealed {
                 .data_type();
             columns.push((name, from_stored(rows.column(rows.schema().index_of(name)?), form)?));
         }
-        Ok(guards.merging(&RecordBatch::try_from_iter(columns)?)?.false_count())
+        let rows = RecordBatch::try_from_iter(columns)?;
+        let left_out = guards.merging(&rows)?.false_count();
+        if self.late_rows_option().is_some() || self.rows_may_repeat() {
+            return Ok(LateCounts { left_out, repeated: 0 });
+        }
+        // The repeated rows are those that `late_rows = 'skip'` would leave out too.
+        let entries = self.table.select(&|entry| entry.times.overlaps(&times));
+        guards.times = self.spans(&entries, Kind::Times, &guards.series).await?;
+        Ok(LateCounts { left_out, repeated: guards.merging(&rows)?.false_count() - left_out })
     }
 
     /// Returns whether it has sealed rows of some times ahead of their removal.
@@ -241,12 +261,17 @@ impl Sealed {
         Naming { mark: mark as u8, columns }
     }
 
-    fn group_naming(&self) -> Naming {
+    pub(super) fn group_naming(&self) -> Naming {
+        self.naming_by(self.key_columns().into_iter().flatten().collect())
+    }
+
+    /// Returns, for each group key, the column of the source that it is.
+    pub(super) fn key_columns(&self) -> Vec<Option<String>> {
         let aggregation = &self.rows.aggregation;
         let column = |key| {
             Some(aggregation.key_at(key, aggregation.path.len()).ok()?.1.try_as_col()?.name.clone())
         };
-        self.naming_by((0..aggregation.node.group_expr.len()).filter_map(column).collect())
+        (0..aggregation.node.group_expr.len()).map(column).collect()
     }
 
     /// Keeps the columns whose equal values have equal texts, other than the time.

@@ -27,6 +27,20 @@ pub(super) struct Naming {
 }
 
 impl Naming {
+    /// Returns the name that a series has if only some of the columns name it.
+    pub(super) fn narrowed(&self, name: &[u8], to: &Self) -> Vec<u8> {
+        let values = name.get(1..).unwrap_or_default().split_inclusive(|byte| *byte == 0);
+        let named = self.columns.iter().zip(values);
+        let mut kept: Vec<_> = named
+            .filter(|(column, _)| to.columns.contains(column))
+            .map(|(_, value)| value)
+            .collect();
+        while kept.last().is_some_and(|value| value.starts_with(NULL)) {
+            kept.pop();
+        }
+        [vec![to.mark], kept.concat()].concat()
+    }
+
     /// Returns the name of the series of each row.
     pub(super) fn names(&self, rows: &RecordBatch) -> Result<BinaryArray> {
         let columns = self.columns.iter().filter_map(|name| rows.column_by_name(name));
@@ -94,6 +108,31 @@ impl Spans {
             });
         }
         Some(Self(all))
+    }
+
+    /// Returns what is left without some ranges of each series, which are in order and apart.
+    /// Returns `None` if that is all. A span that is cut no longer knows the number of its rows.
+    pub(super) fn without<'a>(
+        self,
+        cuts_of: &dyn Fn(&[u8]) -> &'a [TimeRange],
+    ) -> Option<SpanBuilder> {
+        let (mut rest, mut is_cut) = (SpanBuilder::default(), false);
+        for (series, spans) in self.0 {
+            let (cuts, mut parts) = (cuts_of(&series), Vec::new());
+            for mut span in spans {
+                let whole = span.range;
+                for cut in cuts.iter().filter(|cut| cut.overlaps(&whole)) {
+                    let [before, after] = crate::ranges::around(*cut)
+                        .map(|side| Span { range: side.intersect(&span.range), row_count: 0 });
+                    parts.push(before);
+                    (span, is_cut) = (after, true);
+                }
+                parts.push(span);
+            }
+            parts.retain(|span| !span.range.is_empty());
+            rest.0.insert(series, parts.into_iter().map(|span| (span.range.min, span)).collect());
+        }
+        is_cut.then_some(rest)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -64,6 +64,9 @@ impl Session {
         Box::pin(async move {
             let (own, commands): (Vec<_>, Vec<_>) =
                 commands.into_iter().partition(Temporary::takes);
+            for command in &commands {
+                runtime::access::check_new_member(&self.catalog(), self.identity(), command)?;
+            }
             if commands.iter().any(gives_name_with_slash) {
                 self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
             }
