@@ -328,19 +328,20 @@ impl Objects {
         let written = self.to.columns.iter().enumerate().filter(|(place, _)| self.written[*place]);
         for (at, (place, column)) in written.enumerate() {
             let is_nested = self.objects.member(place).is_some_and(|one| one.kind == Kind::Nested);
-            if is_nested && self.arrays.is_none() {
+            let is_verbatim = self.arrays.is_some() || column.exact_type.is_some();
+            let is_array = self.arrays.as_ref().is_some_and(|all| all[place])
+                || matches!(column.exact_type, Some(model::ordinary::ColumnType::Array(_)));
+            if is_nested && !is_verbatim {
                 let message = format!("column \"{}\" holds an object or a list", column.name);
                 return Err(Error::new("42804", message));
             }
             let pushed = match self.objects.cell(place, &self.report.options) {
                 Cell::Null if column.not_null => return Err(Error::null(&column.name)),
-                Cell::Text(list)
-                    if is_nested && self.arrays.as_ref().is_some_and(|all| all[place]) =>
-                {
+                Cell::Text(list) if is_nested && is_array => {
                     let array = array_literal(list);
                     rows.push(at, Cell::Text(array.as_deref().unwrap_or(list)), &mut self.reader)
                 }
-                Cell::Number(digits) if self.arrays.is_some() => {
+                Cell::Number(digits) if is_verbatim => {
                     rows.push(at, Cell::Text(digits), &mut self.reader)
                 }
                 // 1.50 and 1.5 are the same tag.

@@ -220,7 +220,8 @@ pub fn copy_from_snapshot<'a>(
         let mut output = statements::execute::execute(session, &statement, &[]).await?;
         if let Output::Rows(rows) | Output::CopyOut(CopyOut { rows, .. }) = &mut output {
             session.check(Need::Read(Object::table(table.database, table.id)))?;
-            let schema = rows.schema();
+            // A `tstzrange` is sent as it is stored, in UTC.
+            let schema = values::named::as_stored(&RecordBatch::new_empty(rows.schema()))?.schema();
             if let Some(other) =
                 schema.fields().iter().find(|field| shape.column(field.name()).is_none())
             {

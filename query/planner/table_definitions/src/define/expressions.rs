@@ -94,7 +94,15 @@ impl Probe {
         let is_for_record =
             matches!(&self.place, Place::Default(of) if of.column_type.has_spellings());
         let found = if is_row && is_for_record { ColumnType::Text } else { type_of(column)? };
+        // Clients get a decimal of 256 bits as a text, but it is a number too.
+        let number = values::sql_type::SqlType::of_field(column);
+        let number = number.stored(&[]).filter(|_| number.element().form.is_decimal());
         match &self.place {
+            Place::Default(of) | Place::Generated(of)
+                if number.as_ref().is_some_and(|number| may_be(number, &of.column_type)) =>
+            {
+                Ok(())
+            }
             // A text may be a uuid or a document, which Arrow does not tell.
             Place::Default(of) | Place::Generated(of) if may_be(&found, &of.column_type) => Ok(()),
             Place::Default(of) | Place::Generated(of) => Err(default_mismatch(of, &found)),
