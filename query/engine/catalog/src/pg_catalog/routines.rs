@@ -260,6 +260,11 @@ pub(super) fn add_functions(
             Mode::InOut => 'b',
             Mode::Table => 't',
         });
+        // A procedure returns even a single output as a row.
+        let returns = match defined.is_procedure && defined.outputs().next().is_some() {
+            true => values::sql_type::RECORD,
+            false => type_oid(&defined.returns),
+        };
         rows.add([
             ("oid", one.oid.into()),
             ("proname", (&defined.name).into()),
@@ -278,7 +283,7 @@ pub(super) fn add_functions(
             ("provolatile", one.volatility()[..1].into()),
             ("proparallel", "u".into()),
             ("pronargs", defined.inputs().count().into()),
-            ("prorettype", type_oid(&defined.returns).into()),
+            ("prorettype", returns.into()),
             ("proargtypes", Cell::vector(defined.input_types().into_iter().map(type_oid))),
             ("pronargdefaults", all().filter(|one| one.default.is_some()).count().into()),
             (
