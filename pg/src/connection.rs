@@ -98,6 +98,7 @@ pub(crate) fn user_error(error: Error, severity: &str) -> PgWireError {
     info.hint = error.hint;
     if let Some(details) = error.details {
         info.detail = details.text.map(|text| text.replace('\0', ""));
+        info.routine = details.routine.map(str::to_owned);
         (info.table, info.column, info.constraint) =
             (details.table, details.column, details.constraint);
     }
@@ -135,6 +136,20 @@ impl Connection {
     /// Returns the session of a client that has logged in.
     pub(crate) fn session(&self) -> PgWireResult<&Arc<Session>> {
         self.session.get().ok_or_else(|| fatal("08P01", "a login must come first"))
+    }
+
+    /// Does [`wire_error`], and adds the schema of the table that the error names.
+    pub(crate) fn statement_error(&self, error: Error) -> PgWireError {
+        let schema = error.details.as_ref().and_then(|details| {
+            let (table, catalog) = (details.table_id?, self.session.get()?.catalog());
+            if table.is_temporary() {
+                return Some(query::TEMPORARY_SCHEMA.to_owned());
+            }
+            Some(catalog.database_by_id(catalog.table_by_id(table)?.database)?.name.clone())
+        });
+        let mut info = ErrorInfo::from(wire_error(error));
+        info.schema = schema;
+        PgWireError::UserError(Box::new(info))
     }
 
     /// Rolls back what the client left uncommitted.

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use futures::{SinkExt, StreamExt};
 use pgwire::api::copy::send_copy_in_response;
 use pgwire::api::query::send_execution_response;
-use pgwire::api::results::{CopyResponse, FieldFormat, Tag};
+use pgwire::api::results::{CopyResponse, Tag};
 use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyFail, CopyOutResponse};
@@ -26,7 +26,7 @@ pub(crate) async fn begin(client: &mut Socket, rows: &CopyIn, extended: bool) ->
 impl Connection {
     pub(crate) async fn on_copy_data(&self, data: CopyData) -> PgWireResult<()> {
         match self.copy.lock().await.as_mut() {
-            Some(rows) => rows.push(&data.data).await.map_err(wire_error),
+            Some(rows) => rows.push(&data.data).await.map_err(|error| self.statement_error(error)),
             None => Ok(()),
         }
     }
@@ -37,7 +37,7 @@ impl Connection {
         is_extended: bool,
     ) -> PgWireResult<()> {
         let Some(rows) = self.copy.lock().await.take() else { return Ok(()) };
-        let stored = rows.finish().await.map_err(wire_error)?;
+        let stored = rows.finish().await.map_err(|error| self.statement_error(error))?;
         // A pipeline commits at its Sync.
         if !is_extended {
             self.commit_implicit(client).await?;
@@ -75,11 +75,8 @@ pub(crate) async fn send(
         client.feed(PgWireBackendMessage::CopyData(data)).await?;
     }
     let schema = out.schema();
-    let forms: Vec<Form> = schema
-        .fields()
-        .iter()
-        .map(|column| Form::of(session, column, FieldFormat::Binary))
-        .collect();
+    let forms: Vec<Form> =
+        schema.fields().iter().map(|column| Form::binary(session.wire_type(column))).collect();
     let zone = &session.zone();
     let mut sent = 0;
     while let Some(batch) = out.rows.next().await {
@@ -148,7 +145,7 @@ fn put_row(
         CopyFormat::Binary => {
             out.put_i16(columns.len() as i16);
             for (column, form) in columns.iter().zip(binary_forms) {
-                put_field(column, row, (*form, *encoding), out)?;
+                put_field(column, row, (form, *encoding), out)?;
             }
             return Ok(());
         }

@@ -174,13 +174,13 @@ impl RowEncoder {
         for (column, form) in columns.iter().zip(&self.forms) {
             let mut cursor =
                 Cursor { texts: None, offset: values.len(), first_length: lengths.len() };
-            if let Some(texts) = sent_as_it_is(column, (*form, encoding), &rows) {
+            if let Some(texts) = sent_as_it_is(column, (form, encoding), &rows) {
                 cursor.texts = Some(texts.value_data());
                 cursor.offset = texts.value_offsets()[start] as usize;
                 measure_texts(texts, rows.clone(), lengths);
             } else if *form != Form::Text || !column.put_short_texts(rows.clone(), values, lengths)
             {
-                put_values(column, rows.clone(), (*form, encoding), values, lengths)?;
+                put_values(column, rows.clone(), (form, encoding), values, lengths)?;
             }
             rows.end = start + lengths.len() - cursor.first_length;
             cursors.push(cursor);
@@ -210,7 +210,7 @@ impl RowEncoder {
 /// Returns a column's texts if its bytes are exactly the values to send for `rows`.
 fn sent_as_it_is<'a>(
     column: &'a TypedColumn,
-    (form, encoding): (Form, Encoding),
+    (form, encoding): (&Form, Encoding),
     rows: &Range<usize>,
 ) -> Option<&'a StringArray> {
     let TypedColumn::Text(texts) = column else { return None };
@@ -245,7 +245,7 @@ fn measure_texts(texts: &StringArray, rows: Range<usize>, lengths: &mut Vec<i32>
 fn put_values(
     column: &TypedColumn,
     rows: Range<usize>,
-    form: (Form, Encoding),
+    form: (&Form, Encoding),
     values: &mut BytesMut,
     lengths: &mut Vec<i32>,
 ) -> Result<(), Error> {
@@ -310,7 +310,8 @@ mod tests {
     use arrow::compute::{cast, nullif};
     use arrow::datatypes::{DataType, Schema, TimeUnit};
     use arrow::record_batch::RecordBatchOptions;
-    use query::Zone;
+    use query::wire_type::WireType;
+    use query::{Zone, pg_type};
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
@@ -348,7 +349,8 @@ mod tests {
             8 => cast(&long, &DataType::Binary).unwrap(),
             9 => long,
             10 => {
-                form = if random.random() { Form::BinaryUuid } else { Form::BinaryJsonb };
+                let oid = if random.random() { pg_type::UUID } else { pg_type::JSONB };
+                form = Form::binary(WireType::built_in(oid).unwrap());
                 uuids
             }
             11 | 12 => plain,
@@ -390,7 +392,7 @@ mod tests {
             let is_complete = (0..batch.num_rows()).all(|row| {
                 let mut bytes = BytesMut::new();
                 let expected = columns.iter().zip(&forms).try_for_each(|(column, form)| {
-                    put_field(column, row, (*form, encoding), &mut bytes)
+                    put_field(column, row, (form, encoding), &mut bytes)
                 });
                 let expected = expected.map(|()| Some(DataRow::new(bytes, count)));
                 let expected = expected.map_err(|error| error.message);

@@ -1,10 +1,13 @@
 //! Parameters of the extended protocol, text and binary.
+//!
+//! A binary value is read by way of its text, unless its bytes are those of the wanted physical type.
 
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
+use model::sqlstate::CHARACTER_NOT_IN_REPERTOIRE;
 use model::time::EPOCH_2000_US;
-use pgwire::api::Type;
+use query::wire_type::{BinaryArray, Codec, WireType, malformed};
 use query::{
-    ELEMENTS_MAX, Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Zone, numeric_text,
+    Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Zone, array_parameter,
     parameter_of_text, time_bound, uuid, wide_form,
 };
 
@@ -12,19 +15,19 @@ use query::{
 pub(crate) fn parameter(
     bytes: Option<&[u8]>,
     is_binary: bool,
-    (wanted, sent): (&DataType, &Type),
-    clock: &Clock,
+    (wanted, sent): (&DataType, &WireType),
+    settings: &InputSettings,
 ) -> Result<ScalarValue> {
     let Some(bytes) = bytes else {
         return ScalarValue::try_from(wanted).map_err(Error::from);
     };
     let read = |wanted: &DataType| match is_binary {
-        true => binary(bytes, wanted, sent, clock.encoding),
-        false => text_parameter(bytes, (wanted, sent), clock),
+        true => binary(bytes, wanted, sent, settings),
+        false => of_text(&settings.decode(bytes)?, wanted, sent, settings),
     };
     let value = read(wanted);
     // In the dialect `postgresql`, a time that the narrow form cannot hold gets the wide one.
-    if value.is_err() && clock.zone.is_strict() {
+    if value.is_err() && settings.zone.is_strict() {
         return read(&wide_form(wanted));
     }
     let DataType::Timestamp(TimeUnit::Nanosecond, zone) = wanted else { return value };
@@ -40,60 +43,17 @@ pub(crate) fn parameter(
     })
 }
 
-fn text_parameter(
-    bytes: &[u8],
-    (wanted, sent): (&DataType, &Type),
-    clock: &Clock,
+fn of_text(
+    text: &str,
+    wanted: &DataType,
+    sent: &WireType,
+    settings: &InputSettings,
 ) -> Result<ScalarValue> {
-    let text = clock.encoding.decode(bytes)?;
-    match *sent {
-        Type::UUID => Ok(ScalarValue::Utf8(Some(uuid(&text)?))),
-        Type::NUMERIC if wanted.is_integer() => whole(&text, wanted),
-        _ => parameter_of_text(&text, wanted, &clock.zone, clock.now_ns),
+    match sent.codec {
+        Codec::Uuid => Ok(ScalarValue::Utf8(Some(uuid(text)?))),
+        Codec::Numeric if wanted.is_integer() && *wanted != DataType::UInt64 => whole(text, wanted),
+        _ => parameter_of_text(text, wanted, &settings.zone, settings.now_ns),
     }
-}
-
-fn malformed() -> Error {
-    Error::new("22P03", "incorrect binary data format")
-}
-
-/// Returns the text of a binary value that is read by way of its text.
-fn text_of(bytes: &[u8], sent: &Type, encoding: Encoding) -> Result<String> {
-    if let Some(ty) = query::extension_types::of_oid(sent.oid().cast_signed()) {
-        return query::extension_types::from_binary(bytes, ty).ok_or_else(malformed);
-    }
-    Ok(match *sent {
-        Type::UUID => {
-            let hex: String = array::<16>(bytes)?.iter().map(|b| format!("{b:02x}")).collect();
-            uuid(&hex)?
-        }
-        Type::INET | Type::CIDR | Type::MACADDR => {
-            query::address::from_binary(bytes, sent.oid().cast_signed()).ok_or_else(malformed)?
-        }
-        Type::JSONB => match bytes.split_first() {
-            Some((1, text)) => encoding.decode(text)?.into_owned(),
-            _ => return Err(malformed()),
-        },
-        Type::TIME => {
-            let us = i64::from_be_bytes(array(bytes)?);
-            let (seconds, us) = (us.div_euclid(1_000_000), us.rem_euclid(1_000_000));
-            let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
-            format!("{hours:02}:{minutes:02}:{:02}.{us:06}", seconds % 60)
-        }
-        Type::BYTEA => {
-            let hex = bytes.iter().map(|byte| format!("{byte:02x}"));
-            format!("\\x{}", hex.collect::<String>())
-        }
-        Type::NUMERIC => numeric(bytes)?,
-        Type::BOOL => (if array::<1>(bytes)? == [0] { "false" } else { "true" }).to_owned(),
-        Type::INT2 | Type::INT4 | Type::INT8 => integer(bytes)?.to_string(),
-        Type::FLOAT4 | Type::FLOAT8 => float(bytes)?.to_string(),
-        _ => encoding.decode(bytes)?.into_owned(),
-    })
-}
-
-fn numeric(bytes: &[u8]) -> Result<String> {
-    numeric_text(bytes).ok_or_else(malformed)
 }
 
 /// Reads a numeric as a whole number; halves go away from zero.
@@ -109,57 +69,43 @@ fn out_of_range() -> Error {
     Error::new("22003", "parameter out of range")
 }
 
-fn list(elements: &[ScalarValue], item: &DataType) -> ScalarValue {
-    ScalarValue::List(ScalarValue::new_list_nullable(elements, item))
-}
-
-/// Reads an array of one dimension: dimensions, whether there are NULLs, the element's type, then length
-/// and lower bound of each dimension, then the elements, each behind its length.
-fn binary_list(bytes: &[u8], item: &DataType, encoding: Encoding) -> Result<ScalarValue> {
-    let mut rest = bytes;
-    let mut number = || {
-        let (head, tail) = rest.split_first_chunk::<4>().ok_or_else(malformed)?;
-        rest = tail;
-        Ok::<i32, Error>(i32::from_be_bytes(*head))
+fn binary_list(
+    array: &BinaryArray<'_>,
+    wanted: &DataType,
+    settings: &InputSettings,
+) -> Result<ScalarValue> {
+    let item = match wanted {
+        DataType::List(item) => item.data_type(),
+        other => other,
     };
-    let dimensions = number()?;
-    let (_nulls, element) = (number()?, number()?);
-    let sent = crate::types::known_type(element.cast_unsigned()).unwrap_or(Type::UNKNOWN);
-    if dimensions == 0 {
-        return Ok(list(&[], item));
+    // The elements of these types get one physical type together.
+    if item.is_nested() || array.element_type.codec == Codec::Numeric {
+        let text = array.text(&|bytes| settings.decode(bytes))?;
+        return parameter_of_text(&text, wanted, &settings.zone, settings.now_ns);
     }
-    if dimensions != 1 {
-        return Err(Error::new("0A000", "arrays of several dimensions are not supported"));
-    }
-    let count = usize::try_from(number()?).map_err(|_| malformed())?;
-    number()?;
-    if count > rest.len() / 4 {
-        return Err(malformed());
-    }
-    if count > ELEMENTS_MAX {
-        let message = format!("an array of more than {ELEMENTS_MAX} elements");
-        return Err(Error::new("54000", message));
-    }
-    let mut elements = Vec::with_capacity(count);
-    for _ in 0..count {
-        let (len, tail) = rest.split_first_chunk::<4>().ok_or_else(malformed)?;
-        rest = tail;
-        let Ok(len) = usize::try_from(i32::from_be_bytes(*len)) else {
-            elements.push(ScalarValue::try_from(item).map_err(Error::from)?);
-            continue;
-        };
-        let (element, tail) = rest.split_at_checked(len).ok_or_else(malformed)?;
-        rest = tail;
-        elements.push(binary(element, item, &sent, encoding)?);
-    }
-    if rest.is_empty() { Ok(list(&elements, item)) } else { Err(malformed()) }
+    let elements = array.elements.iter().map(|element| match element {
+        Some(bytes) => binary(bytes, item, &array.element_type, settings),
+        None => Ok(ScalarValue::try_from(item)?),
+    });
+    array_parameter(elements.collect::<Result<_>>()?, item, &array.lengths)
 }
 
 /// How texts are read, those of instants too.
-pub(crate) struct Clock {
+pub(crate) struct InputSettings {
     pub(crate) encoding: Encoding,
     pub(crate) zone: Zone,
     pub(crate) now_ns: i64,
+    pub(crate) refuses_zero_bytes: bool,
+}
+
+impl InputSettings {
+    fn decode(&self, bytes: &[u8]) -> Result<String> {
+        if self.refuses_zero_bytes && bytes.contains(&0) {
+            let message = "invalid byte sequence for encoding \"UTF8\": 0x00";
+            return Err(Error::new(CHARACTER_NOT_IN_REPERTOIRE, message).hint("use bytea"));
+        }
+        Ok(self.encoding.decode(bytes)?.into_owned())
+    }
 }
 
 fn array<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
@@ -182,23 +128,31 @@ fn float(bytes: &[u8]) -> Result<f64> {
     })
 }
 
-fn binary(bytes: &[u8], wanted: &DataType, sent: &Type, encoding: Encoding) -> Result<ScalarValue> {
-    if *sent == Type::NUMERIC {
-        let text = numeric(bytes)?;
-        if wanted.is_integer() {
-            return whole(&text, wanted);
+fn binary(
+    bytes: &[u8],
+    wanted: &DataType,
+    sent: &WireType,
+    settings: &InputSettings,
+) -> Result<ScalarValue> {
+    let by_text = || {
+        of_text(
+            &sent.binary_to_text(bytes, &|bytes| settings.decode(bytes))?,
+            wanted,
+            sent,
+            settings,
+        )
+    };
+    match sent.codec {
+        Codec::Text if *wanted == DataType::Utf8 => return Ok(settings.decode(bytes)?.into()),
+        Codec::Numeric => return by_text(),
+        Codec::Oid if bytes.len() == 4 && *wanted == DataType::Int64 => return by_text(),
+        Codec::Float if wanted.is_integer() => {
+            let rounded = ScalarValue::Float64(Some(float(bytes)?.round_ties_even()));
+            return rounded.cast_to(wanted).map_err(|_| out_of_range());
         }
-        if wanted.is_nested() {
-            return parameter_of_text(&text, wanted, &Zone::default(), 0);
-        }
-        return ScalarValue::Utf8(Some(text)).cast_to(wanted).map_err(|_| out_of_range());
-    }
-    if matches!(*sent, Type::FLOAT4 | Type::FLOAT8) && wanted.is_integer() {
-        let rounded = ScalarValue::Float64(Some(float(bytes)?.round_ties_even()));
-        return rounded.cast_to(wanted).map_err(|_| out_of_range());
+        _ => {}
     }
     Ok(match wanted {
-        DataType::Utf8 => ScalarValue::Utf8(Some(text_of(bytes, sent, encoding)?)),
         DataType::Binary => ScalarValue::Binary(Some(bytes.to_vec())),
         DataType::Boolean => ScalarValue::Boolean(Some(array::<1>(bytes)? != [0])),
         DataType::Int16 => {
@@ -225,7 +179,9 @@ fn binary(bytes: &[u8], wanted: &DataType, sent: &Type, encoding: Encoding) -> R
             let ns = us.and_then(|us| us.checked_mul(1_000));
             ScalarValue::TimestampNanosecond(Some(ns.ok_or_else(out_of_range)?), zone.clone())
         }
-        DataType::List(item) => binary_list(bytes, item.data_type(), encoding)?,
+        DataType::List(_) => {
+            binary_list(&BinaryArray::parse(bytes, sent.element())?, wanted, settings)?
+        }
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             let bytes = array::<16>(bytes)?;
             let us = i64::from_be_bytes(array(&bytes[..8])?);
@@ -236,9 +192,6 @@ fn binary(bytes: &[u8], wanted: &DataType, sent: &Type, encoding: Encoding) -> R
             let ns = us.checked_mul(1_000).ok_or_else(out_of_range)?;
             ScalarValue::new_interval_mdn(months, days, ns)
         }
-        other => {
-            let message = format!("a binary parameter of type {other} is not supported");
-            return Err(Error::new("0A000", message));
-        }
+        _ => by_text()?,
     })
 }

@@ -7,62 +7,36 @@ use arrow::datatypes::Field;
 use arrow::record_batch::RecordBatch;
 use bytes::{BufMut, BytesMut};
 use model::time::EPOCH_2000_NS;
-use pgwire::api::Type;
-use pgwire::api::results::FieldFormat;
+use query::wire_type::{Codec, WireType};
 use query::{
-    Encoding, NEGATIVE_SIGN, NULL_LENGTH, Session, TypedColumn, Zone, put_digits, put_numeric_text,
-    time_of_day, typed_column, typed_columns, wire_count,
+    Encoding, NEGATIVE_SIGN, NULL_LENGTH, Session, TypedColumn, Zone, pg_type, put_digits,
+    put_numeric_text, time_of_day, typed_column, typed_columns, wire_count,
 };
 
 use crate::float_digits;
-use crate::types::wire_type;
 
 /// How the values of a column are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Text,
+    /// The binary format that follows from the physical type.
     Binary,
-    /// As 16 bytes, of a text.
-    BinaryUuid,
-    /// Behind a byte that says which version it is, of a text.
-    BinaryJsonb,
-    /// As its two numbers, of a text.
-    BinaryTid,
-    /// As a network address of the type with this OID, of a text.
-    BinaryAddress(i32),
-    /// As a type of an extension, of a text.
-    BinaryExtension(model::extension_type::ExtensionType),
-    /// With the OID of elements whose form does not tell it.
-    BinaryArray(u32),
+    /// The binary format of an array, or of a type that is held as its text.
+    BinaryOf(WireType),
 }
 
 impl Form {
-    /// Returns how the values of a column are written that a client was told of.
-    pub(crate) fn of(session: &Session, column: &Field, format: FieldFormat) -> Self {
-        if format == FieldFormat::Text {
-            return Self::Text;
-        }
-        match session.array_oids(column) {
-            Some(array) => Self::BinaryArray(array.element.unsigned_abs()),
-            None => Self::binary(wire_type(column).oid()),
-        }
-    }
-
-    fn binary(type_oid: u32) -> Self {
-        match Type::from_oid(type_oid) {
-            Some(Type::TID) => Self::BinaryTid,
-            Some(Type::INET | Type::CIDR | Type::MACADDR) => {
-                Self::BinaryAddress(type_oid.cast_signed())
+    /// Returns the binary format of a type.
+    pub(crate) fn binary(ty: WireType) -> Self {
+        use Codec::{Address, Array, Extension, Jsonb, Record, Tid, Uuid};
+        match &ty.codec {
+            // The dialect `cnosdb` describes some other arrays so.
+            Array(_) if ty.oid == pg_type::TEXT_ARRAY => Self::Binary,
+            Record(fields) if fields.is_empty() => Self::Binary,
+            Address | Array(_) | Extension(_) | Jsonb | Record(_) | Tid | Uuid => {
+                Self::BinaryOf(ty)
             }
-            Some(Type::UUID) => Self::BinaryUuid,
-            Some(Type::JSONB) => Self::BinaryJsonb,
-            _ if type_oid.cast_signed()
-                == query::extension_types::oid(model::extension_type::ExtensionType::Citext) =>
-            {
-                Self::Binary
-            }
-            _ => query::extension_types::of_oid(type_oid.cast_signed())
-                .map_or(Self::Binary, Self::BinaryExtension),
+            _ => Self::Binary,
         }
     }
 }
@@ -113,7 +87,7 @@ fn pad(column: &mut TypedColumn, field: &Field) {
     /// Longer ones stay as they are: a batch of them would take too much memory.
     const LENGTH_MAX: usize = 4_096;
     if let (TypedColumn::Text(texts), Some(modifier)) = (column, query::modifier(field))
-        && wire_type(field) == Type::BPCHAR
+        && query::type_oid(field) == pg_type::BPCHAR
         && let width @ ..=LENGTH_MAX = (modifier as usize).saturating_sub(HEADER)
     {
         *texts = texts.iter().map(|text| text.map(|text| format!("{text:width$}"))).collect();
@@ -127,7 +101,7 @@ fn pad(column: &mut TypedColumn, field: &Field) {
 pub(crate) fn put_field(
     column: &TypedColumn,
     row: usize,
-    form: (Form, Encoding),
+    form: (&Form, Encoding),
     out: &mut BytesMut,
 ) -> Result<(), query::Error> {
     let start = out.len();
@@ -137,21 +111,6 @@ pub(crate) fn put_field(
     Ok(())
 }
 
-/// Writes the bytes that a function makes of a value's text, and returns their length.
-fn put_converted(
-    column: &TypedColumn,
-    row: usize,
-    out: &mut BytesMut,
-    convert: impl Fn(&str) -> Result<Vec<u8>, query::Error>,
-) -> Result<i32, query::Error> {
-    let start = out.len();
-    column.put_text(row, out)?;
-    let bytes = convert(query::utf8(&out[start..])?)?;
-    out.truncate(start);
-    out.put_slice(&bytes);
-    Ok(bytes.len() as i32)
-}
-
 /// Writes the bytes of a value, and returns the length that is sent for it.
 ///
 /// # Errors
@@ -159,7 +118,7 @@ fn put_converted(
 pub(crate) fn put_value(
     column: &TypedColumn,
     row: usize,
-    (form, encoding): (Form, Encoding),
+    (form, encoding): (&Form, Encoding),
     out: &mut BytesMut,
 ) -> Result<i32, query::Error> {
     if column.is_null(row) {
@@ -171,61 +130,61 @@ pub(crate) fn put_value(
             column.put_text(row, out)?;
         }
         Form::Binary => put_binary(column, row, encoding, out)?,
-        Form::BinaryArray(element) => {
+        Form::BinaryOf(WireType { codec: Codec::Array(element), .. }) => {
             let values =
                 if let TypedColumn::Named(values, _) = column { values.as_ref() } else { column };
-            let TypedColumn::List(lists, zone) = values else {
-                return Err(query::Error::internal("an array is a list"));
-            };
-            binary_list(&lists.value(row), Some(element), zone, encoding, out)?;
+            match values {
+                TypedColumn::List(lists, zone) => {
+                    binary_list(&lists.value(row), Some(element), zone, encoding, out)?
+                }
+                other => put_binary(other, row, encoding, out)?,
+            }
         }
-        Form::BinaryTid => {
+        Form::BinaryOf(ty) => {
             column.put_text(row, out)?;
-            let tid = query::Tid::parse(&String::from_utf8_lossy(&out[start..]))?;
+            let text = query::utf8(&out[start..])?.to_owned();
             out.truncate(start);
-            out.put_u32(tid.block);
-            out.put_u16(tid.offset);
-            return Ok((out.len() - start) as i32);
-        }
-        Form::BinaryAddress(type_oid) => {
-            return put_converted(column, row, out, |text| {
-                query::address::to_binary(text, type_oid)
-            });
-        }
-        Form::BinaryExtension(ty) => {
-            return put_converted(column, row, out, |text| {
-                query::extension_types::to_binary(text, ty)
-            });
-        }
-        Form::BinaryUuid => return put_uuid(column, row, out),
-        Form::BinaryJsonb => {
-            out.put_u8(1);
-            column.put_text(row, out)?;
+            match &ty.codec {
+                Codec::Record(fields) => put_composite(&text, fields, encoding, out)?,
+                _ => out.put_slice(&ty.text_to_binary(&text)?),
+            }
         }
     }
-    if encoding != Encoding::Utf8 && (form == Form::Text || is_text(column)) {
+    let is_string = || match form {
+        Form::Text => true,
+        Form::Binary => is_text(column),
+        Form::BinaryOf(ty) => ty.codec == Codec::Jsonb,
+    };
+    if encoding != Encoding::Utf8 && is_string() {
         encode_from(start, encoding, out)?;
     }
     i32::try_from(out.len() - start)
         .map_err(|_| query::Error::new("54000", "a value is larger than 2 GiB"))
 }
 
-/// Writes the 16 bytes of a UUID, and returns their number.
-fn put_uuid(column: &TypedColumn, row: usize, out: &mut BytesMut) -> Result<i32, query::Error> {
-    let mut text = BytesMut::new();
-    column.put_text(row, &mut text)?;
-    let digits: Vec<u8> = text
-        .iter()
-        .filter_map(|byte| char::from(*byte).to_digit(16))
-        .map(|digit| digit as u8)
-        .collect();
-    let bytes: Vec<u8> =
-        digits.chunks(2).map(|pair| pair.iter().fold(0, |all, one| all << 4 | one)).collect();
-    if bytes.len() != 16 {
-        return Err(query::Error::new("22P02", "invalid input syntax for type uuid"));
+/// Writes the text of a record as [`binary_record`] writes its values.
+fn put_composite(
+    text: &str,
+    fields: &[WireType],
+    encoding: Encoding,
+    out: &mut BytesMut,
+) -> Result<(), query::Error> {
+    let zone = Zone::default();
+    out.put_i32(fields.len() as i32);
+    for (ty, text) in fields.iter().zip(query::record::parse(text, fields.len())?) {
+        let value = match text {
+            Some(text) => query::parameter_of_text(&text, &ty.widest_form(), &zone, 0)?,
+            None => query::ScalarValue::Utf8(None),
+        };
+        out.put_i32(ty.oid);
+        put_field(
+            &typed_column(&value.to_array()?, &zone)?,
+            0,
+            (&Form::binary(ty.clone()), encoding),
+            out,
+        )?;
     }
-    out.put_slice(&bytes);
-    Ok(16)
+    Ok(())
 }
 
 /// Returns whether a value's binary form is its text.
@@ -311,12 +270,12 @@ fn binary_record(
 ) -> Result<(), query::Error> {
     out.put_i32(records.num_columns() as i32);
     for (field, values) in records.fields().iter().zip(records.columns()) {
-        let type_oid = wire_type(field).oid();
-        out.put_u32(type_oid);
+        let ty = WireType::of_field(field);
+        out.put_i32(ty.oid);
         put_field(
             &typed_column(&values.slice(row, 1), &Zone::default())?,
             0,
-            (Form::binary(type_oid), encoding),
+            (&Form::binary(ty), encoding),
             out,
         )?;
     }
@@ -326,16 +285,15 @@ fn binary_record(
 /// Writes an array of any number of dimensions; those of one dimension must have one length.
 fn binary_list(
     items: &ArrayRef,
-    element: Option<u32>,
+    element: Option<&WireType>,
     zone: &Zone,
     encoding: Encoding,
     out: &mut BytesMut,
 ) -> Result<(), query::Error> {
     let (mut items, mut lengths) = (Arc::clone(items), vec![items.len()]);
     // An `int2vector` or an `oidvector` is one element, and is written as an array itself.
-    let vectors = [(Type::INT2_VECTOR, Type::INT2), (Type::OID_VECTOR, Type::OID)];
-    let inner = vectors.iter().find(|(own, _)| Some(own.oid()) == element).map(|(_, of)| of.oid());
-    while let Some(lists) = items.as_list_opt::<i32>().filter(|_| inner.is_none()) {
+    let has_vectors = element.is_some_and(WireType::is_array);
+    while let Some(lists) = items.as_list_opt::<i32>().filter(|_| !has_vectors) {
         let length = if lists.is_empty() { 0 } else { lists.value_length(0) };
         if lists.null_count() > 0 || (0..lists.len()).any(|row| lists.value_length(row) != length) {
             let message = "multidimensional arrays must have sub-arrays with matching dimensions";
@@ -346,17 +304,16 @@ fn binary_list(
         items = lists.values().slice(first, lists.len() * length as usize);
     }
     let column = typed_column(&items, zone)?;
-    let field = Field::new("item", items.data_type().clone(), true);
     let lengths = if items.is_empty() { Vec::new() } else { lengths };
     out.put_i32(lengths.len() as i32);
     out.put_i32(i32::from(items.null_count() > 0));
-    let element = element.unwrap_or_else(|| wire_type(&field).oid());
-    out.put_u32(element);
+    let element = element.cloned().unwrap_or_else(|| WireType::of_form(items.data_type()));
+    out.put_i32(element.oid);
     for length in lengths {
         out.put_i32(length as i32);
         out.put_i32(1);
     }
-    let form = (inner.map_or_else(|| Form::binary(element), Form::BinaryArray), encoding);
+    let form = (&Form::binary(element), encoding);
     (0..items.len()).try_for_each(|row| put_field(&column, row, form, out))
 }
 

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use futures::{SinkExt, StreamExt};
+use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::{send_execution_response, send_ready_for_query};
-use pgwire::api::results::{FieldInfo, QueryResponse, Tag};
+use pgwire::api::results::{QueryResponse, Tag};
 use pgwire::api::stmt::StoredStatement;
 use pgwire::api::store::{Entry, PortalStore};
-use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, Type};
+use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::data::{NoData, ParameterDescription};
@@ -20,24 +21,27 @@ use pgwire::messages::extendedquery::{
     PortalSuspended, TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
+use query::wire_type::{Codec, WireType};
 use query::{Error, FetchCount, Output, Prepared, ScalarValue, Session, Statement};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::data_rows::DataRows;
+use crate::description::{Revalidation, check_described, row_description};
 use crate::encode::{Form, Style};
-use crate::simple::{copying, fields, row_description, tag, tag_of_rows};
-use crate::types::{arrow_type, is_same, known_type, wire_type};
+use crate::simple::{copying, tag, tag_of_rows};
 use crate::{copy, decode};
 
 /// A prepared statement, as pgwire keeps it.
 #[derive(Clone, Debug)]
 pub(crate) struct WireStatement {
     prepared: Arc<Prepared>,
-    parameters: Vec<Type>,
+    parameters: Vec<WireType>,
+    /// `None` for a statement without rows, and for one of PREPARE.
+    revalidation: Option<Arc<Revalidation>>,
 }
 
 fn missing_statement(name: &str) -> PgWireError {
-    wire_error(Error::new("26000", format!("prepared statement \"{name}\" does not exist")))
+    wire_error(query::missing_statement(name))
 }
 
 fn missing_portal(name: &str) -> PgWireError {
@@ -74,28 +78,35 @@ fn check_bind(bind: &Bind, statement: &WireStatement) -> PgWireResult<()> {
 
 impl Connection {
     pub(crate) async fn on_parse(&self, client: &mut Socket, message: Parse) -> PgWireResult<()> {
-        let declared: Vec<Option<Type>> = message
+        let session = self.session()?;
+        let declared: Vec<_> = message
             .type_oids
             .iter()
-            .map(|oid| known_type(*oid).filter(|t| *t != Type::UNKNOWN))
+            .map(|oid| session.wire_type_of_oid(oid.cast_signed()))
             .collect();
-        let types: Vec<_> =
-            declared.iter().map(|found| found.as_ref().and_then(arrow_type)).collect();
-        let session = self.session()?;
+        let types: Vec<_> = declared.iter().map(|ty| ty.as_ref()?.declared_form()).collect();
+        let catalog = Arc::downgrade(&session.catalog());
         let prepared = query::prepare(session, &message.query, &types, &message.type_oids).await;
         let located = |error| wire_error(query::located(error, &message.query));
         let prepared = prepared.map_err(located)?;
+        let source = || query::PreparedBy::Protocol {
+            text: message.query.as_str().into(),
+            declared: types.clone(),
+            oids: message.type_oids.clone(),
+        };
+        let revalidation = prepared.columns.is_some().then(|| Revalidation::new(source(), catalog));
         let prepared = match &message.name {
             None => Arc::new(prepared),
             Some(name) => {
-                let (text, oids) = (message.query.into(), message.type_oids);
-                let source = query::PreparedBy::Protocol { text, declared: types, oids };
-                let kept = session.keep_prepared(name, prepared, source).map_err(wire_error)?;
+                let kept = session.keep_prepared(name, prepared, source()).map_err(wire_error)?;
                 self.statement_names.lock().insert(name.to_owned());
                 kept
             }
         };
-        put_statement(client, message.name.as_deref(), prepared, &declared);
+        let parameters = parameter_types(session, &prepared, &declared);
+        let statement =
+            WireStatement { prepared, parameters, revalidation: revalidation.map(Arc::new) };
+        put_statement(client, message.name.as_deref(), statement);
         client.feed(PgWireBackendMessage::ParseComplete(ParseComplete::new())).await?;
         Ok(())
     }
@@ -105,10 +116,17 @@ impl Connection {
         match self.statement(client, message.statement_name.as_deref())? {
             Entry::Value(mut statement) => {
                 check_bind(&message, &statement.statement)?;
-                if statement.statement.prepared.source.is_some() {
-                    let WireStatement { prepared, parameters } = statement.statement.clone();
-                    let prepared = query::with_tree(self.session()?, prepared).await;
-                    statement = stored(&statement.id, prepared.map_err(wire_error)?, parameters);
+                let WireStatement { prepared, revalidation, .. } = &statement.statement;
+                if let Some(revalidation) = revalidation {
+                    revalidation.check(self.session()?, prepared).await.map_err(wire_error)?;
+                }
+                if prepared.source.is_some() {
+                    let prepared = query::with_tree(self.session()?, Arc::clone(prepared)).await;
+                    let prepared = prepared.map_err(wire_error)?;
+                    statement = stored(
+                        &statement.id,
+                        WireStatement { prepared, ..statement.statement.clone() },
+                    );
                 }
                 if let Some(name) = &message.portal_name {
                     let values = message.parameters.iter().flatten().map(|value| value.len());
@@ -138,7 +156,8 @@ impl Connection {
                 Entry::Empty => None,
             };
             let parameters = found.as_ref().map(|statement| statement.parameters.as_slice());
-            let oids = parameters.unwrap_or_default().iter().map(Type::oid).collect();
+            let oids =
+                parameters.unwrap_or_default().iter().map(|ty| ty.oid.cast_unsigned()).collect();
             let description = ParameterDescription::new(oids);
             client.feed(PgWireBackendMessage::ParameterDescription(description)).await?;
             (found, Format::UnifiedText)
@@ -162,14 +181,11 @@ impl Connection {
         let columns = columns.or(of_cursor);
         let answer = match columns {
             None => PgWireBackendMessage::NoData(NoData::new()),
-            Some(schema) => {
-                let fields = fields(&schema, &format);
-                PgWireBackendMessage::RowDescription(row_description(
-                    self.session()?,
-                    &schema,
-                    &fields,
-                ))
-            }
+            Some(schema) => PgWireBackendMessage::RowDescription(row_description(
+                self.session()?,
+                &schema,
+                &format,
+            )),
         };
         client.feed(answer).await?;
         Ok(())
@@ -190,35 +206,47 @@ impl Connection {
             }
             None => return self.fetch(client, name, message.max_rows).await,
         };
+        if let Some(statement) = &portal.statement.statement.prepared.statement {
+            query::check_not_failed(self.session()?, statement).map_err(wire_error)?;
+        }
         // Zero and below: all rows.
         let rows_max = usize::try_from(message.max_rows).unwrap_or(0);
+        let outcome = self.run_portal(client, &portal, rows_max).await;
+        if outcome.is_err() {
+            *portal.state.lock().await = failed(name);
+        }
+        outcome
+    }
+
+    async fn run_portal(
+        &self,
+        client: &mut Socket,
+        portal: &Portal<WireStatement>,
+        rows_max: usize,
+    ) -> PgWireResult<()> {
         let mut state = portal.state.lock().await;
         if matches!(*state, PortalExecutionState::Initial) {
             *state = PortalExecutionState::Finished;
-            let Some(rows) = self.start(client, &portal).await? else { return Ok(()) };
+            let Some(rows) = self.start(client, portal).await? else { return Ok(()) };
             if rows_max == 0 {
                 let sent = rows.send(client).await?;
-                return send_execution_response(client, self.tag_of(&portal, sent)?).await;
+                return send_execution_response(client, self.tag_of(portal, sent)?).await;
             }
             *state = suspended(rows);
         }
         let PortalExecutionState::Suspended(rows) = &mut *state else {
             return send_execution_response(client, Tag::new("SELECT").with_rows(0)).await;
         };
-        match send_rows(client, rows, rows_max).await {
-            Ok((_, true)) => {
+        match send_rows(client, rows, rows_max).await? {
+            (_, true) => {
                 let suspended = PgWireBackendMessage::PortalSuspended(PortalSuspended::new());
                 client.feed(suspended).await?;
                 Ok(())
             }
-            Ok((sent, false)) => {
-                let tag = self.tag_of(&portal, sent)?;
+            (sent, false) => {
+                let tag = self.tag_of(portal, sent)?;
                 *state = PortalExecutionState::Finished;
                 send_execution_response(client, tag).await
-            }
-            Err(error) => {
-                *state = PortalExecutionState::Finished;
-                Err(error)
             }
         }
     }
@@ -261,64 +289,32 @@ impl Connection {
     }
 }
 
-/// Keeps a statement for the messages to come.
-fn put_statement(
-    client: &mut Socket,
-    name: Option<&str>,
-    prepared: Arc<Prepared>,
-    declared: &[Option<Type>],
-) {
-    let name = name.unwrap_or(DEFAULT_NAME);
-    if prepared.is_empty() {
-        return client.portal_store().put_empty_statement(name);
-    }
-    let wire = |(at, found): (usize, &arrow::datatypes::DataType)| {
-        let said = declared.get(at).and_then(Clone::clone);
-        let cast = match prepared.casts.get(at).copied().flatten() {
-            // As in `$1 / 1000`, which is computed in 64 bits.
-            Some("int4") if *found == arrow::datatypes::DataType::Int64 => Some(Type::INT4),
-            cast => cast.and_then(named_type),
-        };
-        let field = arrow::datatypes::Field::new("p", found.clone(), true);
-        said.or(cast).unwrap_or_else(|| wire_type(&field))
+/// Returns the type of each parameter: the declared one, or else that of its place.
+fn parameter_types(
+    session: &Session,
+    prepared: &Prepared,
+    declared: &[Option<WireType>],
+) -> Vec<WireType> {
+    let ty = |(at, oid): (usize, i32)| match declared.get(at).cloned().flatten() {
+        Some(ty) if session.is_postgres_mode() || ty.name().is_some() => ty,
+        // Other tenants read a value of a user's type, but do not describe it so.
+        Some(ty) => WireType { oid, ..ty },
+        None => session.wire_type_of_oid(oid).unwrap_or(WireType::TEXT),
     };
-    let parameters = prepared.parameters.iter().enumerate().map(wire).collect();
-    client.portal_store().put_statement(stored(name, prepared, parameters));
+    prepared.parameter_oids().enumerate().map(ty).collect()
 }
 
-fn stored(
-    name: &str,
-    prepared: Arc<Prepared>,
-    parameters: Vec<Type>,
-) -> Arc<StoredStatement<WireStatement>> {
-    let known = parameters.iter().cloned().map(Some).collect();
-    Arc::new(StoredStatement::new(name.to_owned(), WireStatement { prepared, parameters }, known))
+/// Keeps a statement for the messages to come.
+fn put_statement(client: &mut Socket, name: Option<&str>, statement: WireStatement) {
+    let name = name.unwrap_or(DEFAULT_NAME);
+    match statement.prepared.is_empty() {
+        true => client.portal_store().put_empty_statement(name),
+        false => client.portal_store().put_statement(stored(name, statement)),
+    }
 }
 
-/// Returns the types that have no type of their own in a column.
-fn named_type(name: &str) -> Option<Type> {
-    Some(match name {
-        "uuid" => Type::UUID,
-        "inet" => Type::INET,
-        "_inet" => Type::INET_ARRAY,
-        "cidr" => Type::CIDR,
-        "_cidr" => Type::CIDR_ARRAY,
-        "macaddr" => Type::MACADDR,
-        "_macaddr" => Type::MACADDR_ARRAY,
-        "json" => Type::JSON,
-        "jsonb" => Type::JSONB,
-        "time" => Type::TIME,
-        "varchar" => Type::VARCHAR,
-        "numeric" => Type::NUMERIC,
-        "oid" => Type::OID,
-        "_oid" => Type::OID_ARRAY,
-        "_numeric" => Type::NUMERIC_ARRAY,
-        "_varchar" => Type::VARCHAR_ARRAY,
-        _ => {
-            let (oid, _) = query::extension_types::listed().find(|(_, own)| *own == name)?;
-            known_type(oid.unsigned_abs())?
-        }
-    })
+fn stored(name: &str, statement: WireStatement) -> Arc<StoredStatement<WireStatement>> {
+    Arc::new(StoredStatement::new(name.to_owned(), statement, Vec::new()))
 }
 
 impl Connection {
@@ -360,7 +356,12 @@ impl Connection {
         };
         if !is_same {
             self.statement_names.lock().insert(name.to_owned());
-            put_statement(client, Some(name), kept, &[]);
+            let parameters = parameter_types(self.session()?, &kept, &[]);
+            put_statement(
+                client,
+                Some(name),
+                WireStatement { prepared: kept, parameters, revalidation: None },
+            );
         }
         client.portal_store().get_statement(name).ok_or_else(|| missing_statement(name))
     }
@@ -377,6 +378,7 @@ impl Connection {
         let Some(Entry::Value(portal)) = client.portal_store().get_portal(name) else {
             return Ok(None);
         };
+        query::check_not_failed(self.session()?, statement).map_err(wire_error)?;
         let left = match statement {
             Statement::Move(_, FetchCount::Rows(rows)) => *rows,
             Statement::Move(_, FetchCount::All) => usize::MAX,
@@ -388,17 +390,19 @@ impl Connection {
             }
         };
         let mut state = portal.state.lock().await;
-        if matches!(*state, PortalExecutionState::Initial) {
-            *state = PortalExecutionState::Finished;
+        // An error leaves it failed.
+        let mut current = std::mem::replace(&mut *state, failed(name));
+        if matches!(current, PortalExecutionState::Initial) {
             let Some(rows) = self.start(client, &portal).await? else { return Ok(None) };
-            *state = suspended(rows);
+            current = suspended(rows);
         }
         let mut passed = 0;
-        if let PortalExecutionState::Suspended(rows) = &mut *state {
+        if let PortalExecutionState::Suspended(rows) = &mut current {
             while passed < left && rows.data_rows.next().await.transpose()?.is_some() {
                 passed += 1;
             }
         }
+        *state = current;
         Ok(Some(Tag::new("MOVE").with_rows(passed)))
     }
 
@@ -435,7 +439,8 @@ impl Connection {
         let Some(statement) = &prepared.statement else { return Ok(None) };
         let session = self.session()?;
         let style = Style::of(session);
-        let clock = decode::Clock {
+        let settings = decode::InputSettings {
+            refuses_zero_bytes: session.is_postgres_mode(),
             encoding: style.encoding,
             zone: style.zone.clone(),
             now_ns: session.now_ns(),
@@ -443,7 +448,7 @@ impl Connection {
         let types = prepared.parameters.iter().zip(&portal.statement.statement.parameters);
         let params = portal.parameters.iter().zip(types).enumerate().map(|(at, (bytes, types))| {
             let is_binary = portal.parameter_format.is_binary(at);
-            let value = decode::parameter(bytes.as_deref(), is_binary, types, &clock);
+            let value = decode::parameter(bytes.as_deref(), is_binary, types, &settings);
             value.map_err(|mut error| {
                 error.message = format!("{} (parameter ${})", error.message, at + 1);
                 wire_error(error)
@@ -456,13 +461,8 @@ impl Connection {
         let output = output?;
         match output {
             Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
-                let fields = fields(&rows.schema(), &portal.result_column_format);
-                check_described(prepared, &fields, &portal.result_column_format)?;
-                let (session, schema) = (self.session()?, rows.schema());
-                let columns = schema.fields().iter().zip(fields.iter());
-                let forms = columns
-                    .map(|(column, told)| Form::of(session, column, told.format()))
-                    .collect();
+                check_described(prepared, &rows.schema()).map_err(wire_error)?;
+                let forms = result_forms(session, portal, &rows.schema());
                 // What was set by the statement itself holds for its rows.
                 let style = Style::of(self.session()?);
                 Ok(Some(DataRows::new(rows, forms, style)))
@@ -487,16 +487,31 @@ impl Connection {
     }
 }
 
-/// Refuses rows of other columns than the client was told of: a table was changed meanwhile.
-fn check_described(prepared: &Prepared, found: &[FieldInfo], format: &Format) -> PgWireResult<()> {
-    let Some(schema) = &prepared.columns else { return Ok(()) };
-    let described = fields(schema, format);
-    let same = |(one, other): (&FieldInfo, &FieldInfo)| is_same(one.datatype(), other.datatype());
-    if described.len() == found.len() && described.iter().zip(found).all(same) {
-        return Ok(());
-    }
-    let message = "cached plan must not change result type";
-    Err(wire_error(Error::new("0A000", message).hint("prepare the statement again")))
+/// Returns how the columns of a portal are written.
+fn result_forms(
+    session: &Session,
+    portal: &Portal<WireStatement>,
+    columns: &arrow::datatypes::Schema,
+) -> Vec<Form> {
+    let described = portal.statement.statement.prepared.columns.as_deref().unwrap_or(columns);
+    let form = |at: usize| {
+        if !portal.result_column_format.is_binary(at) {
+            return Form::Text;
+        }
+        // A row is computed as a text, so only the description tells how the client reads it.
+        let [told, computed] = [described, columns].map(|all| session.wire_type(all.field(at)));
+        let is_row = |ty: &WireType| matches!(ty.element().codec, Codec::Record(_));
+        Form::binary(if is_row(&told) || is_row(&computed) { told } else { computed })
+    };
+    (0..columns.fields().len()).map(form).collect()
+}
+
+/// Returns the state of a portal after an error. It outlives a rollback to a savepoint.
+fn failed(name: &str) -> PortalExecutionState {
+    let error =
+        Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, format!("portal \"{name}\" cannot be run"));
+    let errors = futures::stream::repeat(error).map(|error| Err(wire_error(error)));
+    PortalExecutionState::Suspended(QueryResponse::new(Arc::default(), errors))
 }
 
 fn suspended(rows: DataRows) -> PortalExecutionState {

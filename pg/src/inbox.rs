@@ -26,7 +26,7 @@ const PROOF_BYTES_MAX: usize = query::TOKEN_BYTES_MAX + 5;
 /// What came.
 pub(crate) enum Incoming {
     Message(PgWireFrontendMessage),
-    /// A statement that is no text in the client's encoding, and whether it came by the extended protocol.
+    /// A function call, or a statement that is no text in the client's encoding, and whether it came by the extended protocol.
     Unreadable(Error, bool),
 }
 
@@ -103,6 +103,15 @@ impl Inbox {
         }
         let has_statements =
             matches!(socket.state(), State::ReadyForQuery | State::QueryInProgress);
+        if has_statements && let [b'F', a, b, c, d, ..] = self.buffer[..] {
+            let end = 1 + u32::from_be_bytes([a, b, c, d]).max(4) as usize;
+            return Ok((self.buffer.len() >= end).then(|| {
+                self.buffer.advance(end);
+                let error = Error::unsupported("a function call by the fast-path protocol");
+                let hint = "use SELECT; instead of large objects, use columns of text or bytea";
+                Incoming::Unreadable(error.hint(hint), false)
+            }));
+        }
         if has_statements && let Some(Statement { text, end }) = statement_at(&self.buffer) {
             match encoding.decode(&self.buffer[text.clone()]) {
                 Ok(read) if read.len() == text.len() => {}

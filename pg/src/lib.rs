@@ -20,7 +20,7 @@
 //! | `encode`     | Arrow columns to text and binary fields                                |
 //! | `float_digits` | floats that `extra_float_digits` rounds                              |
 //! | `decode`     | parameters                                                             |
-//! | `types`      | Arrow's types and PostgreSQL's                                         |
+//! | `description` | the columns that a client is told, and whether they still hold        |
 //!
 //! Invariant: nothing a client sends before it has proved who it is reaches a session.
 
@@ -31,6 +31,7 @@ mod connection;
 mod copy;
 mod data_rows;
 mod decode;
+mod description;
 mod dispatch;
 mod encode;
 mod extended;
@@ -42,7 +43,6 @@ mod replication;
 mod server;
 mod simple;
 mod starting;
-mod types;
 
 pub use certificate::{Certificate, CertificateError, Certificates};
 pub use pgwire::tokio::TlsAcceptor;

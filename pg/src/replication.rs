@@ -16,9 +16,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::connection::{Connection, STARTUP_BYTES_MAX, Socket, fatal, wire_error};
 use crate::data_rows::DataRows;
+use crate::description::row_description;
 use crate::encode::{Form, Style};
 use crate::inbox::{Inbox, Incoming};
-use crate::simple::{fields, row_description, transaction_status};
+use crate::simple::transaction_status;
 
 /// How often the confirmed position is stored.
 const STORE_EVERY: Duration = Duration::from_secs(1);
@@ -81,19 +82,15 @@ pub(crate) async fn answer(
 }
 
 async fn send_row(session: &Session, row: RecordBatch, socket: &mut Socket) -> PgWireResult<()> {
-    let fields = fields(&row.schema(), &Format::UnifiedText);
+    let forms = vec![Form::Text; row.num_columns()];
     socket
         .feed(PgWireBackendMessage::RowDescription(row_description(
             session,
             &row.schema(),
-            &fields,
+            &Format::UnifiedText,
         )))
         .await?;
-    let rows = DataRows::new(
-        stream::iter([Ok::<_, Error>(row)]),
-        vec![Form::Text; fields.len()],
-        Style::of(session),
-    );
+    let rows = DataRows::new(stream::iter([Ok::<_, Error>(row)]), forms, Style::of(session));
     rows.send(socket).await.map(drop)
 }
 

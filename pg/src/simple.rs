@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::SchemaRef;
 use futures::SinkExt;
 use pgwire::api::portal::Format;
 use pgwire::api::query::{send_execution_response, send_ready_for_query};
-use pgwire::api::results::{FieldInfo, Tag};
+use pgwire::api::results::Tag;
 use pgwire::api::{ClientInfo, PgWireConnectionState as State};
 use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireBackendMessage;
-use pgwire::messages::data::{FieldDescription, RowDescription};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
 use query::{Error, Output, Session, Statement, TransactionState};
@@ -18,8 +16,8 @@ use query::{Error, Output, Session, Statement, TransactionState};
 use crate::connection::{Connection, Socket, wire_error};
 use crate::copy;
 use crate::data_rows::DataRows;
+use crate::description::row_description;
 use crate::encode::{Form, Style};
-use crate::types::field_info;
 
 impl Connection {
     pub(crate) async fn on_query(&self, client: &mut Socket, query: Query) -> PgWireResult<()> {
@@ -81,7 +79,7 @@ impl Connection {
         let output = copy.unwrap_or_else(|| query::execute(session, statement, params)).await;
         client.set_transaction_status(transaction_status(session));
         self.drop_deallocated(client, session, statement);
-        output.map_err(|error| wire_error(query::located(error, text)))
+        output.map_err(|error| self.statement_error(query::located(error, text)))
     }
 
     /// Commits the statements of a message or a pipeline, unless they are in a transaction block.
@@ -92,7 +90,7 @@ impl Connection {
         }
         let committed = query::commit_implicit(session).await;
         self.send_asides(client).await?;
-        committed.map_err(wire_error)
+        committed.map_err(|error| self.statement_error(error))
     }
 
     /// Sends the rows of a statement. Returns the command tag that is still to be sent.
@@ -104,10 +102,10 @@ impl Connection {
     ) -> PgWireResult<Option<Tag>> {
         match output {
             Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
-                let fields = fields(&rows.schema(), &Format::UnifiedText);
-                let described = row_description(self.session()?, &rows.schema(), &fields);
+                let described =
+                    row_description(self.session()?, &rows.schema(), &Format::UnifiedText);
                 client.feed(PgWireBackendMessage::RowDescription(described)).await?;
-                let forms = vec![Form::Text; fields.len()];
+                let forms = vec![Form::Text; rows.schema().fields().len()];
                 let sent =
                     DataRows::new(rows, forms, Style::of(self.session()?)).send(client).await?;
                 Ok(Some(tag_of_rows(self.session()?, statement, sent)))
@@ -173,31 +171,6 @@ pub(crate) fn tag(output: &Output) -> Option<Tag> {
         | Output::CopyOut(_)
         | Output::Empty => None,
     }
-}
-
-/// Describes the columns of rows.
-pub(crate) fn fields(schema: &SchemaRef, format: &Format) -> Arc<Vec<FieldInfo>> {
-    let field = |(at, field): (usize, &arrow::datatypes::FieldRef)| {
-        field_info(field, format.format_for(at))
-    };
-    Arc::new(schema.fields().iter().enumerate().map(field).collect())
-}
-
-/// Tells a client the columns of rows. Enums are sent as texts are, under their own OIDs.
-pub(crate) fn row_description(
-    session: &Session,
-    schema: &SchemaRef,
-    fields: &[FieldInfo],
-) -> RowDescription {
-    let mut described: Vec<_> = fields.iter().map(FieldDescription::from).collect();
-    for (told, column) in described.iter_mut().zip(schema.fields()) {
-        if let Some(oid) = session.enum_oid(column) {
-            (told.type_id, told.type_size) = (oid.unsigned_abs(), 4);
-        } else if let Some(oids) = session.array_oids(column) {
-            told.type_id = oids.array.unsigned_abs();
-        }
-    }
-    RowDescription::new(described)
 }
 
 /// Puts the connection into COPY's state.

@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray};
+use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
-use arrow::util::display::array_value_to_string;
 use model::schema::TIME_ZONE;
 use model::sqlstate;
-use query::{Error, NUMERIC, Prepared, Result, ScalarValue, Session, parameter_of_text};
+use query::{Error, NUMERIC, Prepared, Result, ScalarValue, Session, parameter_of_value};
 
 /// Prepares a statement for parameters of these plain types.
 pub(crate) async fn prepare(
@@ -16,8 +15,20 @@ pub(crate) async fn prepare(
     sql: &str,
     columns: &[ArrayRef],
 ) -> Result<Prepared> {
-    let declared: Vec<_> = columns.iter().map(|values| declared(values.data_type())).collect();
-    query::prepare(session, sql, &declared, &[]).await
+    let mut declared: Vec<_> = columns.iter().map(|values| declared(values.data_type())).collect();
+    let prepared = query::prepare(session, sql, &declared, &[]).await?;
+    if prepared.columns.is_none() || columns.iter().any(|values| values.len() != 1) {
+        return Ok(prepared);
+    }
+    // A value that needs a wider type may widen the result, whose schema the client gets first.
+    let (values, mut is_widened) =
+        (bind(session, &prepared, columns, 0).unwrap_or_default(), false);
+    for ((form, value), wanted) in declared.iter_mut().zip(values).zip(&prepared.parameters) {
+        if value.data_type() != *wanted {
+            (*form, is_widened) = (Some(value.data_type()), true);
+        }
+    }
+    if is_widened { query::prepare(session, sql, &declared, &[]).await } else { Ok(prepared) }
 }
 
 /// Returns one row of parameters, in the types that the statement wants.
@@ -33,10 +44,11 @@ pub(crate) fn bind(
         return Err(Error::new(sqlstate::PROTOCOL_VIOLATION, message));
     }
     let value = |(at, (values, wanted)): (usize, (&ArrayRef, &DataType))| {
-        value_of(session, values, row, wanted).map_err(|mut error| {
-            error.message = format!("{} (parameter ${})", error.message, at + 1);
-            error
-        })
+        parameter_of_value(&values.slice(row, 1), wanted, &session.zone(), session.now_ns())
+            .map_err(|mut error| {
+                error.message = format!("{} (parameter ${})", error.message, at + 1);
+                error
+            })
     };
     columns.iter().zip(&prepared.parameters).enumerate().map(value).collect()
 }
@@ -61,37 +73,5 @@ fn declared(sent: &DataType) -> Option<DataType> {
         Type::Duration(_) | Type::Interval(_) => Type::Interval(IntervalUnit::MonthDayNano),
         Type::List(item) => Type::new_list(declared(item.data_type())?, true),
         other => other.clone(),
-    })
-}
-
-fn value_of(
-    session: &Session,
-    values: &ArrayRef,
-    row: usize,
-    wanted: &DataType,
-) -> Result<ScalarValue> {
-    let read = |text: &str| parameter_of_text(text, wanted, &session.zone(), session.now_ns());
-    let value = ScalarValue::try_from_array(values, row)?;
-    Ok(match (values.data_type(), wanted) {
-        _ if value.is_null() => ScalarValue::try_from(wanted)?,
-        (sent, _) if sent == wanted => value,
-        (DataType::Utf8, _) => read(values.as_string::<i32>().value(row))?,
-        (DataType::List(_), DataType::List(item)) => {
-            let elements = values.as_list::<i32>().value(row);
-            let element = |at| value_of(session, &elements, at, item.data_type());
-            let elements = (0..elements.len()).map(element).collect::<Result<Vec<_>>>()?;
-            ScalarValue::List(ScalarValue::new_list_nullable(&elements, item.data_type()))
-        }
-        (DataType::List(_), DataType::Utf8) => {
-            let mut literal = bytes::BytesMut::new();
-            query::typed_column(values, &session.zone())?.put_text(row, &mut literal)?;
-            read(&String::from_utf8_lossy(&literal))?
-        }
-        // Arrow would cut off the fraction, and miss the nearest double.
-        (sent, _) if wanted.is_integer() && sent.is_numeric() && !sent.is_integer() => {
-            value.cast_to(&DataType::Decimal128(38, 0))?.cast_to(wanted)?
-        }
-        (DataType::Decimal128(..), _) => read(&array_value_to_string(values, row)?)?,
-        _ => value.cast_to(wanted)?,
     })
 }

@@ -23,13 +23,14 @@ pub mod fixed_times;
 pub mod integers;
 pub mod measurement;
 mod origins;
-mod parameters;
+pub mod parameters;
 pub mod plan_cache;
 mod relations;
 mod skip_locked;
 pub mod stored_views;
 pub mod uses;
 pub mod views;
+mod wire_types;
 
 use std::sync::Arc;
 

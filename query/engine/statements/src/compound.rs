@@ -157,7 +157,7 @@ pub(crate) fn prepare<'a>(
         let places = sql::parameters::places(query.as_ref(), is_postgres_mode);
         let mut known = sql::parameters::declared_by_place(&places, declared);
         let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
-        let (mut casts, mut columns) = (vec![None; known.len()], None);
+        let (mut oids, mut columns) = (vec![None; known.len()], None);
         for at in all.order()? {
             let found = match all.part(at)? {
                 Part::Statement(statement) => {
@@ -182,7 +182,7 @@ pub(crate) fn prepare<'a>(
                     *known = Some(found);
                 }
             }
-            casts.iter_mut().zip(found.casts).for_each(|(cast, found)| *cast = found.or(*cast));
+            oids.iter_mut().zip(found.oids).for_each(|(oid, found)| *oid = found.or(*oid));
             match at == all.main() {
                 true => columns = found.columns,
                 false => held.extend(replace(
@@ -198,7 +198,7 @@ pub(crate) fn prepare<'a>(
             statement: Some(Arc::new(Statement::Compound(query))),
             source: None,
             parameters,
-            casts,
+            oids,
             columns,
         })
     })

@@ -83,16 +83,11 @@ pub(crate) async fn copy(
     let (database, table) = session.user_table(&name)?;
     transaction::begin_load(session, &table).await?;
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
-    let exact = target.columns.iter().find(|column| column.exact_type.is_some());
-    if let Some(column) = exact.filter(|_| options.format.as_deref() == Some("binary")) {
-        let what =
-            format!("binary COPY into the field \"{}\" of type {}", column.name, column.sql());
-        return Err(Error::unsupported(what).hint("use text or CSV, or a hypertable"));
-    }
     session.check(Need::insert(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     let target = target.with_defaults(defaults)?;
-    let decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
+    let mut decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
+    decoder.read_binary_with(target.columns.iter().map(writer::series_binary_reader).collect());
     let is_undecided =
         names.is_empty() && table_definitions::define::undecided::lacks_time(&target.table);
     if !is_undecided {

@@ -1,7 +1,10 @@
 //! Prepares an INSERT, UPDATE or DELETE: plans the queries that `writer::describe` asks for.
 
 use datafusion::arrow::datatypes::DataType;
-use values::error::Result;
+use datafusion::common::utils::base_type;
+use session::planning::parameters::RowUse;
+use sql::statement::Statement;
+use values::error::{Error, Result};
 use writer::Description;
 
 use crate::prepare;
@@ -15,12 +18,29 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
     let queries: Vec<_> =
         readings.chain(description.returned.take().map(|query| (query, true))).collect();
     for (query, is_returned) in queries {
+        let Statement::Query(tree) = query.clone() else {
+            return Err(Error::internal("a query was expected"));
+        };
+        let row_use = if is_returned { RowUse::Sent } else { RowUse::Stored };
         let found =
-            Box::pin(prepare::prepare_statement(session, query.clone(), &description.parameters))
+            Box::pin(prepare::prepare_query(session, *tree, &description.parameters, row_use))
                 .await?;
+        if session.is_postgres_mode() {
+            description
+                .oids
+                .iter_mut()
+                .zip(&found.oids)
+                .for_each(|(oid, found)| *oid = oid.or(*found));
+        }
         description.learn(&query, &found.parameters);
         if is_returned {
             description.columns = found.columns;
+        }
+    }
+    for (at, column) in description.targets.iter().filter(|_| session.is_postgres_mode()) {
+        if description.parameters[*at].as_ref().is_none_or(|form| base_type(form) == DataType::Utf8)
+        {
+            description.oids[*at] = Some(session.wire_type(column).oid);
         }
     }
     let parameters =
@@ -29,7 +49,7 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
         statement: None,
         source: None,
         parameters: parameters.collect(),
-        casts: description.casts,
+        oids: description.oids,
         columns: description.columns,
     })
 }

@@ -2,26 +2,27 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, IntervalUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use sql::ast::literal_text;
 use sql::ast::{cast_to, select_values};
-use sql::ast::{element_type, literal_text};
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use values::moment::{self, wide_form};
-use values::types::sql_type;
+use values::pg_type as pg;
+use values::types::with_element_type;
+use values::wire_type::{Codec, WireType};
 
 use crate::output::Output;
-use crate::parameters::parameter_of_text;
+use crate::parameters::declared::with_declared_types;
+use crate::parameters::input::parameter_of_value;
 use crate::parsing::parse_one;
 use crate::prepare;
 use session::Session;
 use session::planning;
 use session::state::prepared::{Prepared, PreparedBy, taken};
-use session::write::points::WriteContext;
 
 /// Keeps a statement under a name.
 pub(crate) async fn prepare(
@@ -45,15 +46,45 @@ async fn describe(
     mut statement: Statement,
 ) -> Result<Prepared> {
     crate::text_parameters::cast_compared(session, &mut statement, types);
-    // A `citext` gets the type of its place, because as a text it would make the case count.
-    let is_citext = |ty: &ast::DataType| {
-        let ast::DataType::Custom(name, _) = ty else { return false };
-        sql::ast::parts(name).is_ok_and(|path| path.last().is_some_and(|own| own == "citext"))
+    let types = resolve_types(session, types).await?;
+    let declared: Vec<_> = types.iter().map(|ty| declared_form(session, ty)).collect();
+    let oids: Vec<_> = types.iter().map(|ty| ty.oid.cast_unsigned()).collect();
+    let prepare = |statement| Box::pin(prepare::prepare_statement(session, statement, &declared));
+    if let Some(typed) = with_declared_types(session, &statement, &oids)
+        && let Ok(prepared) = prepare(typed).await
+    {
+        return Ok(planning::integers::described(prepared));
+    }
+    Ok(planning::integers::described(prepare(statement).await?))
+}
+
+/// Finds the types that PREPARE names, as a cast does.
+async fn resolve_types(session: &Session, types: &[ast::DataType]) -> Result<Vec<WireType>> {
+    if types.is_empty() {
+        return Ok(Vec::new());
+    }
+    let null = |ty: &ast::DataType| cast_to(ast::Expr::value(ast::Value::Null), ty.clone());
+    let Statement::Query(query) = select_values(&Vec::from_iter(types.iter().map(null))) else {
+        return Err(Error::internal("a query was expected"));
     };
-    let declared = types.iter().map(|ty| (!is_citext(ty)).then(|| arrow_type(ty)).transpose());
-    let declared = declared.collect::<Result<Vec<_>>>()?;
-    let prepared = prepare::prepare_statement(session, statement, &declared).await?;
-    Ok(planning::integers::described(prepared))
+    let _imposed = session.impose(model::Dialect::Postgresql);
+    let columns = session.describe(&query, &[]).await?.columns;
+    Ok(columns.fields().iter().map(|column| session.wire_type(column)).collect())
+}
+
+/// Returns the physical type of a parameter of PREPARE; `None` if its place decides.
+fn declared_form(session: &Session, ty: &WireType) -> Option<DataType> {
+    let element = match ty.element() {
+        // As a text it would make the case count.
+        WireType { oid: pg::CITEXT, .. } if !ty.is_array() => return None,
+        WireType { oid: pg::TIMESTAMP, .. } if !session.is_postgres_mode() => {
+            model::schema::time_type()
+        }
+        WireType { codec: Codec::Oid, .. } => DataType::Int32,
+        user_type if user_type.name().is_none() => return None,
+        other => other.declared_form().unwrap_or(DataType::Utf8),
+    };
+    Some(with_element_type(&ty.widest_form(), element))
 }
 
 /// Returns a kept statement with its tree, which is made again if only its text was kept. Its parameters and columns
@@ -111,91 +142,28 @@ pub(crate) async fn to_execute(
     if arguments.is_empty() {
         return Ok((statement, Vec::new()));
     }
-    let arguments: Vec<_> = arguments.iter().zip(&prepared.parameters).map(typed).collect();
+    let pairs = arguments.iter().zip(prepared.parameter_oids());
+    let arguments: Vec<_> = pairs.map(|(argument, oid)| typed(argument, oid)).collect();
     let mut rows = planning::query(session, &select_values(&arguments), &[]).await?;
     let batch = rows.next().await.ok_or_else(|| Error::internal("a row was expected"))??;
-    let intake = WriteContext::of(session);
-    let value = |(array, wanted): (&Arc<dyn datafusion::arrow::array::Array>, &DataType)| {
-        if matches!(wanted, DataType::Timestamp(..)) {
-            let value = ScalarValue::try_from_array(array, 0)?;
-            return match timestamp(&value, wanted, &intake) {
-                Err(_) if intake.zone.is_strict() => timestamp(&value, &wide_form(wanted), &intake),
-                other => other,
-            };
-        }
-        let array = values::numeric::arrays::by_arrow(array, wanted)?;
-        Ok(ScalarValue::try_from_array(&array, 0)?)
-    };
-    let params = batch.columns().iter().zip(&prepared.parameters).map(value);
+    let (zone, now_ns) = (session.zone(), session.now_ns());
+    let pairs = batch.columns().iter().zip(&prepared.parameters);
+    let params = pairs.map(|(value, wanted)| parameter_of_value(value, wanted, &zone, now_ns));
     Ok((statement, params.collect::<Result<_>>()?))
 }
 
-/// Casts the text of an array, of which Arrow would make one element, and that of an interval.
-fn typed((argument, wanted): (&ast::Expr, &DataType)) -> ast::Expr {
-    match wanted {
-        DataType::List(item) if literal_text(argument).is_some() => {
-            let item = sql_type(item.data_type()).unwrap_or(ast::DataType::Text);
-            let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(item), None);
-            cast_to(argument.clone(), ast::DataType::Array(of))
-        }
-        DataType::Interval(_) if literal_text(argument).is_some() => {
-            cast_to(argument.clone(), ast::DataType::Interval { fields: None, precision: None })
-        }
-        _ => argument.clone(),
-    }
-}
-
-/// Returns the Arrow type of a parameter's declared type.
-fn arrow_type(sql_type: &ast::DataType) -> Result<DataType> {
-    use ast::DataType as Sql;
-    if let Sql::Array(of) = sql_type
-        && let Some(element) = element_type(of)
-    {
-        return Ok(DataType::new_list(arrow_type(element)?, true));
-    }
-    Ok(match sql_type {
-        Sql::SmallInt(_) | Sql::Int2(_) => DataType::Int16,
-        Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => DataType::Int32,
-        Sql::BigInt(_) | Sql::Int8(_) => DataType::Int64,
-        Sql::Real | Sql::Float4 => DataType::Float32,
-        Sql::Double(_)
-        | Sql::DoublePrecision
-        | Sql::Float8
-        | Sql::Float(ast::ExactNumberInfo::None) => DataType::Float64,
-        Sql::Boolean | Sql::Bool => DataType::Boolean,
-        Sql::Text
-        | Sql::Varchar(_)
-        | Sql::String(_)
-        | Sql::CharacterVarying(_)
-        | Sql::Character(_) => DataType::Utf8,
-        Sql::Uuid | Sql::JSON | Sql::JSONB => DataType::Utf8,
-        Sql::Regclass => DataType::Int32,
-        Sql::Custom(name, arguments) if arguments.is_empty() => {
-            match sql::ast::parts(name)?.pop().unwrap_or_default().as_str() {
-                "aclitem" | "bpchar" | "char" | "cidr" | "inet" | "macaddr" | "name" | "pg_lsn"
-                | "pg_node_tree" => DataType::Utf8,
-                own if model::extension_type::ExtensionType::named(own).is_some() => DataType::Utf8,
-                object if expressions::functions::objects::cast_function(object).is_some() => {
-                    DataType::Int32
-                }
-                other => return Err(Error::unsupported(format!("parameter of type {other}"))),
-            }
-        }
-        Sql::Date => DataType::Date32,
-        Sql::Interval { .. } => DataType::Interval(IntervalUnit::MonthDayNano),
-        Sql::Timestamp(..) => model::schema::time_type(),
-        other => return Err(Error::unsupported(format!("parameter of type {other}"))),
-    })
-}
-
-/// Makes an argument an instant, or a wall time: what has no zone is meant in the session's.
-fn timestamp(value: &ScalarValue, wanted: &DataType, intake: &WriteContext) -> Result<ScalarValue> {
-    match value.data_type() {
-        _ if value.is_null() => Ok(ScalarValue::try_new_null(wanted)?),
-        DataType::Timestamp(..) | DataType::Date32 => Ok(ScalarValue::try_from_array(
-            &moment::convert(&value.to_array()?, wanted, &intake.zone)?,
-            0,
-        )?),
-        _ => parameter_of_text(&value.to_string(), wanted, &intake.zone, intake.now_ns),
-    }
+/// Casts an argument to the type of its parameter, where it would be read otherwise by itself.
+fn typed(argument: &ast::Expr, oid: i32) -> ast::Expr {
+    // The dialect `cnosdb` reads a fraction as a double.
+    let numeric = || {
+        let name = sql::ast::quoted(sql::statement::ordinary::FREE_NUMERIC);
+        ast::DataType::Custom(vec![name].into(), Vec::new())
+    };
+    let ty = match (oid, literal_text(argument)) {
+        (pg::INTERVAL, Some(_)) => ast::DataType::Interval { fields: None, precision: None },
+        (pg::NUMERIC, None) => numeric(),
+        (pg::NUMERIC_ARRAY, None) => sql::ast::array_type(numeric()),
+        _ => return argument.clone(),
+    };
+    cast_to(argument.clone(), ty)
 }

@@ -256,7 +256,10 @@ pub fn commit_implicit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
 }
 
 /// Refuses a statement in a transaction that has failed.
-pub(crate) fn check_not_failed(session: &Session, statement: &Statement) -> Result<()> {
+///
+/// # Errors
+/// 25P02.
+pub fn check_not_failed(session: &Session, statement: &Statement) -> Result<()> {
     if session.transaction_state() != Failed || ends(statement) {
         return Ok(());
     }

@@ -167,7 +167,9 @@ fn mismatch(column: &OrdinaryColumn, given: &str) -> Error {
     let (name, wanted) = (&column.name, bare_name(&column.column_type));
     let message =
         format!("column \"{name}\" is of type {wanted} but expression is of type {given}");
-    Error::new("42804", message).hint("You will need to rewrite or cast the expression.")
+    Error::new("42804", message)
+        .hint("You will need to rewrite or cast the expression.")
+        .in_routine("transformAssignedExpr")
 }
 
 /// Returns `None` if there is no assignment cast between the types.
@@ -220,6 +222,8 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
         | (From::Interval(_) | From::Duration(_), To::Interval) => {
             in_microseconds(cast(values, &wanted)?)
         }
+        (From::Time64(_), To::Interval) => read(&texts(values, zone)?, to, zone)?,
+        (From::Interval(_), To::Time) => times_of_day(values)?,
         (From::Timestamp(..), To::Date | To::Time) => times(values, &wanted, zone)?,
         (From::Timestamp(..) | From::Date32 | From::Date64, _)
             if matches!(wanted, From::Timestamp(..)) =>
@@ -525,6 +529,16 @@ fn scaled(text: &str, scale: i8) -> Option<Scaled> {
 /// Converts among dates, timestamps and times of day.
 fn times(values: &ArrayRef, to: &DataType, zone: &Zone) -> Result<ArrayRef> {
     exact_times(&in_microseconds(Arc::clone(values)), to, zone)
+}
+
+/// Returns the times that clocks show some intervals after midnight.
+fn times_of_day(intervals: &ArrayRef) -> Result<ArrayRef> {
+    let intervals = cast(intervals, &arrow_type(&ColumnType::Interval))?;
+    let times =
+        intervals.as_primitive::<IntervalMonthDayNanoType>().unary::<_, Time64NanosecondType>(
+            |interval| rounded_ns(interval.nanoseconds).rem_euclid(DAY_NS),
+        );
+    Ok(Arc::new(times))
 }
 
 fn exact_times(values: &ArrayRef, to: &DataType, zone: &Zone) -> Result<ArrayRef> {

@@ -8,7 +8,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
-use intake::decoder::{BinaryReader, Decoder};
+use intake::decoder::Decoder;
 use intake::input::Input;
 use intake::objects::Objects;
 use intake::report::Report;
@@ -20,8 +20,8 @@ use model::{Column, ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
-use crate::assign::{assign, is_text};
-use crate::binary::text_of;
+use crate::assign::assign;
+use crate::binary::binary_reader;
 use crate::compiled::truth_values;
 use crate::rows::Writer;
 use crate::{Context, PART_ROWS, Table};
@@ -255,11 +255,7 @@ impl CopiedRows {
             decoder.columns().iter().map(|column| column.name.clone()).collect();
         let table = Table::of(&load.table)?;
         let targets = table.listed(&names)?;
-        let reader = |at: &usize| {
-            let column_type = table.definition.columns[*at].column_type.clone();
-            (!is_text(&column_type))
-                .then(|| Box::new(move |bytes: &[u8]| text_of(bytes, &column_type)) as BinaryReader)
-        };
+        let reader = |at: &usize| binary_reader(&table.definition.columns[*at].column_type);
         decoder.read_binary_with(targets.iter().map(reader).collect());
         let texts = Rows::new(load.table.id, decoder.columns(), &[]);
         Ok(Self { load, targets, decoder, texts, lines: Vec::new() })

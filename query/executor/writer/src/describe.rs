@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableSchema;
@@ -18,7 +18,9 @@ use sql::statement::Statement;
 use sql::visit::{SyntaxNode, visit_expressions};
 use values::error::{Error, Result};
 use values::parameter::placeholder;
-use values::types::NUMERIC;
+use values::pg_type as pg;
+use values::sql_type::SqlType;
+use values::types::{NUMERIC, is_declared_numeric};
 
 use crate::change::{Assignments, Change};
 use crate::conflict::EXCLUDED;
@@ -26,15 +28,16 @@ use crate::insert::Insert;
 use crate::merge::{Action, Merge};
 use crate::returning::{PlainColumns, numbered_items};
 use crate::{Table, TableDefinition, target_name};
-use values::column_types::arrow_type;
 
 /// What is known of a statement, and the queries that tell the rest.
 #[derive(Debug, Default)]
 pub struct Description {
     /// The type of each parameter, so far.
     pub parameters: Vec<Option<DataType>>,
-    /// PostgreSQL's names of the types that Arrow does not tell.
-    pub casts: Vec<Option<&'static str>>,
+    /// The OIDs of the types that Arrow does not tell.
+    pub oids: Vec<Option<i32>>,
+    /// The undeclared parameters that stand alone for a column, each with that column.
+    pub targets: Vec<(usize, Field)>,
     /// Queries in which other parameters stand.
     pub readings: Vec<Statement>,
     /// The columns of RETURNING, if they are plain.
@@ -76,7 +79,7 @@ pub fn describe(
     };
     let parameters = declared_by_place(&places, declared);
     let description =
-        Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
+        Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
     let is_insert = matches!(statement, Statement::Insert(_));
     let is_planned = table.schema.is_plain_series() || (table.schema.is_series() && !is_insert);
     let mut describer =
@@ -103,7 +106,7 @@ pub fn describe_merge(
     let merge = Merge::of(&table, statement)?;
     let parameters = declared_by_place(&places(statement, is_postgres_mode), declared);
     let description =
-        Description { casts: vec![None; parameters.len()], parameters, ..Description::default() };
+        Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
     let mut describer = Describer {
         table: &table,
         name: merge.name,
@@ -135,7 +138,7 @@ impl Description {
     pub fn learn(&mut self, query: &Statement, found: &[DataType]) {
         for at in mentioned_in(query) {
             if let (Some(known), Some(found)) = (self.parameters.get_mut(at), found.get(at))
-                && known.as_ref().is_none_or(|known| *known == NUMERIC)
+                && known.as_ref().is_none_or(is_declared_numeric)
                 && *found != DataType::Utf8
             {
                 *known = Some(found.clone());
@@ -219,6 +222,11 @@ impl<'a> Describer<'a> {
             while let Expr::Nested(inner) = bare {
                 bare = inner;
             }
+            if let Some(at) =
+                parameter(bare).filter(|at| self.description.parameters[*at].is_none())
+            {
+                self.description.targets.push((at, self.table.columns.field(column).clone()));
+            }
             match parameter(bare).filter(|_| !self.is_planned) {
                 Some(at) => {
                     let column = &self.table.definition.columns[column];
@@ -288,8 +296,8 @@ impl<'a> Describer<'a> {
             if known.is_some() && !is_numeric {
                 continue;
             }
-            description.casts[at] = cast.filter(|_| !is_numeric);
-            *known = Some(match (is_numeric || cast == Some("numeric"), planned.contains(&at)) {
+            description.oids[at] = cast.filter(|_| !is_numeric);
+            *known = Some(match (is_numeric || cast == Some(pg::NUMERIC), planned.contains(&at)) {
                 (false, _) => wanted,
                 (true, true) => NUMERIC,
                 (true, false) if is_lenient && takes_double => DataType::Float64,
@@ -302,32 +310,19 @@ impl<'a> Describer<'a> {
     }
 }
 
-/// Returns what a parameter for a column is read as, and PostgreSQL's name of its type if that is another.
-fn parameter_type(column_type: &ColumnType) -> (DataType, Option<&'static str>) {
-    let name = match column_type {
-        ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => "numeric",
-        ColumnType::Varchar(_) => "varchar",
-        ColumnType::Uuid => "uuid",
-        other if other.has_addresses_or_oids() || other.extension_type().is_some() => {
-            let ty = values::sql_type::SqlType::of_stored(other);
-            return (arrow_type(other), Some(values::pg_type::name(ty.oid())));
+/// Returns what a parameter for a column is read as, and the OID of its type if that is another.
+fn parameter_type(column_type: &ColumnType) -> (DataType, Option<i32>) {
+    let (ty, strings) = (SqlType::of_stored(column_type), DataType::new_list(DataType::Utf8, true));
+    match ty.oid() {
+        _ if matches!(column_type, ColumnType::Native(_)) => (ty.form, None),
+        oid @ (pg::NUMERIC | pg::VARCHAR | pg::UUID | pg::JSON | pg::JSONB | pg::TIME) => {
+            (DataType::Utf8, Some(oid))
         }
-        ColumnType::Json => "json",
-        ColumnType::Jsonb => "jsonb",
-        ColumnType::Time => "time",
-        ColumnType::Array(element)
-            if matches!(
-                **element,
-                ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) | ColumnType::Time
-            ) =>
-        {
-            let name = matches!(**element, ColumnType::Numeric(_) | ColumnType::FreeNumeric(_))
-                .then_some("_numeric");
-            return (DataType::new_list(DataType::Utf8, true), name);
-        }
-        other => return (arrow_type(other), None),
-    };
-    (DataType::Utf8, Some(name))
+        oid @ pg::NUMERIC_ARRAY => (strings, Some(oid)),
+        _ if ty.base == pg::TIME => (strings, None),
+        oid if ty.base == pg::OID || pg::is_always_told(ty.base) => (ty.form, Some(oid)),
+        _ => (ty.form, None),
+    }
 }
 
 /// Returns the position of the parameter that an expression is.

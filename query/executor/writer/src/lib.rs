@@ -86,6 +86,7 @@ use values::error::{Error, Result};
 
 pub use assign::series::{in_column, series_cast};
 pub use assign::{Clock, texts};
+pub use binary::series_binary_reader;
 pub use change::series::Matching;
 pub use change::with_parameter_types;
 pub use compiled::{Compiled, Styles};

@@ -212,7 +212,7 @@ impl<'a> Writer<'a> {
             );
             return Err(Error::new("23503", message)
                 .detail("MATCH FULL does not allow mixing of null and nonnull key values.")
-                .of_constraint(child.name(), &foreign_key.name));
+                .of_constraint(child.schema, &foreign_key.name));
         }
         let rows = differing(&keys, before)?;
         if !rows.is_empty() {

@@ -45,35 +45,35 @@ impl Shown<'_> {
 }
 
 pub(super) fn null(table: &Table<'_>, column: &OrdinaryColumn, row: Shown<'_>) -> Error {
-    let (table, column) = (table.name(), &column.name);
+    let (schema, table, column) = (table.schema, table.name(), &column.name);
     let message = format!(
         "null value in column \"{column}\" of relation \"{table}\" violates not-null constraint"
     );
-    Error::new("23502", message).detail(row.failing_row()).of_column(table, column)
+    Error::new("23502", message).detail(row.failing_row()).of_column(schema, column)
 }
 
 pub(super) fn existing_null(table: &Table<'_>, column: &OrdinaryColumn) -> Error {
-    let (table, column) = (table.name(), &column.name);
+    let (schema, table, column) = (table.schema, table.name(), &column.name);
     let message = format!("column \"{column}\" of relation \"{table}\" contains null values");
-    Error::new("23502", message).of_column(table, column)
+    Error::new("23502", message).of_column(schema, column)
 }
 
 pub(super) fn check(table: &Table<'_>, check: &Check, row: Shown<'_>) -> Error {
     let column = check.domain_column.and_then(|id| table.definition.position(id));
     if let Some(domain) = column.and_then(|at| table.definition.columns[at].domain.as_ref()) {
         return domain_violation(&domain.name, Some(&check.name))
-            .of_constraint(table.name(), &check.name);
+            .of_constraint(table.schema, &check.name);
     }
-    let (table, name) = (table.name(), &check.name);
+    let (schema, table, name) = (table.schema, table.name(), &check.name);
     let message = format!("new row for relation \"{table}\" violates check constraint \"{name}\"");
-    Error::new("23514", message).detail(row.failing_row()).of_constraint(table, name)
+    Error::new("23514", message).detail(row.failing_row()).of_constraint(schema, name)
 }
 
 pub(super) fn existing_check(table: &Table<'_>, check: &Check) -> Error {
-    let (table, name) = (table.name(), &check.name);
+    let (schema, table, name) = (table.schema, table.name(), &check.name);
     let message =
         format!("check constraint \"{name}\" of relation \"{table}\" is violated by some row");
-    Error::new("23514", message).of_constraint(table, name)
+    Error::new("23514", message).of_constraint(schema, name)
 }
 
 pub(super) fn duplicate(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error {
@@ -84,7 +84,7 @@ pub(super) fn duplicate(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Err
     };
     let message = format!("duplicate key value violates unique constraint {which}");
     let detail = format!("{} already exists.", index_key(table, index, key));
-    Error::new("23505", message).detail(detail).of_constraint(table.name(), &index.name)
+    Error::new("23505", message).detail(detail).of_constraint(table.schema, &index.name)
 }
 
 pub(super) fn overlap(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error {
@@ -92,13 +92,13 @@ pub(super) fn overlap(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error
     let detail = format!("{} conflicts with an existing key.", index_key(table, index, key));
     Error::new(model::sqlstate::EXCLUSION_VIOLATION, message)
         .detail(detail)
-        .of_constraint(table.name(), &index.name)
+        .of_constraint(table.schema, &index.name)
 }
 
 pub(super) fn existing_duplicate(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error {
     let message = format!("could not create unique index \"{}\"", index.name);
     let detail = format!("{} is duplicated.", index_key(table, index, key));
-    Error::new("23505", message).detail(detail).of_constraint(table.name(), &index.name)
+    Error::new("23505", message).detail(detail).of_constraint(table.schema, &index.name)
 }
 
 pub(super) fn missing_parent(
@@ -111,7 +111,7 @@ pub(super) fn missing_parent(
         format!("insert or update on table \"{table}\" violates foreign key constraint \"{name}\"");
     let key = key.key(foreign_key.columns.iter().map(|id| name_of(child, *id)));
     let detail = format!("{key} is not present in table \"{}\".", parent.name());
-    Error::new("23503", message).detail(detail).of_constraint(table, name)
+    Error::new("23503", message).detail(detail).of_constraint(child.schema, name)
 }
 
 pub(super) fn still_referenced(
@@ -128,7 +128,7 @@ pub(super) fn still_referenced(
         parent.definition.indexes.iter().filter(|index| index.id == foreign_key.parent_index);
     let key = key.key(indexes.flat_map(Index::leading_columns).map(|id| name_of(parent, id)));
     let detail = format!("{key} is still referenced from table \"{table}\".");
-    Error::new("23503", message).detail(detail).of_constraint(table, name)
+    Error::new("23503", message).detail(detail).of_constraint(child.schema, name)
 }
 
 /// Returns the error of a value for a column that is GENERATED ALWAYS.

@@ -121,6 +121,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) stored_records: HashMap<datafusion::common::Column, Typed>,
     /// The composite types that the statement names or reads, each with the type of its records.
     pub(crate) composites: RefCell<Vec<(UserType, SqlType)>>,
+    /// The fields of the rows of tables, each with the OID that clients are told.
+    pub(crate) row_types: RefCell<Vec<(Arc<[SqlType]>, i32)>>,
     pub(crate) declared_fields: RefCell<crate::expr::declared_fields::DeclaredFields>,
     pub(crate) readings: Vec<crate::Reading>,
     /// The forms of the calls of `time_bucket_gapfill` that fill nothing.
@@ -215,6 +217,7 @@ impl<'a> Analyzer<'a> {
             marked: HashSet::new(),
             stored_records: Default::default(),
             composites: Default::default(),
+            row_types: Default::default(),
             declared_fields: Default::default(),
             readings: Vec::new(),
             unfilled_forms: HashSet::new(),

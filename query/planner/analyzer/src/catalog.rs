@@ -47,6 +47,11 @@ pub trait Catalog {
         Ok(chosen)
     }
 
+    /// Returns the OID that clients are told for the rows of a table; `None` if they get a `text`.
+    fn row_type_oid(&self, _path: &[String]) -> Option<i32> {
+        None
+    }
+
     /// Returns whether the tenant is in PostgreSQL mode.
     fn is_postgres_mode(&self) -> bool {
         false

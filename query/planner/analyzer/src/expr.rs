@@ -212,11 +212,9 @@ impl Analyzer<'_> {
                 self.typed_string(text, data_type)
             }
             ast::Expr::Cast { kind, expr, data_type, array, format } => {
-                refuse(&[
-                    (*array, "CAST to a type with ARRAY behind it"),
-                    (format.is_some(), "CAST with FORMAT"),
-                ])?;
-                self.written_cast(kind, expr, data_type)
+                refuse(&[(format.is_some(), "CAST with FORMAT")])?;
+                let array_type = array.then(|| sql::ast::array_type(data_type.clone()));
+                self.written_cast(kind, expr, array_type.as_ref().unwrap_or(data_type))
             }
             ast::Expr::Collate { expr, collation } => self.collate(expr, collation),
             ast::Expr::UnaryOp { op, expr } => self.unary(op, expr),

@@ -133,8 +133,7 @@ impl Analyzer<'_> {
             let written = rows.columns.iter_mut().filter(|column| column.ty.reach < Reach::Stored);
             written.for_each(|column| column.ty.reach = Reach::Nowhere);
         }
-        let composites: Vec<_> =
-            rows.columns.iter().map(|one| self.composite_field(&one.name, &one.ty)).collect();
+        let types: Vec<_> = rows.columns.iter().map(|column| column.ty.clone()).collect();
         let Rows { plan, columns } = self.as_answered(rows)?;
         let field = |name: &str, ty: &SqlType| {
             let mut field = ty.field(name, self.context.dialect);
@@ -149,9 +148,10 @@ impl Analyzer<'_> {
             }
             field
         };
-        let fields = columns.iter().zip(composites).map(|(column, composite)| {
+        let fields = columns.iter().zip(&types).map(|(column, ty)| {
+            let composite = self.composite_field(&column.name, ty);
             let composite = composite.filter(|own| *own.data_type() == column.ty.form);
-            composite.unwrap_or_else(|| field(&column.name, &column.ty))
+            composite.unwrap_or_else(|| self.with_row_type(field(&column.name, &column.ty), ty))
         });
         Ok((plan, Arc::new(Schema::new(Vec::from_iter(fields)))))
     }

@@ -37,8 +37,8 @@ pub enum Parameters<'a> {
 pub struct Parameter {
     /// `None` if nothing tells it.
     pub form: Option<DataType>,
-    /// PostgreSQL's name of the type, where clients are told another than that of the form.
-    pub told: Option<&'static str>,
+    /// A column of its type, where clients are told another than that of the form.
+    pub told: Option<Field>,
     /// Whether its type cannot matter to the rest of the statement: it stands once, in WHERE or LIMIT.
     pub is_local: Option<bool>,
     /// The types that a text in its places is read as.
@@ -163,10 +163,32 @@ impl Analyzer<'_> {
         }
     }
 
+    /// Returns [`Parameter::told`] for a parameter that gets a type from its place.
+    fn described_field(&self, ty: &SqlType) -> Option<Field> {
+        if ty.fields.is_some() {
+            let text = Field::new("", DataType::Utf8, true);
+            let field =
+                self.composite_field("", ty).unwrap_or_else(|| self.with_row_type(text, ty));
+            return self.catalog.is_postgres_mode().then_some(field);
+        }
+        let is_told = match ty.oid() {
+            pg::OID => true,
+            _ if pg::is_always_told(ty.base) => true,
+            pg::UUID | pg::JSON | pg::JSONB => self.is_postgresql(),
+            // A `varchar` is compared as a `text`, and the value of a `regclass` is a name.
+            _ if matches!(ty.base, pg::TEXT | pg::VARCHAR | pg::CHAR) || is_reg(ty.base) => false,
+            _ => self.catalog.is_postgres_mode(),
+        };
+        is_told.then(|| ty.field("", Dialect::Postgresql))
+    }
+
     /// Gives a parameter that has no type yet the type of its place. Any other value stays as it is.
     pub(crate) fn infer(&mut self, value: Typed, wanted: &SqlType) -> Typed {
         let is_postgresql = self.is_postgresql();
         let Origin::Parameter(number) = value.origin else { return value };
+        let is_untyped =
+            self.parameters.types.get(number - 1).is_some_and(|known| known.form.is_none());
+        let told = is_untyped.then(|| self.described_field(wanted)).flatten();
         let Some(found) = self.parameters.types.get_mut(number - 1) else { return value };
         let is_text = wanted.is_unknown() || matches!(wanted.oid(), pg::TEXT | pg::VARCHAR);
         if !is_text && !found.read_as.contains(wanted) {
@@ -182,14 +204,7 @@ impl Analyzer<'_> {
                 }
                 false => wanted.form.clone(),
             });
-            found.told = match wanted.oid() {
-                pg::OID => Some("oid"),
-                oid if pg::is_always_told(wanted.base) => Some(pg::name(oid)),
-                pg::UUID if is_postgresql => Some("uuid"),
-                pg::JSON if is_postgresql => Some("json"),
-                pg::JSONB if is_postgresql => Some("jsonb"),
-                _ => None,
-            };
+            found.told = told;
         }
         match (&found.form, &value.expr) {
             (Some(form), Expr::Placeholder(_)) if value.ty.is_unknown() => {

@@ -216,6 +216,11 @@ pub fn number(count: u64) -> ast::Expr {
     ast::Expr::Value(ast::Value::Number(count.to_string(), false).with_empty_span())
 }
 
+/// Returns the type of the arrays of a type.
+pub fn array_type(element: ast::DataType) -> ast::DataType {
+    ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(Box::new(element), None))
+}
+
 /// Returns the type of the elements that an array is declared of.
 pub fn element_type(element: &ast::ArrayElemTypeDef) -> Option<&ast::DataType> {
     match element {

@@ -3,99 +3,62 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, VisitorMut};
 use expressions::functions::CHOOSING;
+use values::export::{array_of, type_named};
 use values::parameter::placeholder;
-use values::pg_type;
-use values::types::{NUMERIC, short_name, sql_type};
+use values::pg_type as pg;
+use values::types::{short_name, sql_type};
+use values::wire_type::WireType;
 
 use crate::ast::cast_to;
 use crate::ast::{element_type, plain};
 use crate::visit::{SyntaxNode, visit, visit_mut};
 
-/// What the place of a parameter tells of its type: PostgreSQL's short name of it, behind `_` that of an array of it.
+/// The OID of the type that the place of a parameter tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place(Option<&'static str>);
+pub struct Place(Option<i32>);
 
 /// A parameter in arithmetic with an integer, outside of a select list. Clients are told `int4`, as by PostgreSQL, but it
 /// is read in 64 bits: existing programs send times as in `$1 / 1000`.
-const WIDE_INT4: &str = "int4 in 64 bits";
-
-/// The types that parameters may be cast to.
-const TYPES: [&str; 19] = [
-    "bool",
-    "int2",
-    "int4",
-    "int8",
-    "float4",
-    "float8",
-    "numeric",
-    "text",
-    "varchar",
-    "uuid",
-    "json",
-    "jsonb",
-    "time",
-    "date",
-    "timestamp",
-    "timestamptz",
-    "interval",
-    "bytea",
-    "oid",
-];
-/// Arrays of them.
-const ARRAYS: [&str; 13] = [
-    "_bool",
-    "_int2",
-    "_int4",
-    "_int8",
-    "_float4",
-    "_float8",
-    "_numeric",
-    "_text",
-    "_varchar",
-    "_date",
-    "_timestamp",
-    "_timestamptz",
-    "_oid",
-];
+const WIDE_INT4: i32 = -pg::INT4;
 
 /// Arguments whose type PostgreSQL's functions leave no choice of: the function, with how many arguments (0 is any
 /// number), the place of the argument, its type.
-const ARGUMENTS: [(&str, usize, usize, &str); 31] = [
-    ("to_char", 2, 1, "text"),
-    ("to_timestamp", 1, 0, "float8"),
-    ("date_trunc", 0, 1, "timestamptz"),
-    ("date_bin", 3, 0, "interval"),
-    ("date_bin", 3, 1, "timestamptz"),
-    ("date_bin", 3, 2, "timestamptz"),
-    ("time_bucket", 0, 0, "interval"),
-    ("time_bucket", 0, 1, "timestamptz"),
-    ("left", 2, 1, "int4"),
-    ("right", 2, 1, "int4"),
-    ("repeat", 2, 1, "int4"),
-    ("lpad", 0, 1, "int4"),
-    ("rpad", 0, 1, "int4"),
-    ("substr", 0, 1, "int4"),
-    ("substr", 0, 2, "int4"),
-    ("split_part", 3, 2, "int4"),
-    ("round", 2, 1, "int4"),
-    ("chr", 1, 0, "int4"),
-    ("sqrt", 1, 0, "float8"),
-    ("exp", 1, 0, "float8"),
-    ("ln", 1, 0, "float8"),
-    ("sin", 1, 0, "float8"),
-    ("cos", 1, 0, "float8"),
-    ("abs", 1, 0, "float8"),
-    ("floor", 1, 0, "float8"),
-    ("ceil", 1, 0, "float8"),
-    ("power", 2, 0, "float8"),
-    ("power", 2, 1, "float8"),
-    ("pg_cancel_backend", 1, 0, "int4"),
-    ("pg_terminate_backend", 0, 0, "int4"),
-    ("pg_terminate_backend", 2, 1, "int8"),
+const ARGUMENTS: [(&str, usize, usize, i32); 31] = [
+    ("to_char", 2, 1, pg::TEXT),
+    ("to_timestamp", 1, 0, pg::FLOAT8),
+    ("date_trunc", 0, 1, pg::TIMESTAMPTZ),
+    ("date_bin", 3, 0, pg::INTERVAL),
+    ("date_bin", 3, 1, pg::TIMESTAMPTZ),
+    ("date_bin", 3, 2, pg::TIMESTAMPTZ),
+    ("time_bucket", 0, 0, pg::INTERVAL),
+    ("time_bucket", 0, 1, pg::TIMESTAMPTZ),
+    ("left", 2, 1, pg::INT4),
+    ("right", 2, 1, pg::INT4),
+    ("repeat", 2, 1, pg::INT4),
+    ("lpad", 0, 1, pg::INT4),
+    ("rpad", 0, 1, pg::INT4),
+    ("substr", 0, 1, pg::INT4),
+    ("substr", 0, 2, pg::INT4),
+    ("split_part", 3, 2, pg::INT4),
+    ("round", 2, 1, pg::INT4),
+    ("chr", 1, 0, pg::INT4),
+    ("sqrt", 1, 0, pg::FLOAT8),
+    ("exp", 1, 0, pg::FLOAT8),
+    ("ln", 1, 0, pg::FLOAT8),
+    ("sin", 1, 0, pg::FLOAT8),
+    ("cos", 1, 0, pg::FLOAT8),
+    ("abs", 1, 0, pg::FLOAT8),
+    ("floor", 1, 0, pg::FLOAT8),
+    ("ceil", 1, 0, pg::FLOAT8),
+    ("power", 2, 0, pg::FLOAT8),
+    ("power", 2, 1, pg::FLOAT8),
+    ("pg_cancel_backend", 1, 0, pg::INT4),
+    ("pg_terminate_backend", 0, 0, pg::INT4),
+    ("pg_terminate_backend", 2, 1, pg::INT8),
 ];
 
 /// Functions whose first argument can only be a string.
@@ -129,37 +92,23 @@ pub const COUNTING: [&str; 13] = [
 ];
 
 impl Place {
-    /// Returns PostgreSQL's name of the type.
-    pub fn type_name(self) -> Option<&'static str> {
-        self.0.map(|name| if name == WIDE_INT4 { "int4" } else { name })
+    /// Returns the OID that clients are told for a parameter here, which is read as `form`.
+    pub fn described_oid(self, form: &DataType) -> Option<i32> {
+        let oid = self.0?.abs();
+        let ty = WireType::built_in(oid)?;
+        let is_hidden_by_form = WireType::of_form(&ty.declared_form()?).oid != oid
+            || ty.element().oid == pg::NUMERIC
+            || (oid == pg::INT4 && *form == DataType::Int64);
+        Some(if is_hidden_by_form { oid } else { WireType::of_form(form).oid })
     }
 
     /// Returns what a parameter of the type is read as.
     pub fn arrow(self) -> Option<DataType> {
-        let name = self.0?;
-        let Some(element) = name.strip_prefix('_') else { return scalar(name) };
-        let element = if element == "numeric" { DataType::Float64 } else { scalar(element)? };
-        Some(DataType::new_list(element, true))
+        match self.0? {
+            WIDE_INT4 => Some(DataType::Int64),
+            oid => WireType::built_in(oid)?.declared_form(),
+        }
     }
-}
-
-fn scalar(name: &str) -> Option<DataType> {
-    Some(match name {
-        "bool" => DataType::Boolean,
-        "int2" => DataType::Int16,
-        "int4" => DataType::Int32,
-        "int8" | "oid" | WIDE_INT4 => DataType::Int64,
-        "bytea" => DataType::Binary,
-        "float4" => DataType::Float32,
-        "float8" => DataType::Float64,
-        "numeric" => NUMERIC,
-        "date" => DataType::Date32,
-        "timestamp" => DataType::Timestamp(TimeUnit::Nanosecond, None),
-        "timestamptz" => DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())),
-        "interval" => DataType::Interval(IntervalUnit::MonthDayNano),
-        "text" | "varchar" | "uuid" | "json" | "jsonb" | "time" => DataType::Utf8,
-        _ => return None,
-    })
 }
 
 /// Finds out where each parameter of a statement stands: what it is cast to, which argument of a function it is,
@@ -173,14 +122,14 @@ pub fn places(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<Place> {
 }
 
 struct Places {
-    types: BTreeMap<usize, Option<&'static str>>,
+    types: BTreeMap<usize, Option<i32>>,
     is_postgres_mode: bool,
 }
 
 impl Places {
-    fn note(&mut self, expression: Option<&ast::Expr>, type_name: Option<&'static str>) {
+    fn note(&mut self, expression: Option<&ast::Expr>, type_oid: Option<i32>) {
         let number = match expression {
-            Some(ast::Expr::Nested(inner)) => return self.note(Some(inner), type_name),
+            Some(ast::Expr::Nested(inner)) => return self.note(Some(inner), type_oid),
             Some(ast::Expr::Value(value)) => match &value.value {
                 ast::Value::Placeholder(name) => placeholder(name),
                 _ => None,
@@ -189,12 +138,12 @@ impl Places {
         };
         if let Some(number) = number {
             let known = self.types.entry(number).or_default();
-            *known = known.or(type_name);
+            *known = known.or(type_oid);
         }
     }
 
     /// Notes a parameter in arithmetic with an integer, unless an earlier place may have given it a type.
-    fn arithmetic(&mut self, expr: &ast::Expr, type_name: &'static str) {
+    fn arithmetic(&mut self, expr: &ast::Expr, type_oid: i32) {
         use ast::BinaryOperator::{Divide, Minus, Modulo, Multiply, Plus};
         let ast::Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } =
             expr
@@ -207,7 +156,7 @@ impl Places {
                 && let Some(number) = placeholder(name)
                 && is_int4(other)
             {
-                self.types.entry(number).or_insert(Some(type_name));
+                self.types.entry(number).or_insert(Some(type_oid));
             }
         }
     }
@@ -224,30 +173,30 @@ impl Places {
             && values().any(is_int4)
             && values().all(|value| is_int4(value) || is_untyped(value))
         {
-            values().for_each(|value| self.note(Some(value), Some("int4")));
+            values().for_each(|value| self.note(Some(value), Some(pg::INT4)));
         }
         if name == "generate_series" && values().any(is_of_time) {
-            let types = ["timestamptz", "timestamptz", "interval"];
+            let types = [pg::TIMESTAMPTZ, pg::TIMESTAMPTZ, pg::INTERVAL];
             values().zip(types).for_each(|(value, of)| self.note(Some(value), Some(of)));
         }
         if name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_") {
-            let of_key = if args.len() == 1 { "int8" } else { "int4" };
+            let of_key = if args.len() == 1 { pg::INT8 } else { pg::INT4 };
             values().for_each(|value| self.note(Some(value), Some(of_key)));
         }
         // Released versions let a later cast decide.
         if self.is_postgres_mode && OF_TEXT.contains(&name.as_str()) {
-            self.note(values().next(), Some("text"));
+            self.note(values().next(), Some(pg::TEXT));
         }
         // It also takes integers, so the analyzer decides. Released versions always ask for an interval.
         if name == "time_bucket" && self.is_postgres_mode {
             return;
         }
         let of_name = ARGUMENTS.iter().filter(|(of, ..)| *of == name);
-        for (_, count, at, type_name) in of_name {
+        for (_, count, at, type_oid) in of_name {
             if let Some(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(expr))) = args.get(*at)
                 && (*count == 0 || *count == args.len())
             {
-                self.note(Some(expr), Some(type_name));
+                self.note(Some(expr), Some(*type_oid));
             }
         }
     }
@@ -258,10 +207,10 @@ impl ast::Visitor for Places {
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
         if let Some(ast::LimitClause::LimitOffset { limit, offset, .. }) = &query.limit_clause {
-            self.note(limit.as_ref(), Some("int8"));
-            self.note(offset.as_ref().map(|offset| &offset.value), Some("int8"));
+            self.note(limit.as_ref(), Some(pg::INT8));
+            self.note(offset.as_ref().map(|offset| &offset.value), Some(pg::INT8));
         }
-        self.note(query.fetch.as_ref().and_then(|fetch| fetch.quantity.as_ref()), Some("int8"));
+        self.note(query.fetch.as_ref().and_then(|fetch| fetch.quantity.as_ref()), Some(pg::INT8));
         ControlFlow::Continue(())
     }
 
@@ -270,7 +219,7 @@ impl ast::Visitor for Places {
             if let ast::SelectItem::UnnamedExpr(expr)
             | ast::SelectItem::ExprWithAlias { expr, .. } = item
             {
-                self.arithmetic(expr, "int4");
+                self.arithmetic(expr, pg::INT4);
             }
         }
         ControlFlow::Continue(())
@@ -285,7 +234,9 @@ impl ast::Visitor for Places {
 
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
         match expr {
-            ast::Expr::Cast { expr, data_type, .. } => self.note(Some(expr), type_name(data_type)),
+            ast::Expr::Cast { expr, data_type, array: false, .. } => {
+                self.note(Some(expr), type_oid(data_type))
+            }
             ast::Expr::Function(function) => self.arguments(function),
             ast::Expr::Like { expr, pattern, .. }
             | ast::Expr::BinaryOp {
@@ -293,23 +244,23 @@ impl ast::Visitor for Places {
                 op: ast::BinaryOperator::PGRegexMatch,
                 right: pattern,
             } if self.is_postgres_mode && is_untyped(expr) && is_untyped(pattern) => {
-                self.note(Some(expr), Some("text"));
+                self.note(Some(expr), Some(pg::TEXT));
             }
             // Of two sides that are not known, or one and a literal, a text is made.
             ast::Expr::BinaryOp { left, op: ast::BinaryOperator::StringConcat, right }
                 if is_untyped(left) && is_untyped(right) =>
             {
-                self.note(Some(left), Some("text"));
-                self.note(Some(right), Some("text"));
+                self.note(Some(left), Some(pg::TEXT));
+                self.note(Some(right), Some(pg::TEXT));
             }
             ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Multiply, right }
                 if is_interval(left) || is_interval(right) =>
             {
-                self.note(Some(left), Some("float8"));
-                self.note(Some(right), Some("float8"));
+                self.note(Some(left), Some(pg::FLOAT8));
+                self.note(Some(right), Some(pg::FLOAT8));
             }
             ast::Expr::Case { operand: None, conditions, .. } => {
-                conditions.iter().for_each(|when| self.note(Some(&when.condition), Some("bool")));
+                conditions.iter().for_each(|when| self.note(Some(&when.condition), Some(pg::BOOL)));
             }
             ast::Expr::BinaryOp { .. } => self.arithmetic(expr, WIDE_INT4),
             other => self.note(Some(other), None),
@@ -372,8 +323,8 @@ fn is_untyped(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::Value(value) if matches!(value.value, Placeholder(_) | SingleQuotedString(_)))
 }
 
-/// Returns PostgreSQL's short name of a type that is written so.
-fn type_name(data_type: &ast::DataType) -> Option<&'static str> {
+/// Returns the OID of the type of a cast, if that decides how a parameter is read.
+fn type_oid(data_type: &ast::DataType) -> Option<i32> {
     let short = |data_type: &ast::DataType| {
         let written = data_type.to_string().to_lowercase();
         let bare = written.split('(').next().unwrap_or_default().trim().to_owned();
@@ -381,14 +332,13 @@ fn type_name(data_type: &ast::DataType) -> Option<&'static str> {
         let rest =
             written.rsplit(')').next().filter(|rest| written.contains(')') && !rest.is_empty());
         let whole = format!("{bare}{}", rest.unwrap_or_default());
-        short_name(&whole).to_owned()
+        type_named(short_name(&whole)).filter(|oid| ![pg::BPCHAR, pg::NAME].contains(oid))
     };
-    if let ast::DataType::Array(element) = data_type {
-        let name = format!("_{}", short(element_type(element)?));
-        return ARRAYS.into_iter().find(|known| *known == name);
-    }
-    let name = short(data_type);
-    TYPES.into_iter().find(|known| *known == name)
+    let oid = match data_type {
+        ast::DataType::Array(element) => array_of(short(element_type(element)?)?)?,
+        scalar => short(scalar)?,
+    };
+    Place(Some(oid)).arrow().map(|_| oid)
 }
 
 /// Declares parameters by where they stand, where the client does not say.
@@ -415,6 +365,13 @@ pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatem
     }
 }
 
+/// Returns the types that [`with_types`] may write before the values are known. A cast to a decimal
+/// would round them.
+pub fn without_decimals(declared: &[Option<DataType>]) -> Vec<Option<DataType>> {
+    let is_decimal = |form: &DataType| datafusion::common::utils::base_type(form).is_decimal();
+    declared.iter().map(|form| form.clone().filter(|form| !is_decimal(form))).collect()
+}
+
 /// Casts the parameters within a node to their types.
 pub fn cast_parameters(node: &mut impl SyntaxNode, types: &[Option<DataType>]) {
     let walked = visit_mut(node, &mut Typed { declared: types });
@@ -430,10 +387,10 @@ pub fn cast_selected(query: &mut DfStatement, oids: &[u32]) {
         let ast::Expr::Value(value) = expr else { return None };
         let ast::Value::Placeholder(name) = &value.value else { return None };
         let data_type = match oids.get(placeholder(name)? - 1)?.cast_signed() {
-            pg_type::UUID => ast::DataType::Uuid,
-            pg_type::JSON => ast::DataType::JSON,
-            pg_type::JSONB => ast::DataType::JSONB,
-            pg_type::TIME => ast::DataType::Time(None, ast::TimezoneInfo::None),
+            pg::UUID => ast::DataType::Uuid,
+            pg::JSON => ast::DataType::JSON,
+            pg::JSONB => ast::DataType::JSONB,
+            pg::TIME => ast::DataType::Time(None, ast::TimezoneInfo::None),
             _ => return None,
         };
         Some(cast_to(expr.clone(), data_type))
@@ -498,19 +455,22 @@ mod tests {
     #[test]
     fn places_tell_the_types_that_postgresql_finds() {
         let cases = [
-            ("SELECT $1::int, $2::timestamptz, ($3)::text[]", vec!["int4", "timestamptz", "_text"]),
-            ("SELECT to_timestamp($1) LIMIT $2 OFFSET $3", vec!["float8", "int8", "int8"]),
+            (
+                "SELECT $1::int, $2::timestamptz, ($3)::text[]",
+                vec![pg::INT4, pg::TIMESTAMPTZ, pg::TEXT_ARRAY],
+            ),
+            ("SELECT to_timestamp($1) LIMIT $2 OFFSET $3", vec![pg::FLOAT8, pg::INT8, pg::INT8]),
             (
                 "SELECT $1::numeric(9, 2), $2::timestamp(3) with time zone",
-                vec!["numeric", "timestamptz"],
+                vec![pg::NUMERIC, pg::TIMESTAMPTZ],
             ),
-            ("SELECT lower($1), $2 || 'x', CAST($3 AS uuid)", vec!["", "text", "uuid"]),
+            ("SELECT lower($1), $2 || 'x', CAST($3 AS uuid)", vec![0, pg::TEXT, pg::UUID]),
         ];
         for (text, expected) in cases {
             let Some(Statement::Query(query)) = parse_one(text).unwrap() else { panic!("{text}") };
             let DfStatement::Statement(query) = *query else { panic!("{text}") };
             let found = places(query.as_ref(), false);
-            let found: Vec<&str> = found.iter().map(|place| place.0.unwrap_or_default()).collect();
+            let found: Vec<i32> = found.iter().map(|place| place.0.unwrap_or_default()).collect();
             assert_eq!(found, expected, "{text}");
         }
     }

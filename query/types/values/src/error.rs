@@ -7,7 +7,7 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::SchemaError;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
-use model::{Reason, sqlstate};
+use model::{Reason, TableId, TableSchema, sqlstate};
 
 use crate::types::pg_name;
 
@@ -51,6 +51,10 @@ pub struct Details {
     pub column: Option<String>,
     /// The constraint that is violated.
     pub constraint: Option<String>,
+    /// The id of that table, by which a front end finds its schema.
+    pub table_id: Option<TableId>,
+    /// The function that reports it in PostgreSQL. Drivers decide by it to prepare a statement again.
+    pub routine: Option<&'static str>,
 }
 
 /// Shorthand of a result of a statement.
@@ -123,17 +127,28 @@ impl Error {
 
     /// Names the constraint that is violated.
     #[must_use]
-    pub fn of_constraint(mut self, table: &str, constraint: &str) -> Self {
-        let details = self.details.get_or_insert_default();
-        (details.table, details.constraint) = (Some(table.to_owned()), Some(constraint.to_owned()));
+    pub fn of_constraint(mut self, table: &TableSchema, constraint: &str) -> Self {
+        self.name_table(table).constraint = Some(constraint.to_owned());
         self
     }
 
     /// Names the column that refuses a value.
     #[must_use]
-    pub fn of_column(mut self, table: &str, column: &str) -> Self {
+    pub fn of_column(mut self, table: &TableSchema, column: &str) -> Self {
+        self.name_table(table).column = Some(column.to_owned());
+        self
+    }
+
+    fn name_table(&mut self, table: &TableSchema) -> &mut Details {
         let details = self.details.get_or_insert_default();
-        (details.table, details.column) = (Some(table.to_owned()), Some(column.to_owned()));
+        (details.table, details.table_id) = (Some(table.name.clone()), Some(table.id));
+        details
+    }
+
+    /// Sets [`Details::routine`].
+    #[must_use]
+    pub fn in_routine(mut self, routine: &'static str) -> Self {
+        self.details.get_or_insert_default().routine = Some(routine);
         self
     }
 

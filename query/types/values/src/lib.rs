@@ -7,6 +7,7 @@
 //! | `sql_type`                                         | the one description of a type                    |
 //! | `export`                                           | the rows of PostgreSQL 15's own catalog          |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
+//! | `wire_type`                                        | the types of the protocol, and their formats     |
 //! | `column_types`, `declared`                         | the types that tables store for columns          |
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
@@ -70,4 +71,5 @@ pub mod time_tz;
 pub mod time_zone;
 pub mod token;
 pub mod types;
+pub mod wire_type;
 pub mod zone_rules;

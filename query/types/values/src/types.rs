@@ -45,8 +45,23 @@ pub fn short_name(written: &str) -> &str {
 }
 
 /// What a parameter is declared as that is a numeric without digits of its own: it holds every BIGINT and BIGINT
-/// UNSIGNED. Where it meets no whole number it is read as a double.
+/// UNSIGNED. A value with more digits gets a wider type.
 pub const NUMERIC: DataType = DataType::Decimal128(38, 18);
+
+/// Returns whether a parameter is declared as [`NUMERIC`], or as an array of it.
+pub fn is_declared_numeric(form: &DataType) -> bool {
+    datafusion::common::utils::base_type(form) == NUMERIC
+}
+
+/// Returns the type of a scalar or an array with other elements.
+pub fn with_element_type(form: &DataType, element: DataType) -> DataType {
+    match form {
+        DataType::List(item) => {
+            DataType::new_list(with_element_type(item.data_type(), element), true)
+        }
+        _ => element,
+    }
+}
 
 /// Returns the SQL type that a parameter of an Arrow type is cast to, `None` where it is left to
 /// inference.

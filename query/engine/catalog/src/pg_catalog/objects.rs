@@ -42,8 +42,13 @@ pub fn relation_oid(id: TableId) -> i32 {
     oid(FIRST + 4 * i64::from(id.0))
 }
 
+/// Returns the OID of the type of a table's rows.
+pub fn row_type_oid(id: TableId) -> i32 {
+    relation_oid(id).saturating_add(1)
+}
+
 /// Returns the id of the relation or index that has an OID. The index of a series table's key gives its table.
-pub(crate) fn relation_id(oid: i32) -> TableId {
+pub fn relation_id(oid: i32) -> TableId {
     TableId(u32::try_from((i64::from(oid) - FIRST) / 4).unwrap_or_default())
 }
 

@@ -34,8 +34,14 @@ const SIZE_FACTOR: usize = 10;
 /// Fewer rows make no difference to a plan.
 const SIZE_MIN: usize = 512;
 
-/// The types of a query's parameters, and the columns of its rows.
-pub type Description = (Vec<DataType>, SchemaRef);
+/// What a client is told of a query.
+#[derive(Clone, Debug)]
+pub struct Description {
+    pub parameters: Vec<DataType>,
+    /// The OIDs of the types of parameters that Arrow does not tell.
+    pub oids: Vec<Option<i32>>,
+    pub columns: SchemaRef,
+}
 
 /// An entry, with a clone of the cache's counter.
 type CountedEntry = (CacheEntry, Arc<()>);

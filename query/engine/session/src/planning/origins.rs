@@ -3,46 +3,13 @@
 
 use std::sync::Arc;
 
-use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
-use values::enums;
-use values::pg_type::{self, type_oid, with_modifier, with_origin};
+use values::pg_type::{with_modifier, with_origin};
 use values::sql_type::{SqlType, TypeModifier};
 
 use crate::state::Session;
 use catalog::pg_catalog::objects::relation_oid;
-
-impl Session {
-    /// Returns the OID that clients are told for a column of an enum. The dialect `cnosdb` sends a text.
-    pub fn enum_oid(&self, column: &Field) -> Option<i32> {
-        self.labels_oid(column).filter(|_| !column.data_type().is_nested())
-    }
-
-    /// Returns the OIDs that clients are told for an array, if the form of its elements does not tell them.
-    pub fn array_oids(&self, column: &Field) -> Option<pg_type::ArrayOids> {
-        if !column.data_type().is_nested() {
-            return None;
-        }
-        if let Some(element) = self.labels_oid(column) {
-            return Some(pg_type::ArrayOids { element, array: element + ARRAY_OFFSET });
-        }
-        let exact = SqlType::of_field(column).array_oids();
-        let exact = exact.filter(|_| self.dialect() == model::Dialect::Postgresql);
-        exact.or_else(|| pg_type::ArrayOids::of_array(type_oid(column)))
-    }
-
-    fn labels_oid(&self, column: &Field) -> Option<i32> {
-        let definition = enums::definition_of(column)
-            .filter(|_| self.dialect() == model::Dialect::Postgresql)?;
-        let (catalog, tenant) = (self.catalog(), self.identity().tenant);
-        let own = self.database_of_enum(&[enums::name(definition).to_owned()]);
-        own.iter().chain(catalog.databases(tenant)).find_map(|database| {
-            let found = database.enums.iter().find(|one| enums::definition(one) == definition)?;
-            Some(enum_oid(database.id, found))
-        })
-    }
-}
 
 /// Notes the origins and the type modifiers in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
@@ -56,8 +23,11 @@ pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> S
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-/// Notes the type modifiers alone, which the rows of a result carry. The dialect `cnosdb` tells no others.
+/// Notes the type modifiers alone, which the rows of a result carry. In PostgreSQL mode they carry the origins too.
 pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
+    if session.is_postgres_mode() {
+        return noted(session, plan, schema);
+    }
     let fields =
         schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
             None | Some((_, TypeModifier::None)) => Arc::clone(field),

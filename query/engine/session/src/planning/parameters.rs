@@ -1,27 +1,31 @@
 //! What a query tells before its parameters have values: their types, and its columns.
 
 use analyzer::{Analyzed, Parameters};
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::utils::base_type;
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::table::BoundValues;
 use futures::future::BoxFuture;
+use model::Dialect;
+use runtime::database::plans::Description;
 use runtime::database::threads::leave_connection_thread;
-use sql::parameters::with_types;
+use sql::parameters::{with_types, without_decimals};
 use values::date_style::DateOrder;
 use values::error::Result;
 use values::numeric::arrays::{free_form, is_free};
-use values::types::NUMERIC;
+use values::types::{NUMERIC, is_declared_numeric, with_element_type};
 
 use crate::planning::relations::Relations;
 use crate::planning::{files, origins};
 use crate::state::Session;
 
-/// What a client is told of a query.
-pub struct Described {
-    pub parameters: Vec<DataType>,
-    /// PostgreSQL's names of the types of parameters that Arrow does not tell.
-    pub casts: Vec<Option<&'static str>>,
-    pub columns: SchemaRef,
+/// What becomes of the rows of a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowUse {
+    /// A client gets them, and relies on their types.
+    Sent,
+    /// They are converted to the columns of a table.
+    Stored,
 }
 
 impl Session {
@@ -30,14 +34,23 @@ impl Session {
         &'a self,
         query: &'a DfStatement,
         declared: &'a [Option<DataType>],
-    ) -> BoxFuture<'a, Result<Described>> {
+    ) -> BoxFuture<'a, Result<Description>> {
         Box::pin(async move {
             let mut analyzed = self.analyze_types(query, declared).await?;
-            let casts = analyzed.parameters.iter().map(|found| found.told).collect();
-            let form = |found: &analyzer::Parameter| {
-                found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8)
+            let oid = |found: &analyzer::Parameter| Some(self.wire_type(found.told.as_ref()?).oid);
+            let oids = analyzed.parameters.iter().map(oid).collect();
+            let form = |(at, found): (usize, &analyzer::Parameter)| {
+                let form =
+                    found.form.clone().filter(|form| !form.is_null()).unwrap_or(DataType::Utf8);
+                // A result must show the scale of the parameter, not that of the column beside it.
+                let keeps_scale = base_type(&form).is_decimal()
+                    && found.is_local == Some(false)
+                    && declared.get(at).is_none_or(Option::is_none)
+                    && self.dialect() == Dialect::Postgresql;
+                if keeps_scale { with_element_type(&form, free_form()) } else { form }
             };
-            let parameters: Vec<DataType> = analyzed.parameters.iter().map(form).collect();
+            let parameters: Vec<DataType> =
+                analyzed.parameters.iter().enumerate().map(form).collect();
             let known: Vec<_> = parameters.iter().cloned().map(Some).collect();
             if known != declared
                 && analyzed.parameters.iter().any(|found| found.is_local == Some(false))
@@ -45,9 +58,9 @@ impl Session {
                 // The statement will run with values of these types, at each place of a parameter.
                 analyzed = self.analyze_types(query, &known).await?;
             }
-            Ok(Described {
+            Ok(Description {
                 parameters,
-                casts,
+                oids,
                 columns: origins::noted(self, &analyzed.plan, &analyzed.columns),
             })
         })
@@ -75,39 +88,85 @@ impl Session {
         self.analyze(&self.state()?, query, dialect, types).await
     }
 
-    /// Decides how parameters are read that are declared as numerics: exactly where they meet whole numbers, else
-    /// as doubles. The dialect `postgresql` keeps every digit.
+    /// Decides how parameters are read that are declared as `numeric` or `numeric[]`.
+    ///
+    /// They keep every digit. Only the dialect `cnosdb` reads one as a double: beside a float, and
+    /// where a column of the result would otherwise lose the type that programs rely on.
     pub async fn with_numerics(
         &self,
         query: &DfStatement,
         mut declared: Vec<Option<DataType>>,
+        row_use: RowUse,
     ) -> Vec<Option<DataType>> {
-        let is_numeric = |declared: &Option<DataType>| *declared == Some(NUMERIC);
-        if !declared.iter().any(is_numeric) {
+        if !declared.iter().flatten().any(is_declared_numeric) {
             return declared;
         }
-        if self.dialect() == model::Dialect::Postgresql {
-            declared
-                .iter_mut()
-                .filter(|one| is_numeric(one))
-                .for_each(|one| *one = Some(free_form()));
+        if self.dialect() == Dialect::Postgresql {
+            for form in declared.iter_mut().flatten().filter(|form| is_declared_numeric(form)) {
+                *form = with_element_type(form, free_form());
+            }
             return declared;
         }
-        let open: Vec<_> =
-            declared.iter().map(|one| one.clone().filter(|one| *one != NUMERIC)).collect();
-        let typed = with_types(query.clone(), &open);
-        // What is wrong with the query is told when it is planned for good.
-        let inferred = self.describe(&typed, &open).await;
-        let inferred = inferred.map(|planned| planned.parameters).unwrap_or_default();
-        let is_exact =
-            |found: &DataType| found.is_integer() || matches!(found, DataType::Decimal128(..));
-        for (at, one) in declared.iter_mut().enumerate().filter(|(_, one)| is_numeric(one)) {
-            if inferred.get(at).is_some_and(is_free) {
-                *one = Some(free_form());
-            } else if !inferred.get(at).is_some_and(is_exact) {
-                *one = Some(DataType::Float64);
+        // Without their declarations, the parameters get the types of their places.
+        let open =
+            declared.iter().map(|form| form.clone().filter(|form| !is_declared_numeric(form)));
+        let open: Vec<_> = open.collect();
+        let places =
+            self.try_types(query, &open).await.map(|query| query.parameters).unwrap_or_default();
+        let mut choices = [declared.clone(), declared.clone(), declared.clone()];
+        let mut are_settled = true;
+        for (at, form) in declared.iter().enumerate() {
+            let Some(form) = form.as_ref().filter(|form| is_declared_numeric(form)) else {
+                continue;
+            };
+            let place = places.get(at).cloned().unwrap_or_default();
+            let beside = place.form.as_ref().map_or(DataType::Null, base_type);
+            are_settled &= place.is_local == Some(true) && beside.is_numeric();
+            for (choice, element) in choices.iter_mut().zip(numeric_forms(form, beside)) {
+                choice[at] = Some(with_element_type(form, element));
             }
         }
-        declared
+        let [exact, fixed, released] = choices;
+        if are_settled || exact == released {
+            return exact;
+        }
+        let result_types = |query: Analyzed| {
+            Vec::from_iter(query.columns.fields().iter().map(|column| column.data_type().clone()))
+        };
+        let promised = match row_use {
+            RowUse::Sent => self.try_types(query, &released).await.map(result_types),
+            RowUse::Stored => None,
+        };
+        for choice in [exact, fixed] {
+            let types = self.try_types(query, &choice).await.map(result_types);
+            if types.is_some() && (promised.is_none() || types == promised) {
+                return choice;
+            }
+        }
+        released
+    }
+
+    /// Analyzes a query on trial. Its errors are reported when it is described.
+    fn try_types<'a>(
+        &'a self,
+        query: &DfStatement,
+        types: &'a [Option<DataType>],
+    ) -> BoxFuture<'a, Option<Analyzed>> {
+        let query = with_types(query.clone(), &without_decimals(types));
+        Box::pin(async move { self.analyze_types(&query, types).await.ok() })
+    }
+}
+
+/// Returns the forms that the dialect `cnosdb` tries for a numeric parameter or its elements: the
+/// best one, a fixed one, and the one by which released versions type a result.
+fn numeric_forms(declared: &DataType, beside: DataType) -> [DataType; 3] {
+    use DataType::{Decimal128, Float64, List};
+    match (declared, &beside) {
+        _ if beside.is_floating() => [Float64, Float64, Float64],
+        (List(_), _) if beside.is_numeric() || is_free(&beside) => [free_form(), NUMERIC, Float64],
+        (_, Decimal128(..)) => [beside, NUMERIC, NUMERIC],
+        _ if beside.is_integer() => [NUMERIC, NUMERIC, NUMERIC],
+        _ if is_free(&beside) => [free_form(), free_form(), beside],
+        _ => [free_form(), Float64, Float64],
     }
 }

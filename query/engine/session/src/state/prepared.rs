@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use catalog::pg_catalog::prepared::{CursorText, PreparedText};
-use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use model::TableId;
 use parking_lot::Mutex as SyncMutex;
 use runtime::database::session_memory::Lease;
 use sql::statement::Statement;
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
+use values::wire_type::WireType;
 
 use crate::state::Session;
 use crate::state::cursor::CursorRows;
@@ -97,9 +98,7 @@ impl PreparedStatements {
 
     pub fn prepared(&self, name: &str) -> Result<Arc<Prepared>> {
         let found = self.prepared.lock().get(name).map(|(prepared, _)| Arc::clone(prepared));
-        found.ok_or_else(|| {
-            Error::new("26000", format!("prepared statement \"{name}\" does not exist"))
-        })
+        found.ok_or_else(|| missing_statement(name))
     }
 
     pub fn cursor(&self, name: &str) -> Result<Cursor> {
@@ -175,9 +174,7 @@ impl Session {
         };
         let prepared = Arc::new(prepared);
         kept.insert(name.to_owned(), (Arc::clone(&prepared), lease));
-        let oid = |form: &DataType| values::pg_type::type_oid(&Field::new("", form.clone(), true));
-        let (parameter_oids, prepared_ns) =
-            (prepared.parameters.iter().map(oid).collect(), self.now_ns());
+        let (parameter_oids, prepared_ns) = (prepared.parameter_oids().collect(), self.now_ns());
         self.system
             .prepared
             .insert(name, PreparedText { text, parameter_oids, is_from_sql, prepared_ns });
@@ -211,6 +208,13 @@ impl Session {
     }
 }
 
+/// Makes the error of a name that no prepared statement has.
+pub fn missing_statement(name: &str) -> Error {
+    let message = format!("prepared statement \"{name}\" does not exist");
+    Error::new(model::sqlstate::INVALID_SQL_STATEMENT_NAME, message)
+        .in_routine("FetchPreparedStatement")
+}
+
 /// Makes the error of a name that another prepared statement has.
 pub fn taken(name: &str) -> Error {
     Error::new("42P05", format!("prepared statement \"{name}\" already exists"))
@@ -225,13 +229,20 @@ pub struct Prepared {
     pub source: Option<Arc<PreparedBy>>,
     /// The type of each parameter.
     pub parameters: Vec<DataType>,
-    /// What the statement casts each parameter to, by PostgreSQL's short names, where it does.
-    pub casts: Vec<Option<&'static str>>,
+    /// The OID of each parameter's type, where its physical type does not tell it.
+    pub oids: Vec<Option<i32>>,
     /// The columns of the rows it gives, if it gives rows.
     pub columns: Option<SchemaRef>,
 }
 
 impl Prepared {
+    /// Returns the OIDs of the types of its parameters.
+    pub fn parameter_oids(&self) -> impl Iterator<Item = i32> {
+        self.parameters.iter().enumerate().map(|(at, form)| {
+            self.oids.get(at).copied().flatten().unwrap_or_else(|| WireType::of_form(form).oid)
+        })
+    }
+
     /// Returns whether its text holds no statement.
     pub fn is_empty(&self) -> bool {
         self.statement.is_none() && self.source.is_none()

@@ -20,6 +20,7 @@ use sql::assignments::is_default;
 use sql::ast::{cast_to, quoted};
 use values::declared;
 use values::error::{Error, Result};
+use values::numeric::arrays as numerics;
 use values::types::sql_type;
 pub(crate) use writer::in_column;
 use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
@@ -255,6 +256,7 @@ impl Session {
                 .map(NewRows::all)
                 .ok_or_else(|| Error::internal("a row of defaults has no expressions"));
         };
+        let params = &*with_rounded_numerics(insert, target, params)?;
         let literal = match source.body.as_ref() {
             ast::SetExpr::Values(values) if is_plain(source) => {
                 let rows = values.rows.iter().map(|row| row.content.as_slice());
@@ -284,6 +286,7 @@ impl Session {
                 let is_exact = target.columns[at].exact_type.is_some();
                 let cell = match literal {
                     Literal::Null | Literal::Text(_) | Literal::Number(_) => literal.cell(),
+                    Literal::Printed(_) if takes_printed(&target.columns[at]) => literal.cell(),
                     _ if is_exact => return Ok(None),
                     Literal::Default => {
                         builder.push_default(at)?;
@@ -448,6 +451,8 @@ pub(crate) enum Literal<'a> {
     Default,
     Text(Cow<'a, str>),
     Number(Cow<'a, str>),
+    /// A parameter of any other type, as Arrow prints it.
+    Printed(Cow<'a, str>),
     Bool(bool),
     I64(i64),
     F64(f64),
@@ -463,7 +468,7 @@ impl Literal<'_> {
         match self {
             Self::Null | Self::Default => Cell::Null,
             Self::Text(text) => Cell::Text(text),
-            Self::Number(text) => Cell::Number(text),
+            Self::Number(text) | Self::Printed(text) => Cell::Number(text),
             Self::Bool(value) => Cell::Bool(*value),
             Self::I64(value) => Cell::I64(*value),
             Self::F64(value) => Cell::F64(*value),
@@ -525,8 +530,43 @@ fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
         ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => Literal::Time(*ns),
         ScalarValue::TimestampNanosecond(Some(ns), None) => Literal::Wall(*ns),
         ScalarValue::Date32(Some(days)) => Literal::Date(*days),
-        other => Literal::Number(other.to_string().into()),
+        free if numerics::is_free(&free.data_type()) => {
+            let text =
+                numerics::cast(&free.to_array()?, &datafusion::arrow::datatypes::DataType::Utf8)?;
+            Literal::Number(ScalarValue::try_from_array(&text, 0)?.to_string().into())
+        }
+        number if number.data_type().is_numeric() => Literal::Number(number.to_string().into()),
+        other => Literal::Printed(other.to_string().into()),
     })
+}
+
+/// Returns whether a column reads Arrow's spelling, as JSON does a list and a shape does its bytes.
+fn takes_printed(column: &Column) -> bool {
+    matches!(
+        column.exact_type,
+        None | Some(ColumnType::Json | ColumnType::Jsonb | ColumnType::Extension(_))
+    )
+}
+
+/// Rounds the numeric parameters of `numeric` columns, which refuse a literal of more than ten places.
+fn with_rounded_numerics<'a>(
+    insert: &ast::Insert,
+    target: &Target,
+    params: &'a [ScalarValue],
+) -> Result<Cow<'a, [ScalarValue]>> {
+    let is_numeric = |column: &Column| column.exact_type == Some(ColumnType::Numeric(None));
+    let mut params = Cow::Borrowed(params);
+    if params.is_empty() || !target.columns.iter().any(is_numeric) {
+        return Ok(params);
+    }
+    let form = values::column_types::arrow_type(&ColumnType::Numeric(None));
+    for (value, column) in params.to_mut().iter_mut().zip(parameter_columns(insert, target)) {
+        let sent = value.data_type();
+        if column.is_some_and(is_numeric) && (sent.is_decimal() || numerics::is_free(&sent)) {
+            *value = ScalarValue::try_from_array(&numerics::cast(&value.to_array()?, &form)?, 0)?;
+        }
+    }
+    Ok(params)
 }
 
 /// Returns the columns that parameters standing alone in VALUES are for, by parameter number.

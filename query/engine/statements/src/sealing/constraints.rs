@@ -189,7 +189,7 @@ async fn find_broken(
         let keys = planning::query(session, &keys_query(&rows, table, key)?, &bounds).await?;
         match check_foreign_key(session, table, key, keys).await {
             Err(Error { sqlstate: code @ sqlstate::FOREIGN_KEY_VIOLATION, message, .. }) => {
-                broken.push(Error::new(code, message).of_constraint(&table.name, &key.name));
+                broken.push(Error::new(code, message).of_constraint(table, &key.name));
             }
             checked => checked?,
         }

@@ -69,6 +69,9 @@ pub(super) fn as_by_cast(
 ) -> Result<Option<ArrayRef>> {
     use ColumnType as To;
     let (from, wanted) = (values.data_type(), arrow_type(to));
+    if numerics::is_free(from) && (wanted.is_temporal() || *to == To::Bool) {
+        return as_by_cast(&numerics::cast(values, &DataType::Float64)?, to, zone);
+    }
     Ok(match (from, to) {
         (DataType::Timestamp(..), To::Time | To::Timestamp | To::TimestampTz) => {
             Some(exact_times(values, &wanted, zone)?)
@@ -147,6 +150,9 @@ pub(super) fn native(values: &ArrayRef, form: &DataType, zone: &Zone) -> Result<
         DataType::Timestamp(_, None) => Some(ColumnType::Timestamp),
         DataType::UInt64 if from.is_floating() => return integers(values, &to, zone),
         // The other integers cut a fraction off.
+        _ if form.is_integer() && *form != DataType::UInt64 && numerics::is_free(from) => {
+            Some(ColumnType::F64)
+        }
         _ if form.is_integer() => (*form == DataType::UInt64 || !from.is_numeric())
             .then_some(ColumnType::Numeric(Some((DIGITS_MAX as u8, 0)))),
         _ => return numerics::cast(values, form),

@@ -16,6 +16,7 @@ use model::schema::TIME_ZONE;
 use model::{Column, ColumnKind, TableSchema};
 use values::declared;
 use values::error::{Error, Result};
+use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::parse_zoned_timestamp;
 
 use super::{Clock, assign};
@@ -92,6 +93,12 @@ fn converted_to(
     if array.data_type() == &wanted {
         return Ok(Arc::clone(array));
     }
+    if is_free(array.data_type()) && !wanted.is_numeric() && !wanted.is_string() {
+        return match column.kind {
+            ColumnKind::Time => time_array(&numerics::cast(array, &DataType::Int64)?, clock),
+            _ => Ok(cast(&numerics::cast(array, &DataType::Float64)?, &wanted)?),
+        };
+    }
     let options = CastOptions { safe: false, format_options: FormatOptions::default() };
     if column.kind == ColumnKind::Time && array.data_type().is_integer() {
         let numbers = cast_with_options(array, &DataType::Int64, &options)?;
@@ -117,8 +124,8 @@ fn converted_to(
         let narrow = values::moment::convert(array, &form, &clock.zone)?;
         return converted_to(&narrow, column, wanted, clock, unit_ns);
     }
-    if values::numeric::arrays::is_free(array.data_type()) {
-        return values::numeric::arrays::cast(array, &wanted);
+    if is_free(array.data_type()) {
+        return numerics::cast(array, &wanted);
     }
     if wanted.is_integer() && array.data_type().is_floating() {
         return Ok(cast_with_options(&round_double(array), &wanted, &options)?);

@@ -464,6 +464,13 @@ impl Analyzer<'_> {
             }) {
                 *text = text.text().map_or_else(Typed::null, Typed::quoted);
             }
+            // Each element of a parameter needs only its own digits, which others may exceed.
+            if array.is_parameter()
+                && array.ty.element().form.is_decimal()
+                && array.ty.element().form != element.form
+            {
+                elements = elements.into_iter().map(super::numerics::freed).collect();
+            }
             return Ok(Ok(elements));
         }
         match &array.ty {

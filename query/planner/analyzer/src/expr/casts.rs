@@ -238,14 +238,26 @@ impl Analyzer<'_> {
     }
 
     /// Returns the type of a cast to `numeric` without digits.
-    fn free_numeric(&self, value: &Typed) -> SqlType {
+    fn free_numeric(&mut self, value: &Typed) -> SqlType {
         let (from, usual) = (value.ty.element(), self.usual(pg::NUMERIC));
         match (&value.origin, &from.form) {
             _ if from.is_free() => from,
             (Origin::Number(number), _) if value.is_constant() => {
                 decimal(number).map_or(usual, |own| SqlType::of_form(own.data_type()))
             }
-            (Origin::Parameter(_), _) if !self.is_postgresql() => usual,
+            // Like a literal, a parameter keeps the digits that the usual form lacks.
+            (Origin::Parameter(_), form) if !self.is_postgresql() => {
+                let may_lose_digits = form.is_decimal() && *form != usual.form;
+                self.is_specific |= may_lose_digits;
+                let loses_digits = |number: &ScalarValue| {
+                    let narrowed = number.cast_to(&with_elements(&value.ty, &usual.form));
+                    !narrowed
+                        .and_then(|cast| cast.cast_to(&value.ty.form))
+                        .is_ok_and(|back| back == *number)
+                };
+                let literal = value.expr.as_literal().filter(|_| may_lose_digits);
+                if literal.is_some_and(loses_digits) { from } else { usual }
+            }
             (_, DataType::Decimal128(_, 11..)) => SqlType::of_form(from.form),
             _ if self.is_postgresql() => {
                 let of_element = Typed::new(Expr::default(), from);

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::characters::FITTED;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -42,9 +43,21 @@ impl Analyzer<'_> {
 
     /// Notes that a type is the row of a table. Released versions accept any length there.
     pub(super) fn note_row_type(&self, ty: &SqlType, path: &[String]) {
+        if let Some(row_type) = ty.fields.clone().zip(self.catalog.row_type_oid(path)) {
+            self.row_types.borrow_mut().push(row_type);
+        }
         let columns = self.catalog.columns(path);
         if self.catalog.is_postgres_mode() || columns.iter().any(|one| one.domain.is_some()) {
             self.declared_fields.borrow_mut().add(ty, &columns);
+        }
+    }
+
+    /// Names the table in a column that has the texts of its rows.
+    pub(crate) fn with_row_type(&self, column: Field, ty: &SqlType) -> Field {
+        let Some(fields) = &ty.fields else { return column };
+        match self.row_types.borrow().iter().find(|(known, _)| Arc::ptr_eq(known, fields)) {
+            Some((_, oid)) => values::wire_type::with_row_type(column, *oid),
+            None => column,
         }
     }
 

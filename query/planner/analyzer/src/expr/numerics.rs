@@ -193,11 +193,26 @@ impl Analyzer<'_> {
         if values.iter().all(|value| !matches!(value.ty.base, pg::NUMERIC | typing::RECORD)) {
             return Ok(values);
         }
-        // A free constant must not keep an index from finding a column of another form.
+        let fit_together = |values: &[Typed]| {
+            let all = values.iter().filter_map(|value| digits(&value.ty.element().form));
+            let (whole, scale) =
+                all.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
+            fixed(whole, scale).is_some()
+        };
+        let is_decimal_parameter =
+            |value: &Typed| value.is_parameter() && value.ty.element().form.is_decimal();
+        let may_become_free = self.is_postgresql()
+            || values.iter().any(|value| value.ty.is_free() || is_decimal_parameter(value));
+        let is_too_wide = !fit_together(&values);
+        let has_spare_digits = |value: &Typed| {
+            value.ty.is_free()
+                || (is_too_wide && is_decimal_parameter(value) && !value.ty.is_array())
+        };
+        // The form of a constant must not keep an index from finding a column of another form.
         if values.iter().all(|value| value.is_constant() || !value.ty.is_free()) {
-            for value in values.iter_mut().filter(|value| value.ty.is_free()) {
+            for value in values.iter_mut().filter(|value| has_spare_digits(value)) {
                 self.is_specific = true;
-                if let Some(literal) = value.expr.as_literal()
+                if let Some(literal) = freed(value.clone()).expr.as_literal()
                     && let Some(number) =
                         arrays::read(&literal.to_array()?)?.next().transpose()?.flatten()
                 {
@@ -208,9 +223,7 @@ impl Analyzer<'_> {
         if values.iter().any(|value| matches!(value.ty.base, pg::FLOAT4 | pg::FLOAT8)) {
             return Ok(values.into_iter().map(Self::unfreed).collect());
         }
-        let all = values.iter().filter_map(|value| digits(&value.ty.element().form));
-        let (whole, scale) = all.fold((0, 0), |most, one| (most.0.max(one.0), most.1.max(one.1)));
-        let is_beyond = self.is_postgresql() && fixed(whole, scale).is_none();
+        let is_beyond = may_become_free && !fit_together(&values);
         if !is_beyond && !values.iter().any(|value| has_free(&value.ty.form)) {
             return Ok(values);
         }

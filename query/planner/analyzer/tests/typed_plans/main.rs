@@ -58,7 +58,9 @@ fn written(analyzed: &Analyzed) -> String {
     let mut lines: Vec<String> = analyzed.columns.fields().iter().map(column).collect();
     for (number, parameter) in (1..).zip(&analyzed.parameters) {
         let form = parameter.form.as_ref().map_or("any form".to_owned(), ToString::to_string);
-        let told = parameter.told.map(|name| format!(" {name}")).unwrap_or_default();
+        let told =
+            parameter.told.as_ref().map(values::pg_type::type_oid).map(values::pg_type::name);
+        let told = told.map(|name| format!(" {name}")).unwrap_or_default();
         lines.push(format!("${number}{told} in {form}"));
     }
     // The definition of an enum has control characters between its labels.

@@ -1,0 +1,98 @@
+//! The columns that a client is told, and the checks that a prepared statement still has them.
+
+use std::sync::{Arc, Weak};
+
+use arrow::datatypes::{FieldRef, Schema};
+use model::sqlstate::FEATURE_NOT_SUPPORTED;
+use parking_lot::Mutex;
+use pgwire::api::portal::Format;
+use pgwire::messages::data::{FieldDescription, RowDescription};
+use query::pg_type::{INT4_ARRAY, OID_ARRAY};
+use query::{
+    Catalog, Error, Prepared, PreparedBy, Result, Session, Statement, modifier, origin, type_oid,
+};
+
+/// Drivers prepare a statement again, and may repeat it, after an error of this routine.
+const REVALIDATION_ROUTINE: &str = "RevalidateCachedQuery";
+
+/// Notices that a change of the catalog has given a statement other columns, before it runs.
+#[derive(Debug)]
+pub(crate) struct Revalidation {
+    source: PreparedBy,
+    /// The last catalog in which it had the described columns.
+    catalog: Mutex<Weak<Catalog>>,
+}
+
+impl Revalidation {
+    pub(crate) fn new(source: PreparedBy, catalog: Weak<Catalog>) -> Self {
+        Self { source, catalog: Mutex::new(catalog) }
+    }
+
+    pub(crate) async fn check(&self, session: &Arc<Session>, prepared: &Prepared) -> Result<()> {
+        let (PreparedBy::Protocol { text, declared, oids }, Some(described)) =
+            (&self.source, &prepared.columns)
+        else {
+            return Ok(());
+        };
+        session.database().meta().confirm().await;
+        let catalog = Arc::downgrade(&session.catalog());
+        if self.catalog.lock().ptr_eq(&catalog) {
+            return Ok(());
+        }
+        // Any other fault is reported when the statement runs.
+        if let Ok(Prepared { columns: Some(columns), .. }) =
+            query::prepare(session, text, declared, oids).await
+        {
+            check_types(described, &columns)
+                .map_err(|error| error.in_routine(REVALIDATION_ROUTINE))?;
+            *self.catalog.lock() = catalog;
+        }
+        Ok(())
+    }
+}
+
+/// Refuses rows of other columns than the client was told. A write has taken effect by now, so
+/// drivers are not asked to repeat it.
+pub(crate) fn check_described(prepared: &Prepared, columns: &Schema) -> Result<()> {
+    let Some(described) = &prepared.columns else { return Ok(()) };
+    check_types(described, columns).map_err(|error| match prepared.statement.as_deref() {
+        Some(Statement::Query(_)) => error.in_routine(REVALIDATION_ROUTINE),
+        _ => error,
+    })
+}
+
+/// Tells a client the columns of rows.
+pub(crate) fn row_description(
+    session: &Session,
+    columns: &Schema,
+    format: &Format,
+) -> RowDescription {
+    let describe = |(at, column): (usize, &FieldRef)| {
+        let (ty, (table, position)) =
+            (session.wire_type(column), origin(column).unwrap_or_default());
+        FieldDescription::new(
+            // A zero byte would end the name early on the wire.
+            column.name().replace('\0', ""),
+            table,
+            position,
+            ty.oid.cast_unsigned(),
+            ty.length,
+            modifier(column).unwrap_or(-1),
+            format.is_binary(at).into(),
+        )
+    };
+    RowDescription::new(columns.fields().iter().enumerate().map(describe).collect())
+}
+
+fn check_types(described: &Schema, columns: &Schema) -> Result<()> {
+    // Only the description of a query tells that an array has OIDs.
+    let oid = |column: &FieldRef| match type_oid(column) {
+        OID_ARRAY => INT4_ARRAY,
+        oid => oid,
+    };
+    if described.fields().iter().map(oid).eq(columns.fields().iter().map(oid)) {
+        return Ok(());
+    }
+    let message = "cached plan must not change result type";
+    Err(Error::new(FEATURE_NOT_SUPPORTED, message).hint("prepare the statement again"))
+}
