@@ -1,6 +1,6 @@
-//! `restore-pg-dump`: restores a plain dump of a PostgreSQL or TimescaleDB database.
+//! `restore-pg-dump`: restores a plain dump of a PostgreSQL, TimescaleDB or CnosDB database.
 //!
-//! Such a dump never calls `create_hypertable`. It has chunks as tables, and says what they belong
+//! TimescaleDB's never calls `create_hypertable`. It has chunks as tables, and says what they belong
 //! to only in the rows of TimescaleDB's catalog. So the file is read once before anything is run.
 //!
 //! | module        | holds                                                 |
@@ -61,7 +61,9 @@ pub(crate) async fn restore(
     let dump = &Dump::read(path).map_err(in_file)?;
     let catalog = &Catalog::of(dump, everything).map_err(in_file)?;
     let compressed = &catalog.compressed_chunks(dump).map_err(in_file)?;
-    client.run(SETTINGS).await?;
+    if !dump.is_of_cnosdb {
+        client.run(SETTINGS).await?;
+    }
     let defaulted = BTreeSet::new();
     let mut restore = Restore { client, dump, catalog, compressed, defaulted, warnings_count: 0 };
     restore.run_phase(Phase::Tables).await?;
@@ -107,6 +109,12 @@ impl Restore<'_> {
     async fn run_phase(&mut self, phase: Phase) -> Result<(), String> {
         for statement in self.dump.statements.iter().filter(|one| one.phase == phase) {
             match &statement.table {
+                Some(table) if self.dump.is_of_cnosdb => {
+                    self.client
+                        .run(&statement.text)
+                        .await
+                        .map_err(|error| format!("{table}: {error}"))?;
+                }
                 Some(table) => self.create_table(table).await?,
                 None => self.attempt(&statement.text).await?,
             }

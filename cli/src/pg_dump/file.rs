@@ -19,6 +19,7 @@ pub(super) const PART_BYTES: u64 = 4 << 20;
 const PIECE_BYTES: usize = 64 << 10;
 const LINE_BYTES_MAX: u64 = 256 << 20;
 const FIRST_LINE: &str = "-- PostgreSQL database dump";
+const VERSION_LINE: &str = "-- Dumped from database version ";
 const LAST_LINE: &str = "-- PostgreSQL database dump complete";
 /// Text before the first line, such as pg_dump's warnings, is skipped up to here.
 const PREFACE_BYTES_MAX: u64 = 1 << 20;
@@ -26,6 +27,8 @@ const PREFACE_BYTES_MAX: u64 = 1 << 20;
 #[derive(Default)]
 pub(super) struct Dump {
     path: String,
+    /// Whether it was taken from CnosDB. Then `statements` has the views too, and all run as written.
+    pub(super) is_of_cnosdb: bool,
     /// Without views, privileges and TimescaleDB's own objects.
     pub(super) statements: Vec<Statement>,
     /// The columns and constraints of each table that is no chunk.
@@ -121,6 +124,7 @@ impl Dump {
                 if lines.is(LAST_LINE) {
                     return Ok(());
                 }
+                self.is_of_cnosdb |= line.starts_with(VERSION_LINE) && line.contains("(CnosDB ");
                 if let Some((kind, schema)) = heading(line) {
                     phase = phase_of(kind).filter(|_| !is_internal(schema));
                 }
@@ -146,6 +150,33 @@ impl Dump {
     }
 
     fn add(&mut self, text: String, phase: Option<Phase>) -> Result<(), String> {
+        if text.starts_with("INSERT INTO ") {
+            return Err("rows are written as INSERT; dump without --inserts".to_owned());
+        }
+        let encoding = text.strip_prefix("SET client_encoding = ");
+        if encoding.is_some_and(|name| !["'UTF8';", "'SQL_ASCII';"].contains(&name)) {
+            return Err(not_utf8());
+        }
+        let schema = text.strip_prefix("CREATE SCHEMA ");
+        let text = schema.map(|name| format!("CREATE SCHEMA IF NOT EXISTS {name}")).unwrap_or(text);
+        if !self.is_of_cnosdb {
+            return self.add_of_postgres(text, phase);
+        }
+        // The server tells the kind of a table from the dump's settings, its notes and its order.
+        let is_setting =
+            text.starts_with("SET ") || text.starts_with("SELECT pg_catalog.set_config(");
+        let is_owner = text.starts_with("ALTER ") && find(&text, &[" OWNER TO "]).is_some();
+        if (is_setting || phase.is_some()) && !is_owner && !text.starts_with("COMMENT ON DATABASE ")
+        {
+            let table = Name::after(&text, &["CREATE TABLE "]).map(|(name, _)| name);
+            self.tables.extend(table.clone().map(|name| (name, Vec::new())));
+            let phase = if self.rows.is_empty() { Phase::Tables } else { Phase::Last };
+            self.statements.push(Statement { phase, text, table });
+        }
+        Ok(())
+    }
+
+    fn add_of_postgres(&mut self, text: String, phase: Option<Phase>) -> Result<(), String> {
         let views = ["CREATE VIEW ", "CREATE OR REPLACE VIEW ", "CREATE MATERIALIZED VIEW "];
         if let Some((view, _)) = Name::after(&text, &views) {
             // A view that depends on a key is first dumped as a row of NULLs.
@@ -155,13 +186,6 @@ impl Dump {
         if text.starts_with("CREATE TRIGGER ") && text.contains("_timescaledb_") {
             self.has_internal_trigger = true;
             return Ok(());
-        }
-        if text.starts_with("INSERT INTO ") {
-            return Err("rows are written as INSERT; dump without --inserts".to_owned());
-        }
-        let encoding = text.strip_prefix("SET client_encoding = ");
-        if encoding.is_some_and(|name| !["'UTF8';", "'SQL_ASCII';"].contains(&name)) {
-            return Err(not_utf8());
         }
         let mut table = None;
         if let Some((name, rest)) = Name::after(&text, &["CREATE TABLE ", "CREATE UNLOGGED TABLE "])
@@ -186,9 +210,7 @@ impl Dump {
             let is_of_view = phase == Phase::Keys
                 && indexed.is_some_and(|(name, _)| self.views.contains_key(&name));
             let phase = if is_of_view { Phase::Last } else { phase };
-            let schema = text.strip_prefix("CREATE SCHEMA ");
-            let schema = schema.map(|name| format!("CREATE SCHEMA IF NOT EXISTS {name}"));
-            self.statements.push(Statement { phase, text: schema.unwrap_or(text), table });
+            self.statements.push(Statement { phase, text, table });
         }
         Ok(())
     }

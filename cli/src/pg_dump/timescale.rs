@@ -60,6 +60,8 @@ impl Catalog {
                     .0,
             )
         });
+        // CnosDB lists the extension, but has no such catalog.
+        let schema = schema.filter(|_| !dump.is_of_cnosdb);
         let mut catalog = Self { everything, schema, ..Self::default() };
         let named = |row: &Row| (row.get("id").to_owned(), row.name("schema_name", "table_name"));
         let mut names: BTreeMap<_, _> = rows(dump, "hypertable")?.iter().map(named).collect();

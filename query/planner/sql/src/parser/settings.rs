@@ -34,14 +34,12 @@ pub(super) fn setting(set: ast::Set) -> Parsed<Statement> {
         ast::Expr::Identifier(name) if is_path && name.quote_style.is_some() => {
             quoting::name(&name.value)
         }
-        ast::Expr::Value(value) => match &value.value {
-            ast::Value::SingleQuotedString(text)
-                if is_path && !text.eq_ignore_ascii_case("default") =>
-            {
+        ast::Expr::Value(value) => match value.value.clone().into_string() {
+            Some(text) if is_path && !text.eq_ignore_ascii_case("default") => {
                 format!("'{}'", text.replace('\'', "''"))
             }
-            ast::Value::SingleQuotedString(text) => text.clone(),
-            other => other.to_string(),
+            Some(text) => text,
+            None => value.to_string(),
         },
         ast::Expr::Identifier(ident) => fold(ident),
         // `SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE`.
