@@ -102,7 +102,10 @@ pub fn continuous_clause(catalog: &meta::Catalog, view: &View) -> Option<String>
 
 /// Returns a view in terms of its table, if it takes writes.
 pub fn simple(catalog: &meta::Catalog, view: &View) -> Option<SimpleView> {
-    SimpleView::of(catalog, view, |name| {
-        exported().is_ok_and(|all| all.functions_named(name).iter().any(|one| one.returns_set))
-    })
+    SimpleView::of(catalog, view, returns_set)
+}
+
+/// Returns whether a built-in function of this name returns a set.
+pub fn returns_set(name: &str) -> bool {
+    exported().is_ok_and(|all| all.functions_named(name).iter().any(|one| one.returns_set))
 }

@@ -332,6 +332,7 @@ impl OrdinaryRows {
             };
             if let (Some(locker), Some(changes), None) =
                 (&scans.locker, &scans.changes, &self.temporary)
+                && self.selection == Selection::All
             {
                 let locked = locked();
                 let condition = self.condition(&locked)?;

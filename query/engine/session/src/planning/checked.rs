@@ -18,6 +18,7 @@ use sql::locking::{Waiting, locked_relations, locks_rows, update_lock, whole_row
 use sql::statement::Statement;
 use values::error::Result;
 
+use crate::planning::skip_locked::{claim_waiting, needs_own_tables};
 use crate::planning::unchecked_query;
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading};
@@ -29,30 +30,9 @@ const REPEATABLE_MAX: usize = 10_000;
 struct Locking<'a>(&'a Session);
 
 impl<'a> Locking<'a> {
-    fn begin(session: &'a Session, query: &Statement) -> Option<Self> {
-        let limit = match update_lock(query)? {
-            Waiting::Allowed => session.settings.lock().lock_timeout(),
-            Waiting::Refused => Some(Duration::ZERO),
-        };
-        let owner = Arc::clone(&session.actor.owner);
-        let (catalog, who) = (session.catalog(), session.identity());
-        session.transaction.lock().locker = Some(Locker(Arc::new(move |table, keys| {
-            let owner = Arc::clone(&owner);
-            let may_hold = may_hold_rows(&catalog, who, table);
-            Box::pin(async move {
-                if may_hold {
-                    return owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await;
-                }
-                // It waits for the writers of each row, but no writer waits for it.
-                for key in keys {
-                    let count = owner.rows_count();
-                    owner.lock_rows(&[key], LockMode::Exclusive, limit, false).await?;
-                    owner.unlock_rows_after(count);
-                }
-                Ok(())
-            })
-        })));
-        Some(Self(session))
+    fn begin(session: &'a Session, locker: Locker) -> Self {
+        session.transaction.lock().locker = Some(locker);
+        Self(session)
     }
 }
 
@@ -60,6 +40,32 @@ impl Drop for Locking<'_> {
     fn drop(&mut self) {
         self.0.transaction.lock().locker = None;
     }
+}
+
+/// Returns what locks the rows of a query, if it ends with FOR UPDATE.
+fn locker_of(session: &Session, query: &Statement) -> Option<Locker> {
+    let limit = match update_lock(query)? {
+        Waiting::Allowed => session.settings.lock().lock_timeout(),
+        Waiting::Refused => Some(Duration::ZERO),
+    };
+    let owner = Arc::clone(&session.actor.owner);
+    let (catalog, who) = (session.catalog(), session.identity());
+    Some(Locker(Arc::new(move |table, keys| {
+        let owner = Arc::clone(&owner);
+        let may_hold = may_hold_rows(&catalog, who, table);
+        Box::pin(async move {
+            if may_hold {
+                return owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await;
+            }
+            // It waits for the writers of each row, but no writer waits for it.
+            for key in keys {
+                let count = owner.rows_count();
+                owner.lock_rows(&[key], LockMode::Exclusive, limit, false).await?;
+                owner.unlock_rows_after(count);
+            }
+            Ok(())
+        })
+    })))
 }
 
 /// Returns whether a user's locks on the rows of a table may hold up its writers.
@@ -108,8 +114,27 @@ pub(super) fn query<'a>(
             let _reading = Reading::begin(session).logging_to(log as Arc<dyn ScanObserver>);
             return unchecked_query(session, query, params).await;
         }
+        if let Some(locker) = locker_of(session, query)
+            && let Some(claimed) = Box::pin(claim_waiting(session, query, params, &locker)).await?
+        {
+            match locked_and_noted(session, &claimed, params).await {
+                Err(error) if needs_own_tables(&error) => {}
+                rows => return rows,
+            }
+        }
+        locked_and_noted(session, query, params).await
+    })
+}
+
+fn locked_and_noted<'a>(
+    session: &'a Arc<Session>,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+    Box::pin(async move {
+        let is_strict = session.settings.lock().is_serializable();
         let rows = {
-            let _locking = Locking::begin(session, query);
+            let _locking = locker_of(session, query).map(|locker| Locking::begin(session, locker));
             noted(session, (query, params), is_strict).await?
         };
         // A lock protects all columns: the client may read the others with its next query.

@@ -7,6 +7,7 @@
 //! 3. The statement reads these rows in the place of the table, and its commit depends on them alone.
 //!
 //! As in PostgreSQL, a row that step 2 rejects stays locked.
+//! FOR UPDATE with LIMIT or NOWAIT takes the same steps, but waits or fails in step 1.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
@@ -24,7 +25,7 @@ use futures::future::BoxFuture;
 use model::TableSchema;
 use model::sqlstate;
 use ordinary_tables::key::row_key;
-use ordinary_tables::read::Selection;
+use ordinary_tables::read::{Locker, Selection};
 use ordinary_tables::row::{RowId, stored_rows};
 use runtime::access::{Need, Object};
 use sql::ast::{STORED, cast_to, of_query, select_values};
@@ -60,6 +61,35 @@ pub(super) fn query<'a>(
         let _locks = StatementLocks(session, session.actor.owner.rows_count());
         claim_and_run(session, query, params).await
     })
+}
+
+/// Locks the rows that a query with FOR UPDATE, and LIMIT or NOWAIT, returns. Returns the query over
+/// these rows alone, or `None` if its scans must choose the rows to lock.
+pub(super) async fn claim_waiting(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+    locker: &Locker,
+) -> Result<Option<Statement>> {
+    let Some(query) = SkippingQuery::waiting(statement) else { return Ok(None) };
+    let Ok(claimer) = Claimer::new(session, &query, params) else { return Ok(None) };
+    session.start_row_changes();
+    let claimer = Claimer { locker: Some(locker), ..claimer };
+    let tables = match Box::pin(claimer.claim()).await {
+        Err(error) if needs_own_tables(&error) => return Ok(None),
+        claimed => claimed?,
+    };
+    Ok(query.over(&tables, &|call| {
+        let name = sql::ast::parts(&call.name).unwrap_or_default();
+        !(name.last().is_some_and(|name| catalog::views::returns_set(name))
+            || session.routines_named(&name).iter().any(|(_, routine)| routine.returns_set))
+    }))
+}
+
+/// Returns whether a query may have failed only because its tables were replaced: by a missing
+/// feature, a name or a limit.
+pub(super) fn needs_own_tables(error: &Error) -> bool {
+    ["0A", "42", "54"].iter().any(|class| error.sqlstate.starts_with(class))
 }
 
 /// Outside of a transaction: releases the rows that were locked after the first so many, when it is dropped.
@@ -124,6 +154,8 @@ struct Claimer<'a> {
     query: Cow<'a, SkippingQuery>,
     params: &'a [ScalarValue],
     tables: Vec<(LockedTable, Arc<TableSchema>)>,
+    /// Present if it waits for the rows that others hold, instead of skipping them.
+    locker: Option<&'a Locker>,
 }
 
 impl<'a> Claimer<'a> {
@@ -172,7 +204,7 @@ impl<'a> Claimer<'a> {
             };
             tables.push((locked, table));
         }
-        Ok(Self { session, query, params, tables })
+        Ok(Self { session, query, params, tables, locker: None })
     }
 
     /// Returns the tables that the query reads from now on.
@@ -182,7 +214,8 @@ impl<'a> Claimer<'a> {
         }
         let wanted = self.rows_wanted().await?;
         let (mut tried, mut claimed) = (HashSet::new(), Vec::new());
-        let (mut limit, mut spare, mut locked_count) = (0, SPARE_ROWS, 0);
+        let (mut limit, mut locked_count) = (0, 0);
+        let mut spare = if self.locker.is_some() { 0 } else { SPARE_ROWS };
         while claimed.len() < wanted {
             if limit == READ_ROWS_MAX {
                 return Err(too_many(format!("read more than {READ_ROWS_MAX} rows")));
@@ -214,7 +247,9 @@ impl<'a> Claimer<'a> {
                 break;
             }
             // Rows that step 2 rejects need no more room; a list that was used up does.
-            spare *= if is_used_up { 4 } else { 1 };
+            if is_used_up {
+                spare = spare.max(1) * 4;
+            }
         }
         Ok(self.names(&claimed, Selection::Claimed))
     }
@@ -279,6 +314,10 @@ impl<'a> Claimer<'a> {
                 .ordinary()
                 .ok_or_else(|| Error::internal("only ordinary tables are locked"))?
                 .rows;
+            if let Some(locker) = self.locker {
+                locker.0(table, vec![row_key(table.id, rows, *id)]).await?;
+                continue;
+            }
             let mode = if locked.is_exclusive { LockMode::Exclusive } else { LockMode::Shared };
             let (session, owner) = (self.session, &self.session.actor.owner);
             let count = owner.rows_count();

@@ -15,9 +15,9 @@ use crate::locking::replace_items;
 use crate::parser::fold;
 use crate::partitions::BoundedRows;
 use crate::statement::Statement;
-use crate::visit::{visit, visit_mut};
+use crate::visit::{visit, visit_expressions, visit_mut};
 
-/// A query with SKIP LOCKED.
+/// A query whose rows are locked before it runs: one with SKIP LOCKED, or [a waiting one](Self::waiting).
 #[derive(Clone, Debug, PartialEq)]
 pub struct SkippingQuery {
     query: ast::Query,
@@ -85,6 +85,40 @@ impl SkippingQuery {
         visit(statement, &mut First(Vec::new())).break_value().map(|found| *found)
     }
 
+    /// Returns a statement without SKIP LOCKED that has FOR UPDATE, and NOWAIT or a limit.
+    pub fn waiting(statement: &Statement) -> Option<Self> {
+        let (waiting, query) = (super::update_lock(statement)?, super::tree(statement)?);
+        let is_limited = query.limit_clause.is_some() || query.fetch.is_some();
+        (is_limited || waiting == super::Waiting::Refused)
+            .then(|| Self { query: query.clone(), around: Vec::new() })
+    }
+
+    /// Returns the statement over other tables. Returns `None` if it may need more than their first
+    /// rows: for ties, a window, or a function that returns no rows.
+    pub fn over(
+        &self,
+        tables: &[Replacement],
+        is_scalar: &dyn Fn(&ast::Function) -> bool,
+    ) -> Option<Statement> {
+        let select =
+            self.select().ok().filter(|select| select.qualify.is_none() && !self.keeps_ties())?;
+        let check = |part: &Expr| match part {
+            Expr::Function(call) if call.over.is_some() || !is_scalar(call) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        };
+        visit_expressions(&select.projection, check).continue_value()?;
+        if let Some(ast::OrderByKind::Expressions(keys)) =
+            self.query.order_by.as_ref().map(|by| &by.kind)
+        {
+            keys.iter().try_for_each(|key| visit_expressions(&key.expr, check)).continue_value()?;
+        }
+        let mut query = Box::new(self.query.clone());
+        replace_tables(&mut query, tables);
+        Some(of_query(query))
+    }
+
     /// Returns whether it is a subquery of a statement, and not all of it.
     pub fn is_within(&self, statement: &ast::Query) -> bool {
         self.query != *statement
@@ -120,7 +154,11 @@ impl SkippingQuery {
         self.select()?.from.iter().for_each(|from| add_relations(from, &mut relations));
         let alias_of = |relation: &TableFactor| name_of(relation).as_ref().map(fold);
         let mut locks = Vec::new();
-        for lock in self.query.locks.iter().filter(|lock| skips(lock)) {
+        let waits = !self.query.locks.iter().any(skips);
+        let is_taken = |lock: &&ast::LockClause| {
+            skips(lock) || (waits && lock.lock_type == ast::LockType::Update)
+        };
+        for lock in self.query.locks.iter().filter(is_taken) {
             let of = lock.of.as_ref().map(parts).transpose()?.and_then(|mut name| name.pop());
             if let Some(name) = &of
                 && relations.iter().all(|(relation, _)| alias_of(relation) != of)
