@@ -101,7 +101,10 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
         let Ok(session) = Session::of_administrator(runtime, index.database) else { continue };
         let name = [session.database_name(), index.name];
         let (tenant, shown) = (session.tenant_name(), name.join("."));
-        let rebuilt = rebuild(&session, &name).await;
+        let rebuilt = match take_settings_of_writers(&session, index.database, index.id).await {
+            Ok(()) => rebuild(&session, &name).await,
+            Err(error) => Err(error),
+        };
         if let Some(notice) = session.take_notices().pop().filter(|_| rebuilt.is_ok()) {
             tracing::warn!(tenant, index = shown, "{}", notice.message);
             problems.push(notice.message);
@@ -132,6 +135,30 @@ async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Ve
         problems.push(problem);
     }
     problems
+}
+
+/// Gives a session the settings of an index's entries, unless the index stores them.
+async fn take_settings_of_writers(
+    session: &Arc<Session>,
+    database: DatabaseId,
+    id: TableId,
+) -> Result<()> {
+    let catalog = session.catalog();
+    let found = catalog.relations(database).find_map(|table| {
+        let index = table.ordinary()?.indexes.iter().find(|index| index.id == id)?;
+        index.key_rules.is_none().then_some((table, index))
+    });
+    let Some((table, index)) = found else { return Ok(()) };
+    let settings = session::write::ordinary::settings_of_entries(session, table, index).await?;
+    let settings = settings.ok_or_else(|| {
+        Error::new(
+            sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "no single DateStyle gives all of them",
+        )
+    })?;
+    // The session ends with the rebuild, so its own settings are not restored.
+    drop(session.settings.lock().impose(&settings));
+    Ok(())
 }
 
 /// Rebuilds an index. Returns the first key that rows share, if it is unique and there is one.

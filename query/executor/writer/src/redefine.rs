@@ -4,6 +4,7 @@
 //! The fence refuses writers with the old definition. So no concurrent write is lost, or missing
 //! from a new index.
 
+mod key_settings;
 pub(super) mod pause;
 pub(super) mod refill;
 

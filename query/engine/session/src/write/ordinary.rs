@@ -337,6 +337,16 @@ pub fn redefine<'a>(session: &'a Arc<Session>, step: &'a mut Step) -> BoxFuture<
     })
 }
 
+/// Does [`Context::settings_of_entries`].
+pub async fn settings_of_entries(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    index: &model::ordinary::Index,
+) -> Result<Option<KeySettings>> {
+    let writing = Writing::of(session);
+    writing.context_over(&writing.series).settings_of_entries(table, index).await
+}
+
 /// Runs the BEFORE or the AFTER triggers of TRUNCATE.
 pub async fn fire_for_truncate(
     session: &Arc<Session>,

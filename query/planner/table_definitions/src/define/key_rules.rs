@@ -60,9 +60,11 @@ impl Draft<'_> {
                 && cause != ReindexCause::Statement
                 && index.expressions().any(|text| may_follow_settings(&old, text))
             {
+                let KeySettings { time_zone, date_order, interval_style } = self.scope.settings;
+                let zone = if time_zone == model::schema::TIME_ZONE { "UTC" } else { time_zone };
                 self.notice(format!(
-                    "index \"{}\" now computes its keys in UTC and with the default styles. If its writers use another \
-                     zone or DateStyle, create it again in such a session",
+                    "index \"{}\" now computes its keys in {zone}, with DateStyle {date_order} and IntervalStyle \
+                     {interval_style}. If its writers use other settings, create it again in such a session",
                     index.name
                 ));
             }
