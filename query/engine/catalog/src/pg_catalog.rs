@@ -108,6 +108,9 @@ pub trait ShownSettings: Debug + Send + Sync {
     /// Returns whether the client is `pg_dump`, which turns `synchronize_seqscans` off.
     fn is_dumping(&self) -> bool;
 
+    /// Returns whether the session serves an HTTP request with `read_only` or `isolated`.
+    fn refuses_effects(&self) -> bool;
+
     /// Returns the zone that instants are read and written in.
     fn zone(&self) -> Zone;
 }

@@ -139,6 +139,11 @@ fn key(name: &str) -> Result<(Cow<'static, str>, Option<Definition>)> {
 }
 
 impl ShownSettings for Mutex<Settings> {
+    fn refuses_effects(&self) -> bool {
+        let settings = self.lock();
+        settings.stays_read_only || settings.is_isolated
+    }
+
     fn is_dumping(&self) -> bool {
         self.lock().changed.get("synchronize_seqscans").is_some_and(|value| value == "off")
     }

@@ -171,6 +171,12 @@ impl ScalarUDFImpl for Function {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let session = args.config_options.extensions.get::<SessionContext>();
         let session = session.ok_or_else(|| Error::internal("a query knows its session"))?;
+        if self.lookup.has_effect && session.names.system.settings.refuses_effects() {
+            let message =
+                format!("a read-only or isolated request cannot call {}", self.lookup.name);
+            let error = Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message);
+            return Err(error.hint("run it as a query of your own").into());
+        }
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let count = arrays.first().map_or(1, |array| array.len());
         let mut answers = StringBuilder::new();
