@@ -3,6 +3,7 @@
 //! Names give whole objects, and all overloads of a function. Columns, keys and the chosen overload
 //! need the analyzer, which `session::planning::uses` adds.
 
+pub mod bodies;
 pub mod names;
 
 use std::cell::RefCell;

@@ -183,6 +183,12 @@ impl Session {
         let Some((database, (_, name))) = found.filter(|_| !changes.is_empty()) else {
             return Ok(all);
         };
+        if let Some(SourceChange::Rename(to)) = changes.first().filter(|_| !id.is_temporary()) {
+            all.commands = uses::bodies::rewrite(&catalog, database.tenant, &|kind, path| {
+                uses::bodies::names_only(&catalog, &Used::whole(id), kind, path)
+                    .then(|| vec![database.name.clone(), (*to).to_owned()])
+            });
+        }
         for dependent in uses::dependents(&catalog, database.tenant, &Used::whole(id)) {
             if let Some(SourceChange::Rename(to)) = changes.first() {
                 all.rename_in(self, dependent, id, to)?;

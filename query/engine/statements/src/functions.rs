@@ -393,9 +393,20 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
             Box::pin(crate::ddl::names::rename_function(session, function, name)).await
         }
         RoutineStatement::Owner(function) => define::find(session, function).map(drop),
-        RoutineStatement::Create { name, routine, may_replace, noted_jobs, dotted_names } => {
+        RoutineStatement::Create {
+            name,
+            routine,
+            may_replace,
+            has_return_body,
+            noted_jobs,
+            dotted_names,
+        } => {
             define::check_namesakes(session, name, routine, dotted_names)?;
-            Box::pin(create_function(session, name, routine, *may_replace)).await?;
+            let mut routine = routine.clone();
+            if *has_return_body && session.is_postgres_mode() {
+                routine.body = session::planning::binding::bind_body(session, &routine.body)?;
+            }
+            Box::pin(create_function(session, name, &routine, *may_replace)).await?;
             let Some(note) = noted_jobs else { return Ok(()) };
             Box::pin(crate::timescale::dump::restore(session, name, note)).await
         }

@@ -32,6 +32,45 @@ pub fn bind_names(session: &Session, query: &mut ast::Query) -> Result<()> {
     })
 }
 
+/// Qualifies all names in the RETURN body of a function, and marks it for [`catalog::uses::bodies`].
+/// A name that cannot be bound gets a warning instead of an error, because 0.4.0 accepts it.
+///
+/// # Errors
+/// 42601 if the body is no query.
+pub fn bind_body(session: &Session, body: &str) -> Result<String> {
+    let mut query = catalog::uses::names::query_of(&meta::TextForm::Query, body)?;
+    let warn = |name: &ast::ObjectName| {
+        session.warn_once(format!(
+            "{name} is looked up at each call of the function: name its schema"
+        ));
+    };
+    let has_names = std::cell::Cell::new(false);
+    sql::relations::each_table(&mut query, |path, factor| {
+        has_names.set(true);
+        if let ([bare], ast::TableFactor::Table { name, .. }) = (path, factor) {
+            let schemas = [session.locate(path)?.0, sql::parser::PG_CATALOG.to_owned()];
+            match schemas.iter().find(|schema| session.has_relation(schema, bare)) {
+                Some(schema) => *name = vec![quoted(schema), quoted(bare)].into(),
+                None => warn(name),
+            }
+        }
+        Ok(())
+    })?;
+    each_name(&mut query, &|name| {
+        has_names.set(true);
+        match name {
+            Name::Function(name) => bind_function(session, name).unwrap_or_else(|_| warn(name)),
+            Name::Type(name) => bind_type(session, name, |_| true),
+            Name::Relation(text) => bind_relation(session, text),
+        }
+        Ok(())
+    })?;
+    if !has_names.get() {
+        return Ok(body.to_owned());
+    }
+    Ok(sql::dialect_marks::marked(&sql::written::written(&query)?, model::Dialect::Postgresql))
+}
+
 /// Qualifies only the users' functions, domains and composite types, as [`bind_names`] does.
 pub fn bind_functions(session: &Session, node: &mut impl SyntaxNode) -> Result<()> {
     each_name(node, &|name| match name {

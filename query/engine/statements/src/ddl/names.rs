@@ -44,6 +44,9 @@ pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> 
         Command::Uses(UsesCommand::Expect(objects, known)),
     ];
     commands.extend(jobs::follow_name(&catalog, &database, new));
+    commands.extend(uses::bodies::rewrite(&catalog, database.tenant, &|_, path| {
+        in_database(path, old, new)
+    }));
     // All of them: a view may wait for a table of the database, or call its `promql()`.
     for dependent in catalog.definitions(database.tenant) {
         commands.extend(uses::rewrite(&catalog, dependent, &|one| {
@@ -138,6 +141,13 @@ impl Followers {
         Ok(Self { before, objects, bindings })
     }
 
+    fn rewrite_bodies(&self, session: &Session, schema: &str, name: Option<&str>) -> Vec<Command> {
+        uses::bodies::rewrite(&session.catalog(), session.identity().tenant, &|kind, path| {
+            let new = vec![schema.to_owned(), name.unwrap_or(path.last()?).to_owned()];
+            uses::bodies::names_only(&self.before, &self.objects, kind, path).then_some(new)
+        })
+    }
+
     /// Rewrites them once the objects are in `schema`, with a new `name` if one is given.
     pub(super) async fn follow(
         self,
@@ -145,7 +155,8 @@ impl Followers {
         schema: &str,
         name: Option<&str>,
     ) -> Result<()> {
-        let (catalog, mut commands) = (session.catalog(), Vec::new());
+        let catalog = session.catalog();
+        let mut commands = self.rewrite_bodies(session, schema, name);
         let tenant = catalog.tenant_by_id(session.identity().tenant);
         let successor = |old| match (old, tenant) {
             (Dependent::Relation(id), Some(tenant)) => Dependent::Relation(tenant.successor(id)),

@@ -81,13 +81,13 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
         ("create", _) => {
             let (name, start) = (object_name(p)?, p.index());
+            let noted_jobs = noted_jobs(p);
+            let (routine, has_return_body) =
+                function(p, name.last().cloned().unwrap_or_default(), object == "procedure")?;
             RoutineStatement::Create {
-                noted_jobs: noted_jobs(p),
-                routine: function(
-                    p,
-                    name.last().cloned().unwrap_or_default(),
-                    object == "procedure",
-                )?,
+                noted_jobs,
+                routine,
+                has_return_body,
                 dotted_names: dotted_names_since(p, start),
                 name,
                 may_replace,
@@ -296,10 +296,11 @@ fn arguments(p: &mut Parser<'_>) -> Parsed<(Vec<Argument>, bool)> {
     Ok((all, variadic.is_some()))
 }
 
-fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<Routine> {
+/// Reads a new function, and whether its body follows RETURN.
+fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<(Routine, bool)> {
     let ((mut arguments, is_variadic), mut options) = (arguments(p)?, Vec::new());
     let (mut returns, mut returns_set) = (is_procedure.then(|| VOID.to_owned()), false);
-    let (mut written_in, mut body) = (None, None);
+    let (mut written_in, mut body, mut has_return_body) = (None, None, false);
     while !word(p, 0).is_empty() {
         if let Some(option) = option(p)? {
             options.push(option);
@@ -320,7 +321,7 @@ fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<Rout
         } else if take(p, "AS") {
             body = Some(string(p)?);
         } else if take(p, "RETURN") {
-            written_in = Some(Language::Sql);
+            (written_in, has_return_body) = (Some(Language::Sql), true);
             body = Some(format!("SELECT {}", written_expression(&p.parse_expr()?)?));
         } else {
             let what = format!("{} {} in CREATE FUNCTION", word(p, 0), word(p, 1));
@@ -353,7 +354,7 @@ fn function(p: &mut Parser<'_>, name: String, is_procedure: bool) -> Parsed<Rout
         comment: None,
     };
     options.iter().for_each(|option| option.apply(&mut routine));
-    Ok(routine)
+    Ok((routine, has_return_body))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

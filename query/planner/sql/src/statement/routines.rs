@@ -55,6 +55,8 @@ pub enum RoutineStatement {
         name: Vec<String>,
         routine: Routine,
         may_replace: bool,
+        /// Whether its body follows RETURN, instead of being a string.
+        has_return_body: bool,
         /// What a dump says of the jobs that run it.
         noted_jobs: Option<String>,
         /// Each `schema.name` in it, because the types of `routine` have lost their schemas.
