@@ -1,1 +1,13 @@
 //! Privileges, dumps and the history of views: the scripts of `tests/privileges`.
+
+use crate::clients::unittest;
+
+#[test]
+fn roles_views_dumps_and_row_locks_keep_their_guards() {
+    unittest("privileges/guarded_objects.py", &[]);
+}
+
+#[test]
+fn programs_of_an_earlier_release_go_on_with_its_views_and_indexes() {
+    unittest("privileges/earlier_programs.py", &[]);
+}
