@@ -180,7 +180,7 @@ def a_long_chain_of_words_is_read_once(db):
 def only_citext_itself_takes_the_type_of_its_place(db):
     db.execute('PREPARE folded (public."citext") AS SELECT $1 = \'a\'::citext')
     assert db.execute("EXECUTE folded ('A')").fetchone() == (True,)
-    assert refusal(db, "PREPARE other (no_citext) AS SELECT $1") == "0A000"
+    assert refusal(db, "PREPARE other (no_citext) AS SELECT $1") == "42704"
 
 
 def a_headline_has_bounded_memory(db):

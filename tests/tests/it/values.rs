@@ -1,1 +1,18 @@
 //! Values keep their digits and types on every way in and out: the scripts of `tests/values`.
+
+use crate::clients::unittest;
+
+#[test]
+fn extreme_values_survive_every_route_of_the_default_tenant() {
+    unittest("values/value_routes.py", &["Series", "Ordinary", "Temporary"]);
+}
+
+#[test]
+fn extreme_values_survive_every_route_of_postgres_mode() {
+    unittest("values/value_routes.py", &["OrdinaryInMode"]);
+}
+
+#[test]
+fn parameters_portals_and_errors_are_those_of_postgresql() {
+    unittest("values/wire_protocol.py", &[]);
+}

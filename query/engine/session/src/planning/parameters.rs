@@ -14,6 +14,7 @@ use values::date_style::DateOrder;
 use values::error::Result;
 use values::numeric::arrays::{free_form, is_free};
 use values::types::{NUMERIC, is_declared_numeric, with_element_type};
+use values::wire_type::WireType;
 
 use crate::planning::relations::Relations;
 use crate::planning::{files, origins};
@@ -130,15 +131,22 @@ impl Session {
         if are_settled || exact == released {
             return exact;
         }
-        let result_types = |query: Analyzed| {
-            Vec::from_iter(query.columns.fields().iter().map(|column| column.data_type().clone()))
+        // The client is told the types of the undeclared parameters, and of the columns it gets.
+        let described_types = |query: Analyzed| {
+            let parameters = query.parameters.iter().enumerate();
+            let undeclared =
+                parameters.filter(|(at, _)| declared.get(*at).is_none_or(Option::is_none));
+            let types =
+                undeclared.map(|(_, parameter)| parameter.form.as_ref().map(WireType::of_form));
+            let columns = query.columns.fields().iter().filter(|_| row_use == RowUse::Sent);
+            (
+                Vec::from_iter(types),
+                Vec::from_iter(columns.map(|column| column.data_type().clone())),
+            )
         };
-        let promised = match row_use {
-            RowUse::Sent => self.try_types(query, &released).await.map(result_types),
-            RowUse::Stored => None,
-        };
+        let promised = self.try_types(query, &released).await.map(described_types);
         for choice in [exact, fixed] {
-            let types = self.try_types(query, &choice).await.map(result_types);
+            let types = self.try_types(query, &choice).await.map(described_types);
             if types.is_some() && (promised.is_none() || types == promised) {
                 return choice;
             }

@@ -548,22 +548,28 @@ fn takes_printed(column: &Column) -> bool {
     )
 }
 
-/// Rounds the numeric parameters of `numeric` columns, which refuse a literal of more than ten places.
+/// Rounds the numeric parameters of the columns that refuse a literal with too many places.
 fn with_rounded_numerics<'a>(
     insert: &ast::Insert,
     target: &Target,
     params: &'a [ScalarValue],
 ) -> Result<Cow<'a, [ScalarValue]>> {
-    let is_numeric = |column: &Column| column.exact_type == Some(ColumnType::Numeric(None));
+    let is_numeric = |column: &Column| match &column.exact_type {
+        Some(exact) => *exact == ColumnType::Numeric(None),
+        None => column.kind == model::ColumnKind::Field(model::ValueType::U64),
+    };
+    let has_places = |value: &ScalarValue| {
+        value.data_type().is_decimal() || numerics::is_free(&value.data_type())
+    };
     let mut params = Cow::Borrowed(params);
-    if params.is_empty() || !target.columns.iter().any(is_numeric) {
+    if !target.columns.iter().any(is_numeric) || !params.iter().any(has_places) {
         return Ok(params);
     }
-    let form = values::column_types::arrow_type(&ColumnType::Numeric(None));
     for (value, column) in params.to_mut().iter_mut().zip(parameter_columns(insert, target)) {
-        let sent = value.data_type();
-        if column.is_some_and(is_numeric) && (sent.is_decimal() || numerics::is_free(&sent)) {
-            *value = ScalarValue::try_from_array(&numerics::cast(&value.to_array()?, &form)?, 0)?;
+        if let Some(column) = column.filter(|column| is_numeric(column) && has_places(value)) {
+            let exact = numerics::cast(&value.to_array()?, &numerics::free_form())?;
+            let rounded = numerics::cast(&exact, declared::field(column).data_type())?;
+            *value = ScalarValue::try_from_array(&rounded, 0)?;
         }
     }
     Ok(params)

@@ -108,6 +108,14 @@ impl Analyzer<'_> {
                 Ok(decimal(number).map_or(value, Typed::literal))
             }
             _ if value.ty.is_unknown() => self.convert(value, beside),
+            // An array of `char` arrives as one of texts, with its padding.
+            (Origin::Parameter(_), _)
+                if self.is_postgresql()
+                    && matches!(beside.detail, typing::Detail::Width(_))
+                    && value.ty.oid() == pg::TEXT_ARRAY =>
+            {
+                self.each_element(value, &|own, element| own.trimmed(element))
+            }
             // Drivers declare their strings as text.
             _ if beside.oid() == pg::UUID
                 && value.is_constant()
