@@ -47,14 +47,14 @@ def postgres():
 
 
 @functools.cache
-def receiver():
-    return STACK.enter_context(node.started(sys.argv[1]))
+def receiver(settings):
+    return STACK.enter_context(node.started(sys.argv[1], settings))
 
 
 @functools.cache
 def server(settings, tenant, node_count):
     cluster = STACK.enter_context(clusters.Cluster(sys.argv[1]))
-    url = receiver().http.replace("http", "cnosdb")
+    url = receiver(settings).http.replace("http", "cnosdb") + f"?tenant={tenant}"
     settings += f'[connections.cloud]\nurl = "{url}"\ntenants = ["{tenant}"]\n'
     for _ in range(node_count):
         member = clusters.Node(cluster, "meta,data,query", "")
@@ -306,7 +306,7 @@ class AllRoutes(SqlRoutes):
         self.db.execute("; ".join(f"DROP TABLE defaults{row}" for row in range(ROWS)))
 
     def test_subscribers_get_them_as_copies_and_as_changes(self):
-        schema, cloud = f"{self.schema}_feed", self.enterContext(receiver().connect())
+        schema, cloud = f"{self.schema}_feed", self.enterContext(receiver(self.settings).connect(dbname=self.tenant))
         for db in self.db, self.pg, cloud:
             db.execute(f"CREATE SCHEMA {schema}")
         self.pg.execute(f"CREATE TABLE {schema}.t ({self.definition()})")
