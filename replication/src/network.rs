@@ -402,7 +402,12 @@ impl<M: Members> RaftService<M> {
                 let source = (NodeId(node), source);
                 let _patient = Patient::new(group);
                 let pieces = Pieces { network: self.network.clone(), source };
-                group.files()?.fetch(&image, pieces).await.map_err(|error| stopped(&error))?;
+                // A leader that opens with an empty log offers its image to find out what others
+                // have. openraft ignores an image that is applied already, so its files are not needed.
+                let applied = group.raft.metrics().borrow().last_applied;
+                if meta.last_log_id > applied {
+                    group.files()?.fetch(&image, pieces).await.map_err(|error| stopped(&error))?;
+                }
                 let snapshot = Snapshot { meta, snapshot: Box::new(data) };
                 let installed = group.raft.install_full_snapshot(vote, snapshot).await;
                 Reply::Image { vote: installed.map_err(|error| stopped(&error))?.vote }
