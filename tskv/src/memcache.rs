@@ -1,7 +1,7 @@
 //! Rows not yet in a file, and the deletes that came with them: per table a list of sorted runs,
 //! oldest first. Runs never change, so a reader pins them by sharing the lists.
 //!
-//! Invariant: runs are merged only with neighbours between which no delete of the table arrived.
+//! Invariant: runs are merged only with neighbours, and only once the deletes between them are applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,18 @@ use rowstore::Memtable;
 use runs::{Columns, Place, Run, merge};
 
 use crate::decoded::FileMark;
-use crate::tombstone::{Masks, Tombstone};
+use crate::reader::survivors;
+use crate::tombstone::{Deleted, Masks, Tombstone};
 
 /// Runs below this many rows are merged with their neighbours.
 pub(crate) const SMALL_RUN_ROWS: usize = 4_096;
 /// As many small runs of one size are merged at once: each row is copied once per power of it.
 const MERGE_FACTOR: usize = 8;
+/// After so many deletes of a table, its newest runs and tombstones are consolidated.
+const LOOSE_DELETES_MAX: usize = 8;
+/// A consolidation copies no larger run, and no tombstone with more keys.
+const CONSOLIDATED_RUN_BYTES_MAX: usize = 512 << 10;
+const CONSOLIDATED_KEYS_MAX: usize = 16_384;
 
 /// A run that has rows.
 #[derive(Clone, Debug)]
@@ -56,6 +62,8 @@ impl MemoryRun {
 pub(crate) struct TableRows {
     pub(crate) runs: Vec<MemoryRun>,
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
+    /// The deletes since the last consolidation.
+    loose_deletes_count: usize,
 }
 
 /// The rows of all tables. A writer copies what a snapshot still shares.
@@ -92,6 +100,10 @@ impl Memcache {
         let bytes = tombstone.bytes();
         let rows = self.table_mut(tombstone.table);
         rows.tombstones.push((order, tombstone));
+        rows.loose_deletes_count += 1;
+        if rows.loose_deletes_count == LOOSE_DELETES_MAX {
+            rows.consolidate(order);
+        }
         self.bytes += bytes;
     }
 
@@ -158,6 +170,53 @@ impl TableRows {
     pub(crate) fn masks(&self, order: u64) -> Masks {
         let newer = self.tombstones.iter().filter(|(arrived, _)| *arrived > order);
         newer.map(|(_, one)| Arc::clone(one)).collect()
+    }
+
+    /// Turns the newest small runs and the deletes among them into one tombstone and one run after
+    /// it, because a scan tests each tombstone against each older run. `order` is the last arrival.
+    fn consolidate(&mut self, order: u64) {
+        self.loose_deletes_count = 0;
+        // Everything up to the last large run or the last fill stays as it is.
+        let is_large =
+            |run: &Run| run.rows() >= SMALL_RUN_ROWS || run.bytes() > CONSOLIDATED_RUN_BYTES_MAX;
+        let last_large = self.runs.iter().rfind(|memory| is_large(&memory.run));
+        let last_fill = self.tombstones.iter().rfind(|(_, tombstone)| tombstone.fill().is_some());
+        let barrier = last_large.map_or(0, |memory| memory.order);
+        let barrier = barrier.max(last_fill.map_or(0, |(arrived, _)| *arrived));
+
+        // The later runs lose their deleted rows. With the newest order, no tombstone masks the rest.
+        let small =
+            self.runs.split_off(self.runs.partition_point(|memory| memory.order <= barrier));
+        let live: Vec<Arc<Run>> = small
+            .into_iter()
+            .map(|memory| {
+                survivors(&memory.run, &self.masks(memory.order)).map_or(memory.run, Arc::new)
+            })
+            .filter(|run| run.rows() > 0)
+            .collect();
+        if !live.is_empty() {
+            let live: Vec<&Run> = live.iter().map(AsRef::as_ref).collect();
+            self.runs.push(MemoryRun::new(order, merge(&live, &Columns::All)));
+        }
+
+        // Now the later tombstones all mask the same sources, so their keys can share one list.
+        let first = self.tombstones.partition_point(|(arrived, _)| *arrived <= barrier);
+        let (mut keys, mut newest) = (Vec::new(), None);
+        for (arrived, tombstone) in self.tombstones.split_off(first) {
+            if let Some(more) = tombstone.keys(CONSOLIDATED_KEYS_MAX) {
+                keys.extend(more);
+                newest = Some((tombstone.index, tombstone.table));
+            } else {
+                self.tombstones.push((arrived, tombstone));
+            }
+        }
+        if let Some((index, table)) = newest {
+            // The stable sort merges lists that are sorted already.
+            keys.sort();
+            keys.dedup();
+            let united = Tombstone { index, table, rows: Deleted::Rows(keys) };
+            self.tombstones.push((order, Arc::new(united)));
+        }
     }
 
     /// Returns how many of the newest runs are small, of about one size, and behind the last delete.

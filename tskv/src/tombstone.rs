@@ -59,6 +59,17 @@ impl Tombstone {
         }
     }
 
+    /// Returns the series and times that it deletes, ascending, if they are fewer than `limit`.
+    pub(crate) fn keys(&self, limit: usize) -> Option<Vec<(u32, i64)>> {
+        match &self.rows {
+            Deleted::Rows(rows) if rows.len() < limit => Some(rows.clone()),
+            Deleted::Series(ids, times) if ids.len() < limit && times.min == times.max => {
+                Some(ids.iter().map(|id| (*id, times.min)).collect())
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether it may delete or fill a row of these series within these times.
     pub(crate) fn touches(&self, series: (u32, u32), times: &TimeRange) -> bool {
         match &self.rows {
@@ -69,8 +80,8 @@ impl Tombstone {
                 deleted.overlaps(times) && ids.get(first).is_some_and(|id| *id <= series.1)
             }
             Deleted::Rows(rows) => {
-                let first = rows.partition_point(|(id, _)| *id < series.0);
-                let last = rows.partition_point(|(id, _)| *id <= series.1);
+                let first = rows.partition_point(|row| *row < (series.0, times.min));
+                let last = rows.partition_point(|row| *row <= (series.1, times.max));
                 let inside = rows.get(first..last).unwrap_or_default();
                 inside.iter().any(|(_, time)| times.contains(*time))
             }
@@ -122,8 +133,9 @@ impl Tombstone {
                 }
             }
             Deleted::Rows(rows) => {
-                let first = rows.partition_point(|(id, _)| *id < series);
-                let of_series = rows.iter().skip(first).take_while(|(id, _)| *id == series);
+                let (Some(min), Some(max)) = (times.first(), times.last()) else { return };
+                let first = rows.partition_point(|row| *row < (series, *min));
+                let of_series = rows.iter().skip(first).take_while(|row| **row <= (series, *max));
                 for (_, time) in of_series {
                     // Several rows have one time where the table has no key.
                     let at = times.partition_point(|other| other < time);
