@@ -42,7 +42,7 @@ use replication::transport::NodeNetwork;
 use replication::{GroupConfig, Network, RaftService};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
-use tskv::disk::Disk;
+use tskv::disk::{Disk, FewOpen};
 use tskv::wal::{Wal, WalConfig};
 use tskv::{DecodedCache, MemcacheGauge, SeriesCache};
 
@@ -83,6 +83,7 @@ pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
 pub use replicas::copies::CopyLimits;
+pub use replicas::eviction::{OpenLimits, VnodeBudget};
 use replicas::lost_entries;
 pub use replicas::lost_entries::note_cut_catalog;
 pub use replicas::members::{ReplicaChecksum, lacks_majority};
@@ -157,6 +158,8 @@ pub struct ClusterConfig {
     pub compare_after: Option<Duration>,
     /// A vnode nobody used for so long is flushed and closed.
     pub idle_after: Duration,
+    /// Limits on the open vnodes.
+    pub open: OpenLimits,
     /// Reads the rows that lie in cold stores.
     pub bases: tskv::cold::Bases,
 }
@@ -275,7 +278,7 @@ impl ClusterNode {
                 spill_files: AtomicU64::new(0),
                 coordinator: transaction::commit::Coordinator::default(),
                 gate: transaction::commit_gate::CommitGate::default(),
-                vnodes: Vnodes::new(session, groups, config.copies),
+                vnodes: Vnodes::new(session, groups, &config),
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: PinnedResources::new(session),
                 known_series: KnownSeries::default(),
@@ -292,6 +295,7 @@ impl ClusterNode {
                 signals: maintenance::upkeep::Signals::default(),
                 compactions: maintenance::compaction::Compactions::default(),
                 thin: maintenance::expiry::ThinVnodes::default(),
+                disk: Arc::new(FewOpen::new(disk, config.open.files_count)),
                 config,
                 meta,
                 wal,
@@ -299,7 +303,6 @@ impl ClusterNode {
                 series_cache,
                 decoded_cache,
                 clock,
-                disk,
             });
             cluster.remove_strangers().await?;
             if let (Some(network), Some(way)) = (network, way) {

@@ -1,7 +1,10 @@
 //! Background work of a node: flushes, compactions, expiry and the care of its disk.
 //!
-//! - `upkeep`: flushes, expiry, removal of what was dropped
-//! - `compaction`: compactions, one at a time
+//! - `upkeep`: the tasks and their rounds
+//! - `flushes`: which vnodes are flushed when
+//! - `removal`: the vnodes that were dropped
+//! - `compaction`: which vnodes are compacted when
+//! - `turns`: which rewrites of files run at once
 //! - `reclaim`: the space of what was deleted or dropped
 //! - `expiry`: buckets past the TTL, dropped or downsampled
 //! - `auto_shards`: more shards for a database whose series have grown
@@ -21,14 +24,17 @@ pub(crate) mod compaction;
 pub(crate) mod disk_space;
 pub(crate) mod end_bucket;
 pub(crate) mod expiry;
+mod flushes;
 pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod own_files;
 pub(crate) mod priority;
 pub(crate) mod quarantine;
 mod reclaim;
+mod removal;
 pub(crate) mod retention_clock;
 pub(crate) mod stopped_log;
 pub(crate) mod stopping;
+mod turns;
 pub(crate) mod upkeep;
 mod vnode_access;

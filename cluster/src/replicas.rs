@@ -9,9 +9,11 @@
 //! - `repair`: replicas that differ, rebuilt
 //! - `lost_entries`: vnodes that lost a part of their log so
 //! - `quiesce`: Raft groups that are idle
+//! - `eviction`: the limit on open vnodes
 
 pub(crate) mod balance;
 pub(crate) mod copies;
+pub(crate) mod eviction;
 pub(crate) mod leader;
 pub(crate) mod lost_entries;
 pub(crate) mod members;

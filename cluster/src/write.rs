@@ -186,9 +186,11 @@ impl Cluster {
                 Err(error) => Err(error),
             };
         }
+        let turns = Arc::new(tokio::sync::Semaphore::new(self.vnodes.budget.written_at_once()));
         let writes = parts.into_iter().map(|part| {
-            let cluster = Arc::clone(self);
+            let (cluster, turns) = (Arc::clone(self), Arc::clone(&turns));
             tokio::spawn(async move {
+                let _turn = turns.acquire().await;
                 let outcome = cluster.write_part(&part, consistency).await;
                 (part, outcome)
             })

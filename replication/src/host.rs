@@ -152,12 +152,22 @@ impl<T: Send + Sync + 'static> RaftHost<T> {
 
     /// Closes a group once nobody else holds it. Returns false where somebody does. What was begun is ended.
     pub async fn close(&self, member: u64) -> bool {
+        self.close_if(member, |_| true).await
+    }
+
+    /// Like [`Self::close`], if `may_close` agrees. Nobody else holds the group while it is asked.
+    pub async fn close_if(&self, member: u64, may_close: impl FnOnce(&T) -> bool) -> bool {
         let mut slot = self.slot(member).lock_owned().await;
         let Some(hosted) = slot.open.take() else { return true };
         match Arc::try_unwrap(hosted) {
+            Ok(hosted) if !may_close(&hosted.replica) => {
+                slot.open = Some(Arc::new(hosted));
+                false
+            }
             Ok(hosted) => {
                 let closing = tokio::spawn(async move {
                     hosted.group.close().await;
+                    drop(hosted);
                     drop(slot);
                 });
                 if closing.await.is_err() {

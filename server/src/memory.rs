@@ -11,7 +11,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use cluster::OpenLimits;
 use heap::Ceiling;
+use rustix::process::{Resource, getrlimit};
 
 use crate::config::{Config, PIPED_SETTINGS};
 
@@ -31,6 +33,8 @@ const PLAN_CACHE_BYTES_MAX: u64 = 64 << 20;
 /// The least room between the budget and the ceiling.
 const HEADROOM_BYTES_MIN: usize = 64 << 20;
 const SERIES_CACHE_BYTES_MAX: u64 = 128 << 20;
+/// More descriptors make nothing faster.
+const VNODE_FILES_MAX: u64 = 16_384;
 
 /// Who may take how many bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +117,17 @@ pub(crate) fn set_ceiling(config: &Config, shares: &Shares) {
         overflow_dir: spill_dir(config),
         overflow_bytes_max: usize::try_from(config.query.spill_bytes).unwrap_or(usize::MAX),
     });
+}
+
+/// Returns the limits on open vnodes. They borrow memory that the shares leave unused, and the
+/// watchdog asks for it back. The ceiling must be set.
+pub(crate) fn open_limits(shares: &Shares) -> OpenLimits {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    OpenLimits {
+        vnode_bytes: heap::ceiling_bytes() / 3,
+        footer_bytes: shares.whole / 10,
+        files_count: (files / 4).min(VNODE_FILES_MAX) as usize,
+    }
 }
 
 /// Returns the directory of what does not fit into memory.

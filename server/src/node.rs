@@ -540,6 +540,7 @@ fn cluster_config(
             .map(|hours| Duration::from_secs(hours.saturating_mul(3_600))),
         shard_series_max: config.storage.shard_series_max,
         idle_after: Duration::from_secs(config.storage.idle_seconds),
+        open: memory::open_limits(shares),
         reserve_bytes_max: config.storage.reserve_bytes,
         bases: Some(bases),
         records_bytes_max: config.changes.bytes_max,

@@ -62,6 +62,7 @@ impl Bench {
                 .with_windows(move |_| Some(WindowWishes { automatic, ..WindowWishes::default() })),
             partitions: 1,
             readers_max: None,
+            footers: tskv::FooterBudget::new(usize::MAX),
         };
         let vnode = Vnode::open(config, VnodeId(1)).unwrap();
         Self { _folder: folder, vnode, applied: 0 }

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-use std::sync::Arc;
 
 use model::ordinary::SpaceId;
 use model::{ColumnId, TableId, TimeRange};
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::disk::Disk;
 use crate::error::Result;
-use crate::index::{SeriesCache, SeriesIndex};
+use crate::index::SeriesIndex;
 use crate::reader::survivors;
 use crate::snapshot::Sources;
 use crate::tombstone::{Deleted, Masks};
@@ -138,8 +137,8 @@ pub fn of_vnode(vnode: &Vnode) -> Result<VnodeCensus> {
 
 /// Measures the files of a vnode that is not open. Also returns the last log index that they hold.
 pub fn of_directory(disk: &dyn Disk, directory: &Path) -> Result<(VnodeCensus, u64)> {
-    let (whole, cache) = (inspect::whole(disk, directory)?, Arc::new(SeriesCache::new(0)));
-    let (version, index) = image::load(disk, directory, &whole, &cache, &None)?;
+    let whole = inspect::whole(disk, directory)?;
+    let (version, index) = image::load_uncached(disk, directory, &whole)?;
     let map = rowstore::Snapshot::new(rows::files::open_files(&version.row_files), []);
     Ok((measure(&Sources::of_files(version), &map, &index)?, whole.applied))
 }

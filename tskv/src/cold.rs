@@ -14,7 +14,8 @@ use std::sync::atomic::AtomicBool;
 use model::BaseId;
 use serde::{Deserialize, Serialize};
 
-use crate::compaction::{LEVEL_MAX, TOMBSTONES_MAX};
+use crate::compaction::TOMBSTONES_MAX;
+use crate::compaction::policy::LEVEL_MAX;
 use crate::disk::{Disk, DiskFile, parent};
 use crate::error::{Context, Error, Result};
 use crate::history::History;

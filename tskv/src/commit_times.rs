@@ -112,6 +112,17 @@ impl CommitTimes {
 }
 
 impl TableCommits {
+    /// Returns when the last transaction of any table was applied.
+    pub(crate) fn newest(&self) -> Option<Instant> {
+        let commits = self.tables.values().chain([&self.loaded]);
+        commits.filter_map(|last| last.one_phase.max(last.two_phase)).max()
+    }
+
+    /// Notes that no transaction in the loaded files was applied after a time.
+    pub(crate) fn date_loaded(&mut self, newest: Option<Instant>) {
+        self.loaded.two_phase = self.loaded.two_phase.min(newest);
+    }
+
     pub(crate) fn of(&self, table: TableId, times: TimeRange, applied: u64) -> LastCommits {
         let changed = self.history.last_within(table, times);
         LastCommits { applied, changed, ..self.tables.get(&table).copied().unwrap_or(self.loaded) }

@@ -1,40 +1,32 @@
 //! Compaction: neighbouring files become one, deletes are worked into them, what the catalog dropped
 //! is left out, and window states are written (`windows`). Of a closed vnode only those are written (`closed`).
 //!
-//! Files lie in order of arrival, so only neighbours are merged: size-tiered, by how often their rows
-//! were merged already. Memory is one unit of rows (`reader`), disk the size of the files merged.
+//! Files lie in order of arrival, so only neighbours are merged; `policy` chooses them.
+//! Memory is one unit of rows (`reader`), disk the size of the files merged.
 //! Invariant: the new file is durable before the edit that names it; the old ones are removed after.
+
+pub(crate) mod policy;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use model::{ColumnId, TableId, ValueType};
+use model::{ColumnId, TableId, TimeRange, ValueType};
 
+use self::policy::{COLD_BYTES, COLD_SHARE, FileFacts, LEVEL_MAX, idle_due, level_due};
 use crate::error::{Context, Result};
 use crate::history::History;
 use crate::index::{Postings, Segment, SeriesFilter, merge, segment_path, segments_due};
+use crate::reader::expected::share;
 use crate::reader::{RowReader, RowRequest};
 use crate::schemas::{ChangeFormat, TableStatus};
 use crate::summary::{FileEntry, VersionEdit};
-use crate::tsm::{Effort, Layer, TableStates, TsmFile, TsmWriter};
+use crate::tsm::{Effort, Layer, RowGroup, TableStates, TsmFile, TsmWriter};
 use crate::version::{SuperVersion, Version, VersionFile, file_path, tombstone_path};
 use crate::vnode::Vnode;
 use crate::windows::{RowFolder, TableInput};
 
-/// So many fresh files are merged into one.
-const FRESH_FILES: usize = 4;
-/// So many merged files of one level are merged into one of the next.
-const LEVEL_FILES: usize = 8;
-/// Files of this level are merged no more by themselves.
-pub(crate) const LEVEL_MAX: u8 = 4;
-/// Compactions of more bytes happen only on demand or when a vnode has become idle.
-pub(crate) const BYTES_MAX: u64 = 8 << 30;
-/// An idle vnode with fewer bytes is always made one run.
-pub(crate) const COLD_BYTES: u64 = 256 << 20;
-/// A larger one once this share of its bytes is not in its largest run.
-pub(crate) const COLD_SHARE: u64 = 10;
 /// With so many recorded deletes, readers are relieved of them.
 pub(crate) const TOMBSTONES_MAX: usize = 64;
 
@@ -43,9 +35,10 @@ pub(crate) const TOMBSTONES_MAX: usize = 64;
 pub enum CompactionRequest {
     /// What the levels ask for, if anything.
     Due,
-    /// Everything to one sorted run, where that costs little for what is new: for a vnode that nobody
-    /// writes to any more.
+    /// The newest files of similar size, and those that need a rewrite: for a pause of the writers.
     Idle,
+    /// The same for a bucket whose time has passed. It becomes one run unless little is new.
+    Past,
     /// Everything, to one sorted run.
     Whole,
 }
@@ -170,8 +163,12 @@ impl Vnode {
         let little_is_new = (all - largest) * (COLD_SHARE as usize) < all;
         let due = match wish {
             CompactionRequest::Due => segments_due(&sizes)?,
-            CompactionRequest::Idle if little_is_new => segments_due(&sizes)?,
-            CompactionRequest::Idle | CompactionRequest::Whole => 0..segments.len(),
+            CompactionRequest::Idle | CompactionRequest::Past if little_is_new => {
+                segments_due(&sizes)?
+            }
+            CompactionRequest::Idle | CompactionRequest::Past | CompactionRequest::Whole => {
+                0..segments.len()
+            }
         };
         (due.len() > 1).then(|| segments[due].to_vec())
     }
@@ -266,26 +263,17 @@ impl Vnode {
             let is_done = version.is_thin() && is_clean();
             return (!all.is_empty() && !is_done).then_some(all);
         }
-        let largest_is_outdated = || {
-            let largest = version.files.iter().max_by_key(|one| one.file.bytes());
-            largest.is_some_and(|one| {
-                let mut fills = version.masks(&one.entry).filter(|mask| mask.fill().is_some());
-                self.has_other_states(&one.file)
-                    || self.lacks_index(&one.file)
-                    || fills.any(|fill| one.file.touched_by(fill))
-            })
-        };
         match wish {
-            CompactionRequest::Idle => {
-                let bytes: u64 = entries.iter().map(|(_, bytes)| bytes).sum();
-                let largest = entries.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
-                let worth = bytes <= COLD_BYTES || (bytes - largest) * COLD_SHARE >= bytes;
-                let worth = worth || largest_is_outdated();
-                if worth { self.pick_among(version, CompactionRequest::Whole) } else { None }
+            CompactionRequest::Idle | CompactionRequest::Past => {
+                let facts: Vec<_> =
+                    all.clone().map(|position| self.facts_of(version, position)).collect();
+                idle_due(&facts, wish).map(|first| first..all.end)
             }
             CompactionRequest::Whole => {
                 let is_one_run = matches!(entries.as_slice(), [] | [(LEVEL_MAX.., _)]);
-                let is_done = is_one_run && is_clean() && !largest_is_outdated();
+                let is_done = is_one_run
+                    && is_clean()
+                    && !version.files.iter().any(|one| self.is_outdated(version, one));
                 (!all.is_empty() && !is_done).then_some(all)
             }
             CompactionRequest::Due => {
@@ -302,6 +290,31 @@ impl Vnode {
         }
     }
 
+    fn facts_of(&self, version: &Version, position: usize) -> FileFacts {
+        let stored @ VersionFile { entry, file } = &version.files[position];
+        let has_garbage = || {
+            version.masks(entry).any(|tombstone| file.touched_by(tombstone))
+                || self.has_dropped_table(file)
+        };
+        FileFacts {
+            bytes: file.bytes(),
+            rows: file.rows_by_table().map(|(_, rows)| rows).sum(),
+            late_rows: late_rows(file, &version.files[position + 1..]),
+            // A flush writes no window states. The garbage of larger files is left to `reclaim`.
+            needs_rewrite: entry.level == 0
+                || self.is_outdated(version, stored)
+                || (file.bytes() <= COLD_BYTES && has_garbage()),
+        }
+    }
+
+    /// Returns whether a file lacks window states, an index or a field's default.
+    fn is_outdated(&self, version: &Version, VersionFile { entry, file }: &VersionFile) -> bool {
+        let mut fills = version.masks(entry).filter(|mask| mask.fill().is_some());
+        self.has_other_states(file)
+            || self.lacks_index(file)
+            || fills.any(|fill| file.touched_by(fill))
+    }
+
     /// Returns whether a file was written before one of its tables got a value index.
     pub(crate) fn lacks_index(&self, file: &TsmFile) -> bool {
         file.rows_by_table().any(|(table, _)| {
@@ -310,7 +323,11 @@ impl Vnode {
     }
 
     pub(crate) fn holds_dropped(&self, version: &Version) -> bool {
-        let mut tables = version.files.iter().flat_map(|one| one.file.tables());
+        version.files.iter().any(|one| self.has_dropped_table(&one.file))
+    }
+
+    fn has_dropped_table(&self, file: &TsmFile) -> bool {
+        let mut tables = file.tables();
         tables.any(|(table, _)| matches!(self.schemas.table(table), TableStatus::Dropped { .. }))
     }
 
@@ -372,7 +389,7 @@ impl Vnode {
             self.disk.remove(&path).context("remove", &path)?;
             return Ok(Some(None));
         }
-        let file = Arc::new(TsmFile::open(&*self.disk, &path)?);
+        let file = Arc::new(TsmFile::open_within(&*self.disk, &path, &None, &self.footers)?);
         Ok(Some(Some(VersionFile { entry, file })))
     }
 
@@ -470,22 +487,17 @@ fn write_rows(input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<(Vec<Lay
     Ok((folder.finish(writer)?, has_rows))
 }
 
-/// Returns the neighbours that levels ask to merge. `files` are (level, bytes), oldest first; a flush writes
-/// `partitions` of them.
-fn level_due(files: &[(u8, u64)], partitions: usize) -> Option<Range<usize>> {
-    let mut due: Option<(u8, Range<usize>)> = None;
-    let mut start = 0;
-    for stretch in files.chunk_by(|a, b| a.0 == b.0) {
-        let (level, _) = stretch[0];
-        let wanted = if level == 0 { FRESH_FILES * partitions } else { LEVEL_FILES };
-        let bytes: u64 = stretch.iter().map(|(_, bytes)| bytes).sum();
-        let lower = due.as_ref().is_none_or(|(other, _)| level < *other);
-        if level < LEVEL_MAX && stretch.len() >= wanted && bytes <= BYTES_MAX && lower {
-            due = Some((level, start..start + stretch.len()));
+/// Estimates how many rows of newer files lie within the times of a file.
+fn late_rows(file: &TsmFile, newer: &[VersionFile]) -> u64 {
+    let mut rows = 0.0;
+    for groups in file.groups().chunk_by(|a, b| a.table == b.table) {
+        let times = groups.iter().fold(TimeRange::EMPTY, |hull, group| hull.hull(&group.times));
+        let within = |group: &RowGroup| f64::from(group.rows) * share(&group.times, &times);
+        for VersionFile { file, .. } in newer {
+            rows += file.groups()[file.groups_of(groups[0].table)].iter().map(within).sum::<f64>();
         }
-        start += stretch.len();
     }
-    due.map(|(_, range)| range)
+    rows as u64
 }
 
 /// Returns the numbers of tombstone files of which no tombstone masks a row of any file.
@@ -528,40 +540,4 @@ fn columns(version: &Version, table: TableId) -> Vec<(ColumnId, ValueType)> {
         columns.dedup_by_key(|(id, _)| *id);
     }
     columns
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fresh_files_are_merged_by_four_and_levels_by_eight() {
-        assert_eq!(level_due(&[(0, 1); 3], 1), None);
-        assert_eq!(level_due(&[(0, 1); 7], 2), None);
-        assert_eq!(level_due(&[(0, 1); 8], 2), Some(0..8));
-        assert_eq!(level_due(&[(2, 9), (0, 1), (0, 1), (0, 1), (0, 1)], 1), Some(1..5));
-        assert_eq!(level_due(&[(1, 1); 8], 1), Some(0..8));
-        let both: Vec<_> = [[(1, 1); 8], [(0, 1); 8]].concat();
-        assert_eq!(level_due(&both, 1), Some(8..16), "the lower level goes first");
-        assert_eq!(level_due(&[(0, BYTES_MAX); 4], 1), None);
-        assert_eq!(level_due(&[(LEVEL_MAX, 1); 9], 1), None);
-    }
-
-    #[test]
-    fn a_row_is_written_less_than_five_times_in_a_thousand_flushes() {
-        let mut files: Vec<(u8, u64)> = Vec::new();
-        let mut written = 0;
-        for _ in 0..1_024 {
-            files.push((0, 1));
-            written += 1;
-            while let Some(range) = level_due(&files, 1) {
-                let (level, bytes) = (files[range.start].0, range.len() as u64);
-                let bytes = files[range.clone()].iter().map(|(_, b)| b).sum::<u64>().max(bytes);
-                written += bytes;
-                files.splice(range, [(level + 1, bytes)]);
-            }
-        }
-        assert!(written < 5 * 1_024, "{written} written of 1024");
-        assert!(files.len() < 24, "{} files", files.len());
-    }
 }

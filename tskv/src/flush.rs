@@ -257,7 +257,7 @@ impl Vnode {
             }
         }
         if writer.finish()? {
-            let file = Arc::new(TsmFile::open(&*self.disk, &path)?);
+            let file = Arc::new(TsmFile::open_within(&*self.disk, &path, &None, &self.footers)?);
             self.totals.flushed(file.bytes());
             return Ok(Some(VersionFile { entry, file }));
         }

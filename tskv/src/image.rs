@@ -26,7 +26,7 @@ use crate::prepared::{self, Prepared};
 use crate::rows;
 use crate::summary::{self, FileEntry, VersionEdit};
 use crate::tombstone;
-use crate::tsm::TsmFile;
+use crate::tsm::{FooterBudget, TsmFile};
 use crate::version::{
     Lineage, Version, VersionFile, file_path, prepared_path, row_file_path, tombstone_path,
 };
@@ -352,7 +352,8 @@ impl Vnode {
             file.number = number_of(Kind::Records, file.number)?;
         }
         let prepared = Prepared::load(&*self.disk, &self.folder, &edit)?;
-        let (version, series) = load(&*self.disk, &self.folder, &edit, &self.cache, &self.bases)?;
+        let (version, series) =
+            load(&*self.disk, &self.folder, &edit, &self.cache, &self.bases, &self.footers)?;
         version.files.iter().try_for_each(|one| one.file.content.admit())?;
         edit.removed = old.files.iter().map(|entry| entry.number).collect();
         edit.removed.extend(old.tombstones.iter().chain(&old.segments));
@@ -467,6 +468,15 @@ pub(crate) fn paths_of(folder: &Path, whole: &VersionEdit) -> Vec<PathBuf> {
     files_of(whole).map(|(kind, number)| kind.path(folder, number)).collect()
 }
 
+/// Opens the files of a vnode that is not open, for a short look at them.
+pub(crate) fn load_uncached(
+    disk: &dyn Disk,
+    folder: &Path,
+    whole: &VersionEdit,
+) -> Result<(Version, SeriesIndex)> {
+    load(disk, folder, whole, &Arc::new(SeriesCache::new(0)), &None, &FooterBudget::new(usize::MAX))
+}
+
 /// Opens the files a version consists of, and the series.
 pub(crate) fn load(
     disk: &dyn Disk,
@@ -474,12 +484,14 @@ pub(crate) fn load(
     whole: &VersionEdit,
     cache: &Arc<SeriesCache>,
     bases: &Bases,
+    footers: &Arc<FooterBudget>,
 ) -> Result<(Version, SeriesIndex)> {
     let series = SeriesIndex::open(disk, folder, &whole.segments, Arc::clone(cache))?;
     let row_files = rows::files::load(disk, folder, &whole.row_files)?;
     let mut version = Version { row_files, closed: whole.closed.clone(), ..Version::default() };
     for entry in &whole.files {
-        let file = Arc::new(TsmFile::open_with(disk, &file_path(folder, entry.number), bases)?);
+        let path = file_path(folder, entry.number);
+        let file = Arc::new(TsmFile::open_within(disk, &path, bases, footers)?);
         version.files.push(VersionFile { entry: *entry, file });
     }
     for number in &whole.tombstones {

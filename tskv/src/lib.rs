@@ -6,6 +6,7 @@
 //! |--------------|---------------------------------------------------------------------------|
 //! | `command`    | the bytes of a write or delete                                            |
 //! | `vnode`      | one replica: open, apply                                                  |
+//! | `reopening`  | what a vnode keeps in memory between two openings                         |
 //! | `brief`      | entries that are applied without a thread that may block                  |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
@@ -74,6 +75,7 @@ mod prepared;
 mod reader;
 pub mod reclaim;
 mod recording;
+pub mod reopening;
 pub mod repair;
 mod rows;
 mod scan;
@@ -125,7 +127,7 @@ pub use schemas::{ChangeFormat, Schemas, TableStatus};
 pub use seek::{Ends, Probes, Seek};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;
-pub use tsm::{Lookup, ValueHash};
+pub use tsm::{FooterBudget, Lookup, ValueHash};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
 pub use wal;
 pub use window_states::{StatePart, StateRequest};

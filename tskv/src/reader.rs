@@ -4,7 +4,7 @@
 //! Memory: one unit of rows, bounded by [`UNIT_ROWS`] and [`UNIT_BYTES`], and the pages it is made of.
 
 pub(crate) mod exact;
-mod expected;
+pub(crate) mod expected;
 pub(crate) mod known;
 mod lookups;
 mod packed;

@@ -17,7 +17,7 @@ use rowstore::Snapshot;
 use crate::compaction::CompactionRequest;
 use crate::disk::Disk;
 use crate::error::Result;
-use crate::index::{SeriesCache, SeriesIndex};
+use crate::index::SeriesIndex;
 use crate::schemas::Schemas;
 use crate::snapshot::Sources;
 use crate::vnode::Vnode;
@@ -67,8 +67,7 @@ pub fn garbage(vnode: &Vnode, urgency: Urgency) -> Result<Garbage> {
 
 /// Returns the garbage in the directory of a vnode that is not open. It writes nothing.
 pub fn garbage_in(disk: &dyn Disk, folder: &Path, schemas: &Schemas) -> Result<Garbage> {
-    let (whole, cache) = (inspect::whole(disk, folder)?, Arc::new(SeriesCache::new(0)));
-    let (version, index) = image::load(disk, folder, &whole, &cache, &None)?;
+    let (version, index) = image::load_uncached(disk, folder, &inspect::whole(disk, folder)?)?;
     survey(&Sources::of_files(version), &Snapshot::default(), &index, schemas, Urgency::Idle)
 }
 

@@ -18,6 +18,7 @@ mod write;
 pub(crate) use encodings::{Effort, VECTOR_ROWS, vector_rows};
 pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup};
 pub(crate) use layers::{Layer, LayerKind, TableStates};
+pub use page_list::FooterBudget;
 pub(crate) use read::TsmFile;
 pub(crate) use renumber::renumber;
 pub use value_index::{Lookup, ValueHash};

@@ -3,7 +3,7 @@
 //! file's is the newer.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use model::windows::KeptStates;
 
@@ -40,7 +40,21 @@ pub(crate) struct Version {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lineage(Arc<()>);
 
+/// Finds the lineage of a closed vnode, as long as a scan or an image has it.
+#[derive(Clone, Debug)]
+pub(crate) struct WeakLineage(Weak<()>);
+
+impl WeakLineage {
+    pub(crate) fn upgrade(&self) -> Option<Lineage> {
+        self.0.upgrade().map(Lineage)
+    }
+}
+
 impl Lineage {
+    pub(crate) fn downgrade(&self) -> WeakLineage {
+        WeakLineage(Arc::downgrade(&self.0))
+    }
+
     /// Returns whether no other version and no image is still being read.
     pub(crate) fn is_alone(&self) -> bool {
         Arc::strong_count(&self.0) == 1

@@ -42,6 +42,7 @@ use crate::sessions::{Seen, Sessions, WriteId};
 use crate::snapshot::Sources;
 use crate::summary::{self, Summary, VersionEdit};
 use crate::tombstone::{Deleted, Masks, Tombstone};
+use crate::tsm::FooterBudget;
 use crate::version::{Version, remove_orphans};
 
 /// A change of rows without a key looks through so many times as many rows in memory for those that it replaces.
@@ -73,6 +74,8 @@ pub struct VnodeConfig {
     pub cache: Arc<SeriesCache>,
     /// Rows of files, decoded.
     pub decoded: Arc<DecodedCache>,
+    /// Bounds the footers in memory.
+    pub footers: Arc<FooterBudget>,
     /// What the catalog knows of tables.
     pub schemas: Schemas,
     /// Reads the rows that lie in cold stores.
@@ -96,6 +99,7 @@ pub struct Vnode {
     pub(crate) partitions: usize,
     pub(crate) cache: Arc<SeriesCache>,
     pub(crate) decoded: Arc<DecodedCache>,
+    pub(crate) footers: Arc<FooterBudget>,
     pub(crate) series: Arc<SeriesIndex>,
     pub(crate) state: Mutex<State>,
     /// Held through an entry, during which `state` may be unlocked: no flush sees a part of it. Taken before `state`.
@@ -174,7 +178,8 @@ impl Vnode {
     /// # Errors
     /// Files the summary names that are missing or damaged: `Corrupt`, naming the file.
     pub fn open(config: VnodeConfig, id: VnodeId) -> Result<Self> {
-        let VnodeConfig { disk, folder, gauge, cache, decoded, schemas, bases, .. } = config;
+        let VnodeConfig { disk, folder, gauge, cache, decoded, footers, schemas, bases, .. } =
+            config;
         let disk: Arc<dyn Disk> = match config.readers_max {
             Some(max) => Arc::new(FewOpen::new(disk, max)),
             None => disk,
@@ -186,7 +191,7 @@ impl Vnode {
         shorten::finish(&disk, &folder)?;
         let summary = Summary::open(Arc::clone(&disk), &folder.join(summary::NAME))?;
         let whole = summary.whole().clone();
-        let (version, series) = image::load(&*disk, &folder, &whole, &cache, &bases)?;
+        let (version, series) = image::load(&*disk, &folder, &whole, &cache, &bases, &footers)?;
         let prepared = Prepared::load(&*disk, &folder, &whole)?;
         let commits = CommitTimes::new(&whole);
         let mut recorder = Recorder::default();
@@ -219,6 +224,7 @@ impl Vnode {
             partitions: config.partitions.max(1),
             cache,
             decoded,
+            footers,
             series: Arc::new(series),
             state: Mutex::new(state),
             applying: Mutex::new(()),

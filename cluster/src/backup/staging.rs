@@ -311,6 +311,7 @@ impl Staging {
             schemas: Schemas::unknown(),
             partitions: 1,
             readers_max: None,
+            footers: tskv::FooterBudget::new(usize::MAX),
         };
         blocking(move || Vnode::open(config, id)).await
     }

@@ -1,8 +1,10 @@
-//! Compactions of this node's vnodes: one at a time, by upkeep or on demand.
+//! Compactions of this node's vnodes, by upkeep or on demand.
+//!
+//! A round gives each vnode one merge. It holds only the vnode whose turn has come, so that the
+//! others can be closed or removed meanwhile.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -10,7 +12,6 @@ use meta::{Catalog, Formats, VnodePlace};
 use model::{DatabaseId, VnodeId};
 use parking_lot::Mutex;
 use replication::Purge;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tskv::reclaim::{Step, Urgency};
 use tskv::{CompactionRequest, Vnode};
@@ -18,7 +19,9 @@ use tskv::{CompactionRequest, Vnode};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::maintenance::reclaim;
-use crate::replicas::vnodes::{HostedVnode, idle};
+use crate::maintenance::turns::{Turn, Turns};
+use crate::maintenance::upkeep::COLD;
+use crate::replicas::vnodes::{HostedVnode, backdate_use, idle};
 use crate::rpc::client::{Request, Response, VnodeFiles, done, not_answered};
 
 /// The name of these messages in `log.filter`.
@@ -30,35 +33,30 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(300);
 /// How long the compaction of a vnode on another node may take.
 const COMPACT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
+/// The largest merge that passes a long one.
+const PASSING_BYTES_MAX: u64 = 128 << 20;
+/// So many sleeping vnodes are opened for their compaction in one round.
+const WOKEN_MAX: usize = 8;
+
 /// What holds compactions together.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Compactions {
-    /// One at a time: a node's disk and memory serve reads and writes first.
-    pub(super) turn: Semaphore,
-    pub(super) stop: Arc<AtomicBool>,
+    pub(super) turns: Turns,
+    /// The vnodes that were closed before their idle compaction, and when that is due.
+    pub(super) deferred: Mutex<HashMap<VnodeId, Instant>>,
     /// The vnodes that were opened since the last survey of garbage.
     pub(super) opened: Mutex<HashSet<VnodeId>>,
     pub(super) failed: Mutex<HashMap<VnodeId, Instant>>,
 }
 
-impl Default for Compactions {
-    fn default() -> Self {
-        Self {
-            turn: Semaphore::new(1),
-            stop: Arc::default(),
-            opened: Mutex::default(),
-            failed: Mutex::default(),
-        }
-    }
-}
-
 impl Compactions {
     pub(crate) fn stop(&self) {
-        self.stop.store(true, Ordering::Release);
+        self.turns.stop();
     }
 
     pub(crate) fn note_opened(&self, vnode: VnodeId) {
         self.opened.lock().insert(vnode);
+        self.deferred.lock().remove(&vnode);
     }
 
     pub(crate) fn failed_count(&self) -> u32 {
@@ -106,6 +104,111 @@ pub(super) async fn flush_for_rewrite(cluster: &Cluster, hosted: &HostedVnode) -
     Ok(())
 }
 
+/// Gives each open vnode the merge that it needs, and some sleeping ones their deferred merge.
+pub(super) async fn compact_due(cluster: Arc<Cluster>) {
+    let (compactions, now) = (&cluster.compactions, Instant::now());
+    let deferred: Vec<_> =
+        compactions.deferred.lock().extract_if(|_, due| *due <= now).take(WOKEN_MAX).collect();
+    for (id, _) in deferred {
+        if !compactions.turns.is_stopped() && cluster.vnodes.open_one(id).await.is_none() {
+            cluster.before_opening(id).await;
+            let turn = compactions.turns.take(id).await;
+            match cluster.vnode_by_id(id).await {
+                Ok(hosted) => {
+                    backdate_use(&hosted, COLD);
+                    compact_if_due(&cluster, &hosted, idle_request(&cluster, id), turn).await;
+                }
+                Err(error) => {
+                    tracing::debug!(target: LOG_TARGET, vnode = %id, %error, "not compacted")
+                }
+            }
+        }
+    }
+    let request_for = |hosted: &HostedVnode| match idle(hosted) >= COLD {
+        true => idle_request(&cluster, hosted.replica.vnode.id()),
+        false => CompactionRequest::Due,
+    };
+    for id in open_ids(&cluster, |hosted| is_due(&cluster, hosted, request_for(hosted))) {
+        let turn = compactions.turns.take(id).await;
+        if let Some(hosted) = cluster.vnodes.open_one(id).await {
+            compact_if_due(&cluster, &hosted, request_for(&hosted), turn).await;
+        }
+    }
+}
+
+/// Merges the fresh files of other vnodes while a long rewrite runs.
+pub(super) async fn pass_long_rewrite(cluster: Arc<Cluster>) {
+    let (turns, request) = (&cluster.compactions.turns, CompactionRequest::Due);
+    // The long one counts on the free space that it has found.
+    if !turns.is_congested() || cluster.space.is_filling() {
+        return;
+    }
+    let is_small = |hosted: &HostedVnode| {
+        (1..=PASSING_BYTES_MAX).contains(&hosted.replica.vnode.bytes_to_rewrite(request))
+    };
+    for id in open_ids(&cluster, is_small) {
+        if let Some(hosted) = cluster.vnodes.open_one(id).await
+            && let Some(turn) = turns.try_pass(id)
+        {
+            compact_if_due(&cluster, &hosted, request, turn).await;
+        }
+    }
+}
+
+/// Notes when a vnode that is about to close has to open again, to get its window states or to
+/// become one run. After a restart, that waits until the vnode is used.
+pub(crate) fn defer_idle_compaction(cluster: &Cluster, hosted: &HostedVnode) {
+    let vnode = &hosted.replica.vnode;
+    let wait = if vnode.compaction_is_due(CompactionRequest::Idle) {
+        Some(Duration::ZERO)
+    } else {
+        time_left(cluster, vnode.id()).filter(|_| vnode.compaction_is_due(CompactionRequest::Past))
+    };
+    if let Some(due) = wait.and_then(|wait| Instant::now().checked_add(wait + COLD)) {
+        cluster.compactions.deferred.lock().insert(vnode.id(), due);
+    }
+}
+
+/// Returns the time until the bucket of a vnode ends. That of ordinary tables never does.
+fn time_left(cluster: &Cluster, vnode: VnodeId) -> Option<Duration> {
+    let times = cluster.meta.catalog().replica_set_of(vnode)?.0.times;
+    let left_ns = times.max.saturating_sub(cluster.clock.now_ns()).max(0);
+    (!times.is_empty()).then(|| Duration::from_nanos(left_ns.unsigned_abs()))
+}
+
+fn idle_request(cluster: &Cluster, vnode: VnodeId) -> CompactionRequest {
+    let has_passed = time_left(cluster, vnode).is_some_and(|left| left.is_zero());
+    if has_passed { CompactionRequest::Past } else { CompactionRequest::Idle }
+}
+
+fn open_ids(cluster: &Cluster, is_wanted: impl Fn(&HostedVnode) -> bool) -> Vec<VnodeId> {
+    let wanted = cluster.vnodes.open_now().into_iter().filter(|(_, hosted)| is_wanted(hosted));
+    wanted.map(|(member, _)| VnodeId(member)).collect()
+}
+
+fn is_due(cluster: &Cluster, hosted: &HostedVnode, request: CompactionRequest) -> bool {
+    let vnode = &hosted.replica.vnode;
+    !cluster.compactions.turns.is_stopped()
+        && cluster.compactions.may_try(vnode.id())
+        && vnode.compaction_is_due(request)
+        && cluster.meta.catalog().replica_set_of(vnode.id()).is_some()
+        && cluster.has_room_to_compact(vnode.bytes_to_rewrite(request))
+}
+
+async fn compact_if_due(
+    cluster: &Cluster,
+    hosted: &HostedVnode,
+    request: CompactionRequest,
+    turn: Arc<Turn>,
+) {
+    if is_due(cluster, hosted, request)
+        && let Err(error) = cluster.compact_in_turn(hosted, request, turn).await
+    {
+        let vnode = hosted.replica.vnode.id().0;
+        tracing::error!(target: LOG_TARGET, vnode, %error, "compaction failed");
+    }
+}
+
 impl Cluster {
     /// Compacts a vnode once. Returns whether there was something to do.
     pub(super) async fn compact_once(
@@ -113,19 +216,23 @@ impl Cluster {
         hosted: &HostedVnode,
         wish: CompactionRequest,
     ) -> Result<bool> {
-        let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
-        self.compact_in_turn(hosted, wish).await
+        let turn = self.compactions.turns.take(hosted.replica.vnode.id()).await;
+        self.compact_in_turn(hosted, wish, turn).await
     }
 
-    async fn compact_in_turn(&self, hosted: &HostedVnode, wish: CompactionRequest) -> Result<bool> {
+    async fn compact_in_turn(
+        &self,
+        hosted: &HostedVnode,
+        wish: CompactionRequest,
+        turn: Arc<Turn>,
+    ) -> Result<bool> {
         let vnode = Arc::clone(&hosted.replica.vnode);
-        let stop = Arc::clone(&self.compactions.stop);
         let id = vnode.id();
         if !prepare_rewrite(self, &vnode).await {
             // The rows stay, so the same compaction would be due again at once.
             self.compactions.failed.lock().insert(id, Instant::now());
         }
-        let compacted = tokio::task::spawn_blocking(move || vnode.compact(wish, &stop)).await;
+        let compacted = tokio::task::spawn_blocking(move || vnode.compact(wish, &turn.stop)).await;
         match compacted.map_err(Error::internal)? {
             Ok(report) => {
                 if let Some(report) = &report {
@@ -136,24 +243,6 @@ impl Cluster {
             Err(error) => {
                 self.compactions.failed.lock().insert(id, Instant::now());
                 Err(error.into())
-            }
-        }
-    }
-
-    /// Compacts what levels ask for, of all vnodes open; and idle vnodes to one run.
-    pub(crate) async fn compact_due(&self, cold_after: Duration) {
-        for (member, hosted) in self.vnodes.open_now() {
-            let cold = idle(&hosted) >= cold_after;
-            let wish = if cold { CompactionRequest::Idle } else { CompactionRequest::Due };
-            let vnode = &hosted.replica.vnode;
-            if !self.compactions.may_try(vnode.id())
-                || !vnode.compaction_is_due(wish)
-                || !self.has_room_to_compact(vnode.bytes_to_rewrite(wish))
-            {
-                continue;
-            }
-            if let Err(error) = self.compact_once(&hosted, wish).await {
-                tracing::error!(target: LOG_TARGET, vnode = member, %error, "compaction failed");
             }
         }
     }
@@ -192,11 +281,11 @@ impl Cluster {
 
     pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {
         // Before the flush: on a full disk there is room for it once a compaction under way has removed its old files.
-        let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
+        let turn = self.compactions.turns.take(hosted.replica.vnode.id()).await;
         flush_for_rewrite(self, hosted).await?;
         let vnode = &hosted.replica.vnode;
         while !self.has_room_to_compact(vnode.bytes_to_rewrite(CompactionRequest::Whole)) {
-            match reclaim::step(self, vnode, Urgency::Demanded).await? {
+            match reclaim::step(self, vnode, Urgency::Demanded, &turn).await? {
                 Step::Made => {}
                 Step::InUse => return Err(reclaim::in_use(vnode.id())),
                 Step::Done => {
@@ -205,7 +294,7 @@ impl Cluster {
                 }
             }
         }
-        self.compact_in_turn(hosted, CompactionRequest::Whole).await.map(|_| ())
+        self.compact_in_turn(hosted, CompactionRequest::Whole, turn).await.map(|_| ())
     }
 
     /// Returns what is known of the files of the vnodes open on all nodes. A node that does not answer

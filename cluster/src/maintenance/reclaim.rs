@@ -15,6 +15,7 @@ use tskv::reclaim::{self, Garbage, Step, Urgency};
 use tskv::{CompactionRequest, UnusedSeries, Vnode};
 
 use super::compaction::{flush_for_rewrite, prepare_rewrite};
+use super::turns::Turn;
 use super::upkeep::COLD;
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -189,12 +190,12 @@ impl Place<'_> {
             return Ok(Step::Made);
         }
         for steps in 0..STEPS_MAX {
-            let _turn = cluster.compactions.turn.acquire().await.map_err(Error::internal)?;
-            // Upkeep waits for a dropped vnode that is held.
+            let turn = cluster.compactions.turns.take(self.id).await;
+            // A dropped vnode stays on disk while it is held.
             if cluster.meta.catalog().replica_set_of(self.id).is_none() {
                 break;
             }
-            match step(cluster, vnode, urgency).await? {
+            match step(cluster, vnode, urgency, &turn).await? {
                 Step::Made => {}
                 last if steps == 0 => return Ok(last),
                 Step::Done | Step::InUse => break,
@@ -223,13 +224,18 @@ impl Place<'_> {
     }
 }
 
-/// Makes one step. The caller holds the turn of compactions.
-pub(super) async fn step(cluster: &Cluster, vnode: &Arc<Vnode>, urgency: Urgency) -> Result<Step> {
+/// Makes one step.
+pub(super) async fn step(
+    cluster: &Cluster,
+    vnode: &Arc<Vnode>,
+    urgency: Urgency,
+    turn: &Arc<Turn>,
+) -> Result<Step> {
     let is_current = prepare_rewrite(cluster, vnode).await;
     // Half, because sizes are estimates, and the log and the catalog need room too.
     let room_bytes = cluster.space.free_bytes().saturating_sub(cluster.gauge.bytes() as u64) / 2;
-    let (vnode, stop) = (Arc::clone(vnode), Arc::clone(&cluster.compactions.stop));
-    match blocking(move || reclaim::step(&vnode, urgency, room_bytes, &stop)).await? {
+    let (vnode, turn) = (Arc::clone(vnode), Arc::clone(turn));
+    match blocking(move || reclaim::step(&vnode, urgency, room_bytes, &turn.stop)).await? {
         Step::Done if !is_current => Err(Error::of_kind(
             ErrorKind::Unavailable,
             "dropped tables stay until the leader of the catalog answers".to_owned(),

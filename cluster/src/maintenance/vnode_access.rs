@@ -1,7 +1,7 @@
 //! Lets the crate `cold` work on the vnodes of this node.
 //!
-//! A vnode is held only while a closure runs. Upkeep waits for a dropped vnode that is held, so none
-//! may be held through an upload.
+//! A vnode is held only while a closure runs. A dropped vnode stays on disk while it is held, so
+//! none may be held through an upload.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,7 +59,7 @@ impl Cluster {
         bytes: u64,
         work: impl FnOnce(&Vnode, &AtomicBool) -> tskv::Result<T> + Send + 'static,
     ) -> Result<T> {
-        let _turn = self.compactions.turn.acquire().await.map_err(Error::internal)?;
+        let turn = self.compactions.turns.take(vnode).await;
         if !self.has_room_to_compact(bytes) {
             let folder = self.config.data_dir.clone();
             return Err(Error::DiskFull {
@@ -71,11 +71,10 @@ impl Cluster {
             .with_vnode(vnode, |vnode| Ok(vnode.flushed().map_or(0, |one| one.applied)))
             .await?;
         let trusted = if self.meta.catch_up().await { flushed } else { 0 };
-        let (guard, mut catalogs) = (StopOnDrop(Arc::default()), self.meta.watch());
-        let stop = Arc::clone(&guard.0);
+        let (_guard, mut catalogs) = (StopOnDrop(Arc::clone(&turn.stop)), self.meta.watch());
         let work = self.with_vnode(vnode, move |vnode| {
             vnode.trust_catalog_until(trusted);
-            work(vnode, &stop)
+            work(vnode, &turn.stop)
         });
         let dropped = async {
             catalogs.wait_for(|catalog| catalog.replica_set_of(vnode).is_none()).await.is_ok()

@@ -87,19 +87,16 @@ impl Cluster {
         })
     }
 
-    /// Returns the tables that the open vnodes led here have changed since the last call, each
+    /// Returns the tables that the vnodes led here have changed since the last call, each
     /// with the hull of those times. An ordinary table has no times. It is only a hint.
     pub fn take_written(&self) -> Vec<(TableId, TimeRange)> {
-        let (catalog, mut written) = (self.meta.catalog(), BTreeMap::new());
+        let catalog = self.meta.catalog();
         for (_, hosted) in self.vnodes.open_now().iter().filter(|(_, one)| one.group.leads()) {
             let vnode = &hosted.replica.vnode;
             let Some((bucket, _)) = catalog.replica_set_of(vnode.id()) else { continue };
-            for (table, times) in vnode.take_written() {
-                let hull = written.entry(table).or_insert(TimeRange::EMPTY);
-                *hull = hull.hull(&times.intersect(&bucket.times));
-            }
+            self.vnodes.budget.collect_written(vnode, bucket.times);
         }
-        written.into_iter().collect()
+        self.vnodes.budget.take_written().into_iter().collect()
     }
 }
 

@@ -12,10 +12,12 @@ use futures::future::join_all;
 use futures::stream::{self, StreamExt};
 use meta::{ReplicaSet, VnodePlace};
 use model::{NodeId, VnodeId};
+use parking_lot::Mutex;
 use replication::{GroupStatus, Purge};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::compaction::defer_idle_compaction;
 use crate::replicas::vnodes::{HostedVnode, idle, use_now};
 use crate::rpc::client::{Request, done, not_answered};
 
@@ -30,6 +32,14 @@ const SLEEPING_AT_ONCE: usize = 16;
 /// A node that gave no sign of life for so long is not there.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
 
+/// The outcome of putting some groups to sleep.
+#[derive(Default)]
+pub(super) struct SleepOutcome {
+    pub(super) has_closed: bool,
+    /// The groups of several members that were not ready.
+    pub(super) refused: Vec<VnodeId>,
+}
+
 impl Cluster {
     /// Flushes and closes vnodes that nobody used for long.
     pub(crate) async fn close_idle(&self) {
@@ -40,33 +50,44 @@ impl Cluster {
                 idle_now.push(VnodeId(member));
             }
         }
-        if idle_now.is_empty() {
-            return;
-        }
+        self.put_to_sleep(idle_now).await;
+    }
+
+    pub(super) async fn put_to_sleep(&self, vnodes: Vec<VnodeId>) -> SleepOutcome {
         let catalog = self.meta.catalog();
+        let replicated = |vnode: VnodeId| {
+            catalog.replica_set_of(vnode).map(|(_, set)| set).filter(|set| set.vnodes.len() > 1)
+        };
         // Where a node is not there its groups would be woken as often as they are put to sleep.
-        let reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+        let mut reports = Vec::new();
+        if vnodes.iter().any(|vnode| replicated(*vnode).is_some()) {
+            reports = self.meta.nodes().await.map(|(_, reports)| reports).unwrap_or_default();
+        }
         let answers = |node: NodeId| {
             reports.iter().any(|one| one.node == node && one.was_heard_within(HEARTBEAT_AGE_MAX))
         };
-        let (catalog, answers) = (&catalog, &answers);
-        let slept = idle_now.into_iter().map(|vnode| async move {
-            let set = catalog.replica_set_of(vnode).map(|(_, set)| set);
-            let several = set.filter(|set| set.vnodes.len() > 1);
+        let outcome = Mutex::new(SleepOutcome::default());
+        let (replicated, answers, shared) = (&replicated, &answers, &outcome);
+        let slept = vnodes.into_iter().map(|vnode| async move {
+            let several = replicated(vnode);
             if several.is_some_and(|set| !set.vnodes.iter().all(|place| answers(place.node))) {
                 return;
             }
-            if let Err(error) = self.sleep_now(vnode, several).await {
-                tracing::debug!(target: LOG_TARGET, %vnode, %error, "a vnode stays awake");
-                self.vnodes.discard_failed(vnode.0).await;
-                if let Some(hosted) = self.vnodes.open_one(vnode).await {
-                    hosted.group.quiesce(false);
-                    // Again later: each try wakes those that slept.
-                    use_now(&hosted);
-                }
+            let Err(error) = self.sleep_now(vnode, several).await else {
+                shared.lock().has_closed = true;
+                return;
+            };
+            tracing::debug!(target: LOG_TARGET, %vnode, %error, "a vnode stays awake");
+            shared.lock().refused.extend(several.map(|_| vnode));
+            self.vnodes.discard_failed(vnode.0).await;
+            if let Some(hosted) = self.vnodes.open_one(vnode).await {
+                hosted.group.quiesce(false);
+                // Again later: each try wakes those that slept.
+                use_now(&hosted);
             }
         });
         stream::iter(slept).for_each_concurrent(SLEEPING_AT_ONCE, |slept| slept).await;
+        outcome.into_inner()
     }
 
     async fn sleep_now(&self, vnode: VnodeId, several: Option<&ReplicaSet>) -> Result<()> {
@@ -93,8 +114,16 @@ impl Cluster {
             }
         }
         self.known_series.note(vnode, hosted.replica.vnode.series());
+        if let Some((bucket, _)) = self.meta.catalog().replica_set_of(vnode) {
+            self.vnodes.budget.collect_written(&hosted.replica.vnode, bucket.times);
+        }
+        defer_idle_compaction(self, &hosted);
         drop(hosted);
-        if self.vnodes.close(vnode).await { Ok(()) } else { Err(busy(vnode, "is in use").into()) }
+        if self.vnodes.close_unused(vnode).await {
+            Ok(())
+        } else {
+            Err(busy(vnode, "is in use").into())
+        }
     }
 
     async fn put_others_to_sleep(&self, hosted: &HostedVnode, set: &ReplicaSet) -> Result<()> {
@@ -144,8 +173,9 @@ impl Cluster {
             return Err(busy(vnode, "flushes first").into());
         }
         hosted.group.quiesce(true);
+        defer_idle_compaction(self, &hosted);
         drop(hosted);
-        if self.vnodes.close(vnode).await {
+        if self.vnodes.close_unused(vnode).await {
             return Ok(());
         }
         if let Some(hosted) = self.vnodes.open_one(vnode).await {

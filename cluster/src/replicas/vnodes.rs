@@ -13,6 +13,7 @@ use replication::RaftHost;
 use replication::{Group, GroupConfig, Origin};
 use tokio::sync::RwLock;
 use tokio::time::Instant;
+use tskv::reopening::Carryover;
 use tskv::wal::VnodeLog;
 use tskv::{ChangeFormat, Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 
@@ -20,7 +21,8 @@ use crate::backup::staging::Staged;
 use crate::census::vnodes::SizeCache;
 use crate::error::{Error, Result};
 use crate::maintenance::compaction::all_read_states;
-use crate::replicas::copies::{CopyLimits, FetchPacer};
+use crate::replicas::copies::FetchPacer;
+use crate::replicas::eviction::VnodeBudget;
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::{Cluster, ClusterConfig};
 
@@ -39,6 +41,17 @@ pub(crate) struct OpenVnode {
     /// What all that was acknowledged had at a moment, of others too.
     pub(crate) fresh: Mutex<Option<(Instant, u64)>>,
     last_use: Mutex<LastUse>,
+    _ticket: Arc<()>,
+}
+
+impl OpenVnode {
+    /// Returns whether no lock, prepared transaction or blocking work would outlive this opening.
+    pub(super) fn may_close(&self) -> bool {
+        // The state machine holds the vnode too.
+        Arc::strong_count(&self.vnode) <= 2
+            && Arc::strong_count(&self.changes) == 1
+            && self.vnode.prepared(Duration::ZERO).is_empty()
+    }
 }
 
 /// When a vnode was used last, and what it had applied then.
@@ -65,10 +78,11 @@ pub(crate) struct Vnodes {
     living: Mutex<Vec<NodeId>>,
     pacer: Arc<FetchPacer>,
     pub(crate) sizes: SizeCache,
+    pub(crate) budget: Arc<VnodeBudget>,
 }
 
 impl Vnodes {
-    pub(crate) fn new(session: u64, groups: GroupConfig, copies: CopyLimits) -> Self {
+    pub(crate) fn new(session: u64, groups: GroupConfig, config: &ClusterConfig) -> Self {
         let host = RaftHost::new(groups);
         Self {
             host,
@@ -77,7 +91,8 @@ impl Vnodes {
             doubted: Mutex::default(),
             leaders: Mutex::default(),
             living: Mutex::default(),
-            pacer: Arc::new(FetchPacer::new(copies)),
+            pacer: Arc::new(FetchPacer::new(config.copies)),
+            budget: Arc::new(VnodeBudget::new(config.open)),
             sizes: SizeCache::default(),
         }
     }
@@ -143,6 +158,15 @@ impl Vnodes {
         self.host.close(vnode.0).await
     }
 
+    /// Closes a vnode that will open again, unless it is in use.
+    pub(super) async fn close_unused(&self, vnode: VnodeId) -> bool {
+        let may_close = |open: &OpenVnode| {
+            self.budget.keep_carryover(&open.vnode);
+            open.may_close()
+        };
+        self.host.close_if(vnode.0, may_close).await
+    }
+
     pub(crate) async fn discard_failed(&self, member: u64) {
         self.host.discard_failed(member).await;
     }
@@ -192,6 +216,13 @@ impl Cluster {
         bucket: &Bucket,
         replica_set: &ReplicaSet,
     ) -> Result<Arc<HostedVnode>> {
+        // Calls of other members do not wait: their leader has made room, and heartbeats are urgent.
+        if self.vnodes.budget.is_full()
+            && let Some(place) = replica_set.vnodes.iter().find(|place| place.node == self.node())
+            && self.vnodes.open_one(place.id).await.is_none()
+        {
+            Box::pin(self.vnodes.budget.wait_for_room()).await;
+        }
         let hosted = self.called_vnode(bucket, replica_set).await?;
         use_now(&hosted);
         hosted.group.found(&origin(replica_set, hosted.replica.vnode.id())).await?;
@@ -264,6 +295,7 @@ impl Cluster {
             gauge: Arc::clone(&self.gauge),
             cache: Arc::clone(&self.series_cache),
             decoded: Arc::clone(&self.decoded_cache),
+            footers: self.vnodes.budget.footers(),
             schemas: self.schemas(id),
             bases: self.config.bases.clone(),
             partitions: options
@@ -282,6 +314,8 @@ impl Cluster {
             origin: origin(set, id),
             gives_images,
             staged: Arc::clone(&self.staged),
+            ticket: self.vnodes.budget.take_ticket(),
+            carryover: self.vnodes.budget.take_carryover(id),
         })
     }
 
@@ -330,17 +364,22 @@ struct Opening {
     origin: Origin,
     gives_images: bool,
     staged: Arc<Staged>,
+    ticket: Arc<()>,
+    carryover: Option<Carryover>,
     pacer: Arc<FetchPacer>,
 }
 
 impl Opening {
     async fn open(self, config: GroupConfig) -> replication::Result<HostedVnode> {
-        let Self { id, vnode, log, origin, gives_images, staged, pacer } = self;
+        let Self { id, vnode, log, origin, gives_images, staged, pacer, ticket, carryover } = self;
         let purged = log.purged().map_or(0, |(upto, _)| upto);
         let opened = tokio::task::spawn_blocking(move || {
             staged.take_over(id, &vnode.folder)?;
             let vnode = Vnode::open(vnode, id)?;
             vnode.check_covers(purged)?;
+            if let Some(carryover) = carryover {
+                carryover.restore(&vnode);
+            }
             Ok::<_, tskv::Error>(vnode)
         });
         let vnode = opened.await.map_err(|error| stopped(&error))?.map_err(|error| {
@@ -353,8 +392,13 @@ impl Opening {
         let store = VnodeLogStore(log);
         let group = Group::open(&config, (id.0, &origin), store, Arc::new(machine)).await?;
         let last_use = Mutex::new(LastUse { at: Instant::now(), applied: None });
-        let replica =
-            OpenVnode { vnode, changes: Arc::default(), fresh: Mutex::default(), last_use };
+        let replica = OpenVnode {
+            vnode,
+            changes: Arc::default(),
+            fresh: Mutex::default(),
+            last_use,
+            _ticket: ticket,
+        };
         Ok(HostedVnode { group, replica })
     }
 }

@@ -67,6 +67,7 @@ impl TestNode {
             records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: Duration::from_secs(60),
+            open: cluster::OpenLimits::default(),
             idle_after: Duration::from_secs(300),
         };
         let clock = Arc::new(SetClock::new(0));

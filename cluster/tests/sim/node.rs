@@ -159,6 +159,7 @@ impl Node {
             schemas: Schemas::unknown(),
             partitions: 1,
             readers_max: None,
+            footers: tskv::FooterBudget::new(1 << 20),
         };
         let vnode = Vnode::open(config_of_vnode, VnodeId(member)).map_err(stopped)?;
         vnode.check_covers(log.purged().map_or(0, |(upto, _)| upto)).map_err(stopped)?;

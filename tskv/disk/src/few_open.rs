@@ -4,9 +4,9 @@
 //! Invariant: who opened a file reads that file, whatever happens to its name: a file is open, and stays
 //! so, before its name goes.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::io::Result;
+use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
@@ -29,7 +29,7 @@ struct Pool {
 #[derive(Default)]
 struct OpenFiles {
     /// A file may be opened more than once.
-    by_path: HashMap<PathBuf, Vec<Weak<Slot>>>,
+    by_path: BTreeMap<PathBuf, Vec<Weak<Slot>>>,
     /// Those that are open, the one opened longest ago first.
     open: VecDeque<Weak<Slot>>,
 }
@@ -47,6 +47,8 @@ struct SlotState {
     file: Option<Arc<dyn DiskFile>>,
     /// Its name is gone: it could not be opened again.
     is_held: bool,
+    /// The descriptor of the writes that are not synced yet. Another one might not report their errors.
+    unsynced: Option<Arc<dyn DiskFile>>,
 }
 
 impl FewOpen {
@@ -55,19 +57,25 @@ impl FewOpen {
         Self { disk, pool: Arc::new(Pool { max: max.max(1), known: Mutex::default() }) }
     }
 
-    /// Keeps files open whose names go: one, or all below a folder.
-    fn hold(&self, path: &Path) -> Result<()> {
-        let held: Vec<Arc<Slot>> = {
-            let mut known = self.pool.known.lock();
-            known.by_path.retain(|_, slots| slots.iter().any(|slot| slot.strong_count() > 0));
-            let below = known.by_path.iter().filter(|(one, _)| one.starts_with(path));
-            below.flat_map(|(_, slots)| slots).filter_map(Weak::upgrade).collect()
-        };
-        held.iter().try_for_each(|slot| slot.hold())
+    /// Runs a change that takes away names: of files, or of all below directories. These stay open.
+    fn unlink(&self, paths: &[&Path], change: impl FnOnce() -> Result<()>) -> Result<()> {
+        let slots = || paths.iter().flat_map(|path| self.pool.slots_below(path));
+        slots().try_for_each(|slot| slot.hold())?;
+        let outcome = change();
+        // Other threads may have opened them meanwhile.
+        slots().for_each(|slot| slot.state.lock().is_held = true);
+        outcome
     }
 }
 
 impl Pool {
+    fn slots_below(&self, path: &Path) -> Vec<Arc<Slot>> {
+        let known = self.known.lock();
+        let from_path = known.by_path.range(path.to_path_buf()..);
+        let below = from_path.take_while(|(other, _)| other.starts_with(path));
+        below.flat_map(|(_, slots)| slots).filter_map(Weak::upgrade).collect()
+    }
+
     /// Notes that a file was opened, and closes what is too much.
     fn opened(&self, slot: &Arc<Slot>) {
         let closed: Vec<Arc<Slot>> = {
@@ -89,7 +97,7 @@ impl Slot {
     fn file(self: &Arc<Self>) -> Result<Arc<dyn DiskFile>> {
         let file = {
             let mut state = self.state.lock();
-            if let Some(file) = &state.file {
+            if let Some(file) = state.unsynced.as_ref().or(state.file.as_ref()) {
                 return Ok(Arc::clone(file));
             }
             Arc::clone(state.file.insert(self.disk.open(&self.path)?))
@@ -98,13 +106,33 @@ impl Slot {
         Ok(file)
     }
 
+    fn file_to_write(self: &Arc<Self>) -> Result<Arc<dyn DiskFile>> {
+        let file = self.file()?;
+        Ok(Arc::clone(self.state.lock().unsynced.get_or_insert(file)))
+    }
+
     fn hold(&self) -> Result<()> {
         let mut state = self.state.lock();
         if state.file.is_none() {
-            state.file = Some(self.disk.open(&self.path)?);
+            match self.disk.open(&self.path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                opened => state.file = Some(opened?),
+            }
         }
         state.is_held = true;
         Ok(())
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut known = self.pool.known.lock();
+        if let Some(slots) = known.by_path.get_mut(&self.path) {
+            slots.retain(|slot| slot.strong_count() > 0);
+            if slots.is_empty() {
+                known.by_path.remove(&self.path);
+            }
+        }
     }
 }
 
@@ -129,7 +157,7 @@ impl DiskFile for Reopened {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
-        self.0.file()?.write_at(offset, bytes)
+        self.0.file_to_write()?.write_at(offset, bytes)
     }
 
     fn size(&self) -> Result<u64> {
@@ -137,15 +165,16 @@ impl DiskFile for Reopened {
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
-        self.0.file()?.set_len(len)
+        self.0.file_to_write()?.set_len(len)
     }
 
     fn allocate(&self, len: u64) -> Result<()> {
-        self.0.file()?.allocate(len)
+        self.0.file_to_write()?.allocate(len)
     }
 
     fn sync(&self) -> Result<()> {
-        self.0.file()?.sync()
+        let unsynced = self.0.state.lock().unsynced.take();
+        unsynced.map_or_else(|| self.0.file(), Ok)?.sync()
     }
 }
 
@@ -161,12 +190,11 @@ impl Disk for FewOpen {
             pool: Arc::clone(&self.pool),
             state: Mutex::default(),
         });
-        slot.file()?;
+        // It is listed first, so that a removal after the opening finds it.
         let mut known = self.pool.known.lock();
-        let slots = known.by_path.entry(path.to_path_buf()).or_default();
-        slots.retain(|slot| slot.strong_count() > 0);
-        slots.push(Arc::downgrade(&slot));
+        known.by_path.entry(path.to_path_buf()).or_default().push(Arc::downgrade(&slot));
         drop(known);
+        slot.file()?;
         Ok(Arc::new(Reopened(slot)))
     }
 
@@ -179,19 +207,15 @@ impl Disk for FewOpen {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.hold(from)?;
-        self.hold(to)?;
-        self.disk.rename(from, to)
+        self.unlink(&[from, to], || self.disk.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> Result<()> {
-        self.hold(path)?;
-        self.disk.remove(path)
+        self.unlink(&[path], || self.disk.remove(path))
     }
 
     fn remove_folder(&self, folder: &Path) -> Result<()> {
-        self.hold(folder)?;
-        self.disk.remove_folder(folder)
+        self.unlink(&[folder], || self.disk.remove_folder(folder))
     }
 
     fn sync_folder(&self, folder: &Path) -> Result<()> {

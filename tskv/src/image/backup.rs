@@ -8,7 +8,9 @@ use bytes::Bytes;
 use model::{ColumnId, SeriesKey, TableId};
 use rowstore::Snapshot;
 
-use super::{ImageFile, Manifest, PIECE_BYTES_MAX, decode, encode, files_of, load, paths_of};
+use super::{
+    ImageFile, Manifest, PIECE_BYTES_MAX, decode, encode, files_of, load_uncached, paths_of,
+};
 use crate::cold::Check;
 use crate::disk::Disk;
 use crate::error::{Context, Error, Result};
@@ -158,7 +160,7 @@ impl StagedImage {
             remove_orphans(&*self.disk, folder, &paths_of(&self.folder, &whole))?;
             self.disk.sync_folder(folder).context("sync", folder)?;
         }
-        load(&*self.disk, &self.folder, &whole, &cache, &None)?;
+        load_uncached(&*self.disk, &self.folder, &whole)?;
         whole.raft_state = raft_state(whole.applied);
         Summary::open(Arc::clone(&self.disk), &self.folder.join(summary::NAME))?.append(whole)
     }

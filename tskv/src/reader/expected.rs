@@ -125,7 +125,7 @@ impl RowReader {
 }
 
 /// Returns how much of some times lies within others, 0 to 1.
-pub(super) fn share(times: &TimeRange, within: &TimeRange) -> f64 {
+pub(crate) fn share(times: &TimeRange, within: &TimeRange) -> f64 {
     let length = |times: &TimeRange| times.max.saturating_sub(times.min) as f64 + 1.0;
     let shared = times.intersect(within);
     if shared.is_empty() { 0.0 } else { length(&shared) / length(times) }

@@ -82,7 +82,7 @@ pub(super) fn split(
         discard();
         return Ok(Step::Done);
     };
-    let (head, ending) = old.file.head(first, path.clone());
+    let (head, ending) = old.file.head(first, path.clone()).inspect_err(|_| discard())?;
     let offset = head.bytes() - ending.len() as u64;
     let journal = Journal { old_number: old.entry.number, offset, ending: &ending };
     let written = write_new_file(&*vnode.disk, &journal_path, &journal.encode());

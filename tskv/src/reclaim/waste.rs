@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::TableId;
 
 use super::Urgency;
-use crate::compaction::{COLD_BYTES, COLD_SHARE};
+use crate::compaction::policy::{COLD_BYTES, COLD_SHARE};
 use crate::error::Result;
 use crate::reader::survivors;
 use crate::schemas::TableStatus;

@@ -14,7 +14,8 @@ use rowstore::{
     fence_value,
 };
 
-use crate::compaction::{BYTES_MAX, COLD_BYTES, COLD_SHARE, CompactionReport, CompactionRequest};
+use crate::compaction::policy::{COLD_BYTES, FileFacts, idle_due, tier_due};
+use crate::compaction::{CompactionReport, CompactionRequest};
 use crate::disk::Disk;
 use crate::error::Result;
 use crate::reclaim::waste::Waste;
@@ -23,10 +24,10 @@ use crate::summary::VersionEdit;
 use crate::version::{Version, row_file_path};
 use crate::vnode::Vnode;
 
-/// At least this many files are merged at once, unless there is something to remove.
-const MERGED_FILES_MIN: usize = 4;
 /// All files are merged once one in this many entries is a delete, or is dropped.
 const DEAD_SHARE: u64 = 3;
+/// The same share for an idle vnode of up to [`COLD_BYTES`].
+const IDLE_DEAD_SHARE: u64 = 100;
 
 /// A file with its number.
 pub(crate) type NumberedFile = (u64, Arc<RowFile>);
@@ -80,21 +81,23 @@ impl Vnode {
     ) -> Option<RowMerge> {
         let files = &version.row_files;
         let sizes: Vec<u64> = files.iter().map(|(_, file)| file.bytes()).collect();
-        let (bytes, oldest) = (sizes.iter().sum::<u64>(), *sizes.first()?);
+        let bytes = sizes.iter().copied().reduce(u64::saturating_add)?;
         let dropped = self.dropped_spaces(files);
         let dead_of = |size: &SpaceSize| {
             if dropped.contains(&size.space) { size.entries } else { size.deletes }
         };
         let dead: u64 = spaces(files).map(dead_of).sum();
-        let is_mostly_dead = dead * DEAD_SHARE >= spaces(files).map(|size| size.entries).sum();
-        let is_cheap = bytes <= COLD_BYTES || (bytes - oldest) * COLD_SHARE >= bytes;
-        let merges_all = match wish {
-            CompactionRequest::Whole => true,
-            CompactionRequest::Idle => is_mostly_dead || is_cheap,
-            CompactionRequest::Due => is_mostly_dead,
-        };
+        let entries: u64 = spaces(files).map(|size| size.entries).sum();
+        let is_idle = matches!(wish, CompactionRequest::Idle | CompactionRequest::Past);
+        let has_garbage = !dropped.is_empty() || dead * IDLE_DEAD_SHARE >= entries;
+        let merges_all = wish == CompactionRequest::Whole
+            || dead * DEAD_SHARE >= entries
+            || (is_idle && has_garbage && bytes <= COLD_BYTES);
         let first = if merges_all {
             (files.len() > 1 || dead > 0).then_some(0)?
+        } else if is_idle {
+            let facts = sizes.iter().map(|&bytes| FileFacts { bytes, ..FileFacts::default() });
+            idle_due(&facts.collect::<Vec<_>>(), wish)?
         } else {
             tier_due(&sizes)?
         };
@@ -205,13 +208,4 @@ fn numbers(files: &[NumberedFile]) -> Vec<u64> {
 
 fn spaces(files: &[NumberedFile]) -> impl Iterator<Item = &SpaceSize> {
     files.iter().flat_map(|(_, file)| file.spaces())
-}
-
-/// Returns the oldest file that is no larger than all newer ones together. Each merge from there on at least doubles the
-/// file that a key is in.
-fn tier_due(sizes: &[u64]) -> Option<usize> {
-    (0..=sizes.len().checked_sub(MERGED_FILES_MIN)?).find(|first| {
-        let newer: u64 = sizes[first + 1..].iter().sum();
-        sizes[*first] <= newer && sizes[*first] + newer <= BYTES_MAX
-    })
 }

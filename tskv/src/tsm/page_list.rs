@@ -1,10 +1,12 @@
 //! Where the pages of a row group lie. These lists are most of a footer, so those of a stub stay on the
 //! disk until a scan needs them: a node may have stubs for many times the rows that its disk could hold.
+//! So do those of a local file that is opened while the [`FooterBudget`] is used up.
 
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::generations::Generations;
 use model::wire::Reader;
@@ -17,8 +19,24 @@ use super::value_index::Section;
 use crate::cold::Check;
 use crate::error::{Error, Result};
 
-/// A stub keeps the lists of up to twice so many row groups, because a scan asks for each several times.
+/// A file keeps the lists of up to twice so many row groups, because a scan asks for each several times.
 const RECENT_LISTS: usize = 8;
+
+/// A decoded footer takes about so many times its bytes on disk.
+const DECODED_FACTOR: usize = 2;
+
+/// Bounds the memory of the page lists of all local files that share it.
+#[derive(Debug)]
+pub struct FooterBudget {
+    free_bytes: AtomicUsize,
+}
+
+/// The part of the budget that one file holds until it is dropped.
+#[derive(Debug)]
+pub(super) struct FooterReservation {
+    budget: Arc<FooterBudget>,
+    bytes: usize,
+}
 
 /// The pages of one row group.
 #[derive(Clone, Debug)]
@@ -36,7 +54,7 @@ pub(super) struct GroupPages {
 #[derive(Clone, Debug)]
 pub(super) enum PageList {
     InMemory(Box<GroupPages>),
-    InStub {
+    OnDisk {
         shape: Arc<Shape>,
         /// The encoded list within the footer.
         encoded: Page,
@@ -49,16 +67,16 @@ pub(super) enum DecodedList<'a> {
     Shared(Arc<GroupPages>),
 }
 
-/// What stays in memory of a list in a stub. Row groups with the same columns and no index share one.
+/// What stays in memory of a list on disk. Row groups with the same columns and no index share one.
 #[derive(Debug)]
 pub(super) struct Shape {
     types: Box<[(ColumnId, ValueType)]>,
     index: Option<Box<Section>>,
-    stub: Arc<StubFooter>,
+    footer: Arc<StoredFooter>,
 }
 
 #[derive(Debug)]
-struct StubFooter {
+struct StoredFooter {
     path: PathBuf,
     content: Arc<Content>,
     offset: u64,
@@ -80,11 +98,32 @@ pub(super) struct Totals {
     pub(super) pages_bytes: HashMap<TableId, u64>,
 }
 
-/// Keeps the lists of a stub out of memory while its footer is decoded.
+/// Keeps the lists of a file out of memory while its footer is decoded.
 pub(super) struct ListUnloader {
-    stub: Arc<StubFooter>,
+    footer: Arc<StoredFooter>,
     shapes: HashMap<Vec<(ColumnId, u8)>, Arc<Shape>>,
-    pub(super) totals: Totals,
+    /// Only a stub has them. With many small tables, they would be as large as the lists.
+    pub(super) totals: Option<Totals>,
+}
+
+impl FooterBudget {
+    /// Makes a budget of so many bytes.
+    pub fn new(bytes: usize) -> Arc<Self> {
+        Arc::new(Self { free_bytes: AtomicUsize::new(bytes) })
+    }
+
+    pub(super) fn reserve(self: &Arc<Self>, footer_bytes: usize) -> Option<FooterReservation> {
+        let bytes = footer_bytes.saturating_mul(DECODED_FACTOR);
+        let take = |free: usize| free.checked_sub(bytes);
+        self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        Some(FooterReservation { budget: Arc::clone(self), bytes })
+    }
+}
+
+impl Drop for FooterReservation {
+    fn drop(&mut self) {
+        self.budget.free_bytes.fetch_add(self.bytes, Ordering::Relaxed);
+    }
 }
 
 impl GroupPages {
@@ -112,16 +151,16 @@ impl PageList {
     pub(super) fn decoded(&self) -> Result<DecodedList<'_>> {
         match self {
             Self::InMemory(pages) => Ok(DecodedList::Borrowed(pages)),
-            Self::InStub { shape, encoded } => shape.stub.read(*encoded).map(DecodedList::Shared),
+            Self::OnDisk { shape, encoded } => shape.footer.read(*encoded).map(DecodedList::Shared),
         }
     }
 
-    /// Returns the pages of a file that is known to be no stub.
+    /// Returns the pages of a footer that is being written.
     pub(super) fn local(&self) -> &GroupPages {
         match self {
             Self::InMemory(pages) => pages,
-            Self::InStub { .. } => {
-                unreachable!("a stub has totals, and its footer is never written again")
+            Self::OnDisk { .. } => {
+                unreachable!("lists are loaded before their footer is written again")
             }
         }
     }
@@ -129,14 +168,14 @@ impl PageList {
     pub(super) fn index(&self) -> Option<&Section> {
         match self {
             Self::InMemory(pages) => pages.index.as_deref(),
-            Self::InStub { shape, .. } => shape.index.as_deref(),
+            Self::OnDisk { shape, .. } => shape.index.as_deref(),
         }
     }
 
     pub(super) fn types(&self) -> impl Iterator<Item = (ColumnId, ValueType)> {
         let (columns, types) = match self {
             Self::InMemory(pages) => (&pages.columns[..], &[][..]),
-            Self::InStub { shape, .. } => (&[][..], &shape.types[..]),
+            Self::OnDisk { shape, .. } => (&[][..], &shape.types[..]),
         };
         columns.iter().map(|column| (column.id, column.value_type)).chain(types.iter().copied())
     }
@@ -154,27 +193,33 @@ impl Deref for DecodedList<'_> {
 }
 
 impl ListUnloader {
-    /// Begins the footer that starts at `offset` of a base.
+    /// Begins the footer that starts at `offset` of a file or of its base.
     pub(super) fn new(path: &Path, content: &Arc<Content>, offset: u64) -> Self {
         let recent = Mutex::new(Generations::new(RECENT_LISTS));
-        let stub =
-            StubFooter { path: path.to_owned(), content: Arc::clone(content), offset, recent };
-        Self { stub: Arc::new(stub), shapes: HashMap::new(), totals: Totals::default() }
+        let footer =
+            StoredFooter { path: path.to_owned(), content: Arc::clone(content), offset, recent };
+        Self {
+            footer: Arc::new(footer),
+            shapes: HashMap::new(),
+            totals: content.base().map(|_| Totals::default()),
+        }
     }
 
     /// Replaces the list of a row group, which is `encoded` at `start` of the footer.
     pub(super) fn unload(&mut self, group: &mut RowGroup, start: usize, encoded: &[u8]) {
         let PageList::InMemory(pages) = &group.pages else { return };
-        *self.totals.pages_bytes.entry(group.table).or_default() += pages.bytes();
-        for column in &pages.columns {
-            let total = self.totals.columns.entry((group.table, column.id)).or_default();
-            total.values_count += group.rows.saturating_sub(column.nulls) as usize;
-            total.has_nan |= column.has_nan(group.rows);
-            total.range = column.widen(total.range);
+        if let Some(totals) = &mut self.totals {
+            *totals.pages_bytes.entry(group.table).or_default() += pages.bytes();
+            for column in &pages.columns {
+                let total = totals.columns.entry((group.table, column.id)).or_default();
+                total.values_count += group.rows.saturating_sub(column.nulls) as usize;
+                total.has_nan |= column.has_nan(group.rows);
+                total.range = column.widen(total.range);
+            }
         }
         let make = || {
             let (types, index) = (group.pages.types().collect(), pages.index.clone());
-            Arc::new(Shape { types, index, stub: Arc::clone(&self.stub) })
+            Arc::new(Shape { types, index, footer: Arc::clone(&self.footer) })
         };
         let shape = if pages.index.is_some() {
             make()
@@ -182,13 +227,13 @@ impl ListUnloader {
             let key = pages.columns.iter().map(|column| (column.id, column.value_type.code()));
             Arc::clone(self.shapes.entry(key.collect()).or_insert_with(make))
         };
-        let (offset, crc) = (self.stub.offset + start as u64, crc32fast::hash(encoded));
+        let (offset, crc) = (self.footer.offset + start as u64, crc32fast::hash(encoded));
         group.pages =
-            PageList::InStub { shape, encoded: Page { offset, len: encoded.len() as u32, crc } };
+            PageList::OnDisk { shape, encoded: Page { offset, len: encoded.len() as u32, crc } };
     }
 }
 
-impl StubFooter {
+impl StoredFooter {
     fn read(&self, Page { offset, len, crc }: Page) -> Result<Arc<GroupPages>> {
         if let Some(pages) = self.recent.lock().get(&offset) {
             return Ok(pages);

@@ -19,7 +19,7 @@ use super::footer::{
     self, HEADER_BYTES, MAGIC, Page, RowGroup, TRAILER_BYTES, VERSION, VERSION_READ_MIN,
 };
 use super::layers::{Layer, StateGroup, TableStates};
-use super::page_list::{ListUnloader, Totals};
+use super::page_list::{FooterBudget, FooterReservation, ListUnloader, Totals};
 use super::stub::Content;
 use super::value_index::{GROUPS_FOR_PAGE, IndexPage, Lookup, SECTION_GROUPS, group_of};
 use super::{last_rows, vector_rows};
@@ -44,6 +44,7 @@ pub(crate) struct TsmFile {
     groups: Vec<RowGroup>,
     states: Vec<TableStates>,
     mark: FileMark,
+    _reservation: Option<FooterReservation>,
 }
 
 /// What a page is, for people.
@@ -68,7 +69,21 @@ impl TsmFile {
         Self::of_content(Content::open(disk, path, bases)?, path)
     }
 
+    /// Opens a file of a version. Its page lists stay on the disk if they exceed the budget.
+    pub(crate) fn open_within(
+        disk: &dyn Disk,
+        path: &Path,
+        bases: &Bases,
+        budget: &Arc<FooterBudget>,
+    ) -> Result<Self> {
+        Self::read_footer(Content::open(disk, path, bases)?, path, budget)
+    }
+
     pub(crate) fn of_content(content: Content, path: &Path) -> Result<Self> {
+        Self::read_footer(content, path, &FooterBudget::new(usize::MAX))
+    }
+
+    fn read_footer(content: Content, path: &Path, budget: &Arc<FooterBudget>) -> Result<Self> {
         let content = Arc::new(content);
         let (bytes, read) =
             (content.whole_bytes, |at, len| content.read(path, at, len, Check::ByCaller));
@@ -85,11 +100,20 @@ impl TsmFile {
         if crc32fast::hash(&footer) != crc {
             return Err(Error::corrupt(path, offset, "footer checksum"));
         }
-        let mut unloader = content.base().map(|_| ListUnloader::new(path, &content, offset));
+        let reservation = content.base().is_none().then(|| budget.reserve(len)).flatten();
+        let mut unloader = reservation.is_none().then(|| ListUnloader::new(path, &content, offset));
         let (groups, states) = footer::decode(&footer, offset, unloader.as_mut())
             .map_err(|error| Error::corrupt(path, offset, error))?;
-        let (mark, totals) = (FileMark::fresh(), unloader.map(|unloader| unloader.totals));
-        Ok(Self { path: path.to_path_buf(), content, totals, groups, states, mark })
+        let (mark, totals) = (FileMark::fresh(), unloader.and_then(|unloader| unloader.totals));
+        Ok(Self {
+            path: path.to_path_buf(),
+            content,
+            totals,
+            groups,
+            states,
+            mark,
+            _reservation: reservation,
+        })
     }
 
     /// Returns the row groups, in order of table, series and time.
@@ -149,7 +173,7 @@ impl TsmFile {
         let groups = self.groups.get(self.groups_of(table)).unwrap_or_default();
         let of_rows = match &self.totals {
             Some(totals) => totals.pages_bytes.get(&table).copied().unwrap_or(0),
-            None => groups.iter().map(|group| group.pages.local().bytes()).sum(),
+            None => groups.iter().map(RowGroup::bytes).sum(),
         };
         of_rows + self.layers(table).iter().map(Layer::bytes).sum::<u64>()
     }

@@ -94,6 +94,8 @@ impl TestVnode {
             schemas,
             partitions,
             readers_max,
+            // Some files have their page lists in memory, and some on the disk.
+            footers: tskv::FooterBudget::new(4 << 10),
             bases: None,
         };
         let vnode = Vnode::open(config, VNODE)?;

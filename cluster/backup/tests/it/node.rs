@@ -92,6 +92,7 @@ impl TestNode {
             records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: long,
+            open: cluster::OpenLimits::default(),
             idle_after: long,
         };
         let node = ClusterNode::open(

@@ -151,6 +151,7 @@ impl Nodes {
             records_bytes_max: 0,
             hand_off_bytes_max: 1 << 20,
             hand_off_max: never,
+            open: cluster::OpenLimits::default(),
             idle_after: Duration::from_secs(2),
         };
         let clock = Arc::<SetClock>::clone(&self.clock);

@@ -211,6 +211,7 @@ impl QueryRuntime {
             template = stages.in_template(template)?;
         }
         let (running, usage) = (Arc::default(), Usage::default());
+        let watchdog = Watchdog::start(cluster::VnodeBudget::from_cluster(&cluster))?;
         let (listeners, backends) = messages::receive(cluster.relay(), &meta, &running);
         Ok(Arc::new(Self {
             meta,
@@ -221,7 +222,7 @@ impl QueryRuntime {
             threads,
             running,
             tracking: config.tracking,
-            watchdog: Watchdog::start()?,
+            watchdog,
             usage,
             statistics: statistics::Statistics::default(),
             files: config.files.clone(),

@@ -4,10 +4,12 @@
 //! guard: it goes by the allocator's figures, so it also sees what no operator reserves.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::Thread;
 use std::time::Duration;
 
+use cluster::VnodeBudget;
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -17,6 +19,8 @@ use values::token::{self, StatementToken};
 
 /// How often it looks.
 const TICK: Duration = Duration::from_millis(10);
+/// The same while no statement runs. The next one wakes it.
+const IDLE_TICK: Duration = Duration::from_millis(500);
 /// How long the memory of a stopped statement counts as free already.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A statement is spared if it has less than the ceiling divided by this.
@@ -29,21 +33,24 @@ const ALWAYS_SPARED_DIVISOR: usize = 512;
 pub struct Watchdog {
     tokens: Mutex<Vec<Weak<StatementToken>>>,
     memory_stops: AtomicU64,
+    is_idle: AtomicBool,
+    thread: OnceLock<Thread>,
 }
 
 impl Watchdog {
-    pub(super) fn start() -> Result<Arc<Self>> {
+    pub(super) fn start(vnodes: Arc<VnodeBudget>) -> Result<Arc<Self>> {
         if set_join_set_tracer(&InheritToken).is_err() {
             tracing::debug!("DataFusion's tasks inherit tokens already");
         }
         let watchdog = Arc::<Self>::default();
         let weak = Arc::downgrade(&watchdog);
         let thread = std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
-            while weak.upgrade().inspect(|watchdog| watchdog.look()).is_some() {
-                std::thread::park_timeout(TICK);
+            while let Some(pause) = weak.upgrade().map(|watchdog| watchdog.look(&vnodes)) {
+                std::thread::park_timeout(pause);
             }
         });
-        thread.map_err(Error::internal)?;
+        let thread = thread.map_err(Error::internal)?;
+        watchdog.thread.get_or_init(|| thread.thread().clone());
         Ok(watchdog)
     }
 
@@ -51,6 +58,11 @@ impl Watchdog {
     pub fn token(&self) -> Arc<StatementToken> {
         let token = Arc::default();
         self.tokens.lock().push(Arc::downgrade(&token));
+        if self.is_idle.swap(false, Ordering::Relaxed)
+            && let Some(thread) = self.thread.get()
+        {
+            thread.unpark();
+        }
         token
     }
 
@@ -59,18 +71,27 @@ impl Watchdog {
         self.memory_stops.load(Ordering::Relaxed)
     }
 
-    fn look(&self) {
+    /// Returns the pause until the next look.
+    fn look(&self, vnodes: &VnodeBudget) -> Duration {
         token::tick();
         let (mut live, now) = (Vec::new(), Instant::now());
-        self.tokens.lock().retain(|token| token.upgrade().map(|token| live.push(token)).is_some());
+        let mut tokens = self.tokens.lock();
+        let is_idle = tokens.is_empty();
+        self.is_idle.store(is_idle, Ordering::Relaxed);
+        tokens.retain(|token| token.upgrade().map(|token| live.push(token)).is_some());
+        drop(tokens);
         live.iter().for_each(|token| token.stop_if_overdue(now));
-        self.relieve_memory(&live, now);
+        self.relieve_memory(&live, vnodes, now);
         heap::release_overflow_pages();
+        if is_idle { IDLE_TICK } else { TICK }
     }
 
-    /// Stops the largest statements, until the others fit below the ceiling.
-    fn relieve_memory(&self, live: &[Arc<StatementToken>], now: Instant) {
+    /// Has vnodes closed near the ceiling. Then stops the largest statements, until the others fit.
+    fn relieve_memory(&self, live: &[Arc<StatementToken>], vnodes: &VnodeBudget, now: Instant) {
         let (mut needed, ceiling) = (heap::allocated_bytes(), heap::ceiling_bytes());
+        if needed > ceiling - ceiling / 4 {
+            needed = needed.saturating_sub(vnodes.release_memory());
+        }
         for token in live {
             match token.stopped_at() {
                 None => needed += token.account().overflow_bytes(),

@@ -1,0 +1,99 @@
+//! Flushes the vnodes that are large, the largest if memory or disk is short, and those that keep
+//! old segments of the log.
+//!
+//! Invariant: this task waits for no compaction and no removal, because all writers wait for it.
+
+use std::sync::Arc;
+
+use model::VnodeId;
+use replication::Purge;
+use tokio::sync::watch;
+
+use super::upkeep::LOG_TARGET;
+use crate::Cluster;
+use crate::replicas::vnodes::HostedVnode;
+
+/// Runs a round whenever one is wanted, until the sender of `stop` is dropped.
+pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<()>) {
+    loop {
+        tokio::select! {
+            biased;
+            _ = stop.changed() => return,
+            () = cluster.signals.wanted.notified() => {}
+        }
+        cluster.space.keep_reserve();
+        for holder in cluster.wal.holders_of_oldest(cluster.config.wal_segments_max) {
+            if stop.has_changed().is_err() {
+                return;
+            }
+            flush_holder(&cluster, holder).await;
+            // There may be thousands of holders.
+            if cluster.gauge.bytes() >= cluster.config.memcache_bytes_max {
+                flush_large(&cluster).await;
+            }
+        }
+        flush_large(&cluster).await;
+        // The rows that a writer waits for may have left with a closed or a dropped vnode.
+        if cluster.gauge.bytes() < cluster.config.memcache_bytes_max {
+            cluster.signals.done.notify_waiters();
+        }
+    }
+}
+
+/// Makes a vnode let go of the oldest segment, whatever other replicas lack.
+async fn flush_holder(cluster: &Cluster, vnode: VnodeId) {
+    let hosted = match cluster.vnodes.open_one(vnode).await {
+        Some(hosted) => Ok(hosted),
+        // It is being removed.
+        None if cluster.set_here(vnode).is_err() => return,
+        None => cluster.vnode_by_id(vnode).await,
+    };
+    match hosted {
+        Ok(hosted) => flush(cluster, hosted, Purge::Covered).await,
+        Err(error) => {
+            tracing::error!(target: LOG_TARGET, %vnode, %error, "a vnode that holds the log does not open");
+        }
+    }
+}
+
+async fn flush_large(cluster: &Cluster) {
+    let mut due = cluster.vnodes.open_now();
+    let sizes = due.iter().map(|(_, hosted)| hosted.replica.vnode.memcache_bytes());
+    let largest = sizes.max().unwrap_or(0);
+    let is_short = cluster.gauge.bytes() >= cluster.config.memcache_bytes_max / 2
+        || cluster.space.gains_by_flush(largest);
+    due.retain(|(member, hosted)| {
+        let vnode = &hosted.replica.vnode;
+        is_full(cluster, VnodeId(*member), vnode.bytes_toward_flush())
+            || (is_short && vnode.memcache_bytes() >= largest.max(1))
+    });
+    for (_, hosted) in due {
+        flush(cluster, hosted, Purge::Replicated).await;
+    }
+}
+
+async fn flush(cluster: &Cluster, hosted: Arc<HostedVnode>, purge: Purge) {
+    let vnode = hosted.replica.vnode.id();
+    if cluster.check_room_to_flush(vnode, hosted.replica.vnode.memcache_bytes()).is_err() {
+        return;
+    }
+    let flushing = cluster.space.flushing.lock().await;
+    let flushed = hosted.group.snapshot(purge).await;
+    drop((flushing, hosted));
+    if let Err(error) = flushed {
+        tracing::error!(target: LOG_TARGET, vnode = vnode.0, %error, "flush failed");
+        cluster.vnodes.discard_failed(vnode.0).await;
+    }
+    cluster.signals.done.notify_waiters();
+    cluster.signals.files_added.notify_one();
+}
+
+/// Returns whether a vnode holds so much in memory, or back from the log, that it is to be flushed.
+fn is_full(cluster: &Cluster, vnode: VnodeId, bytes: usize) -> bool {
+    let options = cluster.options_of(vnode);
+    let most = options.and_then(|options| options.max_memcache_bytes);
+    let most = most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
+    let log = options.and_then(|options| options.wal_max_file_bytes);
+    bytes >= most.min(cluster.config.flush_bytes)
+        || (bytes > 0 && log.is_some_and(|most| cluster.wal.log(vnode).bytes() > most))
+}

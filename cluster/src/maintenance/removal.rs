@@ -1,0 +1,161 @@
+//! Removes the files and log entries of the vnodes that the catalog has dropped or moved away.
+//!
+//! A rewrite of such a vnode is cancelled. A statement that still holds it delays only its removal.
+//! What is left when the node stops is removed at the next start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meta::{Bucket, Catalog};
+use model::VnodeId;
+use tokio::sync::watch;
+
+use super::quarantine::put_folder_aside;
+use super::upkeep::LOG_TARGET;
+use crate::Cluster;
+use crate::error::{Error, Result};
+use crate::replicas::vnodes::folder;
+
+/// The pause between two attempts to close a dropped vnode that is in use.
+const CLOSE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Follows the catalog from `known` on, until the sender of `stop` is dropped.
+pub(super) async fn run(
+    cluster: Arc<Cluster>,
+    mut known: Arc<Catalog>,
+    mut stop: watch::Receiver<()>,
+) {
+    let (mut catalogs, mut pending) = (cluster.meta.watch(), BTreeMap::new());
+    loop {
+        let fresh = Arc::clone(&catalogs.borrow_and_update());
+        if !Arc::ptr_eq(&known, &fresh) {
+            pending.extend(forget_dropped(&cluster, &known, &fresh));
+            known = fresh;
+        }
+        for (vnode, directory) in std::mem::take(&mut pending) {
+            cluster.held.locks.unlock_vnode(vnode);
+            if cluster.compactions.turns.cancel(vnode) || !cluster.vnodes.close(vnode).await {
+                pending.insert(vnode, directory);
+            } else if let Err(error) = remove_closed(&cluster, vnode, directory).await {
+                tracing::error!(target: LOG_TARGET, %vnode, %error, "a dropped vnode is left on disk");
+            }
+        }
+        tokio::select! {
+            biased;
+            _ = stop.changed() => return,
+            Ok(()) = catalogs.changed() => {}
+            () = tokio::time::sleep(CLOSE_PAUSE), if !pending.is_empty() => {}
+        }
+    }
+}
+
+/// Forgets the replica sets that only the older catalog has. Returns the vnodes that have left this node.
+fn forget_dropped(
+    cluster: &Cluster,
+    older: &Catalog,
+    newer: &Catalog,
+) -> BTreeMap<VnodeId, PathBuf> {
+    let changed = older.buckets_changed_in(newer);
+    // Only what is known to be dropped: a set may be made, and written to, after this catalog.
+    for set in changed.iter().flat_map(|bucket| &bucket.replica_sets) {
+        if newer.replica_set(set.id).is_none() {
+            cluster.vnodes.forget(set.id);
+        }
+    }
+    let kept = places(newer, changed.iter().filter_map(|old| newer.bucket(old.id)), cluster);
+    let mut dropped = places(older, changed.iter(), cluster);
+    dropped.retain(|vnode, _| !kept.contains_key(vnode) && newer.has_given(*vnode));
+    dropped
+}
+
+async fn remove_closed(cluster: &Cluster, vnode: VnodeId, directory: PathBuf) -> Result<()> {
+    cluster.records.forget(vnode);
+    cluster.vnodes.sizes.forget(vnode);
+    cluster.vnodes.budget.take_carryover(vnode);
+    cluster.compactions.deferred.lock().remove(&vnode);
+    cluster.wal.forget(vnode).await?;
+    let disk = Arc::clone(&cluster.disk);
+    let removed = tokio::task::spawn_blocking(move || disk.remove_folder(&directory)).await;
+    // A full disk may have room for a flush and for the reserve again.
+    cluster.signals.flush_wanted();
+    removed.map_err(Error::internal)?.map_err(Error::internal)
+}
+
+impl Cluster {
+    /// Removes folders and log entries of vnodes that were dropped while this node was down, or whose removal
+    /// was interrupted. Those that the catalog should know and does not are put aside.
+    pub(crate) async fn remove_strangers(&self) -> Result<()> {
+        let catalog = self.meta.catalog();
+        let known = places(&catalog, catalog.all_buckets(), self);
+        let strangers = self.wal.vnodes_with_entries().into_iter();
+        let strangers = strangers.filter(|vnode| !known.contains_key(vnode));
+        let (dropped, lost): (Vec<_>, Vec<_>) =
+            strangers.partition(|vnode| catalog.has_given(*vnode));
+        for vnode in dropped {
+            self.wal.forget(vnode).await?;
+        }
+        self.put_logs_aside(&lost).await?;
+        let known: BTreeSet<PathBuf> = known.into_values().collect();
+        let (disk, root) = (Arc::clone(&self.disk), self.config.data_dir.clone());
+        let removed = tokio::task::spawn_blocking(move || {
+            for folder in vnode_folders(&*disk, root.clone())? {
+                if known.contains(&folder) {
+                    continue;
+                }
+                let name = folder.file_name().unwrap_or_default().to_string_lossy();
+                if name.parse().is_ok_and(|vnode| catalog.has_given(VnodeId(vnode))) {
+                    tracing::info!(target: LOG_TARGET, folder = %folder.display(), "remove a dropped vnode");
+                    disk.remove_folder(&folder)?;
+                } else {
+                    put_folder_aside(&*disk, &root, &folder)?;
+                }
+            }
+            Ok::<_, std::io::Error>(())
+        });
+        removed.await.map_err(Error::internal)?.map_err(Error::internal)
+    }
+}
+
+/// Returns the vnodes that this node has in some buckets, and their folders.
+fn places<'a>(
+    catalog: &Catalog,
+    buckets: impl Iterator<Item = &'a Arc<Bucket>>,
+    cluster: &Cluster,
+) -> BTreeMap<VnodeId, PathBuf> {
+    let mut places = BTreeMap::new();
+    for bucket in buckets {
+        let Some(database) = catalog.database_by_id(bucket.database) else { continue };
+        for set in &bucket.replica_sets {
+            for place in set.vnodes.iter().filter(|place| place.node == cluster.config.node) {
+                let ids = [
+                    u64::from(database.tenant.0),
+                    u64::from(database.id.0),
+                    u64::from(bucket.id.0),
+                    u64::from(set.id.0),
+                    place.id.0,
+                ];
+                places.insert(place.id, folder(&cluster.config, ids));
+            }
+        }
+    }
+    places
+}
+
+/// Lists the folders of vnodes: five levels of numbers below the data directory.
+fn vnode_folders(disk: &dyn tskv::disk::Disk, root: PathBuf) -> std::io::Result<Vec<PathBuf>> {
+    let mut level = vec![root];
+    for _ in 0..5 {
+        let mut below = Vec::new();
+        for folder in level {
+            for name in disk.list(&folder)? {
+                if name.bytes().all(|byte| byte.is_ascii_digit()) {
+                    below.push(folder.join(name));
+                }
+            }
+        }
+        level = below;
+    }
+    Ok(level)
+}
