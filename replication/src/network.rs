@@ -404,8 +404,7 @@ impl<M: Members> RaftService<M> {
                 let pieces = Pieces { network: self.network.clone(), source };
                 // A leader that opens with an empty log offers its image to find out what others
                 // have. openraft ignores an image that is applied already, so its files are not needed.
-                let applied = group.raft.metrics().borrow().last_applied;
-                if meta.last_log_id > applied {
+                if meta.last_log_id > group.raft.metrics().borrow().last_applied {
                     group.files()?.fetch(&image, pieces).await.map_err(|error| stopped(&error))?;
                 }
                 let snapshot = Snapshot { meta, snapshot: Box::new(data) };
