@@ -19,6 +19,8 @@ BUDGET = 128 << 20
 MEMORY = f"[memory]\nbytes = {BUDGET}\n"
 SMALL_MEMCACHE = "[storage]\nmemcache_bytes = 262144\n"
 DAY = 86_400
+# Only 200 shorter buckets are created in a minute.
+QUARTER = 90 * DAY
 
 
 def fill(db, table, rows, seconds):
@@ -61,23 +63,23 @@ class OpenVnodes(unittest.TestCase):
             self.check_weeks([cluster.add(settings=settings) for _ in range(3)], 52 if IS_LARGE else 14)
 
     def test_a_query_reads_more_files_than_may_be_open(self):
-        days, files = (1000, 1024) if IS_LARGE else (100, 192)
+        buckets, files = (1000, 1024) if IS_LARGE else (100, 192)
         with node.started(BINARY, wrapper=["prlimit", f"--nofile={files}"]) as server, server.connect() as db:
-            create(db, "d", "SHARD 1 VNODE_DURATION '1d'")
-            fill(db, "d.m", days, f"n * {DAY}")
+            create(db, "d", "SHARD 1 VNODE_DURATION '90d'")
+            fill(db, "d.m", buckets, f"n::bigint * {QUARTER}")
             db.execute("COMPACT DATABASE d")
             with server.connect() as other:
-                self.assertEqual(other.execute("SELECT sum(v) FROM d.m").fetchone(), (days,))
+                self.assertEqual(other.execute("SELECT sum(v) FROM d.m").fetchone(), (buckets,))
 
-    def test_the_newest_row_is_found_among_many_days_of_many_measurements(self):
-        days, tables = (365, 300) if IS_LARGE else (120, 5)
+    def test_the_newest_row_is_found_among_many_buckets_of_many_measurements(self):
+        buckets, tables = (365, 300) if IS_LARGE else (120, 5)
         fields = ",".join(f"f{n}=1" for n in range(10))
         with node.started(BINARY, MEMORY) as server, server.connect() as db:
-            create(db, "d", "SHARD 1 VNODE_DURATION '1d'")
-            for day in range(days):
-                lines = (f"m{n},k=a v={day},{fields} {day * DAY}" for n in range(tables))
+            create(db, "d", "SHARD 1 VNODE_DURATION '90d'")
+            for bucket in range(buckets):
+                lines = (f"m{n},k=a v={bucket},{fields} {bucket * QUARTER}" for n in range(tables))
                 server.post(204, "/write?db=d&precision=s", "\n".join(lines))
-            self.assertEqual(db.execute("SELECT v FROM d.m3 ORDER BY time DESC LIMIT 1").fetchone(), (days - 1,))
+            self.assertEqual(db.execute("SELECT v FROM d.m3 ORDER BY time DESC LIMIT 1").fetchone(), (buckets - 1,))
 
 
 class Drops(unittest.TestCase):

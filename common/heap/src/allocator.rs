@@ -44,6 +44,7 @@ unsafe impl GlobalAlloc for Counting {
             if !overflow::unmap(block, layout.size()) {
                 accounts::remove(block.addr(), layout.size());
                 Jemalloc.dealloc(block, layout);
+                overflow::note_freed(layout.size());
             }
         }
     }
@@ -76,7 +77,9 @@ unsafe impl GlobalAlloc for Counting {
         if moved.is_null() {
             accounts::add(block.addr(), layout.size());
         }
-        counted(moved, size)
+        let moved = counted(moved, size);
+        overflow::note_freed(layout.size());
+        moved
     }
 }
 

@@ -45,13 +45,19 @@ pub fn too_large(what: &str) -> Error {
 }
 
 /// Returns the named sheet as CSV, or else the only visible one that has a table.
+/// `check_room` is asked after each cell whether so many more bytes may be allocated.
 ///
 /// # Errors
 /// 22P04 for a damaged file, 54000 beyond a limit, 22023 if it is not known which sheet is meant.
-pub fn to_csv(bytes: &[u8], sheet: Option<&str>, options: &Options) -> Result<Vec<u8>> {
+pub fn to_csv<E: From<Error>>(
+    bytes: &[u8],
+    sheet: Option<&str>,
+    options: &Options,
+    check_room: fn(usize) -> std::result::Result<(), E>,
+) -> std::result::Result<Vec<u8>, E> {
     if bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         let error = Error::format("the workbook has a password, or the old format of .xls");
-        return Err(error.hint("save it as .xlsx without a password"));
+        return Err(error.hint("save it as .xlsx without a password").into());
     }
     check_unpacked_size(bytes)?;
     let mut workbook = Xlsx::new(Cursor::new(bytes)).map_err(damaged)?;
@@ -68,9 +74,11 @@ pub fn to_csv(bytes: &[u8], sheet: Option<&str>, options: &Options) -> Result<Ve
             (DataRef::Empty, Some(formula)) => records.push(cell.pos, &uncomputed(formula))?,
             (value, _) => records.push(cell.pos, &value)?,
         }
+        // Cells share their strings, so a small file can be a long text. Padding copies it.
+        check_room(records.text.len())?;
     }
     records.fill_merged(FIELDS_MAX)?;
-    records.padded()
+    Ok(records.padded()?)
 }
 
 /// Returns the text of a formula that a program wrote without its result, so that it is not NULL.
@@ -235,7 +243,7 @@ impl Records {
     /// Returns the CSV, in which all rows that have a value have the same number of fields.
     fn padded(self) -> Result<Vec<u8>> {
         let width = self.rows.iter().map(|(_, fields)| *fields).max().unwrap_or(0);
-        let (mut csv, mut start) = (Vec::new(), 0);
+        let (mut csv, mut start) = (Vec::with_capacity(self.text.len() + self.rows.len()), 0);
         for (end, fields) in self.rows {
             csv.extend_from_slice(&self.text.as_bytes()[start..end]);
             csv.extend(std::iter::repeat_n(b',', if fields == 0 { 0 } else { width - fields }));

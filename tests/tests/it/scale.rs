@@ -1,1 +1,11 @@
 //! Many vnodes, tenants and large values within the memory budget: the scripts of `tests/scale`.
+
+#[test]
+fn inputs_that_repeat_a_long_value_stay_within_the_memory_budget() {
+    crate::clients::unittest("scale/long_values.py", &[]);
+}
+
+#[test]
+fn more_vnodes_than_fit_into_memory_are_written_read_and_dropped() {
+    crate::clients::unittest("scale/many_vnodes.py", &[]);
+}

@@ -76,7 +76,8 @@ impl FileBytes {
                 return Err(workbook::too_large("has more than 64 MiB").into());
             }
         }
-        let convert = move || workbook::to_csv(&whole, sheet.as_deref(), &options);
+        let convert =
+            move || workbook::to_csv(&whole, sheet.as_deref(), &options, values::token::check_room);
         let csv = Bytes::from(
             tokio::task::spawn_blocking(values::token::inherit_blocking(convert))
                 .await

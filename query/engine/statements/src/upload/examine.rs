@@ -73,6 +73,7 @@ impl Upload {
                 literal.doubts.extend(advice);
                 Ok(literal)
             }
+            Err(error) if error.sqlstate == sqlstate::OUT_OF_MEMORY => Err(error),
             Err(_) => self.design().await,
         }
     }
@@ -130,6 +131,7 @@ impl Upload {
                     break;
                 }
             };
+            values::token::check()?;
             count += batch.num_rows();
             bytes += batch.get_array_memory_size();
             sample.batches.push(TextBatch::of(&batch.project(&kept)?)?);

@@ -15,6 +15,7 @@ use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use intake::folders::FolderValue;
 use intake::names::Destination;
@@ -97,7 +98,16 @@ pub(crate) async fn scan_file(
     let source = provider_as_source(Arc::new(table));
     let plan = LogicalPlanBuilder::scan("file", source, None)?.build()?;
     let plan = state.create_physical_plan(&plan).await?;
-    Ok(execute_stream(plan, state.task_ctx())?)
+    let batches = execute_stream(plan, state.task_ctx())?;
+    let schema = batches.schema();
+    // A small file can repeat a long value for a whole batch, and each later step copies that.
+    let checked = batches.map(|batch| {
+        let batch = batch?;
+        let sizes = batch.columns().iter().map(|array| array.to_data().get_slice_memory_size());
+        values::token::check_room(sizes.flatten().sum())?;
+        Ok(batch)
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, checked)))
 }
 
 /// Returns a state with stores and caches of its own.
