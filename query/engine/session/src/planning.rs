@@ -29,6 +29,7 @@ mod relations;
 mod skip_locked;
 pub mod stored_views;
 pub mod uses;
+pub(crate) mod view_owners;
 pub mod views;
 mod wire_types;
 

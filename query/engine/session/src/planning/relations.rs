@@ -220,7 +220,7 @@ impl<'a> Relations<'a> {
                 return Err(Error::syntax(format!("improper qualified name: {}", parts.join("."))));
             }
         };
-        let reader = reader.or_else(|| crate::write::privileges::lender_of(session, &parts));
+        let reader = reader.or_else(|| super::view_owners::lender_of(session, &parts));
         if let Some(view) = session.view_named(&parts) {
             let (catalog, reader) = (session.catalog(), self.reader_within(&view, reader)?);
             if let Some(history) = catalog.history_of(&view) {

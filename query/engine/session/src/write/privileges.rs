@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{Catalog, Privileges, Securable};
 use model::ordinary::ColumnDefault;
-use model::{TableId, TableSchema, TenantId, UserId};
+use model::{TableId, TableSchema, TenantId};
 use runtime::access::{Identity, Need, Object, check};
 use sql::relations::each_source;
 use sql::statement::Statement;
@@ -16,6 +16,7 @@ use sql::written::written_expression;
 use values::error::Result;
 
 use super::dispatch::name_of;
+use crate::planning::view_owners::{lent_relations, relation_id};
 use crate::state::Session;
 use crate::state::loans::Borrowing;
 
@@ -144,37 +145,6 @@ fn open_view<'a>(
         Ok(())
     })?;
     Ok(session.open_through_view(table.id, view))
-}
-
-/// Returns the other relations that the views above a table read, each with the owner of such a view.
-fn lent_relations(catalog: &Catalog, view: TableId, table: &TableSchema) -> Vec<(TableId, UserId)> {
-    let mut lent = Vec::new();
-    for upper in read_through(catalog, view) {
-        if upper != table.id && read_through(catalog, upper).contains(&table.id) {
-            let owner = catalog.acl(Securable::Relation(upper)).owner;
-            let others = read_by(catalog, upper).into_iter().filter(|id| *id != table.id);
-            lent.extend(others.map(|id| (id, owner)));
-        }
-    }
-    lent
-}
-
-/// During a write through a view, returns the owner with whose privileges a relation is read.
-pub(crate) fn lender_of(session: &Session, name: &[String]) -> Option<UserId> {
-    let loan = session.system.loan();
-    let (view, id, catalog) = (loan.view?, relation_id(session, name)?, session.catalog());
-    let need = Need::Read(Object::table(catalog.relation_name(id)?.0, id));
-    let lent = lent_relations(&catalog, view, catalog.table_by_id(loan.target?)?);
-    let owners = lent.into_iter().filter(|(lent, _)| *lent == id).map(|(_, owner)| owner);
-    // Each of several owners needs the privilege, so one who lacks it decides.
-    owners.min_by_key(|owner| {
-        check(&catalog, Identity::of_view(*owner, session.identity().tenant), need).is_ok()
-    })
-}
-
-fn relation_id(session: &Session, name: &[String]) -> Option<TableId> {
-    let view = session.view_named(name).or_else(|| Some(session.external(name)?.1));
-    view.map(|view| view.id).or_else(|| Some(session.relation_named(name)?.id))
 }
 
 /// Refuses the numbers of a `serial` column's sequence to who may not use it. Those of an identity column are free.
