@@ -147,7 +147,9 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("cached_totals", own::cached_totals::mark_scan)),
         needed(OutputRequirements::new_add_mode()),
         faster(Only::new(statistics, |plan| {
-            guarded::has_plain_totals(plan) && !own::cached_totals::is_marked(plan)
+            guarded::has_plain_totals(plan)
+                && guarded::has_ordered_extremes(plan)
+                && !own::cached_totals::is_marked(plan)
         })),
         needed(Physical("sorts_below_limits", own::requirements::keep_sorts_below_limits)),
         needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),

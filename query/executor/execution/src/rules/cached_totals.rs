@@ -34,7 +34,7 @@ pub fn is_marked(plan: &Plan) -> bool {
 /// Replaces the totals of a filled plan by their values, if its scan knows them.
 pub fn answer(plan: Plan) -> Result<Plan> {
     let knows = |scan: &TskvScanExec| scan.has_cached_totals() && scan.is_known();
-    if !leaves(&plan).into_iter().any(knows) {
+    if !leaves(&plan).into_iter().any(knows) || !super::guarded::has_ordered_extremes(&plan) {
         return Ok(plan);
     }
     AggregateStatistics::new().optimize(plan, &ConfigOptions::default())

@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
 use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -61,6 +62,40 @@ pub fn has_plain_totals(plan: &Plan) -> bool {
     })
 }
 
+/// Tells that no `min` or `max` reads a cast that changes the order of values.
+///
+/// DataFusion casts the extremes of the statistics. But of the integers up to 119, the greatest as
+/// a string is '99'.
+pub fn has_ordered_extremes(plan: &Plan) -> bool {
+    let projects_reordered = |node: &Plan| {
+        node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
+            let schema = projection.input().schema();
+            projection.expr().iter().any(|column| reorders(column.expr.as_ref(), &schema))
+        })
+    };
+    !has_node(plan, |node| {
+        let Some(total) = node.downcast_ref::<AggregateExec>() else { return false };
+        let mut extremes =
+            total.aggr_expr().iter().filter(|call| call.fun().is_descending().is_some());
+        extremes.any(|call| {
+            let schema = total.input_schema();
+            call.expressions().iter().any(|argument| reorders(argument.as_ref(), &schema))
+                || has_node(total.input(), projects_reordered)
+        })
+    })
+}
+
+/// Tells whether a chain of casts may change the order. Those that do so among times are functions
+/// by now: see `opaque_casts`.
+fn reorders(expr: &dyn PhysicalExpr, schema: &Schema) -> bool {
+    let Some(cast) = expr.downcast_ref::<CastExpr>() else { return false };
+    let is_quantity = |data_type: &DataType| data_type.is_numeric() || data_type.is_temporal();
+    let target = cast.cast_type();
+    let keeps_order =
+        |source: DataType| source == *target || (is_quantity(&source) && is_quantity(target));
+    !cast.expr().data_type(schema).is_ok_and(keeps_order) || reorders(cast.expr().as_ref(), schema)
+}
+
 /// Tells that no two columns of a node have the same name.
 ///
 /// Pushing filters down looks columns up by name, so a filter of the second is applied to the first (DataFusion's issue
@@ -107,7 +142,7 @@ pub fn has_lone_windows(plan: &Plan) -> bool {
     })
 }
 
-fn has_node(plan: &Plan, test: fn(&Plan) -> bool) -> bool {
+fn has_node(plan: &Plan, test: impl Fn(&Plan) -> bool) -> bool {
     plan.exists(|node| Ok(test(node))).unwrap_or(true)
 }
 
