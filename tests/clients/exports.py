@@ -113,6 +113,14 @@ def a_script_keeps_its_table_and_is_told_of_the_better_one():
     assert preview["columns"][1]["name"] == "energy_(kwh)" and "tidy=true" in preview["doubts"][0], preview
 
 
+def a_footer_with_digits_leaves_the_times_of_day_alone():
+    rows = "".join(f"14.03.2024;{hour:02}:00;{hour},50\n" for hour in range(6, 16))
+    for number, footer in enumerate(["https://example.com/app/id123;;", "Exported at 09:00;;", "Page 1 of 1;;"]):
+        load(f"footer{number}.csv", f"Datum;Zeit;Stand\n{rows};;\n{footer}\n")
+        expect(f"SELECT count(DISTINCT time), max(time)::text, sum(stand) FROM footer{number}",
+               (10, "2024-03-14 15:00:00+00", 110))
+
+
 def an_id_is_a_tag_and_a_repeated_time_loses_no_row():
     rows = [f"2024-03-14 0{hour}:00,{ship},{'ab'[hour % 2]},15.03.2024 08:00,{hour}\n"
             for hour in range(6) for ship in (7, 8)]
@@ -230,6 +238,7 @@ with socket.socket() as reserved, tempfile.TemporaryDirectory() as folder:
         a_load_into_a_downsampled_table_gets_no_advice_on_queries()
         a_script_keeps_its_table_and_is_told_of_the_better_one()
         an_id_is_a_tag_and_a_repeated_time_loses_no_row()
+        a_footer_with_digits_leaves_the_times_of_day_alone()
         zones_are_read_as_exports_mean_them()
         no_part_of_a_time_is_dropped_in_silence()
         a_second_export_keeps_columns_and_units_apart()

@@ -14,6 +14,7 @@ use crate::cells::{self, Cell};
 use crate::encoding::Encoding;
 use crate::input::{self, Input};
 use crate::json::{JsonRecords, Kind, Nesting, children};
+use crate::margins::begins_as_value;
 use crate::options::Options;
 use crate::records::{Dialect, Records, Syntax};
 use crate::report::Report;
@@ -112,8 +113,13 @@ impl Source {
         let Parser::Csv(_, Block { anchor: Some(anchor), width, .. }) = &self.parser else {
             return rows;
         };
+        // A note may have digits too, such as a link or "Exported at 09:00".
+        let begins_with_value = |row: &Row| begins_as_value(row.text(*anchor));
+        let has_leading_values = rows.first().is_some_and(begins_with_value);
         let is_note = |row: &&Row| {
-            !row.text(*anchor).contains(char::is_numeric) || row.cells.len() * 2 <= *width
+            !row.text(*anchor).contains(char::is_numeric)
+                || (has_leading_values && !begins_with_value(row))
+                || row.cells.len() * 2 <= *width
         };
         &rows[..rows.len() - rows.iter().rev().take(FOOTER_LINES_MAX).take_while(is_note).count()]
     }
