@@ -180,8 +180,11 @@ async fn run(arguments: Arguments) -> ExitCode {
         arguments.url_password
     };
     let Arguments { host, port, tls, user, dbname, command, file, format, task, .. } = arguments;
-    let connect =
-        async { Client::connect(host, port, tls.connector()?, user, dbname, password).await };
+    let has_script = task.is_some() || !command.is_empty() || !file.is_empty();
+    let connect = async {
+        let connector = tls.choose(&host, port, has_script).await?;
+        Client::connect(host, port, connector, user, dbname, password).await
+    };
     let client = match connect.await {
         Ok(client) => client,
         Err(message) => {

@@ -3,7 +3,7 @@
 //! The driver never sees it, because `wire` must read the messages in plain text. So a login is not
 //! bound to its channel.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,17 +17,19 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::output::print_error;
+
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
 /// The options of TLS.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub(crate) struct TlsOptions {
-    /// Whether the connection is encrypted.
-    #[arg(long, default_value = "disable")]
-    sslmode: SslMode,
+    /// Whether the connection is encrypted. The default is PGSSLMODE, or else disable.
+    #[arg(long)]
+    sslmode: Option<SslMode>,
     /// PEM file of the authorities that verify-full trusts.
-    #[arg(long, required_if_eq("sslmode", "verify-full"))]
+    #[arg(long)]
     sslrootcert: Option<PathBuf>,
     /// PEM file of the certificate to log in with.
     #[arg(long)]
@@ -48,17 +50,79 @@ enum SslMode {
 }
 
 impl TlsOptions {
+    /// Returns what encrypts connections, by the options or else by libpq's variables.
+    ///
+    /// Scripts may have the variables set for another server. So if their demand cannot be met, a
+    /// script gets a warning and connects by its options alone. A user at the prompt gets an error.
+    pub(crate) async fn choose(
+        &self,
+        host: &str,
+        port: u16,
+        has_script: bool,
+    ) -> Result<Option<TlsConnector>, String> {
+        let demand = std::env::var("PGSSLMODE").unwrap_or_default();
+        let mode = match (self.sslmode, demand.as_str()) {
+            (Some(SslMode::Disable), _) | (None, "" | "disable" | "allow" | "prefer") => {
+                return self.connector();
+            }
+            (Some(mode), _) => {
+                let completed = self.with_variables(mode).connector();
+                return completed.or_else(|reason| {
+                    let connector = self.connector().map_err(|_| reason.clone())?;
+                    print_error(format_args!(
+                        "WARNING:  PGSSLCERT and PGSSLKEY are ignored: {reason}"
+                    ));
+                    Ok(connector)
+                });
+            }
+            (None, "require") => Ok(SslMode::Require),
+            // Checking the host's name too meets the demand of verify-ca.
+            (None, "verify-ca" | "verify-full") => Ok(SslMode::VerifyFull),
+            (None, _) => Err("there is no such mode".to_owned()),
+        };
+        let handshake = async {
+            let connector = self.with_variables(mode?).connector()?;
+            let connected = crate::wire::connect(host, port, connector.as_ref()).await;
+            connected
+                .map(|_| connector)
+                .map_err(|error| format!("connect to {host}:{port}: {error}"))
+        };
+        handshake.await.or_else(|reason| {
+            let unmet = format!("PGSSLMODE={demand} cannot be met: {reason}");
+            if !has_script && io::stdin().is_terminal() {
+                return Err(format!("{unmet}; --sslmode disable connects in plain text"));
+            }
+            print_error(format_args!(
+                "WARNING:  {unmet}; connecting in plain text, which --sslmode would refuse"
+            ));
+            self.connector()
+        })
+    }
+
+    /// Takes the files that no option names from libpq's variables.
+    fn with_variables(&self, mode: SslMode) -> Self {
+        let file = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+        let mut options = Self { sslmode: Some(mode), ..self.clone() };
+        if matches!(mode, SslMode::VerifyFull) && options.sslrootcert.is_none() {
+            options.sslrootcert = file("PGSSLROOTCERT");
+        }
+        if options.sslcert.is_none() {
+            (options.sslcert, options.sslkey) = (file("PGSSLCERT"), file("PGSSLKEY"));
+        }
+        options
+    }
+
     /// Returns what encrypts connections; `None` for plain text.
     ///
     /// # Errors
     /// A file that is unusable, or would not be used.
-    pub(crate) fn connector(&self) -> Result<Option<TlsConnector>, String> {
+    fn connector(&self) -> Result<Option<TlsConnector>, String> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions of TLS");
-        let builder = match (self.sslmode, &self.sslrootcert) {
+        let builder = match (self.sslmode.unwrap_or(SslMode::Disable), &self.sslrootcert) {
             (SslMode::Disable, None) if self.sslcert.is_some() => {
                 return Err("--sslcert needs --sslmode require or verify-full".to_owned());
             }
@@ -72,6 +136,9 @@ impl TlsOptions {
                     return Err(format!("{}: it holds no certificate in PEM", file.display()));
                 }
                 builder.with_root_certificates(roots)
+            }
+            (SslMode::VerifyFull, None) => {
+                return Err("verify-full needs --sslrootcert or PGSSLROOTCERT".to_owned());
             }
             _ => return Err("--sslrootcert goes with --sslmode verify-full".to_owned()),
         };

@@ -24,7 +24,7 @@ fn psql(server: &Server, input: &str) -> Output {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("make test installs psql");
+        .expect("make test-all installs psql");
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     child.wait_with_output().unwrap()
 }
@@ -216,7 +216,7 @@ fn who_fails_to_log_in_waits_and_the_audit_log_tells() {
 
 /// Runs a script of `tests/clients`; returns what it said.
 pub(crate) fn python(script: &str, arguments: &[String]) -> String {
-    let python = std::env::var("CNOSDB_CLIENTS_PYTHON").expect("set by make test");
+    let python = std::env::var("CNOSDB_CLIENTS_PYTHON").expect("set by make test-all");
     check(&Command::new(python).arg(here(script)).args(arguments).output().unwrap())
 }
 
@@ -365,7 +365,7 @@ impl Drop for Store {
 #[test]
 fn rows_go_to_s3_and_come_back() {
     let folder = tempfile::tempdir().unwrap();
-    let python_at = std::env::var("CNOSDB_CLIENTS_PYTHON").expect("set by make test");
+    let python_at = std::env::var("CNOSDB_CLIENTS_PYTHON").expect("set by make test-all");
     let mut store = Command::new(python_at)
         .arg(here("stores.py"))
         .arg("serve")
@@ -408,7 +408,7 @@ fn psql_connects_over_tls_and_checks_the_certificate() {
         .args(["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1"])
         .args(["-keyout", &key, "-out", &certificate])
         .output()
-        .expect("make test installs openssl");
+        .expect("make test-all installs openssl");
     check(&made);
     let text = format!("[security]\ncertificate = \"{certificate}\"\nprivate_key = \"{key}\"\n");
     std::fs::write(&config, text).unwrap();
@@ -420,6 +420,19 @@ fn psql_connects_over_tls_and_checks_the_certificate() {
     };
     assert_eq!(check(&connect("verify-full")), "safe\n");
     assert_eq!(check(&connect("disable")), "safe\n", "loopback needs no TLS");
+    let demanding = |port: u16, options: &[&str]| {
+        let mut client = Command::new(binary("cnosdb-cli"));
+        client.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-c", "SELECT 1"]).args(options);
+        client.env("PGSSLMODE", "require");
+        let output = client.output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!(demanding(server.port, &[]), (true, String::new()));
+    let without_tls = Server::start(&folder.path().join("plain"));
+    let (has_run, warning) = demanding(without_tls.port, &[]);
+    assert!(has_run && warning.contains("PGSSLMODE=require cannot be met"), "{warning}");
+    assert!(!demanding(without_tls.port, &["--sslmode", "require"]).0);
+    assert_eq!(demanding(without_tls.port, &["--sslmode", "disable"]), (true, String::new()));
     let alter = ["-X", "-c", "ALTER USER root PASSWORD 'long-enough'", &server.url()];
     check(&Command::new("psql").args(alter).output().unwrap());
     assert_eq!(check(&connect("require&channel_binding=require&password=long-enough")), "safe\n");
