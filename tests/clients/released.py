@@ -2,6 +2,7 @@
 
 import json
 import pathlib
+import re
 import sys
 import tarfile
 
@@ -29,6 +30,11 @@ def text_rows(connection, query):
     return [[None if value is None else value.decode() for value in row] for row in rows]
 
 
+def connect_as(url, role, database):
+    """Connects as a role of an instance in PostgreSQL mode."""
+    return psycopg.connect(url, user=role, password=f"correct-horse-{role}", dbname=database, autocommit=True)
+
+
 def ask(url, folder):
     """Compares the answers with those of the version that stored the rows."""
     folder = pathlib.Path(folder)
@@ -43,6 +49,10 @@ def ask(url, folder):
         for name, question in questions.items():
             if folder.name in ("6eabc9d", "6a1771a"):
                 rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
+            elif login := re.match(r"(\w+)@(\w+): ", question):
+                with connect_as(url, login[1], login[2]) as other:
+                    other.execute("SET timezone = 'UTC'")
+                    rows = text_rows(other, question[login.end() :])
             else:
                 rows = text_rows(connection, question)
             assert rows == answers[name], f"{name}: {rows[:3]} instead of {answers[name][:3]}"

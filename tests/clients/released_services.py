@@ -6,6 +6,7 @@ released_services.py CNOSDB_BINARY VERSION_DIRECTORY data|archive|vault
 import contextlib
 import http.server
 import io
+import itertools
 import json
 import pathlib
 import sys
@@ -18,13 +19,14 @@ import psycopg
 import released
 from psycopg import errors
 from psycopg.rows import dict_row
-from released import refused, text_rows
+from released import connect_as, refused, text_rows
 
 WAIT_SECONDS_MAX = 180
 SETTINGS = """
 stores.cold.url = "{directory}/cold"
 stores.archive.url = "{directory}/backup"
 stores.vault = {{ url = "{directory}/vault", key_file = "{directory}/vault.key" }}
+stores.locked = {{ url = "{directory}/cold/locked", key_file = "{directory}/vault.key" }}
 receivers.ops = {{ kind = "webhook", url = "http://127.0.0.1:{webhook_port}/alerts", tenants = ["cnosdb"] }}
 connections.cloud = {{ url = "cnosdb://{cloud_address}/public", tenants = ["cnosdb"] }}
 """
@@ -47,6 +49,8 @@ class Site:
 
     def __init__(self, stack, binary, version, archives):
         self.stack, self.version = stack, version
+        # From 0.4.0 on, the data has instances in PostgreSQL mode, and the database `works`.
+        self.has_instances = "roles of an instance" in self.read_json("questions")
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         for archive in archives:
             released.unpack(version / f"{archive}.tar.xz", directory)
@@ -95,7 +99,7 @@ def answers_also_after_a_restart(site):
     site.restart()
     released.ask(site.server.url, site.version)
     keeps_logins(site)
-    assert_equal(site.show("SOURCES", "state"), [("disabled",)])
+    assert_equal(site.show("SOURCES", "state"), [("disabled",)] * (2 if site.has_instances else 1))
 
 
 def keeps_logins(site):
@@ -123,6 +127,72 @@ def takes_writes(site):
     changes_cold_rows(site.db)
     runs_triggers(site.db)
     notifies_the_webhook(site)
+    if site.has_instances:
+        keeps_privileges_of_instances(site.server.url)
+        with connect_as(site.server.url, "miller", "mill") as miller:
+            keeps_constraints_of_further_types(miller)
+            runs_a_job_as_its_owner(site, miller)
+            seals_further_chunks(site, miller)
+        merges_a_late_row(site.db)
+        refused(site.db, errors.CheckViolation, "INSERT INTO works.fixes (time, speed) VALUES ('2020-09-20', -1)")
+        # The index reads the day first, whatever the writer's DateStyle.
+        site.db.execute("INSERT INTO works.holidays VALUES (100, '30/01/2021')")
+        refused(site.db, errors.UniqueViolation, "INSERT INTO works.holidays VALUES (101, '2021-01-30')")
+
+
+def keeps_privileges_of_instances(url):
+    with connect_as(url, "wallboard", "mill") as wallboard:
+        assert_equal(text_rows(wallboard, "SELECT sacks_of('ca'), count(*) FROM events"), [["1", "49"]])
+        for statement in "SELECT * FROM store.sacks", "SELECT * FROM bookings", "DELETE FROM scales":
+            refused(wallboard, errors.InsufficientPrivilege, statement)
+    with connect_as(url, "probe", "mill") as probe:
+        with probe.transaction(force_rollback=True):
+            probe.execute("INSERT INTO scales VALUES ('2020-09-20', 'new', 1, 1)")
+        for statement in "SELECT * FROM scales", "SELECT sacks_of('ca')":
+            refused(probe, errors.InsufficientPrivilege, statement)
+    for role in "former", "rival":
+        with contextlib.suppress(psycopg.OperationalError), connect_as(url, role, "mill"):
+            sys.exit(f"{role} can log in")
+
+
+def keeps_constraints_of_further_types(miller):
+    booking = "INSERT INTO bookings (silo, during) SELECT silo, during FROM bookings"
+    for error, statement in [
+        (errors.ExclusionViolation, booking),
+        (errors.CheckViolation, "INSERT INTO kinds (id, w) VALUES (100, 101)"),
+        (errors.CheckViolation, "INSERT INTO timed_kinds (at, w) VALUES (100, 101)"),
+        (errors.CheckViolation, "INSERT INTO events VALUES ('2021-01-01', 'outside')"),
+        (errors.UniqueViolation, "INSERT INTO kinds (id, e) VALUES (100, 'äDa')"),
+        (errors.UniqueViolation, "INSERT INTO kinds (id, a) VALUES (100, '2001:db8:0::1/64')"),
+        (errors.UniqueViolation, "INSERT INTO store.sacks (id, land) VALUES (1, 'de')"),
+    ]:
+        refused(miller, error, statement)
+
+
+def runs_a_job_as_its_owner(site, miller):
+    jobs = "timescaledb_information.jobs WHERE proc_name = 'sweep' AND scheduled"
+    miller.execute(f"""SELECT alter_job(job_id, config => '{{"note": "again"}}', next_start => now()) FROM {jobs}""")
+    site.wait(lambda: text_rows(miller, "SELECT who FROM sweeps WHERE note = 'again'"), [["miller"]])
+
+
+def seals_further_chunks(site, miller):
+    questions, answers = site.read_json("questions"), site.read_json("answers")
+    of_power = ["stored and sealed view", "view of a view", "sealed values that cannot merge", "sealed readings"]
+    of_scales = ["plain numerics, sealed too", "summaries of the Toolkit"]
+    for db, table, names in (site.db, "works.power", of_power), (miller, "scales", of_scales):
+        db.execute("SET timezone = 'UTC'")
+        assert text_rows(db, f"SELECT drop_chunks('{table}', older_than => TIMESTAMPTZ '2020-09-19')")
+        for name in names:
+            assert_equal(text_rows(db, questions[name].removeprefix("miller@mill: ")), answers[name])
+
+
+def merges_a_late_row(db):
+    first_day = "SELECT sum(n), max(top) FROM works.days WHERE day = '2020-09-14'"
+    rows, _ = db.execute(first_day).fetchone()
+    # Without the option, a row within the sealed times counts as sent twice.
+    db.execute("ALTER MATERIALIZED VIEW works.hours SET (late_rows = 'merge')")
+    db.execute("INSERT INTO works.power (time, machine, kw) VALUES ('2020-09-14 23:59:59Z', 0, 500)")
+    assert_equal(db.execute(first_day).fetchone(), (rows + 1, 500))
 
 
 def changes_hypertables(db):
@@ -154,7 +224,8 @@ def runs_triggers(db):
 
 
 def notifies_the_webhook(site):
-    site.wait(lambda: site.show("ALERTS", "alert_name", "state"), [("rich", "firing"), ("silent", "pending")])
+    states = [("kept", "inactive")] * site.has_instances + [("rich", "firing"), ("silent", "pending")]
+    site.wait(lambda: site.show("ALERTS", "alert_name", "state"), states)
     # A new instance, because a server forgets the stored one once it is a day old.
     site.db.execute("UPDATE ledger.accounts SET owner = 'heir', cents = 1999 WHERE id = 20")
     site.wait(lambda: ("firing", "page", "heir has 1999") in site.alerts)
@@ -206,6 +277,10 @@ def slot_sends_its_changes(site):
             changes.setdefault(tables[table_id], []).append([letter, *row])
         else:
             assert letter in "BCY", message
+    if site.has_instances:
+        # This slot was read before, so a row that it sends again may follow a DELETE of its key.
+        pairs = itertools.pairwise([*changes["edge.air"], []])
+        changes["edge.air"] = [row for row, after in pairs if row[0] != "D" or after[:3] != ["I", *row[1:3]]]
     assert_equal(changes, site.read_json("slot"))
 
 

@@ -6,9 +6,8 @@ import json
 import lzma
 import re
 
-from wire import HERE, LOST, Answer, Connection
+from wire import LOST, Answer
 
-RECORD = HERE / "0.2.0.jsonl.xz"
 STEP_SEPARATOR = " ;; "
 DESCRIBED = re.compile(r"[(\s]*(select|with|values|table|from|insert|update|delete)\b", re.IGNORECASE)
 PARAMETER = re.compile(r"(?<!['\w])\$(\d+)")
@@ -97,7 +96,7 @@ def play_source(server, cases):
     """Yields each case of one file with its answer. The file gets a database of its own."""
     databases = ["source"]
     server.connection.require("CREATE DATABASE source")
-    connection = Connection(server.url.removesuffix("cnosdb") + "source")
+    connection = server.connect("source")
     for case in cases:
         (sql,) = case.texts
         is_query = bool(DESCRIBED.match(sql))
@@ -110,19 +109,19 @@ def play_source(server, cases):
             databases += re.findall(r'(?i)^create (?:database|schema) (?:if not exists )?(\w+|"(?:[^"]|"")+")', sql)
     connection.pg.finish()
     for name in databases:
-        server.connection.run(f"DROP DATABASE IF EXISTS {name}")
+        server.connection.run(f"DROP DATABASE IF EXISTS {name}" + " WITH (FORCE)" * server.is_postgresql_mode)
 
 
-def save(cases):
-    with lzma.open(RECORD, "wt", encoding="utf-8") as file:
+def save(path, cases):
+    with lzma.open(path, "wt", encoding="utf-8") as file:
         for case in cases:
             fields = {name: value for name, value in vars(case).items() if value}
             fields["answers"] = [[a.parameters, a.described, "=" if a.sent == a.described else a.sent, a.rows, a.tag] for a in case.answers]
             print(json.dumps(fields, ensure_ascii=False, separators=(",", ":")), file=file)
 
 
-def load():
-    with lzma.open(RECORD, "rt", encoding="utf-8") as file:
+def load(path):
+    with lzma.open(path, "rt", encoding="utf-8") as file:
         cases = [Case(**json.loads(line)) for line in file]
     for case in cases:
         case.answers = [Answer(parameters, described, described if sent == "=" else sent, *rest) for parameters, described, sent, *rest in case.answers]

@@ -1,4 +1,4 @@
-"""Plays the record of 0.2.0 against a binary, and prints the differences that intended.txt does not list."""
+"""Plays a record against a binary, and prints the differences that are not listed as intended."""
 
 import argparse
 import collections
@@ -11,9 +11,8 @@ import tempfile
 
 import cases
 import report
-from wire import HERE, Server
+from records import RECORDS
 
-INTENDED = HERE / "intended.txt"
 PACK_SIZE = 32
 # A query that fails is divided into so many. Halves would be slower where many expressions fail.
 PACK_PARTS = 4
@@ -65,7 +64,7 @@ def play(server, chosen, record):
 
 
 def outcome(case, answers):
-    """Returns the answers that differ from the record, as intended.txt has them."""
+    """Returns the answers that differ from the record, as the list of intended ones has them."""
     shown = []
     for want, got in zip(case.answers, answers):
         if report.cause(want, got):
@@ -73,8 +72,10 @@ def outcome(case, answers):
     return cases.STEP_SEPARATOR.join(shown)
 
 
-def read_intended():
-    lines = [line for line in INTENDED.read_text().split("\n") if line and not line.startswith(("#", "  was "))]
+def read_intended(path):
+    if not path.exists():
+        return {}
+    lines = [line for line in path.read_text().split("\n") if line and not line.startswith(("#", "  was "))]
     return {title: now.removeprefix("  now ") for title, now in zip(lines[::2], lines[1::2], strict=True)}
 
 
@@ -96,6 +97,7 @@ def choose(record, options, failed):
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
+    parser.add_argument("record", choices=RECORDS)
     parser.add_argument("--sample", type=int, metavar="N", help="play N cases, chosen by the seed")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", metavar="REGEX", help="play the cases whose statement or file matches")
@@ -105,20 +107,22 @@ def arguments():
     parser.add_argument("--cause", default="", metavar="REGEX", help="print and accept only the groups that match")
     parser.add_argument("--examples", type=int, default=3, metavar="N", help="examples to print of each group")
     parser.add_argument("--groups", type=int, metavar="N", help="print only the N largest groups")
-    parser.add_argument("--accept", metavar="REASON", help="add the differences to intended.txt under this heading")
+    parser.add_argument("--accept", metavar="REASON", help="list the differences as intended, under this heading")
     return parser.parse_args()
 
 
 def main():
-    options, record, intended = arguments(), cases.load(), read_intended()
+    options = arguments()
+    released = RECORDS[options.record]
+    record, intended = cases.load(released.answers), read_intended(released.intended)
     if unknown := intended.keys() - {case.title() for case in record}:
-        sys.exit(f"intended.txt lists what the record lacks: {sorted(unknown)}")
+        sys.exit(f"{released.intended.name} lists what the record lacks: {sorted(unknown)}")
     failed = set(options.failures.read_text().split("\n")) if options.failures.exists() else set()
     chosen = choose(record, options, failed)
     if not chosen:
         sys.exit("no case is chosen")
     differences, entries, counts = report.Report(), [], collections.Counter()
-    with Server(options.binary) as server:
+    with released.server(options.binary) as server:
         for case, answers in play(server, chosen, record):
             title, now = case.title(), outcome(case, answers)
             failed.discard(title)
@@ -128,7 +132,7 @@ def main():
             failed.add(title)
             counts["different"] += 1
             if title in intended:
-                cause, want, got = "not as intended.txt says", intended[title], now or "the answer of 0.2.0"
+                cause, want, got = "not as intended", intended[title], now or f"the answer of {released.release}"
             else:
                 cause, *pair = first_difference(case, answers)
                 want, got = map(report.show, pair)
@@ -138,7 +142,7 @@ def main():
     options.failures.write_text("\n".join(sorted(failed)))
     differences.print(options.examples, options.groups)
     if options.accept and entries:
-        with INTENDED.open("a") as file:
+        with released.intended.open("a") as file:
             file.write(f"\n# {options.accept}\n" + "".join(dict.fromkeys(entries)))
     print(f"{counts['equal']} equal, {counts['intended']} intended, {counts['different']} different")
     sys.exit(bool(counts["different"]))

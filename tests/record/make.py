@@ -1,4 +1,4 @@
-"""Writes the record: asks the binary of 0.2.0 every candidate, and keeps those that succeed."""
+"""Writes a record: asks the binary of its release every candidate, and keeps those that succeed."""
 
 import argparse
 import datetime
@@ -9,7 +9,7 @@ import cases
 import check
 import corpus
 import generated
-from wire import Server
+from records import RECORDS
 
 # Only the names and types of these are kept.
 VOLATILE = re.compile(
@@ -70,11 +70,15 @@ def uncalled(server, recorded):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
+    parser.add_argument("record", choices=RECORDS)
     parser.add_argument("--add", action="store_true", help="keep the record, and add what is new in statements.txt")
     options = parser.parse_args()
-    old = cases.load() if options.add else []
+    chosen = RECORDS[options.record]
+    old = cases.load(chosen.answers) if options.add else []
     seen = {cases.Case(case.texts, case.frame, case.source, case.types).title() for case in old}
-    with Server(options.binary) as server:
+    with chosen.server(options.binary) as server:
+        if f"CnosDB {chosen.release})" not in server.ask("SELECT version()").rows[0][0]:
+            parser.error(f"{options.binary} is not version {chosen.release}")
         new = list(record_all(server, generated.statements(), seen))
         if not options.add:
             groups = itertools.chain(generated.operators(), generated.calls(), generated.conditions(), generated.assignments())
@@ -83,10 +87,10 @@ def main():
             new += record_sources(server)
         print("never called with success:", *uncalled(server, old + new))
     # A second server shows what depends on chance.
-    with Server(options.binary) as server:
+    with chosen.server(options.binary) as server:
         played = check.play(server, [case for case in new if not case.source], new)
         unstable = {id(case) for case, answers in played if check.first_difference(case, answers)}
-    cases.save(old + [case for case in new if id(case) not in unstable])
+    cases.save(chosen.answers, old + [case for case in new if id(case) not in unstable])
     print(f"{len(new) - len(unstable)} cases were recorded, and {len(unstable)} left out because their answers vary")
 
 

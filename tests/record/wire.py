@@ -107,9 +107,9 @@ class Connection:
 class Server(contextlib.ExitStack):
     """CnosDB, or PostgreSQL if there is no binary, with the tables of tables.sql. It is replaced when it is lost."""
 
-    def __init__(self, binary=None, settings=()):
+    def __init__(self, binary=None, settings=(), is_postgresql_mode=False):
         super().__init__()
-        self.binary, self.settings = binary, settings
+        self.binary, self.settings, self.is_postgresql_mode = binary, settings, is_postgresql_mode
 
     def __enter__(self):
         try:
@@ -122,12 +122,22 @@ class Server(contextlib.ExitStack):
     def start(self):
         self.close()
         self.url = self.enter_context(servers.cnosdb(self.binary) if self.binary else servers.postgres())
-        self.connection = Connection(self.url)
+        if self.is_postgresql_mode:
+            administrator = Connection(self.url)
+            administrator.require("CREATE TENANT app WITH mode = 'postgresql'")
+            administrator.pg.finish()
+        self.connection = self.connect("app" if self.is_postgresql_mode else "cnosdb")
         self.callback(self.connection.pg.finish)
         own, other = ("cnosdb: ", "postgresql: ") if self.binary else ("postgresql: ", "cnosdb: ")
-        for line in [*self.settings, *(HERE / "tables.sql").read_text().splitlines()]:
+        for line in (HERE / "tables.sql").read_text().splitlines():
             if not line.startswith(("--", other)):
                 self.connection.require(line.removeprefix(own))
+
+    def connect(self, database):
+        connection = Connection(self.url.removesuffix("cnosdb") + database)
+        for setting in self.settings:
+            connection.require(setting)
+        return connection
 
     def ask(self, *arguments, **options):
         answer = self.connection.ask(*arguments, **options)

@@ -1,5 +1,5 @@
 //! What every released version stored opens in this one, with the same answers (tests/released).
-//! Statements that 0.2.0 answered keep their names, types and rows (tests/record).
+//! Statements that a release answered keep their names, types and rows (tests/record).
 
 use std::path::{Path, PathBuf};
 
@@ -8,13 +8,13 @@ use tests::{Server, binary};
 
 use crate::clients::python;
 
-/// The version that needs a webhook and a second server. Its script starts all of them.
-const WITH_SERVICES: &str = "released/bce45ee";
+/// The versions that need a webhook and a second server. Their script starts all of them.
+const WITH_SERVICES: [&str; 2] = ["released/bce45ee", "released/43b8c05a"];
 
 /// Returns the directories of the other versions that have an archive of this name.
 fn versions_with(archive: &str) -> Vec<PathBuf> {
     let all = std::fs::read_dir("released").unwrap().map(|entry| entry.unwrap().path());
-    let all = all.filter(|version| !version.ends_with(WITH_SERVICES));
+    let all = all.filter(|version| !WITH_SERVICES.iter().any(|path| version.ends_with(path)));
     let found: Vec<_> = all.filter(|version| version.join(archive).is_file()).collect();
     assert!(!found.is_empty(), "no version has {archive}");
     found
@@ -52,8 +52,10 @@ fn check(server: Server, folder: &Path, version: &Path) {
 }
 
 fn check_with_services(origin: &str) {
-    let arguments = [text(&binary("cnosdb")), WITH_SERVICES.to_owned(), origin.to_owned()];
-    python("released_services.py", &arguments);
+    for version in WITH_SERVICES {
+        let arguments = [text(&binary("cnosdb")), version.to_owned(), origin.to_owned()];
+        python("released_services.py", &arguments);
+    }
 }
 
 #[test]
@@ -90,15 +92,35 @@ fn a_released_encrypted_backup_is_restored_with_its_key() {
 }
 
 /// `CNOSDB_RECORD_SAMPLE` sets how many cases are played, `CNOSDB_RANDOM_SEED` which.
-#[test]
-fn recorded_statements_keep_their_names_types_and_rows() {
+fn check_record(record: &str) {
     let folder = tempfile::tempdir().unwrap();
     let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
     let arguments = [
         text(&binary("cnosdb")),
+        record.to_owned(),
         format!("--sample={}", set("CNOSDB_RECORD_SAMPLE", "1000")),
         format!("--seed={}", set("CNOSDB_RANDOM_SEED", "1")),
         format!("--failures={}", text(&folder.path().join("failures"))),
     ];
     assert!(python("../record/check.py", &arguments).ends_with(" 0 different\n"));
+}
+
+#[test]
+fn recorded_statements_keep_the_answers_of_0_2_0() {
+    check_record("0.2.0");
+}
+
+#[test]
+fn recorded_statements_keep_the_answers_of_0_4_0() {
+    check_record("0.4.0");
+}
+
+#[test]
+fn recorded_statements_keep_the_answers_of_0_4_0_in_the_dialect_postgresql() {
+    check_record("0.4.0-dialect");
+}
+
+#[test]
+fn recorded_statements_keep_the_answers_of_0_4_0_in_postgresql_mode() {
+    check_record("0.4.0-mode");
 }

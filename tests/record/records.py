@@ -1,0 +1,39 @@
+"""The records: which release answered each, and in what kind of session."""
+
+import dataclasses
+
+from wire import HERE, Server
+
+
+@dataclasses.dataclass(frozen=True)
+class Record:
+    name: str
+    settings: tuple[str, ...] = ()
+    is_postgresql_mode: bool = False
+
+    @property
+    def release(self):
+        return self.name.partition("-")[0]
+
+    @property
+    def answers(self):
+        return HERE / "answers" / f"{self.name}.jsonl.xz"
+
+    @property
+    def intended(self):
+        """The file of the answers that later versions have corrected. It need not exist."""
+        return HERE / "answers" / f"{self.name}.intended.txt"
+
+    def server(self, binary):
+        return Server(binary, self.settings, self.is_postgresql_mode)
+
+
+RECORDS = {
+    record.name: record
+    for record in [
+        Record("0.2.0"),
+        Record("0.4.0"),
+        Record("0.4.0-dialect", settings=("SET cnosdb.dialect = 'postgresql'",)),
+        Record("0.4.0-mode", is_postgresql_mode=True),
+    ]
+}
