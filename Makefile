@@ -1,5 +1,5 @@
 # The things one does with this repository. Long steps show their progress.
-.PHONY: run dev cluster test release print-target-dir
+.PHONY: run dev cluster test test-all release print-target-dir
 
 # Builds and starts the database: singleton, data in ./data, loopback. Prints how to connect.
 run:
@@ -13,8 +13,12 @@ dev:
 cluster:
 	@scripts/cluster.sh
 
-# Lists and installs what the tests need, then runs them.
+# Runs the core tests: storage, the catalog, replication, SQL and three nodes. They need only what the build needs.
 test:
+	@scripts/test.sh core
+
+# Runs all tests. It first lists and installs the clients, servers and browser that they need.
+test-all:
 	@scripts/test.sh
 
 # Builds the release binaries, and links the client as ./cnosdb-cli.

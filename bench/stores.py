@@ -3,7 +3,7 @@
 
     bench/stores.py CNOSDB_BINARY [ROWS]
 
-Needs the clients that `make test` installs: run it with ~/.cache/cnosdb/clients/bin/python. It starts the
+Needs the clients that `make test-all` installs: run it with ~/.cache/cnosdb/clients/bin/python. It starts the
 database and the S3 server, each in a folder of its own, and prints what each step took. Killed in the middle
 (kill -9), an export must leave no object, and a second run must complete; an import that is killed must
 complete by a second run with each row once.

@@ -16,6 +16,9 @@ free_port() {
 free_port 5432
 pg_port=$port
 free_port 8902
+if [ "${1:-}" = dev ]; then
+  echo "This build is several times slower than the optimized one. To measure speed, use: make run"
+fi
 echo "Starting CnosDB with its data in $data; Ctrl-C stops it."
 echo "Connect from another terminal with: ./cnosdb-cli -p $pg_port"
 exec "$(dirname "$(readlink cnosdb-cli)")/cnosdb" run --data-dir "$data" --pg-addr "127.0.0.1:$pg_port" \

@@ -1,17 +1,21 @@
 #!/usr/bin/env bash
-# Installs what the tests need, runs them, and lists those that were not run.
+# Runs tests. All but the first two forms install what they need, and list the tests that were not run.
 #
-#   scripts/test.sh [NAME ...]       all tests, or those whose names contain one of these
-#   scripts/test.sh sql [FILE ...]   only SQL cases: it installs no clients, and builds no other test
+#   scripts/test.sh core [NAME ...]   the tests of `make test`, which need only what the build needs
+#   scripts/test.sh sql [FILE ...]    only SQL cases: it builds no other test
+#   scripts/test.sh extended          the tests that `make test` leaves out
+#   scripts/test.sh [NAME ...]        all tests, or those whose names contain one of these
 #
 # Tests that mount a file system are marked #[ignore], so that they never pass without having run.
 # They are run here if this user can mount. CNOSDB_REQUIRE_MOUNTS=1 makes it an error if not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if [ "${1:-}" = sql ]; then
-  . scripts/env.sh
-  exec cargo xtask test "$@"
-fi
+. scripts/variables.sh
+. scripts/timed.sh
+case ${1:-} in
+  core) timed build scripts/build.sh test; exec cargo xtask test "$@" ;;
+  sql) . scripts/env.sh; exec cargo xtask test "$@" ;;
+esac
 
 # Mounts a scratch file system of the type $1 and unmounts it. A failure prints its reason.
 try_mount() (
@@ -49,10 +53,8 @@ sort_tests full_disk:: tmpfs
 sort_tests power_cut:: ext4
 not_run+=("transactions::a_first_message_without* (a long run: see docs/long-runs.md)")
 
-. scripts/variables.sh
 . scripts/test-env.sh
 . scripts/packages.sh
-. scripts/timed.sh
 # First, because two calls of apt-get cannot run at once. The downloads then run beside the build.
 ensure_build_tools
 scripts/install-test-tools.sh --ask

@@ -1,6 +1,6 @@
 """Expiry loses nothing that windows, copies and subscribers must keep: expiry.py CNOSDB_BINARY [TEST…]
 
-`make test` runs all classes but ThreeNodes and Upgrade.
+`make test-all` runs all classes but ThreeNodes and Upgrade.
 """
 
 import os

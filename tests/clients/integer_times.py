@@ -178,7 +178,7 @@ class Local(unittest.TestCase):
 
 
 class ThreeNodes(Local):
-    """Not run by `make test`."""
+    """Not run by `make test-all`."""
 
     node_count = 3
 

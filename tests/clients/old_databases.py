@@ -67,7 +67,7 @@ class Mariadb:
 
     def find(self):
         installer = shutil.which("mariadb-install-db", path=f"{os.environ['PATH']}:{servers.UNPACKED}/usr/bin")
-        assert installer, "make test installs MariaDB"
+        assert installer, "make test-all installs MariaDB"
         return pathlib.Path(installer).resolve().parent.parent
 
     def initialize(self, common):

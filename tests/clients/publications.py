@@ -1,6 +1,6 @@
 """PostgreSQL, pg_recvlogical and Debezium subscribe to publications: publications.py CNOSDB_BINARY [TEST…]
 
-`make test` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills (10). With CNOSDB_SUBSCRIBER=18,
+`make test-all` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills (10). With CNOSDB_SUBSCRIBER=18,
 micromamba installs that version of PostgreSQL. `Debezium` installs its jars by pip.
 `Upgrade` needs CNOSDB_OLD_BINARY, the binary of 0.2.0.
 """

@@ -1,7 +1,7 @@
 """Materialized views outlive their rows, and go on taking late ones: sealed_views.py CNOSDB_BINARY [TEST…]
 
 A view of `t` is compared with its query over `whole`, which gets the same rows and never loses one.
-`make test` runs the classes Local and Standby.
+`make test-all` runs the classes Local and Standby.
 """
 
 import contextlib

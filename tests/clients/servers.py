@@ -31,7 +31,7 @@ def postgres_binaries():
 def postgres(fsync="off", settings=(), binaries=None):
     """Starts PostgreSQL and yields its URL."""
     binaries = binaries or postgres_binaries()
-    assert binaries, "make test installs PostgreSQL"
+    assert binaries, "make test-all installs PostgreSQL"
     with tempfile.TemporaryDirectory() as folder:
         become = []
         if os.getuid() == 0:

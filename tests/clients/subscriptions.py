@@ -1,6 +1,6 @@
 """Subscriptions send changes to CnosDB, InfluxDB, Kafka and Pulsar: subscriptions.py CNOSDB_BINARY [TEST…]
 
-`make test` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills a node (10).
+`make test-all` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills a node (10).
 CNOSDB_FEED_CUTS sets the length of a backlog (1,200); beyond 11,000 the log merges its cuts.
 """
 

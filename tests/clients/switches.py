@@ -1,6 +1,6 @@
 """Slots, subscriptions and copies across a switch, and beside a trial cluster: switches.py CNOSDB_BINARY [TEST…]
 
-`make test` runs the class Quick. `Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
+`make test-all` runs the class Quick. `Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
 """
 
 import contextlib

@@ -1,16 +1,18 @@
-//! Runs all tests as one queue, and reports where the time went. `scripts/test.sh` calls it.
+//! Runs tests as one queue, and reports where the time went. `scripts/test.sh` calls it.
 //!
-//! | module    | holds                                                  |
-//! |-----------|--------------------------------------------------------|
-//! | `jobs`    | building the test programs, and listing their tests    |
-//! | `queue`   | running jobs side by side while processors are idle    |
-//! | `process` | what Linux reports about processes and processors      |
+//! | module      | holds                                               |
+//! |-------------|-----------------------------------------------------|
+//! | `selection` | the parts of the suite, and the command line        |
+//! | `jobs`      | building the test programs, and listing their tests |
+//! | `queue`     | running jobs side by side while processors are idle |
+//! | `process`   | what Linux reports about processes and processors   |
 //!
 //! Invariant: each job runs exactly once. A failed test is never retried.
 
 mod jobs;
 mod process;
 mod queue;
+mod selection;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,9 +21,11 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
 
-use jobs::Selection;
 use queue::{Limits, Outcome};
+use selection::{Part, Selection};
 
+const OTHER_TESTS: &str = "These were the core tests. `make test-all` adds the other crates, comparisons with other\n\
+    programs, the web console and mounted disks. `cargo xtask long` has the long runs.";
 const SLOWEST_SHOWN: usize = 20;
 /// Most black-box tests wait for elections and leases, so several of them share a processor.
 const JOBS_PER_PROCESSOR_MAX: usize = 3;
@@ -44,8 +48,13 @@ pub(crate) fn run(arguments: &[String]) -> Result<bool> {
     fs::create_dir_all(&logs)?;
     let mut outcomes = queue::run(jobs, &limits()?, &logs)?;
     outcomes.sort_by_key(|outcome| Reverse(outcome.elapsed));
-    if selection.is_whole() {
-        report_times(&outcomes, &times)?;
+    if selection.filters.is_empty() {
+        write_times(&outcomes, &times)?;
+        if selection.part == Part::Core {
+            println!("\n{OTHER_TESTS}");
+        } else {
+            report_slowest(&outcomes, &times);
+        }
     }
     report_failures(&outcomes)
 }
@@ -61,24 +70,35 @@ fn limits() -> Result<Limits> {
     Ok(Limits { jobs_min: processors.min(jobs_max), jobs_max, timeout: JOB_TIMEOUT })
 }
 
-/// Reads the clock time of each job from the file that `report_times` writes, if there is one.
+/// Reads the clock time of each job from the file that `write_times` writes, if there is one.
 fn read_times(path: &Path) -> BTreeMap<String, Duration> {
-    let parse = |line: &str| {
-        let (elapsed, rest) = line.trim_start().split_once(' ')?;
-        let (_cpu, name) = rest.trim_start().split_once("  ")?;
-        Some((name.to_owned(), Duration::try_from_secs_f64(elapsed.parse().ok()?).ok()?))
-    };
-    fs::read_to_string(path).unwrap_or_default().lines().filter_map(parse).collect()
+    let lines = fs::read_to_string(path).unwrap_or_default();
+    lines.lines().filter_map(parse_time).map(|(name, time)| (name.to_owned(), time)).collect()
 }
 
-fn report_times(outcomes: &[Outcome], path: &Path) -> Result<()> {
-    let line = |Outcome { elapsed, cpu, name, .. }: &Outcome| {
-        format!("{:7.1} {:7.1}  {name}\n", elapsed.as_secs_f64(), cpu.as_secs_f64())
-    };
-    let lines: Vec<String> = outcomes.iter().map(line).collect();
+fn parse_time(line: &str) -> Option<(&str, Duration)> {
+    let (elapsed, rest) = line.trim_start().split_once(' ')?;
+    let (_cpu, name) = rest.trim_start().split_once("  ")?;
+    Some((name, Duration::try_from_secs_f64(elapsed.parse().ok()?).ok()?))
+}
+
+fn format_time(Outcome { elapsed, cpu, name, .. }: &Outcome) -> String {
+    format!("{:7.1} {:7.1}  {name}", elapsed.as_secs_f64(), cpu.as_secs_f64())
+}
+
+/// Replaces the times of the jobs that ran, and keeps those of the other part of the suite.
+fn write_times(outcomes: &[Outcome], path: &Path) -> Result<()> {
+    let earlier = fs::read_to_string(path).unwrap_or_default();
+    let others = earlier.lines().filter(|line| {
+        parse_time(line).is_some_and(|(name, _)| outcomes.iter().all(|job| job.name != name))
+    });
+    let lines = outcomes.iter().map(format_time).chain(others.map(str::to_owned));
+    fs::write(path, lines.map(|line| line + "\n").collect::<String>())
+}
+
+fn report_slowest(outcomes: &[Outcome], path: &Path) {
     println!("\nThe slowest tests, in seconds; {} has all.\n  clock     CPU", path.display());
-    lines.iter().take(SLOWEST_SHOWN).for_each(|line| print!("{line}"));
-    fs::write(path, lines.concat())
+    outcomes.iter().take(SLOWEST_SHOWN).for_each(|outcome| println!("{}", format_time(outcome)));
 }
 
 fn report_failures(outcomes: &[Outcome]) -> Result<bool> {

@@ -31,7 +31,7 @@ impl Prometheus {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("make test installs Prometheus");
+            .expect("make test-all installs Prometheus");
         Self { child, port }
     }
 

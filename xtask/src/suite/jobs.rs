@@ -11,48 +11,12 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::queue::Job;
+use super::selection::{Part, Selection};
 
 /// The test target that runs `sqllogictest/cases`. It names a case by its way, a space and its file.
 const SQL_RUNNER: &str = "sql_cases";
 const BLACK_BOX: &str = "black_box";
 const CONSOLE: &str = "http/console in Chromium";
-
-/// The tests that the command line asks for.
-#[derive(Default)]
-pub(super) struct Selection {
-    is_sql_only: bool,
-    /// A test runs if its name contains one of these, or if there are none.
-    filters: Vec<String>,
-    /// An ignored test runs only if its name begins with one of these.
-    ignored_prefixes: Vec<String>,
-}
-
-impl Selection {
-    pub(super) fn parse(arguments: &[String]) -> Result<Self> {
-        let is_sql_only = arguments.first().is_some_and(|first| first == "sql");
-        let mut selection = Self { is_sql_only, ..Self::default() };
-        for argument in &arguments[usize::from(is_sql_only)..] {
-            if let Some(prefix) = argument.strip_prefix("--with-ignored=") {
-                selection.ignored_prefixes.push(prefix.to_owned());
-            } else if argument.starts_with('-') {
-                return Err(Error::other(format!("{argument} is no option: see docs/testing.md")));
-            } else {
-                // The path of a case file is given from the root, and its name begins at `cases`.
-                let name = argument.rsplit("sqllogictest/").next().unwrap_or(argument);
-                selection.filters.push(name.to_owned());
-            }
-        }
-        Ok(selection)
-    }
-
-    pub(super) fn is_whole(&self) -> bool {
-        !self.is_sql_only && self.filters.is_empty()
-    }
-
-    fn matches(&self, name: &str) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter))
-    }
-}
 
 /// A compiled test target.
 struct Program {
@@ -67,18 +31,15 @@ pub(super) fn build_and_list(selection: &Selection) -> Result<Vec<Job>> {
     let mut programs = build(selection)?;
     programs
         .sort_by_key(|it| (it.target != SQL_RUNNER, it.target != BLACK_BOX, it.directory.clone()));
-    let mut jobs = Vec::new();
-    if !selection.is_sql_only && selection.matches(CONSOLE) {
-        let mut command = Command::new("scripts/console.sh");
-        command.arg("test").arg(std::path::absolute(crate::server())?);
-        jobs.push(Job { name: CONSOLE.to_owned(), command });
-    }
+    let mut console = Command::new("scripts/console.sh");
+    console.arg("test").arg(std::path::absolute(crate::server())?);
+    let mut jobs = vec![Job { name: CONSOLE.to_owned(), command: console }];
     for program in &programs {
         jobs.extend(program.jobs(selection)?);
     }
-    let selects = |name: &&String| jobs.iter().any(|job| job.name.contains(*name));
-    let named = if selection.is_whole() { &selection.ignored_prefixes } else { &selection.filters };
-    match named.iter().find(|name| !selects(name)) {
+    jobs.retain(|job| selection.matches(&job.name));
+    let selects = |name: &str| jobs.iter().any(|job| job.name.contains(name));
+    match selection.required_names().into_iter().find(|name| !selects(name)) {
         Some(name) => {
             Err(Error::other(format!("no test that can run here has {name:?} in its name")))
         }
@@ -87,7 +48,7 @@ pub(super) fn build_and_list(selection: &Selection) -> Result<Vec<Job>> {
 }
 
 fn build(selection: &Selection) -> Result<Vec<Program>> {
-    let targets: &[&str] = if selection.is_sql_only {
+    let targets: &[&str] = if selection.part == Part::Sql {
         &["--bin", "cnosdb", "--test", SQL_RUNNER]
     } else {
         &["--bins", "--tests"]
@@ -120,7 +81,7 @@ impl Program {
         ignored.retain(|test| !selection.ignored_prefixes.iter().any(|it| test.starts_with(it)));
         let job =
             |test: &String| self.job(test, &[test, "--exact", "--include-ignored", "--nocapture"]);
-        Ok(tests.difference(&ignored).map(job).filter(|job| selection.matches(&job.name)).collect())
+        Ok(tests.difference(&ignored).map(job).collect())
     }
 
     fn list(&self, options: &[&str]) -> Result<BTreeSet<String>> {

@@ -31,9 +31,16 @@ pub(super) fn idle_time() -> Result<Duration> {
 
 /// Kills a process and all below it. Jobs have no process groups, so that Ctrl-C reaches them.
 pub(super) fn kill_tree(pid: u32) -> Result<()> {
-    let children = Command::new("pgrep").args(["-P", &pid.to_string()]).output()?.stdout;
-    Command::new("kill").args(["-KILL", &pid.to_string()]).output()?;
-    String::from_utf8_lossy(&children).lines().flat_map(str::parse).try_for_each(kill_tree)
+    let parent = pid.to_string();
+    let processes = fs::read_dir("/proc")?.flatten();
+    let children: Vec<u32> = processes
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(|process| status_fields(process).is_ok_and(|fields| fields.get(1) == Some(&parent)))
+        .flat_map(|process| process.parse())
+        .collect();
+    // The shell's own `kill`, because a machine that can build need not have procps.
+    Command::new("sh").args(["-c", "kill -KILL \"$0\"", &parent]).output()?;
+    children.into_iter().try_for_each(kill_tree)
 }
 
 /// Returns the fields after the program's name, which is in parentheses and may contain spaces.
