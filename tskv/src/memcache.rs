@@ -184,9 +184,15 @@ impl TableRows {
         let barrier = last_large.map_or(0, |memory| memory.order);
         let barrier = barrier.max(last_fill.map_or(0, |(arrived, _)| *arrived));
 
+        let first_small = self.runs.partition_point(|memory| memory.order <= barrier);
+        if crate::wide::would_inflate(
+            self.runs[first_small..].iter().map(|memory| memory.run.as_ref()),
+        ) {
+            return;
+        }
+
         // The later runs lose their deleted rows. With the newest order, no tombstone masks the rest.
-        let small =
-            self.runs.split_off(self.runs.partition_point(|memory| memory.order <= barrier));
+        let small = self.runs.split_off(first_small);
         let live: Vec<Arc<Run>> = small
             .into_iter()
             .map(|memory| {

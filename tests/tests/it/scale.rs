@@ -9,3 +9,8 @@ fn inputs_that_repeat_a_long_value_stay_within_the_memory_budget() {
 fn more_vnodes_than_fit_into_memory_are_written_read_and_dropped() {
     crate::clients::unittest("scale/many_vnodes.py", &[]);
 }
+
+#[test]
+fn deletes_from_a_sparse_table_do_not_inflate_its_rows() {
+    crate::clients::unittest("scale/sparse_deletes.py", &[]);
+}
