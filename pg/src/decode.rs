@@ -3,7 +3,6 @@
 //! A binary value is read by way of its text, unless its bytes are those of the wanted physical type.
 
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
-use model::sqlstate::CHARACTER_NOT_IN_REPERTOIRE;
 use model::time::EPOCH_2000_US;
 use query::wire_type::{BinaryArray, Codec, WireType, malformed};
 use query::{
@@ -95,15 +94,10 @@ pub(crate) struct InputSettings {
     pub(crate) encoding: Encoding,
     pub(crate) zone: Zone,
     pub(crate) now_ns: i64,
-    pub(crate) refuses_zero_bytes: bool,
 }
 
 impl InputSettings {
     fn decode(&self, bytes: &[u8]) -> Result<String> {
-        if self.refuses_zero_bytes && bytes.contains(&0) {
-            let message = "invalid byte sequence for encoding \"UTF8\": 0x00";
-            return Err(Error::new(CHARACTER_NOT_IN_REPERTOIRE, message).hint("use bytea"));
-        }
         Ok(self.encoding.decode(bytes)?.into_owned())
     }
 }

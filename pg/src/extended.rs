@@ -440,7 +440,6 @@ impl Connection {
         let session = self.session()?;
         let style = Style::of(session);
         let settings = decode::InputSettings {
-            refuses_zero_bytes: session.is_postgres_mode(),
             encoding: style.encoding,
             zone: style.zone.clone(),
             now_ns: session.now_ns(),

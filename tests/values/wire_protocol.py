@@ -197,8 +197,38 @@ class PostgresMode(DefaultTenant):
         result = self.db.pgconn.exec_(b"SELECT m, 'o'::regclass::oid FROM o")
         self.assertEqual((result.ftable(0), result.ftablecol(0)), (int(result.get_value(0, 1)), 2))
 
-    def test_a_text_with_a_zero_byte_is_refused(self):
-        self.assertRaises(psycopg.errors.CharacterNotInRepertoire, run, self.db, "SELECT $1::text", [b"a\0b"], [25], BINARY)
+    def test_a_text_with_a_zero_byte_stays_accepted(self):
+        self.assertEqual(run(self.db, "SELECT $1::text", [b"a\0b"], [25], BINARY).get_value(0, 0), b"a\0b")
+
+
+class ReleasedPrograms(unittest.TestCase):
+    """Parameters that PostgreSQL refuses or reads otherwise keep their meaning in the dialect `cnosdb`."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.server = cls.enterClassContext(node.started(sys.argv[1]))
+        cls.db = cls.enterClassContext(cls.server.connect())
+        cls.db.execute("CREATE TABLE t (id int PRIMARY KEY, s text, n numeric(9,2), r real, j jsonb)")
+        cls.db.execute("""INSERT INTO t VALUES (1, '2.5', 1.1, 1, '{"p": 120}'), (2, '2.54', 1, 1, NULL), (3, '3', 1, 1, NULL)""")
+
+    def test_a_string_is_not_rounded_to_the_digits_of_a_numeric_parameter(self):
+        for condition, wanted in ("s = %s", 3), ("s = ANY (ARRAY[%s])", 3), ("s IN (%s)", 3), ("j->>'p' > %s", 1):
+            with self.subTest(condition), self.db.transaction(force_rollback=True):
+                deleted = self.db.execute(f"DELETE FROM t WHERE {condition} RETURNING id", [Decimal(3)])
+                self.assertEqual(deleted.fetchall(), [(wanted,)])
+
+    def test_a_float_of_asyncpg_matches_the_numeric_that_it_stands_for(self):
+        async def ask():
+            db = await asyncpg.connect(self.server.url)
+            conditions = ("n = $1", 1.1), ("n >= $1", 1.1), ("n = ANY ($1)", [1.1])
+            ids = [await db.fetchval(f"SELECT id FROM t WHERE {condition}", value) for condition, value in conditions]
+            await db.close()
+            return ids
+
+        self.assertEqual(asyncio.run(ask()), [1, 1, 1])
+
+    def test_a_real_that_underflows_is_stored_as_zero(self):
+        self.assertEqual(self.db.execute("UPDATE t SET r = %s WHERE id = 2 RETURNING r", ["1e-50"]).fetchall(), [(0,)])
 
 
 if __name__ == "__main__":

@@ -91,8 +91,8 @@ impl Session {
 
     /// Decides how parameters are read that are declared as `numeric` or `numeric[]`.
     ///
-    /// They keep every digit. Only the dialect `cnosdb` reads one as a double: beside a float, and
-    /// where a column of the result would otherwise lose the type that programs rely on.
+    /// They keep every digit. Only the dialect `cnosdb` reads one as a double: beside a float or a
+    /// string, and where a column of the result would lose the type that programs rely on.
     pub async fn with_numerics(
         &self,
         query: &DfStatement,
@@ -170,7 +170,8 @@ impl Session {
 fn numeric_forms(declared: &DataType, beside: DataType) -> [DataType; 3] {
     use DataType::{Decimal128, Float64, List};
     match (declared, &beside) {
-        _ if beside.is_floating() => [Float64, Float64, Float64],
+        // A string that is compared with a decimal would be rounded to the decimal's digits.
+        _ if beside.is_floating() || beside.is_string() => [Float64, Float64, Float64],
         (List(_), _) if beside.is_numeric() || is_free(&beside) => [free_form(), NUMERIC, Float64],
         (_, Decimal128(..)) => [beside, NUMERIC, NUMERIC],
         _ if beside.is_integer() => [NUMERIC, NUMERIC, NUMERIC],

@@ -74,9 +74,12 @@ pub fn parameter_of_text(
         DataType::Interval(_) => cast(in_words(text).as_deref().unwrap_or(text))
             .or_else(|error| as_literal().map_err(|_| error)),
         DataType::Time64(TimeUnit::Nanosecond) => cast(text).or_else(|_| as_literal()),
-        // Arrow makes infinity or zero of a number beyond the range.
-        DataType::Float32 => as_literal().or_else(|error| {
-            parameter_of_text(text, &DataType::Float64, session_zone, now_ns).map_err(|_| error)
+        // Arrow makes infinity of a number beyond the range.
+        DataType::Float32 => as_literal().or_else(|error| match cast(text) {
+            Ok(underflow @ ScalarValue::Float32(Some(0.0))) => Ok(underflow),
+            _ => {
+                parameter_of_text(text, &DataType::Float64, session_zone, now_ns).map_err(|_| error)
+            }
         }),
         DataType::Float64 => match cast(text)? {
             ScalarValue::Float64(Some(number)) if number.is_infinite() => as_literal(),
@@ -183,9 +186,11 @@ fn read_numerics(texts: &[Option<String>], wanted: &DataType, zone: &Zone) -> Re
     if !is_free(wanted) {
         texts.iter().flatten().try_for_each(|text| TextUse::Decimal.check(text))?;
     }
-    let exact = numerics::collect(
-        texts.iter().map(|text| text.as_deref().map(Numeric::parse).transpose()),
-    )?;
+    let parse = |text: &str| {
+        let meant = if zone.is_strict() { None } else { decimal_of_double(text, wanted) };
+        Numeric::parse(meant.as_deref().unwrap_or(text))
+    };
+    let exact = numerics::collect(texts.iter().map(|text| text.as_deref().map(parse).transpose()))?;
     // In the dialect `postgresql`, a parameter without declared digits also keeps its last zeros.
     let keeps_scale = zone.is_strict() && *wanted == NUMERIC;
     if is_free(wanted) || (keeps_scale && texts.len() > 1) {
@@ -214,6 +219,26 @@ fn read_numerics(texts: &[Option<String>], wanted: &DataType, zone: &Zone) -> Re
         }
         _ => Ok(exact),
     }
+}
+
+/// Recognizes the full expansion of the double that is nearest to a decimal of the wanted scale,
+/// and returns that decimal. asyncpg sends the float 1.1 as 1.100000000000000088817…, and programs
+/// in the dialect `cnosdb` rely on its matching 1.10.
+fn decimal_of_double(text: &str, wanted: &DataType) -> Option<String> {
+    /// No double has more decimal places.
+    const PLACES_MAX: usize = 1074;
+    /// A number with fewer places is taken as it is written.
+    const PLACES_MIN: usize = 11;
+    let DataType::Decimal128(_, scale) = *wanted else { return None };
+    let scale = usize::try_from(scale).ok()?;
+    let text = text.trim_end_matches('0');
+    if text.split_once('.')?.1.len() < PLACES_MIN {
+        return None;
+    }
+    let double: f64 = text.parse().ok()?;
+    let rounded = format!("{double:.scale$}");
+    let is_expansion = || format!("{double:.PLACES_MAX$}").trim_end_matches('0') == text;
+    (rounded.parse() == Ok(double) && is_expansion()).then_some(rounded)
 }
 
 /// Rounds numbers, of which Arrow would cut the fraction off.
