@@ -353,10 +353,6 @@ const LAYERS: &[&[&str]] = &[
     &["sqllogictest", "tests", "xtask"],
 ];
 
-/// The imports that lead to a higher layer: `statements` calls these services directly.
-const UPWARD_IMPORTS: [(&str, &str); 3] =
-    [("statements", "feeds"), ("statements", "influx_files"), ("statements", "migration")];
-
 /// Not counting hidden folders.
 const TOP_FOLDERS_MAX: usize = 18;
 const CLUSTER_MODULES_MAX: usize = 12;
@@ -467,7 +463,7 @@ fn crates_name_only_their_own_folder_and_lower_layers() {
             }
         }
     }
-    assert_eq!(upward, BTreeSet::from(UPWARD_IMPORTS), "these imports do not lead downwards");
+    assert!(upward.is_empty(), "these imports do not lead downwards: {upward:?}");
 }
 
 #[test]
