@@ -22,9 +22,13 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
             return Err(Error::internal("a query was expected"));
         };
         let row_use = if is_returned { RowUse::Sent } else { RowUse::Stored };
-        let found =
-            Box::pin(prepare::prepare_query(session, *tree, &description.parameters, row_use))
-                .await?;
+        let found = Box::pin(prepare::prepare_query(
+            session,
+            tree.as_ref().clone(),
+            &description.parameters,
+            row_use,
+        ))
+        .await?;
         if session.is_postgres_mode() {
             description
                 .oids

@@ -58,8 +58,8 @@ pub(super) async fn lines(
     let is_json = asked.options.format == Some(ExplainFormat::PostgresJSON);
     // It would add the plan after each rule.
     asked.options.verbose = false;
-    let query = Statement::Query(asked.statement.clone());
-    let explain = Statement::Query(Box::new(DfStatement::Explain(asked)));
+    let query = Statement::Query(asked.statement.as_ref().clone().into());
+    let explain = Statement::Query(DfStatement::Explain(asked).into());
     let plans: Vec<_> = planning::query(session, &explain, params).await?.try_collect().await?;
     let last = plans.iter().flat_map(|batch| batch.column(1).as_string::<i32>()).flatten().last();
     let last = last.unwrap_or_default();
@@ -107,10 +107,11 @@ pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) ->
             let mut options = explain.options.clone();
             // A plan in JSON always has its details.
             options.verbose &= options.format.is_none();
-            let query =
-                DfStatement::Explain(ExplainStatement { options, statement: query.clone() });
-            let rows =
-                planning::query(session, &Statement::Query(Box::new(query)), &params).await?;
+            let query = DfStatement::Explain(ExplainStatement {
+                options,
+                statement: Box::new(query.as_ref().clone()),
+            });
+            let rows = planning::query(session, &Statement::Query(query.into()), &params).await?;
             rows.map_ok(|batch| Arc::clone(batch.column(1))).try_collect().await?
         }
         // A write has no plan beyond itself.

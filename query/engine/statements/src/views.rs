@@ -228,7 +228,7 @@ pub(crate) fn insert_of(into: &Fragment, table: &TableAs) -> Result<Statement> {
         return Ok(Statement::Insert(insert));
     }
     let with = source.with.take();
-    let body = Box::new(ast::SetExpr::Insert(ast::Statement::Insert(*insert)));
+    let body = Box::new(ast::SetExpr::Insert(ast::Statement::Insert(insert.as_ref().clone())));
     Ok(Statement::Compound(Box::new(ast::Query { with, body, ..sql::ast::template() })))
 }
 

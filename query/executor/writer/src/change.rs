@@ -506,7 +506,7 @@ pub(super) fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident
 /// Casts the parameters of a query to the types of their values.
 pub fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
     let Statement::Query(query) = query else { return query };
-    Statement::Query(Box::new(with_types(*query, &parameter_types(params))))
+    Statement::Query(with_types(query.as_ref().clone(), &parameter_types(params)).into())
 }
 
 /// Keeps the first match of each row: a join may find one several times.

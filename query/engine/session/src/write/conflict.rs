@@ -90,7 +90,7 @@ impl<'a> Proposal<'a> {
             let reading = Reading::begin(session);
             let Computed { changes, rows, .. } = compute.await?;
             let statement =
-                Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
+                Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
             let is_strict = session.settings.lock().is_serializable();
             let proposed = match action {
                 // Skipped rows stay skipped, whatever becomes of those that they met.

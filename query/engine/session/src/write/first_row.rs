@@ -70,10 +70,7 @@ pub async fn with_column_list(
             }
             let columns =
                 declared.into_iter().map(|name| ast::ObjectName::from(vec![name])).collect();
-            return Ok(Some(Statement::Insert(Box::new(ast::Insert {
-                columns,
-                ..insert.clone()
-            }))));
+            return Ok(Some(Statement::Insert(ast::Insert { columns, ..insert.clone() }.into())));
         }
     }
     Ok(None)
