@@ -5,8 +5,15 @@
 use std::io::{Error, Result};
 
 /// The beginnings of the names of the core tests. They need no program that the build does not.
-const CORE: [&str; 6] =
-    ["tskv", "meta", "replication", "cluster", "sqllogictest", "tests weather::"];
+const CORE: [&str; 7] = [
+    "tskv",
+    "meta",
+    "replication",
+    "cluster",
+    "sqllogictest simple",
+    "sqllogictest extended",
+    "tests weather::",
+];
 
 /// The part of the suite that runs.
 #[derive(Clone, Copy, Default, PartialEq)]
