@@ -1,13 +1,14 @@
 //! The write-ahead log of a node: the Raft logs of all its vnodes in one append stream, so that one
 //! fsync serves every vnode that has something to say (group commit).
 //!
-//! Invariants: a completion reports success only after fsync; batch n + 1 is written only after batch
-//! n is durable; a failed write or fsync stops the log for good and is never retried.
+//! Invariants: a completion reports success only after fsync, unless its vnode lets it be `deferred`; batch n + 1 is
+//! written only after batch n is durable; a failed write or fsync stops the log for good and is never retried.
 //!
 //! `format` lays out bytes, `segments` owns the files, `records` is what each vnode's log holds now, `recovery` reads
 //! it back at start. For a stopped node: `readable` reads past damage, `dump` shows records to people, `salvage` makes a
 //! log that opens of a damaged one.
 
+mod deferred;
 mod dump;
 mod format;
 mod readable;
@@ -26,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use deferred::{DeferralRule, DeferredRecords};
 use disk::Disk;
 pub use disk::error::{Error, Result};
 pub use dump::{SeenRecord, each_record};
@@ -33,7 +35,7 @@ use format::Record;
 pub use readable::LogDamage;
 use records::{Entry, Logs};
 pub use salvage::{Covered, LostEntries, ReadableLog};
-use segments::Segments;
+use segments::{SegmentFiles, Segments};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "tskv::wal";
@@ -113,11 +115,14 @@ pub type Completion = Box<dyn FnOnce(Result<()>) + Send>;
 struct Request {
     records: Vec<(Record, Option<Arc<Entry>>)>,
     done: Completion,
+    /// Whether it may be completed before it is written.
+    may_defer: bool,
 }
 
 /// The log of a node.
 pub struct Wal {
     folder: PathBuf,
+    files: SegmentFiles,
     logs: Arc<Mutex<Logs>>,
     writer: Arc<Mutex<Writer>>,
     queue: Mutex<Option<mpsc::Sender<Request>>>,
@@ -136,6 +141,7 @@ impl std::fmt::Debug for Wal {
 }
 
 struct Writer {
+    deferred: DeferredRecords,
     segments: Segments,
     logs: Arc<Mutex<Logs>>,
     on_failure: fn(&Error),
@@ -149,6 +155,7 @@ struct Writer {
 pub struct VnodeLog {
     wal: Arc<Wal>,
     vnode: VnodeId,
+    deferral: Option<DeferralRule>,
 }
 
 impl Wal {
@@ -162,7 +169,9 @@ impl Wal {
         let failed = Arc::new(AtomicBool::new(false));
         let has_reserve = Arc::new(AtomicBool::new(segments.has_reserve()));
         let counts = Arc::new(Counts::default());
+        let files = segments.files.clone();
         let writer = Arc::new(Mutex::new(Writer {
+            deferred: DeferredRecords::default(),
             segments,
             logs: Arc::clone(&logs),
             on_failure: config.on_failure,
@@ -189,6 +198,7 @@ impl Wal {
         };
         Ok(Arc::new(Self {
             folder: folder.to_path_buf(),
+            files,
             logs,
             writer,
             queue: Mutex::new(queue),
@@ -219,7 +229,7 @@ impl Wal {
 
     /// Returns one vnode's view.
     pub fn log(self: &Arc<Self>, vnode: VnodeId) -> VnodeLog {
-        VnodeLog { wal: Arc::clone(self), vnode }
+        VnodeLog { wal: Arc::clone(self), vnode, deferral: None }
     }
 
     /// Returns the vnodes that have entries not yet purged: they hold rows no file holds.
@@ -230,14 +240,8 @@ impl Wal {
     /// Returns the vnodes whose entries keep the oldest segment from being deleted, when more than
     /// `segments_max` are there.
     pub fn holders_of_oldest(&self, segments_max: usize) -> Vec<VnodeId> {
-        let oldest = {
-            let writer = self.writer.lock();
-            if writer.segments.count() <= segments_max {
-                return Vec::new();
-            }
-            writer.segments.oldest()
-        };
-        self.logs.lock().holding(oldest)
+        let oldest = self.files.oldest().filter(|_| self.files.count() > segments_max);
+        oldest.map_or_else(Vec::new, |oldest| self.logs.lock().holding(oldest))
     }
 
     /// Refuses when the log has no segment in reserve, so that no append ever meets a full disk.
@@ -311,7 +315,7 @@ impl Wal {
 
     async fn submit_and_wait(&self, record: Record) -> Result<()> {
         let (done, outcome) = awaited();
-        self.submit(Request { records: vec![(record, None)], done }).await;
+        self.submit(Request { records: vec![(record, None)], done, may_defer: false }).await;
         outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
 }
@@ -353,7 +357,11 @@ impl Request {
 
 impl Writer {
     /// Makes the records of all requests durable with one fsync, then answers each.
-    fn perform(&mut self, requests: Vec<Request>) {
+    fn perform(&mut self, mut requests: Vec<Request>) {
+        if !self.failed.load(Ordering::Acquire) && self.deferred.has_room_for(&requests) {
+            return self.deferred.accept(requests);
+        }
+        requests.splice(0..0, self.deferred.take());
         let begun = Instant::now();
         let outcome = self.write(&requests);
         self.counts.add(&requests, begun);
@@ -395,6 +403,7 @@ impl Writer {
     }
 
     fn close(&mut self) {
+        self.write_deferred();
         if !self.failed.load(Ordering::Acquire)
             && let Err(error) = self.segments.close()
         {
@@ -450,8 +459,9 @@ impl VnodeLog {
     }
 
     /// Appends entries, numbered on from the last: readable when this returns, durable when `done` is
-    /// called with success.
+    /// called with success, unless they are [deferred](Self::deferring).
     pub async fn append(&self, entries: Vec<(u64, Bytes)>, done: Completion) {
+        let may_defer = self.deferral.as_ref().is_some_and(|rule| rule.allows(&entries));
         let records = {
             let mut logs = self.wal.logs.lock();
             let log = logs.of(self.vnode);
@@ -465,7 +475,7 @@ impl VnodeLog {
             }
             records
         };
-        self.wal.submit(Request { records, done }).await;
+        self.wal.submit(Request { records, done, may_defer }).await;
     }
 
     /// Stores the vote; durable when this returns.
@@ -585,7 +595,7 @@ impl VnodeLog {
 impl Wal {
     fn read_entry(&self, entry: &Entry) -> Result<Bytes> {
         let position = entry.position().ok_or_else(stopped)?;
-        let (path, file) = self.writer.lock().segments.file(position.segment)?;
+        let (path, file) = self.files.get(&self.folder, position.segment)?;
         segments::read_entry(&path, &*file, position)
     }
 }

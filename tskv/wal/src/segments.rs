@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::wire::Reader;
+use parking_lot::Mutex;
 
 use crate::format::{
     self, BATCH_ALIGNMENT, BATCH_HEADER_BYTES, BatchHeader, Place, RECORD_HEADER_BYTES, Record,
@@ -26,12 +27,38 @@ pub(super) struct Position {
     pub(super) len: u32,
 }
 
+/// The open segments by number. They have a lock of their own, so that no reader waits for an fsync.
+#[derive(Clone)]
+pub(super) struct SegmentFiles(Arc<Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>>);
+
+impl SegmentFiles {
+    pub(super) fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub(super) fn oldest(&self) -> Option<u64> {
+        self.0.lock().keys().next().copied()
+    }
+
+    fn newest(&self) -> Option<u64> {
+        self.0.lock().keys().next_back().copied()
+    }
+
+    pub(super) fn get(&self, folder: &Path, segment: u64) -> Result<(PathBuf, Arc<dyn DiskFile>)> {
+        let path = path_of(folder, segment);
+        match self.0.lock().get(&segment) {
+            Some(file) => Ok((path, Arc::clone(file))),
+            None => Err(Error::corrupt(&path, 0, "segment is gone")),
+        }
+    }
+}
+
 /// The files of the log and the place where the next batch goes.
 pub(super) struct Segments {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
     segment_bytes: u64,
-    files: BTreeMap<u64, Arc<dyn DiskFile>>,
+    pub(super) files: SegmentFiles,
     end: Place,
     next_batch: u64,
     /// Whether the last batch holds nothing but the end of the one before it.
@@ -63,6 +90,7 @@ impl Segments {
         Resume { end, next_batch, is_closed }: Resume,
     ) -> Self {
         let folder = folder.to_path_buf();
+        let files = SegmentFiles(Arc::new(Mutex::new(files)));
         Self { disk, folder, segment_bytes, files, end, next_batch, is_closed }
     }
 
@@ -71,23 +99,15 @@ impl Segments {
     }
 
     pub(super) fn oldest(&self) -> u64 {
-        self.files.keys().next().copied().unwrap_or(self.end.segment)
+        self.files.oldest().unwrap_or(self.end.segment)
     }
 
     pub(super) fn count(&self) -> usize {
-        self.files.len()
+        self.files.count()
     }
 
     pub(super) fn has_reserve(&self) -> bool {
-        self.files.keys().next_back().is_some_and(|last| *last > self.end.segment)
-    }
-
-    pub(super) fn file(&self, segment: u64) -> Result<(PathBuf, Arc<dyn DiskFile>)> {
-        let path = path_of(&self.folder, segment);
-        match self.files.get(&segment) {
-            Some(file) => Ok((path, Arc::clone(file))),
-            None => Err(Error::corrupt(&path, 0, "segment is gone")),
-        }
+        self.files.newest().is_some_and(|last| last > self.end.segment)
     }
 
     /// Makes the next segment, so that the log can go on when the current one is full.
@@ -95,7 +115,7 @@ impl Segments {
         if self.has_reserve() {
             return Ok(());
         }
-        let number = self.files.keys().next_back().map_or(1, |last| last + 1);
+        let number = self.files.newest().map_or(1, |last| last + 1);
         let path = path_of(&self.folder, number);
         let file = self.disk.create(&path).map_err(Error::io("create", &path))?;
         let made = self.prepare(&*file, number);
@@ -104,7 +124,7 @@ impl Segments {
             self.disk.remove(&path).map_err(Error::io("remove half-made", &path))?;
             return Err(Error::Io { context: format!("prepare {}", path.display()), source });
         }
-        self.files.insert(number, file);
+        self.files.0.lock().insert(number, file);
         Ok(())
     }
 
@@ -136,7 +156,7 @@ impl Segments {
         let len = u32::try_from(body.len()).expect("a batch is far below 4 GiB");
         let mut batch = BatchHeader { number: self.next_batch, durable, len }.encode(at);
         batch.append(&mut body);
-        let (path, file) = self.file(at.segment)?;
+        let (path, file) = self.files.get(&self.folder, at.segment)?;
         file.write_at(at.offset, &batch).map_err(Error::io("append to", &path))?;
         file.sync().map_err(Error::io("sync", &path))?;
         self.next_batch += 1;
@@ -162,7 +182,7 @@ impl Segments {
     fn rotate(&mut self) -> Result<()> {
         self.make_reserve()?;
         let next = self.end.segment + 1;
-        assert!(self.files.contains_key(&next), "segments are numbered without gaps");
+        assert!(self.files.0.lock().contains_key(&next), "segments are numbered without gaps");
         self.end = Place { segment: next, offset: SEGMENT_HEADER_BYTES };
         if let Err(error) = self.make_reserve() {
             tracing::warn!(target: LOG_TARGET, %error, "no wal segment in reserve: writes are refused until there is one");
@@ -176,7 +196,9 @@ impl Segments {
         assert!(oldest < self.end.segment, "the current segment is never deleted");
         let path = path_of(&self.folder, oldest);
         self.disk.remove(&path).map_err(Error::io("remove", &path))?;
-        self.files.remove(&oldest);
+        // Closing it frees its blocks, which may take long, so that happens outside the lock.
+        let file = self.files.0.lock().remove(&oldest);
+        drop(file);
         self.disk.sync_folder(&self.folder).map_err(Error::io("sync", &self.folder))
     }
 }

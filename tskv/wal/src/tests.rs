@@ -174,3 +174,25 @@ async fn a_full_disk_is_refused_before_the_log_runs_out() {
     }
     assert!(matches!(wal.admit(), Ok(())), "space is back, and so is the log");
 }
+
+#[tokio::test]
+async fn a_crash_loses_only_the_deferred_entries_after_the_last_sync() {
+    let disk = SimDisk::default();
+    let wal = open(&disk).unwrap();
+    let log = wal.log(VnodeId(1)).deferring(|payload| payload.starts_with(b"row"));
+    let durable = || entries(&open(&disk.state().crash(1)).unwrap().log(VnodeId(1)));
+    append(&log, 0, "row 0").await;
+    append(&log, 1, "commit").await;
+    append(&log, 2, "row 2").await;
+    log.evict(2);
+    assert_eq!(entries(&log), ["row 0", "commit", "row 2"]);
+    assert_eq!(durable(), ["row 0", "commit"]);
+    assert!(wal.has_deferred_for(std::time::Duration::ZERO));
+    wal.write_deferred();
+    assert_eq!((durable().len(), wal.totals().syncs), (3, 2));
+    append(&log, 3, &"row".repeat(100_000)).await;
+    assert_eq!(durable().len(), 4, "too large to wait");
+    append(&log, 4, "row 4").await;
+    wal.close().await;
+    assert_eq!(durable().len(), 5);
+}
