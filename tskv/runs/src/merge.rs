@@ -3,6 +3,9 @@
 //! Invariant: of rows with the same key the newest run wins, column by column, among those that
 //! wrote the column. Where the table has no key all rows are kept, the newest run's last.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use arrow::array::{Array, ArrayData, BooleanBufferBuilder, MutableArrayData, make_array};
 use arrow::compute::interleave;
 use model::{ColumnId, ValueType};
@@ -151,6 +154,7 @@ fn parts(runs: &[&Run], pieces: Vec<Piece>) -> Vec<Part> {
         }
         match &pieces[start..end] {
             [alone] => parts.push(Part::Whole(*alone)),
+            met if interleave_stretches(runs, met, keyless, &mut parts) => {}
             met if keyless => {
                 parts.extend(pieces_of(series, &met_rows(runs, met)).map(Part::Whole))
             }
@@ -159,6 +163,53 @@ fn parts(runs: &[&Run], pieces: Vec<Piece>) -> Vec<Part> {
         start = end;
     }
     parts
+}
+
+/// Merges overlapping pieces of one series a stretch at a time, so that a few late rows do not
+/// make it compare all others. Adds nothing and returns false if the stretches turn out short.
+fn interleave_stretches(
+    runs: &[&Run],
+    met: &[Piece],
+    keyless: bool,
+    parts: &mut Vec<Part>,
+) -> bool {
+    let stretches_max = met.iter().map(Piece::rows).sum::<usize>() / COPIED_ROWS_MIN;
+    if stretches_max < met.len() {
+        return false;
+    }
+    // The rest of each piece, by the time of its first row and then by age.
+    let head = |run: usize, start: usize, end: usize| {
+        (start < end).then(|| Reverse((runs[run].times[start], run, start, end)))
+    };
+    let mut heads: BinaryHeap<_> =
+        met.iter().filter_map(|piece| head(piece.run, piece.start, piece.end)).collect();
+    let (series, parts_before) = (met[0].series, parts.len());
+    while let Some(Reverse((time, run, start, end))) = heads.pop() {
+        if parts.len() - parts_before > stretches_max {
+            parts.truncate(parts_before);
+            return false;
+        }
+        let count = heads.peek().map_or(end - start, |Reverse((next, next_run, ..))| {
+            let takes_ties = keyless && run <= *next_run;
+            runs[run].times[start..end]
+                .partition_point(|own| own < next || takes_ties && own == next)
+        });
+        if count > 0 {
+            parts.push(Part::Whole(Piece { series, run, start, end: start + count }));
+        } else {
+            let mut rows = vec![Row { time, run, row: start }];
+            while let Some(&Reverse((next, run, row, end))) = heads.peek()
+                && next == time
+            {
+                heads.pop();
+                rows.push(Row { time, run, row });
+                heads.extend(head(run, row + 1, end));
+            }
+            parts.push(Part::Met { series, rows });
+        }
+        heads.extend(head(run, start + count.max(1), end));
+    }
+    true
 }
 
 /// Finds the pieces, from the first part on, that lie together in one run; none where the first part meets others.
