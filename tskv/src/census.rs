@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::index::SeriesIndex;
 use crate::reader::survivors;
 use crate::snapshot::Sources;
-use crate::tombstone::{Deleted, Masks};
+use crate::tombstone::Masks;
 use crate::tsm::TsmFile;
 use crate::vnode::Vnode;
 use crate::{image, inspect, rows};
@@ -110,9 +110,7 @@ impl TableSize {
         }
         let mut reads_left = if file.content.base().is_some() { 0 } else { GROUPS_READ_MAX };
         for group in &file.groups()[file.groups_of(table)] {
-            let covers =
-                |rows: &Deleted| matches!(rows, Deleted::All(times) if times.covers(&group.times));
-            if masks.iter().any(|one| covers(&one.rows)) {
+            if masks.iter().any(|one| one.covers(group.times)) {
                 continue;
             }
             if reads_left > 0 && masks.iter().any(|one| one.touches(group.series, &group.times)) {

@@ -259,6 +259,11 @@ pub fn rows_written(command: &[u8]) -> Decoded<Vec<Points>> {
     Ok(Command::decode(command)?.change.written().into_iter().cloned().collect())
 }
 
+/// Returns whether a command only writes rows of series, outside of a transaction.
+pub fn is_plain_write(command: &[u8]) -> bool {
+    matches!(command.get(1).copied(), Some(WRITE | WRITE_KEYLESS))
+}
+
 /// Returns whether a command adds rows, so that it needs more of the disk than its place in the log.
 pub fn adds_rows(command: &[u8]) -> bool {
     match command.get(1).copied() {

@@ -14,7 +14,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use model::{ColumnId, TableId, TimeRange, ValueType};
 
-use self::policy::{COLD_BYTES, COLD_SHARE, FileFacts, LEVEL_MAX, idle_due, level_due};
+use self::policy::{
+    COLD_BYTES, COLD_SHARE, FileFacts, LEVEL_MAX, idle_due, joining_for_deletes, level_due,
+    merged_level,
+};
 use crate::error::{Context, Result};
 use crate::history::History;
 use crate::index::{Postings, Segment, SeriesFilter, merge, segment_path, segments_due};
@@ -285,7 +288,9 @@ impl Vnode {
                     let last = version.files.iter().rposition(touched)?;
                     (version.tombstones.len() >= TOMBSTONES_MAX).then_some(first..last + 1)
                 };
-                level_due(&entries, self.partitions).or_else(deletes)
+                level_due(&entries, self.partitions)
+                    .map(|range| with_corrected_files(version, range))
+                    .or_else(deletes)
             }
         }
     }
@@ -300,7 +305,7 @@ impl Vnode {
             bytes: file.bytes(),
             rows: file.rows_by_table().map(|(_, rows)| rows).sum(),
             late_rows: late_rows(file, &version.files[position + 1..]),
-            // A flush writes no window states. The garbage of larger files is left to `reclaim`.
+            // A flush writes neither dense pages nor window sets. The garbage of larger files is left to `reclaim`.
             needs_rewrite: entry.level == 0
                 || self.is_outdated(version, stored)
                 || (file.bytes() <= COLD_BYTES && has_garbage()),
@@ -335,13 +340,13 @@ impl Vnode {
     pub(crate) fn merged_entry(&self, version: &Version, range: Range<usize>) -> FileEntry {
         let whole = range.len() + self.fixed_files(version) >= version.files.len();
         let inputs = &version.files[range];
-        let level = inputs.iter().map(|one| one.entry.level).max().unwrap_or(0);
+        let level = merged_level(inputs.iter().map(|one| one.entry.level));
         let seen = inputs.iter().map(|one| one.entry.seen);
         let seen = seen.chain(version.tombstones.iter().map(|(_, one)| one.index)).max();
         FileEntry {
             number: self.file_number(),
             seen: seen.unwrap_or(0),
-            level: if whole { LEVEL_MAX } else { (level + 1).min(LEVEL_MAX) },
+            level: if whole { LEVEL_MAX } else { level },
         }
     }
 
@@ -403,8 +408,13 @@ impl Vnode {
     ) -> Result<bool> {
         let tables = tables(&pinned);
         let closed = pinned.closed.clone();
-        let pinned =
-            SuperVersion { version: Arc::new(pinned), runs: vec![], tombstones: vec![], closed };
+        let pinned = SuperVersion {
+            version: Arc::new(pinned),
+            runs: vec![],
+            tombstones: vec![],
+            arrivals: 0,
+            closed,
+        };
         for table in tables {
             let fate = self.schemas.table_until(table, seen);
             if matches!(fate, TableStatus::Dropped { .. }) {
@@ -485,6 +495,21 @@ fn write_rows(input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<(Vec<Lay
         writer.write_rows(input.table, run)?;
     }
     Ok((folder.finish(writer)?, has_rows))
+}
+
+/// Extends a merge by older files of up to [`COLD_BYTES`] that many single deletes have hit.
+fn with_corrected_files(version: &Version, range: Range<usize>) -> Range<usize> {
+    let mut bytes = 0;
+    let older =
+        version.files[..range.start].iter().rev().map_while(|VersionFile { entry, file }| {
+            bytes += file.bytes();
+            (bytes <= COLD_BYTES).then(|| {
+                let masks = version.masks(entry).filter(|tombstone| file.touched_by(tombstone));
+                let deletes = masks.map(|tombstone| tombstone.entry_count() as u64).sum();
+                (file.rows_by_table().map(|(_, rows)| rows).sum(), deletes)
+            })
+        });
+    range.start - joining_for_deletes(older)..range.end
 }
 
 /// Estimates how many rows of newer files lie within the times of a file.

@@ -6,18 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::generations::Generations;
-use model::{ColumnId, TableId};
+use model::{ColumnId, TableId, TimeRange};
 use parking_lot::Mutex;
 use runs::{PackedColumn, PackedKeys, Run};
 use window_states::{FieldLayout, States};
 
+use crate::index::Postings;
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::seek::Ends;
+use crate::series_ranges::SeriesRanges;
 
 /// Bytes of memory where nobody says otherwise.
 const BYTES: usize = 32 << 20;
 /// What is kept as one, and what one scan leaves, is no more than this part of the cache.
 const PARTS_MIN: usize = 4;
+/// About what an entry takes beside its lists.
+const ENTRY_BYTES: usize = 256;
 /// The part of the cache that series have.
 const SERIES_SHARE: usize = 8;
 
@@ -49,6 +53,22 @@ pub(crate) enum Part {
     States { table: TableId, layer: usize, group: usize, layout: u64 },
     /// The tags of a block of series, by a hash of what was asked for.
     Tags(u64),
+    /// The keys of a table that older sources have too, by a hash of the series that were compared.
+    SharedKeys { table: TableId, series: u64 },
+    /// The series of a row group.
+    Series { group: usize },
+}
+
+/// The keys that a file or a run shares with older ones.
+#[derive(Debug)]
+pub(crate) struct SharedKeys {
+    /// The series and times that were compared.
+    pub(crate) series: Postings,
+    pub(crate) times: TimeRange,
+    /// The vnode's count of changes then. An earlier snapshot may have keys that were deleted since.
+    pub(crate) arrivals: u64,
+    /// Ranges that include all those keys.
+    pub(crate) ranges: SeriesRanges,
 }
 
 /// A part of a file as the cache holds it.
@@ -60,6 +80,8 @@ pub(crate) enum Cached {
     /// With the layout that was asked for.
     States(Arc<[FieldLayout]>, Arc<States>),
     Tags(Arc<SeriesAsked>, Arc<OrderedSeries>),
+    SharedKeys(Arc<SharedKeys>),
+    Series(Arc<Postings>),
 }
 
 impl Cached {
@@ -70,6 +92,12 @@ impl Cached {
             Self::Column(column) => column.bytes(),
             Self::States(_, states) => states.bytes_about(),
             Self::Tags(_, series) => series.bytes(),
+            Self::SharedKeys(keys) => {
+                ENTRY_BYTES
+                    + size_of_val(keys.ranges.as_slice())
+                    + size_of_val(keys.series.ranges())
+            }
+            Self::Series(ids) => ENTRY_BYTES + size_of_val(ids.ranges()),
         }
     }
 }

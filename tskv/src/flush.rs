@@ -1,4 +1,4 @@
-//! Flush: the memcache becomes a TSM file, new series a segment, deletes a tombstone file.
+//! Flush: the memcache becomes a TSM file with window states, new series a segment, deletes a tombstone file.
 //! Invariant: the files are durable before the version edit that names them, and the edit before
 //! anybody reads the files.
 
@@ -27,6 +27,7 @@ use crate::tombstone::{self, Tombstone};
 use crate::tsm::{Effort, TsmFile, TsmWriter};
 use crate::version::{Version, VersionFile, file_path, prepared_path, tombstone_path};
 use crate::vnode::{Progress, Vnode};
+use crate::windows::write_flushed_states;
 
 /// Rows with more bytes of text are merged in parts: an Arrow array holds 2 GiB of it.
 const MERGE_TEXT_BYTES_MAX: usize = 1 << 30;
@@ -66,6 +67,11 @@ impl Vnode {
     /// What the disk says; the vnode must then be stopped.
     pub fn flush(&self) -> Result<Option<Progress>> {
         self.flush_into(&mut self.summary.lock(), || {})
+    }
+
+    /// Returns whether the deletes in memory cost scans so much that a flush is due.
+    pub fn has_costly_deletes(&self) -> bool {
+        self.state.lock().mutable.has_costly_deletes
     }
 
     /// Flushes, and calls `on_frozen` as soon as it is settled which rows that takes.
@@ -252,8 +258,14 @@ impl Vnode {
         let mut writer =
             TsmWriter::create(Arc::clone(&self.disk), &path, Effort::Light, &self.schemas)?;
         for (table, rows) in memcache.tables() {
-            for run in merged(rows, &series) {
+            // A table that is merged in parts is wide and sparse. It gets its states from compaction.
+            let mut only_run = None;
+            for (number, run) in merged(rows, &series).enumerate() {
+                only_run = (number == 0).then(|| run.clone());
                 writer.write_rows(table, run)?;
+            }
+            if let Some((run, wishes)) = only_run.zip(self.schemas.windows_of_flush(table)) {
+                write_flushed_states(table, &run, &wishes, &mut writer)?;
             }
         }
         if writer.finish()? {

@@ -62,7 +62,7 @@ impl Overlay<'_> {
                 self.delete(table, Deleted::All(times))
             }
             Change::DeleteMatching { table, filter, times } => {
-                let series = self.series.matching(table, &filter)?;
+                let series = self.series.matching(table, &filter, &|| None)?;
                 self.delete(table, Deleted::Series(series, times));
             }
             Change::Expire { table, times } => self.delete(table, Deleted::All(times)),

@@ -495,8 +495,8 @@ pub(crate) fn load(
         version.files.push(VersionFile { entry: *entry, file });
     }
     for number in &whole.tombstones {
-        let kept = tombstone::read(disk, &tombstone_path(folder, *number))?;
-        version.tombstones.extend(kept.into_iter().map(|one| (*number, one)));
+        let kept = tombstone::read_united(disk, &tombstone_path(folder, *number))?;
+        version.tombstones.extend(kept.into_iter().map(|one| (*number, Arc::new(one))));
     }
     Ok((version, series))
 }

@@ -39,6 +39,13 @@ use crate::census::TableSize;
 use crate::disk::Disk;
 use crate::error::{Error, Result};
 
+/// Yields the series that a scan can find rows of, or `None` for all. Finding them has a cost, so
+/// the index asks only when it has more than [`UNPRUNED_SERIES_MAX`] candidates.
+pub(crate) type LiveSeries<'a, 'ids> = &'a dyn Fn() -> Option<&'ids Postings>;
+
+/// So many series without rows cost a scan less than finding out which they are.
+const UNPRUNED_SERIES_MAX: usize = 64;
+
 /// Returns the path of a segment of series.
 pub(crate) fn segment_path(folder: &Path, number: u64) -> PathBuf {
     folder.join("index").join(format!("{number:016x}.series"))
@@ -205,13 +212,23 @@ impl SeriesIndex {
     /// # Errors
     /// A damaged segment, what the disk says.
     pub(crate) fn matching(&self, table: TableId, filter: &SeriesFilter) -> Result<Vec<u32>> {
+        self.matching_among(table, filter, &|| None)
+    }
+
+    /// Like [`SeriesIndex::matching`], but may leave out the series that are not live.
+    fn matching_among(
+        &self,
+        table: TableId,
+        filter: &SeriesFilter,
+        live: LiveSeries<'_, '_>,
+    ) -> Result<Vec<u32>> {
         let (segments, fresh) = {
             let parts = self.parts.read();
-            (parts.segments.clone(), parts.fresh.matching(table, filter))
+            (parts.segments.clone(), parts.fresh.matching(table, filter, live))
         };
         let mut ids = Vec::new();
         for segment in &segments {
-            segment.matching(table, filter, &mut ids)?;
+            segment.matching(table, filter, live, &mut ids)?;
         }
         ids.extend(fresh);
         Ok(ids)
@@ -284,6 +301,17 @@ impl SeriesIndex {
         let Some(at) = parts.segments.windows(old.len()).position(same) else { return };
         parts.segments.splice(at..at + old.len(), [segment]);
     }
+}
+
+/// Returns the live ones among ascending ids, or all if they are few.
+fn only_live(ids: &[u32], live: LiveSeries<'_, '_>) -> Vec<u32> {
+    let Some(live) = (ids.len() > UNPRUNED_SERIES_MAX).then(live).flatten() else {
+        return ids.to_vec();
+    };
+    let position = |bound: u32| ids.partition_point(|id| *id < bound);
+    let parts =
+        live.ranges().iter().flat_map(|range| &ids[position(range.start)..position(range.end)]);
+    parts.copied().collect()
 }
 
 fn find_in(segments: &[Arc<Segment>], key: &[u8], retired: &Postings) -> Result<Option<u32>> {

@@ -8,6 +8,7 @@ use model::{VnodeId, series_key};
 use rowstore::{RowFile, SpaceSize};
 
 use crate::RecordedChange as Recorded;
+use crate::command::{Change, Command, Prepare, Resolve};
 use crate::disk::{Disk, read_file};
 use crate::error::{Context, Error, Result};
 use crate::index::{Segment, segment_path};
@@ -179,6 +180,7 @@ pub fn tombstones(disk: &dyn Disk, path: &Path) -> Result<Table> {
         let (kind, count, times) = match &one.rows {
             Deleted::All(times) => ("all", String::new(), Some(*times)),
             Deleted::Series(series, times) => ("series", series.len().to_string(), Some(*times)),
+            Deleted::Ranges(_) => ("ranges", one.entry_count().to_string(), None),
             Deleted::Filled(_) => ("fill", String::new(), None),
             Deleted::Rows(rows) => ("rows", rows.len().to_string(), None),
         };
@@ -424,6 +426,28 @@ pub fn flushed(disk: &dyn Disk, folder: &Path) -> Result<Vec<(VnodeId, PathBuf, 
         (!progress.raft_state.is_empty()).then_some((VnodeId(number), vnode, progress))
     });
     Ok(flushed.collect())
+}
+
+/// The time of a command in the log, and its part in a two-phase commit.
+#[derive(Clone, Copy, Debug)]
+pub struct CommandSummary {
+    /// When it was written, by the clock of its sender.
+    pub time_ns: i64,
+    /// The transaction that it prepares.
+    pub prepare: Option<Prepare>,
+    /// The transaction that it commits or aborts.
+    pub resolve: Option<Resolve>,
+}
+
+/// Summarizes a command of the log.
+pub fn command(bytes: &[u8]) -> Result<CommandSummary> {
+    let Command { time_ns, change, .. } = Command::decode(bytes).map_err(Error::Command)?;
+    let (prepare, resolve) = match change {
+        Change::Prepare { part, .. } => (Some(part), None),
+        Change::Resolve(resolve) => (None, Some(resolve)),
+        _ => (None, None),
+    };
+    Ok(CommandSummary { time_ns, prepare, resolve })
 }
 
 /// Lists what the records of a file did.

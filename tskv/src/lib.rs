@@ -10,6 +10,7 @@
 //! | `brief`      | entries that are applied without a thread that may block                  |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
+//! | `series_ranges` | time ranges by series, for deletes and for replaced rows               |
 //! | `fill`       | the value of a new field in older rows                                    |
 //! | `index`      | series key to id and back, tag values to ids: its own segments            |
 //! | `sessions`   | which writes were applied already                                         |
@@ -28,7 +29,7 @@
 //! | `compaction` | files to fewer files                                                      |
 //! | `reclaim`    | the space of deleted rows and of series without rows                      |
 //! | `census`     | the rows, series, bytes and times of each table                           |
-//! | `windows`    | the window states that compaction writes                                  |
+//! | `windows`    | the window states that flush and compaction write                         |
 //! | `closed`     | vnodes that keep window states instead of rows                            |
 //! | `cold`       | files whose rows lie in an object store                                   |
 //! | `checksum`   | one number of all rows, to compare replicas by                            |
@@ -39,6 +40,7 @@
 //! | `schemas`    | what may be asked of the catalog                                          |
 //! | `reader`     | merged rows out of files and memory, or their window states               |
 //! | `decoded`    | what was read of files and decoded, kept in memory                        |
+//! | `live_series` | the series that may have rows within the times of a scan                 |
 //! | `ordered`    | series in the order of their tags                                         |
 //! | `snapshot`   | all tables at one moment, shared by the scans of a statement              |
 //! | `scan`       | Arrow batches of them                                                     |
@@ -69,6 +71,7 @@ mod history;
 mod image;
 mod index;
 pub mod inspect;
+mod live_series;
 mod memcache;
 mod ordered;
 mod prepared;
@@ -82,6 +85,7 @@ mod scan;
 mod schemas;
 pub mod sealed;
 mod seek;
+mod series_ranges;
 mod sessions;
 mod snapshot;
 mod summary;
@@ -98,8 +102,8 @@ pub use command::{
     CommitStep, Move, Outcome, Prepare, RecordedChange, Resolve, RowCommit, adds_rows, commit_step,
     encode_checksum, encode_close, encode_copied, encode_delete_matching, encode_delete_rows,
     encode_end, encode_expire, encode_fill, encode_log_switch, encode_move, encode_prepare,
-    encode_resolve, encode_rows, encode_transaction, encode_write, recorded_changes, renumber,
-    row_bytes, row_commit, rows_written,
+    encode_resolve, encode_rows, encode_transaction, encode_write, is_plain_write,
+    recorded_changes, renumber, row_bytes, row_commit, rows_written,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};

@@ -12,7 +12,7 @@ use runs::{Columns, Place, Run, merge};
 
 use crate::decoded::FileMark;
 use crate::reader::survivors;
-use crate::tombstone::{Deleted, Masks, Tombstone};
+use crate::tombstone::{Masks, Tombstone, unite};
 
 /// Runs below this many rows are merged with their neighbours.
 pub(crate) const SMALL_RUN_ROWS: usize = 4_096;
@@ -20,9 +20,14 @@ pub(crate) const SMALL_RUN_ROWS: usize = 4_096;
 const MERGE_FACTOR: usize = 8;
 /// After so many deletes of a table, its newest runs and tombstones are consolidated.
 const LOOSE_DELETES_MAX: usize = 8;
-/// A consolidation copies no larger run, and no tombstone with more keys.
+/// A consolidation copies no larger run or tombstone.
 const CONSOLIDATED_RUN_BYTES_MAX: usize = 512 << 10;
-const CONSOLIDATED_KEYS_MAX: usize = 16_384;
+const CONSOLIDATED_TOMBSTONE_BYTES_MAX: usize = 256 << 10;
+/// A flush is due after so many deletes of a table, unless it has this many rows in memory for each.
+const DELETES_MAX: usize = 1_024;
+const ROWS_PER_DELETE: usize = 256;
+/// It is also due with so many tombstones that cannot be united.
+const TOMBSTONES_MAX: usize = 128;
 
 /// A run that has rows.
 #[derive(Clone, Debug)]
@@ -62,8 +67,7 @@ impl MemoryRun {
 pub(crate) struct TableRows {
     pub(crate) runs: Vec<MemoryRun>,
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
-    /// The deletes since the last consolidation.
-    loose_deletes_count: usize,
+    deletes_count: usize,
 }
 
 /// The rows of all tables. A writer copies what a snapshot still shares.
@@ -75,6 +79,8 @@ pub(crate) struct Memcache {
     pub(crate) tables: Tables,
     /// Writes to ordinary tables; `hold` counts their bytes.
     pub(crate) rows: Memtable,
+    /// Whether deletes slow the scans of some table enough to ask for a flush.
+    pub(crate) has_costly_deletes: bool,
     bytes: usize,
 }
 
@@ -100,9 +106,11 @@ impl Memcache {
         let bytes = tombstone.bytes();
         let rows = self.table_mut(tombstone.table);
         rows.tombstones.push((order, tombstone));
-        rows.loose_deletes_count += 1;
-        if rows.loose_deletes_count == LOOSE_DELETES_MAX {
+        rows.deletes_count += 1;
+        if rows.deletes_count.is_multiple_of(LOOSE_DELETES_MAX) {
             rows.consolidate(order);
+            let is_costly = rows.has_costly_deletes();
+            self.has_costly_deletes |= is_costly;
         }
         self.bytes += bytes;
     }
@@ -172,10 +180,16 @@ impl TableRows {
         newer.map(|(_, one)| Arc::clone(one)).collect()
     }
 
-    /// Turns the newest small runs and the deletes among them into one tombstone and one run after
-    /// it, because a scan tests each tombstone against each older run. `order` is the last arrival.
+    /// Each deleted row cuts a run into pieces, and each tombstone is searched for each series.
+    fn has_costly_deletes(&self) -> bool {
+        let rows: usize = self.runs.iter().map(|memory| memory.run.rows()).sum();
+        self.deletes_count >= DELETES_MAX.max(rows / ROWS_PER_DELETE)
+            || self.tombstones.len() >= TOMBSTONES_MAX
+    }
+
+    /// Turns the newest small runs and the deletes among them into united tombstones and one run after
+    /// them, because a scan tests each tombstone against each older run. `order` is the last arrival.
     fn consolidate(&mut self, order: u64) {
-        self.loose_deletes_count = 0;
         // Everything up to the last large run or the last fill stays as it is.
         let is_large =
             |run: &Run| run.rows() >= SMALL_RUN_ROWS || run.bytes() > CONSOLIDATED_RUN_BYTES_MAX;
@@ -184,45 +198,34 @@ impl TableRows {
         let barrier = last_large.map_or(0, |memory| memory.order);
         let barrier = barrier.max(last_fill.map_or(0, |(arrived, _)| *arrived));
 
-        let first_small = self.runs.partition_point(|memory| memory.order <= barrier);
-        if crate::wide::would_inflate(
-            self.runs[first_small..].iter().map(|memory| memory.run.as_ref()),
-        ) {
-            return;
-        }
-
         // The later runs lose their deleted rows. With the newest order, no tombstone masks the rest.
-        let small = self.runs.split_off(first_small);
-        let live: Vec<Arc<Run>> = small
-            .into_iter()
-            .map(|memory| {
-                survivors(&memory.run, &self.masks(memory.order)).map_or(memory.run, Arc::new)
-            })
-            .filter(|run| run.rows() > 0)
-            .collect();
-        if !live.is_empty() {
-            let live: Vec<&Run> = live.iter().map(AsRef::as_ref).collect();
-            self.runs.push(MemoryRun::new(order, merge(&live, &Columns::All)));
-        }
-
-        // Now the later tombstones all mask the same sources, so their keys can share one list.
-        let first = self.tombstones.partition_point(|(arrived, _)| *arrived <= barrier);
-        let (mut keys, mut newest) = (Vec::new(), None);
-        for (arrived, tombstone) in self.tombstones.split_off(first) {
-            if let Some(more) = tombstone.keys(CONSOLIDATED_KEYS_MAX) {
-                keys.extend(more);
-                newest = Some((tombstone.index, tombstone.table));
-            } else {
-                self.tombstones.push((arrived, tombstone));
+        let first_small = self.runs.partition_point(|memory| memory.order <= barrier);
+        for memory in self.runs.split_off(first_small) {
+            let (masks, Extent { series, times, .. }) = (self.masks(memory.order), memory.extent);
+            let is_touched = masks.iter().any(|mask| mask.touches(series, &times));
+            match is_touched.then(|| survivors(&memory.run, &masks)).flatten() {
+                Some(run) if run.rows() == 0 => {}
+                Some(run) => self.runs.push(MemoryRun::new(order, run)),
+                None => self.runs.push(MemoryRun { order, ..memory }),
             }
         }
-        if let Some((index, table)) = newest {
-            // The stable sort merges lists that are sorted already.
-            keys.sort();
-            keys.dedup();
-            let united = Tombstone { index, table, rows: Deleted::Rows(keys) };
-            self.tombstones.push((order, Arc::new(united)));
+        // Sparse runs stay apart, because a merge would give each row a cell for every field.
+        let small = self.runs[first_small..].iter().map(|memory| memory.run.as_ref());
+        if small.len() > 1 && !crate::wide::would_inflate(small.clone()) {
+            let merged = merge(&Vec::from_iter(small), &Columns::All);
+            self.runs.truncate(first_small);
+            self.runs.push(MemoryRun::new(order, merged));
         }
+
+        // Now the later tombstones all mask the same sources, so they can share their lists.
+        let first = self.tombstones.partition_point(|(arrived, _)| *arrived <= barrier);
+        let small = self.tombstones.extract_if(first.., |(_, tombstone)| {
+            tombstone.bytes() <= CONSOLIDATED_TOMBSTONE_BYTES_MAX
+        });
+        let small: Vec<_> = small.map(|(_, tombstone)| tombstone).collect();
+        let index = small.last().map_or(0, |newest| newest.index);
+        self.tombstones
+            .extend(unite(&small, index).into_iter().map(|united| (order, Arc::new(united))));
     }
 
     /// Returns how many of the newest runs are small, of about one size, and behind the last delete.

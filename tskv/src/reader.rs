@@ -10,6 +10,7 @@ mod lookups;
 mod packed;
 mod recent_groups;
 pub(crate) mod seek;
+mod shared_keys;
 mod short_series;
 pub(crate) mod states;
 mod tag_blocks;
@@ -148,6 +149,7 @@ pub(crate) struct RowReader {
     counts: ScanCounts,
     /// Where series are many: the mean of their rows in memory.
     in_memory: Option<Estimate>,
+    shared_keys: shared_keys::KeySearches,
 }
 
 /// Which fields of a row group are wanted.
@@ -246,6 +248,7 @@ impl RowReader {
             ready: VecDeque::new(),
             recent_groups: RecentGroups::default(),
             counts,
+            shared_keys: shared_keys::KeySearches::new(pinned),
         }
     }
 

@@ -43,6 +43,7 @@ type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 pub struct Schemas {
     lookup: Arc<Lookup>,
     windows: Arc<WindowLookup>,
+    flushes_states: Arc<dyn Fn() -> bool + Send + Sync>,
     change_format: Arc<dyn Fn() -> ChangeFormat + Send + Sync>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
@@ -56,6 +57,7 @@ impl Schemas {
         Self {
             lookup: Arc::new(lookup),
             windows: Arc::new(|_| None),
+            flushes_states: Arc::new(|| true),
             change_format: Arc::new(|| ChangeFormat::Absent),
             committed: Arc::default(),
             current_until: Arc::new(u64::MAX.into()),
@@ -70,6 +72,20 @@ impl Schemas {
         lookup: impl Fn(TableId) -> Option<WindowWishes> + Send + Sync + 'static,
     ) -> Self {
         Self { windows: Arc::new(lookup), ..self }
+    }
+
+    /// Lets flushes write window states only while `is_allowed`. A flush cannot wait, as a
+    /// compaction does, until the catalog refuses the nodes that do not read them.
+    #[must_use]
+    pub fn with_flushed_states(
+        self,
+        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { flushes_states: Arc::new(is_allowed), ..self }
+    }
+
+    pub(crate) fn windows_of_flush(&self, table: TableId) -> Option<WindowWishes> {
+        self.windows(table).filter(|_| (self.flushes_states)())
     }
 
     /// Asks `format` how summaries may keep changed times.

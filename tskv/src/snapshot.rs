@@ -1,5 +1,6 @@
 //! All series tables of a vnode at one moment, so that the scans of a statement agree.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::error::Result;
 use crate::held;
 use crate::history::Position;
 use crate::index::{Salt, SeriesIndex, SeriesView};
+use crate::live_series::live_series;
 use crate::memcache::{TableRows, Tables};
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::version::{SuperVersion, Version};
@@ -26,6 +28,7 @@ pub(crate) struct Sources {
     pub(crate) version: Arc<Version>,
     /// Oldest first.
     memcaches: [Option<Tables>; 2],
+    arrivals: u64,
     closed: Option<Arc<KeptStates>>,
 }
 
@@ -47,12 +50,22 @@ impl Sources {
     pub(crate) fn of(state: &State) -> Self {
         let memcaches = [state.frozen.as_deref(), Some(&state.mutable)];
         let memcaches = memcaches.map(|memcache| memcache.map(|one| Arc::clone(&one.tables)));
-        Self { version: Arc::clone(&state.version), memcaches, closed: state.closed.clone() }
+        Self {
+            version: Arc::clone(&state.version),
+            memcaches,
+            arrivals: state.arrivals,
+            closed: state.closed.clone(),
+        }
     }
 
     /// Returns the sources of a vnode that is not open.
     pub(crate) fn of_files(version: Version) -> Self {
-        Self { closed: version.closed.clone(), version: Arc::new(version), memcaches: [None, None] }
+        Self {
+            closed: version.closed.clone(),
+            version: Arc::new(version),
+            memcaches: [None, None],
+            arrivals: 0,
+        }
     }
 
     pub(crate) fn in_memory(&self) -> impl Iterator<Item = &Arc<TableRows>> {
@@ -71,6 +84,7 @@ impl Sources {
             version: Arc::clone(&self.version),
             runs: rows().flat_map(|rows| rows.runs.clone()).collect(),
             tombstones: rows().flat_map(|rows| rows.tombstones.clone()).collect(),
+            arrivals: self.arrivals,
             closed: self.closed.clone(),
         }
     }
@@ -130,7 +144,9 @@ impl Snapshot {
         // After the pin: rows pinned have their series already.
         let mut series = SeriesView::new(&self.series, self.salt);
         held::overlay(&mut pinned, &mut series, request.table, held)?;
-        let ids = self.damage.note(series.matching(request.table, &request.filter))?;
+        let cell = OnceCell::new();
+        let live = || cell.get_or_init(|| live_series(&pinned, &request, &self.decoded)).as_ref();
+        let ids = self.damage.note(series.matching(request.table, &request.filter, &live))?;
         VnodeScan::new(pinned, (ids, series), request, self, commits)
     }
 }

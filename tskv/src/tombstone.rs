@@ -4,6 +4,8 @@
 //! tombstones were applied to its rows; rows in memory are told apart by the order of their arrival.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,6 +16,7 @@ use crate::disk::{Disk, read_file, write_new_file};
 use crate::error::{Context, Error, Result};
 use crate::fill::Fill;
 use crate::sealed;
+use crate::series_ranges::SeriesRanges;
 
 const MAGIC: &[u8; 8] = b"CNOSTMB\0";
 /// The version of a file with a fill, and that of any other.
@@ -23,6 +26,10 @@ const ALL: u8 = 0;
 const SERIES: u8 = 1;
 const ROWS: u8 = 2;
 const FILLED: u8 = 3;
+/// A delete of more series stays a tombstone of its own, which takes less memory.
+const INDEXED_SERIES_MAX: usize = 64;
+/// The id under which an index has the ranges of all series. No series gets it.
+const EVERY_SERIES: u32 = u32::MAX;
 
 /// A recorded delete.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,6 +49,8 @@ pub(crate) enum Deleted {
     Series(Vec<u32>, TimeRange),
     /// These, ascending.
     Rows(Vec<(u32, i64)>),
+    /// Those of many deletes of ranges, indexed. A file has them one by one.
+    Ranges(SeriesRanges),
     /// None: all of them get a value.
     Filled(Fill),
 }
@@ -56,17 +65,27 @@ impl Tombstone {
             Deleted::All(_) | Deleted::Filled(_) => 0,
             Deleted::Series(series, _) => series.len() * 4,
             Deleted::Rows(rows) => rows.len() * 16,
+            Deleted::Ranges(ranges) => size_of_val(ranges.as_slice()),
         }
     }
 
-    /// Returns the series and times that it deletes, ascending, if they are fewer than `limit`.
-    pub(crate) fn keys(&self, limit: usize) -> Option<Vec<(u32, i64)>> {
+    /// Returns how many separate rows or ranges it lists.
+    pub(crate) fn entry_count(&self) -> usize {
         match &self.rows {
-            Deleted::Rows(rows) if rows.len() < limit => Some(rows.clone()),
-            Deleted::Series(ids, times) if ids.len() < limit && times.min == times.max => {
-                Some(ids.iter().map(|id| (*id, times.min)).collect())
+            Deleted::All(_) | Deleted::Series(..) | Deleted::Filled(_) => 1,
+            Deleted::Rows(rows) => rows.len(),
+            Deleted::Ranges(ranges) => ranges.as_slice().len(),
+        }
+    }
+
+    /// Returns whether it is known to delete all rows within some times.
+    pub(crate) fn covers(&self, times: TimeRange) -> bool {
+        match &self.rows {
+            Deleted::All(deleted) => deleted.covers(&times),
+            Deleted::Ranges(ranges) => {
+                ranges.within((EVERY_SERIES, EVERY_SERIES), times).next() == Some(times)
             }
-            _ => None,
+            _ => false,
         }
     }
 
@@ -74,6 +93,7 @@ impl Tombstone {
     pub(crate) fn touches(&self, series: (u32, u32), times: &TimeRange) -> bool {
         match &self.rows {
             Deleted::Filled(_) => true,
+            Deleted::Ranges(ranges) => deleted_times(ranges, series, *times).next().is_some(),
             Deleted::All(deleted) => deleted.overlaps(times),
             Deleted::Series(ids, deleted) => {
                 let first = ids.partition_point(|id| *id < series.0);
@@ -104,6 +124,9 @@ impl Tombstone {
         for (number, id) in ids.iter().enumerate() {
             match &self.rows {
                 Deleted::Filled(_) => found(number, within),
+                Deleted::Ranges(ranges) => {
+                    deleted_times(ranges, (*id, *id), within).for_each(|part| found(number, part));
+                }
                 Deleted::Series(series, _) if series.binary_search(id).is_err() => {}
                 Deleted::All(times) | Deleted::Series(_, times) => {
                     found(number, times.intersect(&within));
@@ -127,6 +150,11 @@ impl Tombstone {
         match &self.rows {
             Deleted::Filled(_) => {}
             Deleted::All(range) => clear_range(range),
+            Deleted::Ranges(ranges) => {
+                let (Some(&min), Some(&max)) = (times.first(), times.last()) else { return };
+                deleted_times(ranges, (series, series), TimeRange { min, max })
+                    .for_each(|range| clear_range(&range));
+            }
             Deleted::Series(ids, range) => {
                 if ids.binary_search(&series).is_ok() {
                     clear_range(range);
@@ -161,27 +189,69 @@ pub(crate) fn surviving(masks: &Masks, series: u32, times: &[i64]) -> Option<Vec
     Some(kept)
 }
 
-/// Unites tombstones that all sources see or all do not: those of one flush. Single rows of a table
-/// become one tombstone, so that many small deletes cost a reader no more than one large one.
+/// Returns what an index deletes of some series within some times.
+fn deleted_times(
+    ranges: &SeriesRanges,
+    series: (u32, u32),
+    times: TimeRange,
+) -> impl Iterator<Item = TimeRange> {
+    ranges.within((EVERY_SERIES, EVERY_SERIES), times).chain(ranges.within(series, times))
+}
+
+/// Unites tombstones that all sources see or all do not, such as those of one flush. The single rows
+/// of a table become one sorted list and its ranges another, so that a reader searches many small
+/// deletes as it does one large one.
 pub(crate) fn unite(tombstones: &[Arc<Tombstone>], index: u64) -> Vec<Tombstone> {
-    let mut united: Vec<Tombstone> = Vec::new();
-    for tombstone in tombstones {
-        let single = |other: &&mut Tombstone| {
-            other.table == tombstone.table && matches!(other.rows, Deleted::Rows(_))
+    let mut keys: BTreeMap<TableId, Vec<(u32, i64)>> = BTreeMap::new();
+    let mut ranges: BTreeMap<TableId, Vec<(u32, TimeRange)>> = BTreeMap::new();
+    let mut united = Vec::new();
+    for Tombstone { table, rows, .. } in tombstones.iter().map(AsRef::as_ref) {
+        match rows {
+            Deleted::Rows(rows) => keys.entry(*table).or_default().extend(rows),
+            Deleted::Ranges(more) => ranges.entry(*table).or_default().extend(more.as_slice()),
+            Deleted::All(times) => ranges.entry(*table).or_default().push((EVERY_SERIES, *times)),
+            Deleted::Series(ids, times) if ids.len() <= INDEXED_SERIES_MAX => {
+                ranges.entry(*table).or_default().extend(ids.iter().map(|id| (*id, *times)));
+            }
+            Deleted::Series(..) | Deleted::Filled(_) => united.push((*table, rows.clone())),
+        }
+    }
+    for (table, mut keys) in keys {
+        // The stable sort merges lists that are sorted already.
+        keys.sort();
+        keys.dedup();
+        united.push((table, Deleted::Rows(keys)));
+    }
+    for (table, ranges) in ranges {
+        united.push((table, Deleted::Ranges(ranges.into_iter().collect())));
+    }
+    united.into_iter().map(|(table, rows)| Tombstone { index, table, rows }).collect()
+}
+
+/// Reads a file of tombstones, and unites them again.
+pub(crate) fn read_united(disk: &dyn Disk, path: &Path) -> Result<Vec<Tombstone>> {
+    let stored = read(disk, path)?;
+    let of_flushes = stored.chunk_by(|a, b| a.index == b.index);
+    Ok(of_flushes.filter_map(|same| Some(unite(same, same.first()?.index))).flatten().collect())
+}
+
+/// Returns a tombstone as the records of a file.
+fn records(tombstone: &Tombstone) -> Vec<Cow<'_, Tombstone>> {
+    let Deleted::Ranges(ranges) = &tombstone.rows else { return vec![Cow::Borrowed(tombstone)] };
+    let mut series_by_times: BTreeMap<(i64, i64), Vec<u32>> = BTreeMap::new();
+    for (id, times) in ranges.as_slice() {
+        series_by_times.entry((times.min, times.max)).or_default().push(*id);
+    }
+    let records = series_by_times.into_iter().map(|((min, max), ids)| {
+        let times = TimeRange { min, max };
+        let rows = if ids.last() == Some(&EVERY_SERIES) {
+            Deleted::All(times)
+        } else {
+            Deleted::Series(ids, times)
         };
-        let known = united.iter_mut().find(single);
-        match (known.map(|other| &mut other.rows), &tombstone.rows) {
-            (Some(Deleted::Rows(rows)), Deleted::Rows(more)) => rows.extend_from_slice(more),
-            _ => united.push(Tombstone { index, ..tombstone.as_ref().clone() }),
-        }
-    }
-    for tombstone in &mut united {
-        if let Deleted::Rows(rows) = &mut tombstone.rows {
-            rows.sort_unstable();
-            rows.dedup();
-        }
-    }
-    united
+        Cow::Owned(Tombstone { rows, ..*tombstone })
+    });
+    records.collect()
 }
 
 /// Writes tombstones as one file.
@@ -189,11 +259,13 @@ pub(crate) fn unite(tombstones: &[Arc<Tombstone>], index: u64) -> Vec<Tombstone>
 pub(crate) fn write(disk: &dyn Disk, path: &Path, tombstones: &[Tombstone]) -> Result<()> {
     let has_fill = tombstones.iter().any(|one| one.fill().is_some());
     let mut bytes = sealed::begin(MAGIC, if has_fill { VERSION } else { DELETES_VERSION });
+    let tombstones: Vec<_> = tombstones.iter().flat_map(records).collect();
     bytes.put_varint(tombstones.len() as u64);
     for tombstone in tombstones {
         bytes.put_u64(tombstone.index);
         bytes.put_u32(tombstone.table.0);
         match &tombstone.rows {
+            Deleted::Ranges(_) => unreachable!("an index is split into records"),
             Deleted::Filled(fill) => {
                 bytes.put_u8(FILLED);
                 fill.encode(&mut bytes);
@@ -304,13 +376,13 @@ mod tests {
                 tombstone(Deleted::Rows(vec![(4, 3)])),
                 tombstone(Deleted::Rows(vec![(1, 9), (4, 3)])),
                 tombstone(Deleted::Series(vec![1, 2], TimeRange::ALL)),
+                tombstone(Deleted::All(TimeRange { min: 3, max: 8 })),
             ],
             9,
         );
         assert_eq!(written.len(), 2);
         write(&disk, &folder.join("a"), &written).unwrap();
-        let back = read(&disk, &folder.join("a")).unwrap();
-        assert!(back.iter().map(AsRef::as_ref).eq(&written));
+        assert_eq!(read_united(&disk, &folder.join("a")).unwrap(), written);
         let bytes = read_file(&disk, &folder.join("a")).unwrap();
         for at in 0..bytes.len() {
             let mut hurt = bytes.clone();

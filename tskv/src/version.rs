@@ -68,6 +68,8 @@ pub(crate) struct SuperVersion {
     pub(crate) runs: Vec<MemoryRun>,
     /// Tombstones in memory, each with the order of its arrival.
     pub(crate) tombstones: Vec<(u64, Arc<Tombstone>)>,
+    /// How many changes had arrived since the vnode was opened.
+    pub(crate) arrivals: u64,
     /// What stays, if the vnode is closed.
     pub(crate) closed: Option<Arc<KeptStates>>,
 }

@@ -134,7 +134,7 @@ pub(crate) struct State {
     /// An entry was applied in part: what is in memory is no state of the log, and never flushed.
     pub(crate) is_halfway: bool,
     /// Numbers what arrives in memory, from 1 on.
-    arrivals: u64,
+    pub(crate) arrivals: u64,
 }
 
 #[derive(Clone, Copy)]

@@ -1,4 +1,4 @@
-//! Window states as compaction writes them: which layers a table gets, and whether a file has them.
+//! Window states as flush and compaction write them: which layers a table gets, and whether a file has them.
 //!
 //! The states of each series are folded while its rows pass. Window sets and thin files are written from a reading of
 //! states, which reuses the layers of the old files where they are valid.
@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use model::windows::{WindowSet, WindowWishes};
 use model::wire::Write;
 use model::{ColumnId, TableId, TimeRange, ValueType, series_key};
+use runs::Run;
 use window_states::States;
 
 use self::layer_writer::LayerWriter;
@@ -25,6 +26,8 @@ use crate::vnode::Vnode;
 
 /// Keys of series that are read at a time.
 const KEYS_AT_ONCE: usize = 8_192;
+/// Rows of a flush that are folded at a time.
+const FOLDED_ROWS: usize = 65_536;
 
 /// One table of a compaction.
 pub(crate) struct TableInput<'a> {
@@ -145,6 +148,25 @@ impl Vnode {
         groups.sort_unstable_by_key(|ids| ids[0]);
         Ok(groups)
     }
+}
+
+/// Writes the states of each series for all rows that a flush has of a table. Window sets are left
+/// to compaction, because writers may be waiting.
+pub(crate) fn write_flushed_states(
+    table: TableId,
+    run: &Run,
+    wishes: &WindowWishes,
+    writer: &mut TsmWriter,
+) -> Result<()> {
+    let mut folder = RowFolder::for_run(run, wishes);
+    for start in (0..run.rows()).step_by(FOLDED_ROWS) {
+        folder.add(&run.slice(start, run.rows().min(start + FOLDED_ROWS)), writer)?;
+    }
+    let layers = folder.finish(writer)?;
+    if layers.iter().any(|layer| layer.states > 0) {
+        writer.add_layers(TableStates { table, automatic: wishes.automatic, layers });
+    }
+    Ok(())
 }
 
 /// Returns bytes that are equal for series that agree in some tags.

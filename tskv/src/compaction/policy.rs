@@ -30,7 +30,9 @@ pub(crate) const COLD_SHARE: u64 = 10;
 const SIMILAR_FACTOR: u64 = 2;
 /// A smaller file costs less to rewrite than to keep.
 const TINY_BYTES: u64 = 16 << 10;
-/// A late row invalidates the state of its window, which stands for about so many rows.
+/// With one deleted row or range in so many rows, scans of a file cost more than its rewrite.
+const ROWS_PER_DELETE: u64 = 128;
+/// A late row may replace another, and so invalidate a state that stands for about so many rows.
 const ROWS_PER_LATE_ROW: u64 = 1_000;
 
 /// What [`idle_due`] knows of a file.
@@ -57,6 +59,37 @@ pub(crate) fn idle_due(files: &[FileFacts], request: CompactionRequest) -> Optio
     })
 }
 
+/// Returns the level of a merged file. A file that only takes in smaller ones keeps its level, and
+/// so stays among its peers.
+pub(super) fn merged_level(inputs: impl Iterator<Item = u8> + Clone) -> u8 {
+    let (lowest, highest) = (inputs.clone().min().unwrap_or(0), inputs.max().unwrap_or(0));
+    highest.max(lowest + 1).min(LEVEL_MAX)
+}
+
+/// Returns how many of some files, from the first on, fit one step.
+fn step_len(sizes: impl Iterator<Item = u64>) -> usize {
+    let mut bytes = 0;
+    sizes
+        .take_while(|size| {
+            bytes += size;
+            bytes <= BYTES_MAX
+        })
+        .count()
+}
+
+/// Returns how many older files join a merge that is due anyway, to be rid of their deletes.
+/// `older` are (rows, entries of the tombstones that touch the file), the newest first.
+pub(super) fn joining_for_deletes(older: impl Iterator<Item = (u64, u64)>) -> usize {
+    let (mut rows, mut deletes, mut count) = (0, 0, 0);
+    for (position, (more_rows, more_deletes)) in older.enumerate() {
+        (rows, deletes) = (rows + more_rows, deletes.max(more_deletes));
+        if more_deletes > 0 && deletes * ROWS_PER_DELETE >= rows {
+            count = position + 1;
+        }
+    }
+    count
+}
+
 /// Returns the neighbours that levels ask to merge. `files` are (level, bytes), oldest first; a flush writes
 /// `partitions` of them.
 pub(super) fn level_due(files: &[(u8, u64)], partitions: usize) -> Option<Range<usize>> {
@@ -65,10 +98,10 @@ pub(super) fn level_due(files: &[(u8, u64)], partitions: usize) -> Option<Range<
     for stretch in files.chunk_by(|a, b| a.0 == b.0) {
         let (level, _) = stretch[0];
         let wanted = if level == 0 { FRESH_FILES * partitions } else { LEVEL_FILES };
-        let bytes: u64 = stretch.iter().map(|(_, bytes)| bytes).sum();
+        let len = step_len(stretch.iter().map(|(_, bytes)| *bytes));
         let lower = due.as_ref().is_none_or(|(other, _)| level < *other);
-        if level < LEVEL_MAX && stretch.len() >= wanted && bytes <= BYTES_MAX && lower {
-            due = Some((level, start..start + stretch.len()));
+        if level < LEVEL_MAX && len >= wanted && lower {
+            due = Some((level, start..start + len));
         }
         start += stretch.len();
     }
@@ -98,6 +131,7 @@ mod tests {
         let both: Vec<_> = [[(1, 1); 8], [(0, 1); 8]].concat();
         assert_eq!(level_due(&both, 1), Some(8..16), "the lower level goes first");
         assert_eq!(level_due(&[(0, BYTES_MAX); 4], 1), None);
+        assert_eq!(level_due(&[(0, BYTES_MAX / 5); 9], 1), Some(0..5), "a backlog goes in steps");
         assert_eq!(level_due(&[(LEVEL_MAX, 1); 9], 1), None);
     }
 
@@ -154,7 +188,7 @@ mod tests {
             while let Some(range) = self.pick(request) {
                 let inputs = &self.files[range.clone()];
                 let bytes: u64 = inputs.iter().map(|(_, bytes)| bytes).sum();
-                let level = inputs.iter().map(|(level, _)| level + 1).max().unwrap();
+                let level = merged_level(inputs.iter().map(|(level, _)| *level));
                 let level = if inputs.len() == self.files.len() { LEVEL_MAX } else { level };
                 self.merged_bytes += bytes;
                 self.files.splice(range, [(level.min(LEVEL_MAX), bytes)]);

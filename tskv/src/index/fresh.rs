@@ -9,6 +9,7 @@ use model::{ColumnId, TableId, series_key};
 
 use super::filter::SeriesFilter;
 use super::postings::Postings;
+use super::{LiveSeries, only_live};
 use crate::census::TableSize;
 
 /// Bytes of memory a series takes beside its key, about; and each of its tags.
@@ -101,12 +102,17 @@ impl FreshSeries {
     }
 
     /// Returns the series of a table that a filter keeps, in order of id.
-    pub(super) fn matching(&self, table: TableId, filter: &SeriesFilter) -> Vec<u32> {
+    pub(super) fn matching(
+        &self,
+        table: TableId,
+        filter: &SeriesFilter,
+        live: LiveSeries<'_, '_>,
+    ) -> Vec<u32> {
         let Some(series) = self.tables.get(&table) else { return Vec::new() };
         if filter.is_empty() {
-            return series.ids.clone();
+            return only_live(&series.ids, live);
         }
-        let (candidates, sieve) = (series.candidates(filter), filter.sieve());
+        let (candidates, sieve) = (only_live(&series.candidates(filter), live), filter.sieve());
         let key = |id: &u32| &self.keys[(*id - self.first) as usize];
         candidates.iter().copied().filter(|id| sieve.keeps(key(id))).collect()
     }

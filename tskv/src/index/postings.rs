@@ -9,7 +9,7 @@ use model::wire::{Decoded, Reader, Write, malformed};
 pub(crate) const ALL_IDS: Range<u32> = 0..u32::MAX;
 
 /// Ascending ids.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Postings(Vec<Range<u32>>);
 
 impl FromIterator<u32> for Postings {
@@ -36,7 +36,11 @@ impl Postings {
 
     /// Returns the ids that are in any of some lists.
     pub(crate) fn union<'a>(lists: impl IntoIterator<Item = &'a Self>) -> Self {
-        let mut runs: Vec<_> = lists.into_iter().flat_map(|list| &list.0).cloned().collect();
+        Self::from_ranges(lists.into_iter().flat_map(|list| &list.0).cloned().collect())
+    }
+
+    /// Returns the ids that are in any of some ranges, none of which is empty.
+    pub(crate) fn from_ranges(mut runs: Vec<Range<u32>>) -> Self {
         runs.sort_by_key(|run| run.start);
         runs.dedup_by(|next, last| {
             let touches = next.start <= last.end;
@@ -46,6 +50,21 @@ impl Postings {
             touches
         });
         Self(runs)
+    }
+
+    pub(crate) fn ranges(&self) -> &[Range<u32>] {
+        &self.0
+    }
+
+    /// Returns the ids that lie in some ascending ranges.
+    pub(crate) fn within(&self, ranges: &[Range<u32>]) -> Self {
+        let parts = ranges.iter().flat_map(|range| {
+            let later = self.0.iter().skip(self.0.partition_point(|run| run.end <= range.start));
+            later
+                .take_while(|run| run.start < range.end)
+                .map(|run| run.start.max(range.start)..run.end.min(range.end))
+        });
+        Self(parts.collect())
     }
 
     pub(super) fn without(self, other: &Self) -> Self {

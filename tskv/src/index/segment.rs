@@ -19,6 +19,7 @@ use model::{ColumnId, TableId, series_key};
 use super::bloom_filter::BloomFilter;
 use super::filter::SeriesFilter;
 use super::postings::{ALL_IDS, Postings};
+use super::{LiveSeries, UNPRUNED_SERIES_MAX, only_live};
 use crate::census::TableSize;
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Context, Error, Result};
@@ -258,12 +259,14 @@ impl Segment {
         &self,
         table: TableId,
         filter: &SeriesFilter,
+        live: LiveSeries<'_, '_>,
         ids: &mut Vec<u32>,
     ) -> Result<()> {
         let mut found: Option<Vec<u32>> = None;
         let mut narrow = |mut more: Vec<u32>| {
             more.sort_unstable();
             more.dedup();
+            let mut more = only_live(&more, live);
             if let Some(before) = &found {
                 more.retain(|id| before.binary_search(id).is_ok());
             }
@@ -280,19 +283,22 @@ impl Segment {
             few = narrow(of_term);
         }
         for (column, bounds) in filter.walks() {
-            if !few {
-                few = narrow(self.walk(table, column, bounds)?);
+            if !few && let Some(within) = self.walk(table, column, bounds, live)? {
+                few = narrow(within);
             }
         }
         let candidates = match found {
             Some(found) => found,
             None => {
-                let mut all = Vec::new();
-                self.table_ids(table)?.extend_into(&mut all);
+                let (mut all, mut of_table) = (Vec::new(), self.table_ids(table)?);
+                if let Some(live) = (of_table.len() > UNPRUNED_SERIES_MAX).then(live).flatten() {
+                    of_table = of_table.within(live.ranges());
+                }
+                of_table.extend_into(&mut all);
                 all
             }
         };
-        if filter.is_told_by_lists() {
+        if filter.is_told_by_lists() || candidates.is_empty() {
             ids.extend(candidates);
             return Ok(());
         }
@@ -308,13 +314,15 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the series of which a tag lies within bounds.
+    /// Returns the series of which a tag lies within bounds, or `None` once they outnumber the live
+    /// series, whose keys are then sooner tested.
     fn walk(
         &self,
         table: TableId,
         column: ColumnId,
         (low, high): (Bound<&str>, Bound<&str>),
-    ) -> Result<Vec<u32>> {
+        live: LiveSeries<'_, '_>,
+    ) -> Result<Option<Vec<u32>>> {
         let begin = entry_key(table, column, "");
         let low = match low {
             Bound::Included(low) | Bound::Excluded(low) => entry_key(table, column, low),
@@ -342,8 +350,14 @@ impl Segment {
             if ended.is_some() {
                 break;
             }
+            let live_count = |live: &Postings| live.within(std::slice::from_ref(&self.ids)).len();
+            if found.len() > UNPRUNED_SERIES_MAX
+                && live().is_some_and(|live| found.len() > live_count(live))
+            {
+                return Ok(None);
+            }
         }
-        Ok(found)
+        Ok(Some(found))
     }
 
     /// Passes on the series of those of some ascending keys that exist. Each block is read once.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use model::TableId;
 
 use super::fresh::FreshSeries;
-use super::{Postings, Salt, SeriesFilter, SeriesIndex};
+use super::{LiveSeries, Postings, Salt, SeriesFilter, SeriesIndex};
 use crate::error::{Error, Result};
 
 #[derive(Debug)]
@@ -47,10 +47,15 @@ impl SeriesView {
     }
 
     /// Returns the series of a table that a filter keeps, in order of id.
-    pub(crate) fn matching(&self, table: TableId, filter: &SeriesFilter) -> Result<Vec<u32>> {
-        let mut ids = self.index.matching(table, filter)?;
+    pub(crate) fn matching(
+        &self,
+        table: TableId,
+        filter: &SeriesFilter,
+        live: LiveSeries<'_, '_>,
+    ) -> Result<Vec<u32>> {
+        let mut ids = self.index.matching_among(table, filter, live)?;
         ids.truncate(ids.partition_point(|id| *id < self.held.first()));
-        ids.extend(self.held.matching(table, filter));
+        ids.extend(self.held.matching(table, filter, live));
         self.check_not_replaced().map(|()| ids)
     }
 

@@ -77,7 +77,7 @@ impl RecentGroups {
                 let run = match cached {
                     Cached::Run(run) => run,
                     Cached::Keys(keys) => Arc::new(keys.unpack(group.keyless)),
-                    Cached::Column(_) | Cached::States(..) | Cached::Tags(..) => return None,
+                    _ => return None,
                 };
                 Some(RecentPart { place, bytes: run.bytes(), run })
             }),

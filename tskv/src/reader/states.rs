@@ -1,12 +1,13 @@
 //! Reads a table as window states: the stored ones where they are valid, and all other rows folded as they are read.
 //!
-//! Invariant: each row counts exactly once. `cover` chooses times for which a series is read from a layer; in these no
-//! other source has rows of it. All remaining times are read as rows.
+//! Invariant: each row counts exactly once. Where sources share a key, the rows of all of them are merged. In all other
+//! times each file counts by itself: `cover` chooses those that are read from its layers, and `rows` folds the rest.
 //! Memory: one unit of states, a few decoded state groups, and what the reading of rows takes.
 
 mod cover;
+mod rows;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,11 +16,12 @@ use model::windows::{WindowSet, WindowWishes, window_of};
 use model::{ColumnId, TableId, TimeRange};
 use window_states::{FieldLayout, States, Stretch, states_within};
 
-use self::cover::{Stored, gaps};
+use self::cover::Stored;
 use super::expected::Estimate;
 use super::{RowReader, RowRequest, SERIES_COUNTED_MAX, ScanCounts, UNIT_SERIES_MAX};
 use crate::decoded::{Cached, Part};
 use crate::error::Result;
+use crate::series_ranges::SeriesRanges;
 use crate::tsm::VECTOR_ROWS;
 use crate::version::SuperVersion;
 
@@ -54,6 +56,8 @@ pub(crate) struct StateReader {
     /// The times that are left of a long series, which is the one before them.
     slices: VecDeque<TimeRange>,
     stored: Vec<Stored>,
+    /// The windows with keys that several sources have, once they are known.
+    merged_windows: Option<SeriesRanges>,
     /// Reads the rest.
     rows: RowReader,
     /// The times of all files.
@@ -151,6 +155,7 @@ impl StateReader {
             series,
             slices: VecDeque::new(),
             stored,
+            merged_windows: None,
             rows,
             in_files: in_files.intersect(&times),
             in_memory: mean.rows,
@@ -166,6 +171,7 @@ impl StateReader {
         let mut states = Self::new(pinned, (reader.table, reader.times), series, query);
         states.restrict(reader.next_series, reader.end_series);
         states.rows.recent_groups = reader.recent_groups.emptied();
+        states.rows.shared_keys = reader.shared_keys.clone();
         states
     }
 
@@ -299,32 +305,28 @@ impl StateReader {
         let (ids, places) = pairs.into_iter().unzip();
         let unit = UnitSeries { ids, places };
         let mut states = States::new(self.query.step_ns, &self.query.layout);
-        // By the number of a series in the unit.
-        let mut covered: Vec<(usize, TimeRange)> = Vec::new();
+        let merged = self.merged_times(&unit.ids, times)?;
         for file in 0..self.stored.len() {
+            let mut covered = merged.clone();
             for (layer, wanted) in self.cover(file, &unit.ids, times)?.iter().enumerate() {
                 self.add_stored((file, layer), &unit, wanted, &mut states)?;
                 covered.extend(wanted);
             }
-        }
-        covered.sort_unstable_by_key(|(number, times)| (*number, times.min));
-        // Most series have the same rest, and are read together.
-        let mut rest: BTreeMap<(i64, i64), Vec<usize>> = BTreeMap::new();
-        let mut covered = covered.as_slice();
-        for number in 0..unit.ids.len() {
-            for gap in gaps(times, cover::take_own(&mut covered, number)) {
-                rest.entry((gap.min, gap.max)).or_default().push(number);
+            covered.sort_unstable_by_key(|(number, times)| (*number, times.min));
+            let in_file = times.intersect(&self.stored[file].times);
+            self.fold_source(
+                Some(file),
+                &unit,
+                &unit.times_outside(&covered, in_file),
+                &mut states,
+            )?;
+            // Each file may add a state to each window.
+            if states.len() > 2 * self.query.unit_states() {
+                states.sort();
             }
         }
-        for ((min, max), numbers) in rest {
-            self.rows
-                .restart(numbers.iter().map(|at| unit.ids[*at]).collect(), TimeRange { min, max });
-            while let Some(run) = self.rows.next_run()? {
-                let place = |at: u32| unit.places[numbers[at as usize]];
-                let values = |id| run.column(id).map(|column| &column.values);
-                states.add_rows((&run.series, &run.times), place, values);
-            }
-        }
+        self.fold_source(None, &unit, &unit.times_outside(&merged, times), &mut states)?;
+        self.fold_rows(&unit, &merged, &mut states)?;
         self.rows.restart(Vec::new(), self.times);
         states.sort();
         Ok(states)

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use model::windows::WindowWishes;
+use model::{ColumnId, ValueType};
 use runs::Run;
 use window_states::{States, states_within};
 
@@ -72,17 +74,28 @@ impl LayerWriter {
 impl RowFolder {
     /// Chooses the steps. Blocks on the disk.
     pub(crate) fn new(input: &TableInput<'_>) -> Result<Self> {
-        let named = &input.wishes.steps_ns;
-        let mut steps = if input.wishes.automatic { steps::automatic(input)? } else { Vec::new() };
+        let steps = if input.wishes.automatic { steps::automatic(input)? } else { Vec::new() };
+        Ok(Self::with_steps(steps, &input.wishes.steps_ns, &input.fields))
+    }
+
+    /// Chooses the steps for a run that has all rows of its table in the file.
+    pub(super) fn for_run(run: &Run, wishes: &WindowWishes) -> Self {
+        let steps = if wishes.automatic { steps::automatic_for_run(run) } else { Vec::new() };
+        let fields =
+            Vec::from_iter(run.columns.iter().map(|column| (column.id, column.value_type)));
+        Self::with_steps(steps, &wishes.steps_ns, &fields)
+    }
+
+    fn with_steps(mut steps: Vec<i64>, named: &[i64], fields: &[(ColumnId, ValueType)]) -> Self {
         steps.extend(named);
         steps.sort_unstable();
         steps.dedup();
         let layers = steps.iter().enumerate().map(|(number, step)| {
             let kind = if named.contains(step) { LayerKind::Named } else { LayerKind::Automatic };
             let source = steps[..number].iter().rposition(|finer| step % finer == 0);
-            (LayerWriter::new(Layer::of_series(*step, kind, &input.fields)), source)
+            (LayerWriter::new(Layer::of_series(*step, kind, fields)), source)
         });
-        Ok(Self { layers: layers.collect() })
+        Self { layers: layers.collect() }
     }
 
     /// Adds rows, which follow those before in order of series and time.

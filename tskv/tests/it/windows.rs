@@ -1,7 +1,8 @@
-//! Window states against a plain list of rows, and which of them compaction writes.
+//! Window states against a plain list of rows, and which of them flush and compaction write.
 //!
 //! `CNOSDB_WINDOW_SEEDS` sets how many workloads are run, each with 200 queries (docs/long-runs.md).
 
+use std::path::Path;
 use std::sync::Arc;
 
 use model::time::{DAY_NS, HOUR_NS, SECOND_NS};
@@ -10,7 +11,7 @@ use model::{Codec, Column, ColumnId, ColumnKind, DatabaseId, TableSchema, TimeRa
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tskv::disk::SimDisk;
+use tskv::disk::{Disk, SimDisk, SimEvent, SimState, read_file};
 use tskv::{CompactionRequest, Outcome, Schemas, StatePart, TableStatus, WriteId};
 
 use crate::store::{TABLE, TestVnode};
@@ -276,11 +277,15 @@ fn only_the_windows_that_a_change_touches_are_read_as_rows() {
     assert_eq!((replica.rows_read(&query), replica.states_read(&query)), (0, 40));
     // A late row beside a new one: their row group spans most of the past.
     replica.write(regular(1, [15, 5_000].into_iter()));
-    assert_eq!(replica.rows_read(&query), 5 + 2, "in memory");
+    assert_eq!(replica.rows_read(&query), 2, "in memory");
     replica.store.flush().unwrap();
-    assert_eq!(replica.rows_read(&query), 5 + 2, "in a file");
+    assert_eq!(replica.rows_read(&query), 0, "in a file");
+    replica.write(regular(1, [40].into_iter()));
+    assert_eq!(replica.rows_read(&query), 5, "a replaced row in memory");
+    replica.store.flush().unwrap();
+    assert_eq!(replica.rows_read(&query), 5, "a replaced row in a file");
     replica.change(&Change::DeleteRows(regular(1, [500].into_iter())));
-    assert_eq!(replica.rows_read(&query), 5 + 2 + 4, "and a delete");
+    assert_eq!(replica.rows_read(&query), 5 + 4, "and a delete");
     replica.compact();
     assert_eq!(replica.rows_read(&query), 0);
     let cut = Query { times: TimeRange { min: 306, max: 1_903 }, ..query };
@@ -368,4 +373,116 @@ fn sums_of_integers_do_not_overflow() {
     replica.write(rows);
     replica.compact();
     assert_eq!(replica.rows_read(&Query::all(Some(10))) + replica.rows_read(&Query::all(None)), 0);
+}
+
+#[test]
+fn flushes_write_states_although_one_row_in_a_hundred_is_late() {
+    let mut replica = Replica::new(false);
+    replica.wish(&[], &[]);
+    for flush in 0..5 {
+        let fresh = (flush * 1_000..(flush + 1) * 1_000).map(|row| row * 10 * SECOND_NS);
+        replica.write(regular(1, fresh.chain((1..=10).map(|day| flush - day * DAY_NS))));
+        replica.store.flush().unwrap();
+        replica.store.compact(CompactionRequest::Due).unwrap();
+        assert_eq!(replica.rows_read(&Query::all(Some(HOUR_NS))), 0, "flush {flush}");
+    }
+    // The keys were compared by the first query.
+    let query = Query::all(Some(DAY_NS));
+    let mut scan = query.scan(replica.store.vnode(), &[]).unwrap().only_states(&query.request);
+    while scan.next_batch().unwrap().is_some() {}
+    assert_eq!(scan.counts().groups, 0);
+}
+
+#[test]
+fn states_stay_right_under_many_small_changes_and_rare_flushes() {
+    for seed in 0..seeds(4) {
+        let (mut random, mut replica) = (StdRng::seed_from_u64(seed), Replica::new(seed % 2 == 1));
+        replica.wish(&[5, 20], &[random_set(&mut random, &[20])]);
+        replica.write(regular(SERIES, (-100..100).map(|time| time * 3)));
+        replica.compact();
+        for round in 0..240 {
+            let (series, time) = (random.random_range(0..SERIES), random.random_range(-300..300));
+            let rows = vec![Row::random(&mut random, series, time)];
+            replica.change(&match random.random_range(0..5) {
+                0 => Change::random_delete(&mut random, 300, 2),
+                1 => Change::DeleteRows(rows),
+                _ => Change::Write(vec![0, round % 4 + 1], rows),
+            });
+            match round % 48 {
+                0 => replica.store.flush().unwrap(),
+                24 => replica.restart(),
+                _ => replica.store.compact(CompactionRequest::Due).unwrap(),
+            }
+            if round % 4 == 0 {
+                replica.rows_read(&Query::random(&mut random, 300, &[5, 20, 60]));
+            }
+        }
+        // Those of the rows and those of the ranges, for each flush.
+        assert!(replica.store.vnode().size().tombstones <= 2 * 5);
+    }
+}
+
+#[test]
+fn many_single_deletes_ask_for_a_flush_and_a_merge_applies_them_to_the_old_file() {
+    let mut replica = Replica::new(false);
+    replica.write(regular(1, 0..2_000));
+    replica.compact();
+    for time in 0..1_024 {
+        assert!(!replica.store.vnode().has_costly_deletes());
+        replica.change(&Change::DeleteRows(regular(1, time..=time)));
+    }
+    assert!(replica.store.vnode().has_costly_deletes());
+    for time in 2_000..2_004 {
+        replica.write(regular(1, time..=time));
+        replica.store.flush().unwrap();
+        replica.store.compact(CompactionRequest::Due).unwrap();
+    }
+    assert!(!replica.store.vnode().has_costly_deletes());
+    assert_eq!(replica.store.vnode().size().tombstones, 0);
+    assert_eq!(replica.rows_read(&Query::all(None)), 980);
+}
+
+/// Flushes rows, then late and replacing ones with deletes of ranges. A mark precedes the second flush.
+fn flushed_twice() -> Replica {
+    let mut replica = Replica::new(false);
+    replica.wish(&[10], &[]);
+    replica.change(&Change::Write(vec![0], regular(2, (0..12).map(|time| time * 4))));
+    replica.store.flush().unwrap();
+    replica.change(&Change::Write(vec![0], regular(1, [3, 12, 60].into_iter())));
+    replica.change(&Change::Delete(None, TimeRange { min: 20, max: 22 }));
+    replica.change(&Change::Delete(Some((REGION, Some("west"))), TimeRange { min: 30, max: 33 }));
+    replica.disk.mark(1);
+    replica.store.flush().unwrap();
+    replica
+}
+
+#[test]
+fn no_crash_during_a_flush_changes_the_states() {
+    let (replica, query) = (flushed_twice(), Query::all(Some(10)));
+    let (mut state, mut has_all_changes) = (SimState::default(), false);
+    for event in replica.disk.journal() {
+        state.apply(&event);
+        has_all_changes |= matches!(event, SimEvent::Mark(_));
+        for survivor in (0..4).filter(|_| has_all_changes) {
+            let mut recovered = Replica::open(state.crash(survivor)).unwrap();
+            recovered.model = replica.model.clone();
+            assert!(recovered.rows_read(&query) < replica.model.rows.len());
+        }
+    }
+}
+
+#[test]
+fn a_flipped_byte_of_flushed_states_or_deleted_ranges_is_detected_or_harmless() {
+    let (replica, query, folder) = (flushed_twice(), Query::all(Some(10)), Path::new("vnode/tsm"));
+    let expected = replica.model.answer(&query);
+    for path in replica.disk.list(folder).unwrap().into_iter().map(|name| folder.join(name)) {
+        for offset in 0..read_file(&replica.disk, &path).unwrap().len() {
+            let hurt = replica.disk.state().crash(0);
+            assert!(hurt.flip(&path, offset, 1 << (offset % 8)));
+            match Replica::open(hurt).and_then(|hurt| query.ask(hurt.store.vnode(), &[], 1)) {
+                Ok((found, _)) => assert_same(&found, &expected, &format!("{path:?} at {offset}")),
+                Err(error) => assert!(matches!(error, tskv::Error::Corrupt { .. }), "{error}"),
+            }
+        }
+    }
 }

@@ -141,6 +141,11 @@ impl FieldLayout {
         set.fields.iter().map(field).collect()
     }
 
+    /// Returns whether it has the first or last value, which depend on the order of rows with one time.
+    pub fn depends_on_order(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, StatePart::First | StatePart::Last))
+    }
+
     /// Returns its sketches.
     pub fn sketches(&self) -> impl Iterator<Item = SketchKind> {
         self.parts.iter().filter_map(|part| match part {

@@ -1,28 +1,31 @@
 //! Decides for which series and times the stored states of a file are valid.
 //!
 //! A state summarizes the rows that its file has in a window. It is valid if the scan wants all of them, no newer
-//! tombstone touches the window, and no other file or run has rows of the series in it. Times where that does not hold
-//! are *dirty*. Parts of a window before the file's first row or after its last one do not matter.
+//! tombstone touches the window, and no key of the series in it is shared by two files or runs. Times where that does not
+//! hold are *dirty*. Parts of a window before the file's first row or after its last one do not matter.
 
-use std::cell::LazyCell;
 use std::sync::Arc;
 
 use model::windows::window_of;
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use runs::Run;
+use window_states::FieldLayout;
 
 use super::{StateQuery, StateReader};
-use crate::decoded::GroupPart;
 use crate::error::{Error, Result};
 use crate::fill::masks_of;
+use crate::reader::UNIT_SERIES_MAX;
 use crate::reader::expected::share;
-use crate::reader::{UNIT_SERIES_MAX, Wanted, groups_with};
+use crate::series_ranges::{SeriesRanges, hull};
 use crate::tombstone::Masks;
 use crate::tsm::{Layer, TsmFile};
 use crate::version::SuperVersion;
 
+/// A series with more dirty ranges, which take this part of their times, is read in one piece.
+const SEPARATE_RANGES_MAX: usize = 4;
+const DIRTY_SHARE_MAX: f64 = 0.125;
+
 /// Times of series, each by its number in a list of ids.
-type SeriesTimes = Vec<(usize, TimeRange)>;
+pub(super) type SeriesTimes = Vec<(usize, TimeRange)>;
 
 /// A file with layers that a query can use.
 #[derive(Clone)]
@@ -192,69 +195,51 @@ impl StateReader {
 
     /// Returns the dirty times of a file for some series, sorted by series and start. `ids` ascend.
     fn dirty(&mut self, file: usize, ids: &[u32], times: TimeRange) -> Result<SeriesTimes> {
-        let stored = &self.stored[file];
-        let (own, own_rows) = (Arc::clone(&stored.file), stored.layer(0).rows);
-        let step = stored.layers().map(|layer| layer.step_ns).min().unwrap_or(1);
-        let mut dirty = Vec::new();
-        for tombstone in stored.masks.iter() {
+        let mut dirty = self.merged_times(ids, times)?;
+        for tombstone in self.stored[file].masks.iter() {
             tombstone.each_range(ids, times, |number, part| dirty.push((number, part)));
-        }
-        for source in &self.rows.runs {
-            add_windows_with_rows(&source.run, ids, (times, step), &mut dirty);
-        }
-        let (Some(lowest), Some(highest)) = (ids.first(), ids.last()) else { return Ok(dirty) };
-        for other in 0..self.rows.files.len() {
-            let other_file = Arc::clone(&self.rows.files[other].file);
-            if Arc::ptr_eq(&other_file, &own) {
-                continue;
-            }
-            // One late row stretches the times of its row group over the whole past. So the keys of a smaller file are
-            // read; those of a larger one would cost more than the states can save.
-            let table = self.rows.table;
-            let is_smaller = LazyCell::new(|| other_file.rows_of_table(table) <= own_rows);
-            for number in groups_with(&self.rows.files[other], *lowest, *highest).to_vec() {
-                let group = &other_file.groups()[number];
-                let (numbers, part) = (within(ids, group.series), group.times.intersect(&times));
-                if numbers.is_empty() || part.is_empty() {
-                    continue;
-                }
-                if *is_smaller {
-                    let all = GroupPart { group: number, vector: None };
-                    let run = self.rows.rows_of((other, all), Wanted::Keys)?;
-                    add_windows_with_rows(&run, ids, (times, step), &mut dirty);
-                } else {
-                    dirty.extend(numbers.map(|number| (number, part)));
-                }
-            }
         }
         dirty.sort_unstable_by_key(|(number, part)| (*number, part.min));
         Ok(dirty)
     }
-}
 
-/// Adds the times in which a run has rows of some series, from the first to the last row of each window.
-fn add_windows_with_rows(
-    run: &Run,
-    ids: &[u32],
-    (times, step): (TimeRange, i64),
-    dirty: &mut SeriesTimes,
-) {
-    let (Some(first), Some(last)) = (run.series.first(), run.series.last()) else { return };
-    for number in within(ids, (*first, *last)) {
-        let (start, end) = run.rows_of(ids[number], times);
-        let mut rest = &run.times[start..end];
-        while let Some(min) = rest.first().copied() {
-            let window = window_of(min, step);
-            let count = rest.partition_point(|time| *time <= window.max);
-            dirty.push((number, TimeRange { min, max: rest[count - 1] }));
-            rest = &rest[count..];
-        }
+    /// Returns the times in which the rows of all sources must be merged, sorted by series and start.
+    pub(super) fn merged_times(&mut self, ids: &[u32], times: TimeRange) -> Result<SeriesTimes> {
+        let windows = match self.merged_windows.take() {
+            Some(windows) => windows,
+            None => self.windows_with_shared_keys()?,
+        };
+        let of_series = ids.iter().enumerate().flat_map(|(number, id)| {
+            windows.within((*id, *id), times).map(move |part| (number, part))
+        });
+        let merged = of_series.collect();
+        self.merged_windows = Some(windows);
+        Ok(merged)
     }
-}
 
-/// Returns the numbers of the ids from the lowest to the highest.
-fn within(ids: &[u32], (lowest, highest): (u32, u32)) -> std::ops::Range<usize> {
-    ids.partition_point(|id| *id < lowest)..ids.partition_point(|id| *id <= highest)
+    fn windows_with_shared_keys(&mut self) -> Result<SeriesRanges> {
+        // Without a key no row replaces another, but the first and last value depend on their order.
+        let keys_matter =
+            !self.rows.keyless || self.query.layout.iter().any(FieldLayout::depends_on_order);
+        let has_several_sources = self.rows.files.len() + self.rows.runs.len() > 1;
+        let step = self.stored.iter().flat_map(Stored::layers).map(|layer| layer.step_ns).min();
+        let Some(step) = step.filter(|_| keys_matter && has_several_sources) else {
+            return Ok(SeriesRanges::default());
+        };
+        let keys = self.rows.find_shared_keys(&self.series)?;
+        let windows = keys
+            .as_slice()
+            .iter()
+            .map(|(id, times)| (*id, window_of(times.min, step).hull(&window_of(times.max, step))));
+        let windows: SeriesRanges = windows.collect();
+        let pieces = windows.by_series().flat_map(|ranges| {
+            let (_, all) = hull(ranges);
+            let dirty_share: f64 = ranges.iter().map(|(_, times)| share(&all, times)).sum();
+            let is_dense = ranges.len() > SEPARATE_RANGES_MAX && dirty_share > DIRTY_SHARE_MAX;
+            ranges.chunks(if is_dense { ranges.len() } else { 1 }).map(hull)
+        });
+        Ok(pieces.collect())
+    }
 }
 
 /// Takes the times of one series from the front of a sorted list.
