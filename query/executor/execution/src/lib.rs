@@ -12,6 +12,7 @@
 //! | `gap_fill`             | rows for windows in which there was none                      |
 //! | `timelines`            | aggregates that see across the edges of windows               |
 //! | `time_series`          | `generate_series` of timestamps in FROM                       |
+//! | `append`               | the branches of UNION ALL, one after another                  |
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `range_join`           | joins of a value with the ranges that hold it                 |
 //! | `asof_join`            | joins by the nearest time                                     |
@@ -30,6 +31,7 @@
 //!
 //! Nothing here knows sessions, statements or the text of SQL.
 
+mod append;
 pub mod apply;
 pub mod asof_join;
 mod async_methods;

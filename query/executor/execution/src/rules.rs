@@ -13,6 +13,7 @@ pub mod guarded;
 pub mod join_order;
 pub mod keyed_recursion;
 pub mod limited_locks;
+pub mod ordered_unions;
 pub mod requirements;
 pub mod retained_batches;
 pub mod series_ends;

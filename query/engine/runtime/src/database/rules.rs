@@ -153,6 +153,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         })),
         needed(Physical("sorts_below_limits", own::requirements::keep_sorts_below_limits)),
         needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),
+        needed(Physical("ordered_unions", own::ordered_unions::append_branches)),
         faster(Physical("slot_estimates", own::slot_estimates::estimate_filters)),
         faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),
         needed(physical::join_selection::JoinSelection::new()),

@@ -24,6 +24,7 @@ use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use expressions::walk::Walk;
 
+use crate::append::AppendExec;
 use crate::gap_fill::GapFillExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -37,12 +38,14 @@ pub fn keep_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
     plan.transform_up(below)?.transform_data(undivided).data()
 }
 
+/// Returns whether an aggregate collects values in the order of its input.
+pub(super) fn collects(node: &AggregateExec) -> bool {
+    let mut calls = node.aggr_expr().iter();
+    *node.mode() == AggregateMode::Partial
+        && calls.any(|call| matches!(call.fun().name(), "array_agg" | "string_agg"))
+}
+
 fn sees_order(plan: &Plan) -> bool {
-    let collects = |node: &AggregateExec| {
-        let mut calls = node.aggr_expr().iter();
-        *node.mode() == AggregateMode::Partial
-            && calls.any(|call| matches!(call.fun().name(), "array_agg" | "string_agg"))
-    };
     plan.is::<CoalescePartitionsExec>()
         || plan.downcast_ref::<AggregateExec>().is_some_and(collects)
 }
@@ -65,6 +68,7 @@ fn has_order(plan: &Plan) -> bool {
 
 fn is_sort(plan: &Plan) -> bool {
     plan.is::<SortPreservingMergeExec>()
+        || plan.is::<AppendExec>()
         || plan.is::<GapFillExec>()
         || plan.downcast_ref::<SortExec>().is_some_and(|sort| !sort.preserve_partitioning())
 }
