@@ -68,6 +68,7 @@ pub mod array_of;
 pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
+mod bit_xor;
 mod bits;
 mod by_row;
 mod byte_strings;
@@ -216,7 +217,7 @@ pub fn aggregate() -> Vec<Arc<AggregateUDF>> {
     let mut all = SessionStateDefaults::default_aggregate_functions();
     let own: Vec<_> = moving::moving()
         .chain(extremes::extremes())
-        .chain([sums::sum(), array_agg::aggregate(), nth_value::aggregate()])
+        .chain([sums::sum(), array_agg::aggregate(), nth_value::aggregate(), bit_xor::aggregate()])
         .collect();
     all.retain(|function| own.iter().all(|own| own.name() != function.name()));
     all.retain(|function| function.name() != distinct::APPROX_DISTINCT);
