@@ -7,6 +7,7 @@ mod by_row;
 mod definitions;
 mod derived;
 mod documents;
+mod epoch_windows;
 mod extensions;
 mod finished;
 mod floats;

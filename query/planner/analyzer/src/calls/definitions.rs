@@ -185,6 +185,11 @@ impl Analyzer<'_> {
     }
 
     fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
+        if let ("ceil" | "floor" | "trunc", [number]) = (name, arguments.as_mut_slice())
+            && !self.is_postgresql()
+        {
+            self.make_epoch_quotient_exact(number)?;
+        }
         if let Some(value) = self.address_call(name, &arguments)? {
             return Ok(value);
         }
