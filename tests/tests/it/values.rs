@@ -16,3 +16,8 @@ fn extreme_values_survive_every_route_of_postgres_mode() {
 fn parameters_portals_and_errors_are_those_of_postgresql() {
     unittest("values/wire_protocol.py", &[]);
 }
+
+#[test]
+fn rows_of_a_repeated_time_belong_to_one_meter() {
+    unittest("values/repeated_times.py", &[]);
+}

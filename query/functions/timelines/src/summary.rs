@@ -1,12 +1,19 @@
 //! The tracks of one group as bytes: the partial and the final result of the aggregate.
 // FORMAT: docs/formats/readings.md, v1
 
+use std::collections::HashSet;
+
 use model::sqlstate::DATA_CORRUPTED;
 use values::error::{Error, Result};
 
 use crate::curve::Reading;
 use crate::run::Run;
 use crate::track::Track;
+
+/// The tag by which an import numbers the rows of one series that have the same time.
+pub const OCCURRENCE: &str = "occurrence";
+/// What stands for any value of that tag in the name of a series, so that other tags keep their places.
+pub const FIRST_OCCURRENCE: &str = "1";
 
 const VERSION: u8 = 1;
 const READING_BYTES: usize = 16;
@@ -20,6 +27,8 @@ pub struct Entry<'a> {
     pub has_ties: bool,
     readings: &'a [u8],
     runs: &'a [u8],
+    /// The whole entry.
+    bytes: &'a [u8],
 }
 
 /// Appends a closed track to a summary, unless it is empty.
@@ -57,12 +66,44 @@ pub fn entries(mut summary: &[u8]) -> impl Iterator<Item = Result<Entry<'_>>> {
     })
 }
 
+/// Returns a summary without the series that version 0.4.0 made of later occurrences. Their times
+/// are those of a first occurrence, whose series stays. `place` is that of the tag in the names.
+///
+/// # Errors
+/// XX001 for a damaged summary.
+pub fn without_later_occurrences(summary: &[u8], place: u32) -> Result<Vec<u8>> {
+    let entries = entries(summary).collect::<Result<Vec<_>>>()?;
+    let names: HashSet<_> =
+        entries.iter().filter_map(|entry| split_name(entry.series, place)).collect();
+    let is_later = |[before, value, after]: [&[u8]; 3]| {
+        let first = FIRST_OCCURRENCE.as_bytes();
+        value != first && names.contains(&[before, first, after])
+    };
+    let kept =
+        entries.iter().filter(|entry| !split_name(entry.series, place).is_some_and(is_later));
+    Ok(kept.flat_map(|entry| entry.bytes).copied().collect())
+}
+
+/// Returns the part of a name before one column, the text of that column, and the part after it.
+fn split_name(name: &[u8], place: u32) -> Option<[&[u8]; 3]> {
+    let mut rest = name;
+    loop {
+        let before = &name[..name.len() - rest.len()];
+        let header = rest.split_off(..8)?.as_chunks().0;
+        let text = rest.split_off(..u32::from_le_bytes(header[1]) as usize)?;
+        if u32::from_le_bytes(header[0]) == place {
+            return Some([before, text, rest]);
+        }
+    }
+}
+
 fn reading(words: &[[u8; 8]]) -> Reading {
     Reading { time: i64::from_le_bytes(words[0]), value: f64::from_le_bytes(words[1]) }
 }
 
 impl<'a> Entry<'a> {
     fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let all = *bytes;
         let &[VERSION, ties] = bytes.split_off(..2)? else { return None };
         let counts = bytes.split_off(..24)?.as_chunks().0;
         let mut part = |at: usize, each_bytes: usize| {
@@ -70,7 +111,13 @@ impl<'a> Entry<'a> {
             bytes.split_off(..count.checked_mul(each_bytes)?)
         };
         let (series, readings, runs) = (part(0, 1)?, part(1, READING_BYTES)?, part(2, RUN_BYTES)?);
-        Some(Self { series, has_ties: ties != 0, readings, runs })
+        Some(Self {
+            series,
+            has_ties: ties != 0,
+            readings,
+            runs,
+            bytes: &all[..all.len() - bytes.len()],
+        })
     }
 
     /// A final result has none.

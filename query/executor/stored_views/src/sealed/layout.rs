@@ -162,8 +162,11 @@ impl Sealed {
     /// Returns the columns that name the series within its summaries of readings, if it has any.
     fn series_names(&self) -> Option<Vec<&str>> {
         let summary = self.measures.calls.iter().find(|call| call.func.name() == READINGS)?;
-        let columns = summary.params.args.iter().skip(SERIES).filter_map(Expr::try_as_col);
-        Some(columns.map(|column| column.name()).collect())
+        let names = summary.params.args.iter().skip(SERIES).filter_map(|tag| match tag {
+            Expr::Literal(..) => Some(timelines::summary::OCCURRENCE),
+            _ => tag.try_as_col().map(|column| column.name()),
+        });
+        Some(names.collect())
     }
 
     /// Returns the stored layout, unless nothing is sealed.

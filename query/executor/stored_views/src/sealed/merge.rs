@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{BooleanArray, new_null_array};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, LargeBinaryArray, new_null_array};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::streaming::StreamingTable;
@@ -21,6 +21,9 @@ use datafusion::physical_plan::streaming::PartitionStream;
 use execution::table::ReadOptions;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
+use timelines::aggregate::READINGS;
+use timelines::options::SERIES;
+use timelines::summary::without_later_occurrences;
 use values::error::Result;
 use values::numeric::arrays;
 
@@ -65,6 +68,7 @@ impl Sealed {
             schema: Arc::clone(&schema),
             slots: self.slots(&layout)?,
             keys_count: aggregation.node.group_expr.len(),
+            occurrences: self.measures.calls.iter().map(occurrence_place).collect(),
             needed: aggregates.map(|at| self.measures.needed_by(at)).collect(),
         };
         let table = StreamingTable::try_new(
@@ -162,6 +166,20 @@ struct Blocks {
     keys_count: usize,
     /// The measures that each aggregate needs.
     needed: Vec<Vec<usize>>,
+    /// The [`occurrence_place`] of each measure.
+    occurrences: Vec<Option<u32>>,
+}
+
+/// Returns where a summary of readings has the constant for the tag `occurrence` among its series.
+fn occurrence_place(call: &AggregateFunction) -> Option<u32> {
+    let series = call.params.args.get(SERIES..).filter(|_| call.func.name() == READINGS)?;
+    series.iter().position(|tag| tag.as_literal().is_some())?.try_into().ok()
+}
+
+fn keep_first_occurrences(summaries: &LargeBinaryArray, place: u32) -> Result<ArrayRef> {
+    let keep = |summary| without_later_occurrences(summary, place);
+    let kept = summaries.iter().map(|summary| summary.map(keep).transpose());
+    Ok(Arc::new(kept.collect::<Result<LargeBinaryArray>>()?))
 }
 
 impl Blocks {
@@ -175,6 +193,12 @@ impl Blocks {
             let stored =
                 block.column_by_name(slot).filter(|values| is_needed || values.data_type() == form);
             columns.push(match stored {
+                Some(values)
+                    if let Some(place) = measure.and_then(|at| *self.occurrences.get(at)?)
+                        && let Some(summaries) = values.as_binary_opt() =>
+                {
+                    keep_first_occurrences(summaries, place)?
+                }
                 Some(values) if arrays::can_cast(values.data_type(), form) => {
                     arrays::cast(values, form)?
                 }

@@ -12,6 +12,7 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Between, Expr, ExprSchemable, LogicalPlan, ident, lit};
 use expressions::walk::Walk;
 use timelines::node::TIME;
+use timelines::summary::OCCURRENCE;
 use values::error::{Error, Result};
 
 use super::{column_at, refusal};
@@ -35,6 +36,8 @@ pub(super) struct Readings<'a> {
     /// The time and the names of the series, as that input has them.
     pub(super) time: Expr,
     pub(super) series: Vec<Expr>,
+    /// The one of `series` that is the tag [`OCCURRENCE`], unless the query names the series.
+    pub(super) occurrence: Option<Expr>,
     pub(super) form: DataType,
     traced_time: Expr,
     traced_series: Vec<Expr>,
@@ -191,8 +194,15 @@ impl<'a> Readings<'a> {
         let spine =
             spine.ok_or_else(|| refusal("take this time", "it must come from one table"))?;
         let (time, form) = (time.clone(), time.get_type(input.schema())?);
-        let mut own =
-            Self { spine, time, series: Vec::new(), form, traced_time, traced_series: Vec::new() };
+        let mut own = Self {
+            spine,
+            time,
+            series: Vec::new(),
+            occurrence: None,
+            form,
+            traced_time,
+            traced_series: Vec::new(),
+        };
         own.check_subqueries()?;
         own.series = match series {
             Expr::Literal(value, _) if value.is_null() => own.series_of_leaf(catalog)?,
@@ -203,6 +213,12 @@ impl<'a> Readings<'a> {
         };
         let columns = own.series.iter().filter(|one| one.any_column_refs());
         own.traced_series = columns.map(|one| top.traced(one)).collect::<Result<_>>()?;
+        if series.as_literal().is_some()
+            && let Some((at, _)) = own.leaf().plan.schema().fields().find(OCCURRENCE)
+        {
+            let place = own.traced_series.iter().position(|tag| *tag == own.leaf().leaf_column(at));
+            own.occurrence = place.map(|place| own.series[place].clone());
+        }
         Ok(own)
     }
 

@@ -180,7 +180,11 @@ impl Summaries {
         let series = readings
             .series
             .iter()
-            .filter(|one| one.any_column_refs() && !self.series_keys.contains(one));
+            .filter(|one| one.any_column_refs() && !self.series_keys.contains(one))
+            .map(|tag| match readings.occurrence.as_ref() == Some(tag) {
+                true => lit(timelines::summary::FIRST_OCCURRENCE),
+                false => tag.clone(),
+            });
         let summaries =
             Vec::from_iter(self.measures.iter().map(|Measure { value, rule, until: _ }| {
                 let own = [
@@ -189,7 +193,7 @@ impl Summaries {
                     lit(rule.clone()),
                     lit(input.constant()),
                 ];
-                summary.call(own.into_iter().chain(series.clone().cloned()).collect())
+                summary.call(own.into_iter().chain(series.clone()).collect())
             }));
         let of_range = Vec::from_iter(self.others.iter().chain([&first_time]));
         let (mut computed, schema) =
