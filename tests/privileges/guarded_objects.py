@@ -126,6 +126,10 @@ class Privileges(Case):
             "ALTER FUNCTION c.ground SET SCHEMA b",
         ):
             self.assertEqual(outcome(run(db, change), "SELECT public.rate(1)"), [(1919,)], change)
+        warnings = []
+        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        run(db, "DROP TABLE b.rates", "DROP TABLE b.taxes")
+        self.assertEqual(warnings, ['function rate is bound to "taxes", and fails without it: create the function again'])
 
     def test_a_write_through_a_view_reads_only_its_subqueries_as_the_owner(self):
         db = instance()

@@ -1,8 +1,9 @@
 //! Lets the bound bodies of functions follow the objects that get another name or schema.
 //!
 //! A bound body is a query with qualified names behind the mark of the dialect `postgresql`, which
-//! dumps keep. The catalog has no record of what it uses, so it holds back no DROP.
+//! dumps keep. The catalog has no record of what it uses, and a DROP only warns of it.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::ast;
@@ -22,8 +23,7 @@ pub fn rewrite(catalog: &Catalog, tenant: TenantId, rename: Rename<'_>) -> Vec<C
     for database in catalog.databases(tenant).filter(|_| catalog.instance(tenant).is_some()) {
         for old in &database.routines {
             // A user may have put the mark before a body that is no query.
-            if old.language == Language::Sql
-                && unmarked(&old.body).0 == Dialect::Postgresql
+            if is_bound(old)
                 && let Ok(body) =
                     edited(&TextForm::Query, &old.body, &|query| keep_aliases(query, rename))
                 && let Ok(body) = renamed(&TextForm::Query, &body, rename)
@@ -38,6 +38,27 @@ pub fn rewrite(catalog: &Catalog, tenant: TenantId, rename: Rename<'_>) -> Vec<C
         }
     }
     commands
+}
+
+/// Returns the names of the functions whose bound bodies use some objects.
+pub fn users(catalog: &Catalog, tenant: TenantId, objects: &[Used]) -> Vec<String> {
+    let uses_them = |routine: &&Routine| {
+        let is_found = Cell::new(false);
+        let note = |kind, path: &[String]| {
+            is_found.set(is_found.get() || names_only(catalog, objects, kind, path));
+            None
+        };
+        is_bound(routine)
+            && renamed(&TextForm::Query, &routine.body, &note).is_ok()
+            && is_found.get()
+    };
+    let databases = catalog.databases(tenant).filter(|_| catalog.instance(tenant).is_some());
+    let routines = databases.flat_map(|database| &database.routines);
+    routines.filter(uses_them).map(|routine| routine.name.clone()).collect()
+}
+
+fn is_bound(routine: &Routine) -> bool {
+    routine.language == Language::Sql && unmarked(&routine.body).0 == Dialect::Postgresql
 }
 
 /// Returns whether a qualified name means some of these objects, and no other overload.
