@@ -8,6 +8,7 @@ import os
 import pathlib
 import re
 import resource
+import shutil
 import socket
 import sys
 import unittest
@@ -137,6 +138,12 @@ class Agents(unittest.TestCase):
         self.assertEqual(("web-2999" in found, "other" in found), (True, False))
         match = {"match[]": f"{{host=~`{'|'.join(names[-1_500:])}`}}", "start": 0, "end": 1}
         self.assertEqual(requests.get(f"{self.node.http}/api/v1/label/host/values", match).json()["data"], ["web-2999.prod.example.org"])
+
+    def test_a_backup_of_version_7_of_the_catalog_opens_whole(self):
+        self.start()
+        shutil.unpack_archive(pathlib.Path(__file__).parent / "fixtures/catalog-7.tar.xz", self.node.folder / "data/files/cnosdb/old")
+        self.db.execute("RESTORE DATABASE public AS old FROM 'old/'")
+        self.assertEqual(self.query("SELECT f1, f4099 FROM old.wide"), [(1, 4_099)])
 
     def test_settings_from_a_pipe_hold_with_a_memory_budget(self):
         # The last argument is the file of settings.
