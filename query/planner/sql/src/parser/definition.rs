@@ -62,8 +62,11 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "TENANT" => {
             let if_not_exists = if_not_exists(p);
             let name = name(p)?;
-            let options =
-                if take(p, "WITH") { tenants::options(p)? } else { TenantOptions::default() };
+            let options = if take(p, "WITH") {
+                tenants::initial_options(p)?
+            } else {
+                TenantOptions::default()
+            };
             definition(Definition::CreateTenant { name, if_not_exists, options })
         }
         "USER" => {
@@ -266,9 +269,13 @@ fn takes_template(p: &mut Parser<'_>) -> Parsed<bool> {
 pub(super) fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOption>> {
     let mut options = Vec::new();
     if take(p, "WITH") {
-        while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
+        let is_list = p.consume_token(&Token::LParen);
+        while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon | Token::RParen) {
             options.push(database_option(p)?);
             skip(p, &Token::Comma);
+        }
+        if is_list {
+            p.expect_token(&Token::RParen)?;
         }
         if options.is_empty() {
             return Err(Error::syntax("syntax error: WITH without options").into());
@@ -486,7 +493,11 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
                 return definition(Definition::RenameDatabase { name, to: self::name(p)?, tag });
             }
             expect(p, "SET")?;
+            let has_brackets = p.consume_token(&Token::LParen);
             let option = database_option(p)?;
+            if has_brackets {
+                p.expect_token(&Token::RParen)?;
+            }
             definition(Definition::AlterDatabase { name, option })
         }
         "TABLE" | "VIEW" => tables::alter(p),

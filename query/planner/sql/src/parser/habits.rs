@@ -15,8 +15,8 @@ const UNITS: [(&str, &str); 8] = [
 ];
 
 /// How to keep rows only for some time.
-pub(super) const RETENTION: &str = "set the TTL of the database, as in ALTER DATABASE name SET TTL '7d', \
-    or give a hypertable its own by SELECT add_retention_policy('name', INTERVAL '7 days')";
+pub(super) const RETENTION: &str = "write ALTER TABLE name SET (ttl = '7d'), which is the same as \
+    add_retention_policy, or set the TTL of the database by ALTER DATABASE name SET TTL '7d'";
 
 /// Says what to write instead, if a syntax error lies in a duration such as `1h`.
 pub(super) fn explained(error: Error, text: &str) -> Error {

@@ -4,6 +4,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use model::hypertable::{INTEGER_NOW, UPSERT};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
+use model::time::{DAY_NS, SECOND_NS, Span, parse_span};
 use values::error::Error;
 
 use crate::dialect::DIALECT;
@@ -31,7 +32,7 @@ const KEPT: [&str; 16] = [
 ];
 
 /// The options that series tables have too. They need no prefix.
-pub(super) const RETENTION: [&str; 2] = ["chunk_interval", "drop_after"];
+pub(super) const RETENTION: [&str; 3] = ["chunk_interval", "drop_after", "ttl"];
 
 /// What the options are read for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,6 +84,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
             }
             ("indexed_series", column) if verb == Verb::With => options.indexed_series = column,
             ("drop_after", age) => options.drop_after = Some(age),
+            ("ttl", age) => options.drop_after = Some(age.and_then(ttl_as_interval)),
             ("order_by", columns) => options.others.push(("orderby".to_owned(), columns)),
             (option, value) if KEPT.contains(&option) => {
                 options.others.push((option.to_owned(), value));
@@ -98,6 +100,21 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
             p.expect_token(&Token::RParen)?;
             return Ok((options, is_hypertable));
         }
+    }
+}
+
+/// Returns the interval that a duration means as the TTL of a database, where `1M` is a month and not
+/// a minute; `None` for `INF`. Any other text is an interval already.
+fn ttl_as_interval(text: String) -> Option<String> {
+    match parse_span(&text) {
+        Ok(Span::Infinite) => None,
+        Ok(Span::Ns(ns)) if ns % DAY_NS == 0 => Some(format!("{} days", ns / DAY_NS)),
+        Ok(Span::Ns(ns)) => Some(format!(
+            "{} days {} seconds",
+            ns / DAY_NS,
+            (ns % DAY_NS) as f64 / SECOND_NS as f64
+        )),
+        Err(_) => Some(text),
     }
 }
 

@@ -28,7 +28,17 @@ type Parts = [Option<u64>; 6];
 
 /// Reads `comment = '…', drop_after = '7d', object_config …, coord_queries …`.
 pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
-    let mut options = TenantOptions::default();
+    option_list(p, false)
+}
+
+/// Reads those of CREATE TENANT, among which a limit may also stand alone. It may not in ALTER TENANT,
+/// which replaces all limits.
+pub(super) fn initial_options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
+    option_list(p, true)
+}
+
+fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOptions> {
+    let (mut options, has_brackets) = (TenantOptions::default(), p.consume_token(&Token::LParen));
     loop {
         let option = if take_dialect_setting(p) { Dialect::SETTING.to_owned() } else { name(p)? };
         skip(p, &Token::Eq);
@@ -51,15 +61,23 @@ pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
             },
             "object_config" => options.limits = Some(object_limits(p)?),
             "_limiter" => limiter(&p.parse_literal_string()?, &mut options)?,
+            limit if limit.starts_with("max_") && takes_single_limits => {
+                set_limit(options.limits.get_or_insert_default(), limit, amount(p)?)?;
+            }
             other => {
                 let Some(group) = RateGroup::ALL.into_iter().find(|one| one.name() == other) else {
-                    return Err(Error::unsupported(format!("tenant option {other}")).into());
+                    return Err(Error::unsupported(format!("tenant option {other}"))
+                        .hint("write all limits behind object_config, with blanks between them")
+                        .into());
                 };
                 let rate = rate(p, group)?;
                 options.rates.get_or_insert_default().insert(group, rate);
             }
         }
         if !p.consume_token(&Token::Comma) {
+            if has_brackets {
+                p.expect_token(&Token::RParen)?;
+            }
             return Ok(options);
         }
     }
