@@ -1,107 +1,134 @@
-//! Runs statements and backslash commands.
+//! Runs scripts, and hands each statement and backslash command to the part that knows it.
 
+mod connecting;
+mod copy;
+mod describe;
+mod display;
+mod listings;
+pub(crate) mod names;
+mod scripting;
+mod statements;
+
+use std::path::Path;
 use std::time::Duration;
 
-use clap::ValueEnum;
-use tokio::time::Instant;
-
-use crate::client::{Answer, Client, until_interrupted};
-use crate::input::{Buffer, Piece};
+use crate::client::{Answer, Client};
+use crate::input::{Buffer, Piece, SCRIPTING, TAKE_LINE, split_command};
 use crate::output::{self, Output, print_error, print_line};
 use crate::recovery::Recovery;
-use crate::render::{self, Format};
-use crate::{editor, functions, help, import, password, plot, quoting, tables};
-
-const HELP: &str = "\
-Asking
-  \\g, \\gx             run the statement before it, or the last one; \\gx as records
-  \\watch [SECONDS]     run it again and again, until Ctrl-C
-  \\plot               draw it: time or number, then values, and names of series
-  \\e [FILE]           edit it, or a file, and run that
-Looking
-  \\l, \\dn             databases
-  \\d, \\dt             tables                \\d NAME    columns of a table
-  \\dt[+] [PATTERN]    tables such as weather.* or *.*; + with their sizes
-  \\dv                 views                 \\du        users
-  \\df [PATTERN]       functions             \\h [WORDS] a statement, clause or function
-Answers
-  \\x                  records on and off    \\timing    times on and off
-  \\format NAME        table, csv, tsv, json or nd-json
-  \\o [FILE]           to a file, or back to the terminal
-  \\pager              pager on and off
-Files
-  \\i FILE             run a file
-  \\import FILE... [TABLE] [OPTION=VALUE ...]   files into a new or an existing table
-  \\copy TABLE FROM 'FILE' [WITH (...)]   rows of a file into a table
-  \\copy TABLE TO 'FILE' [WITH (...)]     rows of a table, or of (a query), into a file
-Connection
-  \\c [NAME]           another database      \\conninfo  who is connected to what
-  \\password [USER]    a new password        \\q, exit   quit
-  \\! COMMAND          run a command of the shell
-Statements end with a semicolon; Tab completes.
-";
-
-/// Commands that need no connection. Those in a file that `\i` runs are judged one by one.
-const LOCAL: [&str; 15] = [
-    "q", "quit", "?", "h", "help", "format", "x", "timing", "pager", "o", "echo", "!", "i", "e",
-    "edit",
-];
+use crate::render::Style;
+use crate::script::Script;
+use crate::tokens::begins_with;
+use crate::variables::Variables;
+use crate::{editor, help, import, password, plot, quoting};
 
 /// Seconds between two answers of `\watch`.
 const WATCH_SECONDS: f64 = 2.0;
+/// How deeply files may include each other.
+const NESTED_SCRIPTS_MAX: usize = 32;
 
 /// What a session of the client remembers.
 pub(crate) struct Shell {
     pub(crate) client: Client,
     pub(crate) output: Output,
     pub(crate) recovery: Recovery,
-    format: Format,
-    expanded: bool,
+    pub(crate) variables: Variables,
+    style: Style,
     timing: bool,
     pub(crate) quit: bool,
     /// Whether a person types the commands. Scripts get the output and the tables that they rely on.
     pub(crate) is_interactive: bool,
+    /// Whether `-A`, `-t` or `--csv` asks for psql's output.
+    is_like_psql: bool,
     /// What the server knows may have other names than before.
     pub(crate) names_changed: bool,
     /// The last statement, for commands that run it again.
     last: String,
+    /// The key of `\restrict`, by which a dump bars all other commands.
+    restriction: Option<String>,
+    nested_scripts: usize,
 }
 
 impl Shell {
-    pub(crate) fn new(client: Client, format: Format) -> Self {
-        Self {
+    pub(crate) fn new(client: Client, style: Style, is_like_psql: bool) -> Self {
+        let mut shell = Self {
             client,
             output: Output::default(),
             recovery: Recovery::default(),
-            format,
-            expanded: false,
+            variables: Variables::default(),
+            style,
             timing: false,
             quit: false,
             is_interactive: false,
+            is_like_psql,
             names_changed: true,
             last: String::new(),
+            restriction: None,
+            nested_scripts: 0,
+        };
+        shell.variables.are_enabled = is_like_psql;
+        shell.variables.note("AUTOCOMMIT", "on");
+        shell.variables.note("ON_ERROR_STOP", "on");
+        shell.note_connection();
+        shell
+    }
+
+    /// Runs the text of `-c`. Returns whether all went well.
+    pub(crate) async fn run_text(&mut self, text: &str) -> bool {
+        let (mut buffer, mut script) = (Buffer::default(), Script::of_text(text));
+        buffer.push(text);
+        let pieces = std::iter::from_fn(|| buffer.next().or_else(|| buffer.rest()));
+        let is_plain = |piece: &Piece| matches!(piece, Piece::Statement(text) if !begins_with(text, &["COPY"]));
+        // psql sends it as one request, which is one transaction.
+        if self.is_like_psql && Vec::from_iter(pieces).iter().all(is_plain) {
+            return self.run(Piece::Statement(text.to_owned()), &mut script).await;
+        }
+        self.run_script(script).await
+    }
+
+    /// Runs a file, or standard input for `-`. Returns whether it ran to its end.
+    pub(crate) async fn run_file(&mut self, path: &str) -> bool {
+        match self.open(Path::new(path)).map_err(print_error) {
+            Ok(script) => self.run_script(script).await,
+            Err(()) => false,
         }
     }
 
-    /// Runs all of a text, up to the first failure. Returns whether all went well.
-    pub(crate) async fn run_text(&mut self, text: &str) -> bool {
-        let mut buffer = Buffer::default();
-        buffer.push(text);
-        while let Some(piece) = buffer.next().or_else(|| buffer.rest()) {
-            if self.quit {
-                return true;
-            }
-            if !self.run(piece).await {
+    fn open(&self, path: &Path) -> Result<Script, String> {
+        Script::open(path, self.is_like_psql)
+            .map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    /// Returns whether a failure ends the scripts. A lost connection always does.
+    pub(crate) fn stops_at_failure(&self, losses_before: u64) -> bool {
+        self.variables.is_on("ON_ERROR_STOP") || self.recovery.losses != losses_before
+    }
+
+    async fn run_script(&mut self, mut script: Script) -> bool {
+        let losses = self.recovery.losses;
+        while !self.quit {
+            let Ok(next) = script.next(&self.variables).map_err(print_error) else { return false };
+            let Some(piece) =
+                next.or_else(|| script.buffer.rest().filter(|_| !script.is_skipping()))
+            else {
+                if !script.blocks.is_empty() {
+                    print_error("reached the end of the script without \\endif");
+                }
+                return script.blocks.is_empty();
+            };
+            if !self.run(piece, &mut script).await
+                && (script.folder.is_none() || self.stops_at_failure(losses))
+            {
                 return false;
             }
         }
         true
     }
 
-    /// Runs one statement or backslash command.
-    pub(crate) async fn run(&mut self, piece: Piece) -> bool {
-        let needs_server = needs_server(&piece);
-        let outcome = self.run_piece(piece, needs_server).await;
+    /// Runs one statement or backslash command of a script.
+    pub(crate) async fn run(&mut self, piece: Piece, script: &mut Script) -> bool {
+        let needs_server = names::needs_server(&piece);
+        let outcome = Box::pin(self.run_piece(piece, script)).await;
         for notice in self.client.notices() {
             print_error(notice);
         }
@@ -109,12 +136,13 @@ impl Shell {
         print_error(message);
         if needs_server {
             self.recovery.check_after_failure(&mut self.client).await;
+            self.note_connection();
         }
         false
     }
 
-    async fn run_piece(&mut self, piece: Piece, needs_server: bool) -> Result<(), String> {
-        if needs_server {
+    async fn run_piece(&mut self, piece: Piece, script: &mut Script) -> Result<(), String> {
+        if names::needs_server(&piece) {
             self.recovery.connect(&mut self.client).await?;
             self.recovery.admit(match &piece {
                 Piece::Statement(text) => text,
@@ -125,180 +153,115 @@ impl Shell {
             Piece::Statement(text) if text.trim_end_matches(';').trim().is_empty() => Ok(()),
             Piece::Statement(text) => {
                 self.last.clone_from(&text);
-                self.statement(&text, self.expanded).await
+                match copy::is_from_stdin(&text) {
+                    true => self.copy_inline(&text, script.inline_rows()).await,
+                    false => self.statement(&text).await,
+                }
             }
             Piece::Command(command, query) => {
                 if !query.is_empty() {
                     self.last = query;
                 }
-                Box::pin(self.command(&command)).await
+                let (name, rest) = split_command(&command);
+                if self.restriction.is_some() && name != "unrestrict" {
+                    return Err("backslash commands are restricted; only \\unrestrict is allowed"
+                        .to_owned());
+                }
+                if SCRIPTING.contains(&name) {
+                    return self.scripting(name, rest, script).await;
+                }
+                let literal = rest.trim().trim_end_matches(';');
+                let arguments = match self.variables.are_enabled && !TAKE_LINE.contains(&name) {
+                    true => {
+                        self.variables.arguments(if name == "echo" { rest } else { literal })?
+                    }
+                    false => vec![literal.to_owned()],
+                };
+                self.command(name, &arguments.join(" "), script).await
             }
         }
     }
 
-    async fn statement(&mut self, statement: &str, expanded: bool) -> Result<(), String> {
-        let begun = Instant::now();
-        let answer = self.answer(statement).await;
-        let took = begun.elapsed();
-        match answer? {
-            Some(Answer::Rows(columns, rows)) => {
-                self.output.write(&render::rows(&columns, &rows, self.format, expanded))?;
-            }
-            Some(Answer::Done(rows)) if self.format == Format::Table => {
-                let is_bare = self.is_interactive && rows == 0 && !changes_rows(statement);
-                self.output.write(&if is_bare {
-                    "OK\n".to_owned()
-                } else {
-                    format!("OK, {rows} rows\n")
-                })?;
-            }
-            Some(Answer::Done(_)) | None => {}
-        }
-        if self.timing {
-            print_line(format_args!("Time: {:.3} ms", took.as_secs_f64() * 1e3));
-        }
-        Ok(())
-    }
-
-    /// Runs a statement; `None` where its rows are on standard output already.
-    async fn answer(&mut self, statement: &str) -> Result<Option<Answer>, String> {
-        let upper = statement.trim_start().to_ascii_uppercase();
-        let canceller = self.client.canceller();
-        let defines =
-            ["CREATE", "ALTER", "DROP", "RECOVER", "USE", "SET", "RESET", "ROLLBACK", "DISCARD"];
-        self.names_changed |= defines.iter().any(|word| upper.starts_with(word));
-        if upper.starts_with("COPY") && upper.contains("STDOUT") {
-            let copied = self.client.copy_out(statement.trim_end_matches(';'), None);
-            return until_interrupted(canceller, copied).await.map(|_| None);
-        }
-        if upper.starts_with("COPY") && upper.contains("STDIN") {
-            return Err("use \\copy TABLE FROM 'FILE' instead".to_owned());
-        }
-        let is_copy = upper.split_whitespace().take(2).eq(["COPY", "INTO"]);
-        let answer = async {
-            if is_copy {
-                return self.client.run_copy(statement).await;
-            }
-            self.client.run(statement).await
-        };
-        until_interrupted(canceller, answer).await.map(Some)
-    }
-
-    async fn command(&mut self, command: &str) -> Result<(), String> {
-        let (name, rest) = command.split_once(char::is_whitespace).unwrap_or((command, ""));
-        let rest = rest.trim().trim_end_matches(';');
-        match (name, rest) {
-            ("q" | "quit", _) => self.quit = true,
-            ("?", _) => self.output.write(HELP)?,
-            ("h" | "help", statement) => {
-                self.output.write(&format!("{}\n", help::of(statement)))?
-            }
-            ("g", _) => self.again(false).await?,
-            ("gx", _) => self.again(true).await?,
-            ("watch", seconds) => self.watch(seconds).await?,
-            ("plot", _) => self.plot().await?,
-            ("format", name) => {
-                let found = Format::from_str(name, true);
-                self.format = found.map_err(|_| "usage: \\format table|csv|tsv|json|nd-json")?;
-            }
-            ("x", _) => {
-                self.expanded = !self.expanded;
-                print_line(format_args!("Expanded display is {}.", on_off(self.expanded)));
-            }
-            ("timing", _) => {
-                self.timing = !self.timing;
-                print_line(format_args!("Timing is {}.", on_off(self.timing)));
-            }
-            ("pager", _) => {
-                self.output.has_pager = !self.output.has_pager;
-                print_line(format_args!("Pager is {}.", on_off(self.output.has_pager)));
-            }
-            ("o", path) => self.output.redirect(path)?,
-            ("echo", text) => print_line(text),
-            ("!", command) => {
-                let run = std::process::Command::new("sh").args(["-c", command]).status();
+    async fn command(&mut self, name: &str, rest: &str, script: &mut Script) -> Result<(), String> {
+        match name {
+            "q" | "quit" => self.quit = true,
+            "?" => self.output.write(names::HELP)?,
+            "h" | "help" => self.output.write(&format!("{}\n", help::of(rest)))?,
+            "g" | "gx" => self.again(name == "gx", rest).await?,
+            "watch" => self.watch(rest).await?,
+            "plot" => self.plot().await?,
+            "format" | "x" | "timing" | "pager" => self.switch(name, rest)?,
+            "o" | "out" => self.output.redirect(rest)?,
+            "echo" => match rest.strip_prefix("-n ").filter(|_| self.variables.are_enabled) {
+                Some(text) => Output::default().write(text)?,
+                None => print_line(rest),
+            },
+            "!" => {
+                let run = std::process::Command::new("sh").args(["-c", rest]).status();
                 run.map_err(|error| error.to_string())?;
             }
-            ("i", path) => {
-                let text =
-                    std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
-                let was_interactive = std::mem::take(&mut self.is_interactive);
-                let has_run = self.run_text(&text).await;
-                self.is_interactive = was_interactive;
-                if !has_run {
-                    return Err(format!("{path}: stopped"));
-                }
+            "i" | "include" => self.include(Path::new(rest)).await?,
+            "ir" | "include_relative" => {
+                self.include(&script.folder.clone().unwrap_or_default().join(rest)).await?
             }
-            ("e" | "edit", path) => {
-                let edited = editor::edit(path, &self.last).map_err(|error| error.to_string())?;
+            "e" | "edit" => {
+                let edited = editor::edit(rest, &self.last).map_err(|error| error.to_string())?;
                 if let Some(text) = edited
-                    && !self.run_text(&text).await
+                    && !self.run_script(Script::of_text(&text)).await
                 {
                     return Err("\\e: stopped".to_owned());
                 }
             }
-            ("import", arguments) => {
+            "import" => {
                 self.names_changed = true;
-                import::run(&mut self.client, arguments, self.is_interactive).await?;
+                import::run(&mut self.client, rest, self.is_interactive).await?;
             }
-            ("copy", arguments) => self.copy(arguments).await?,
-            (name, rest) => return self.look_or_connect(name, rest).await,
+            "copy" => self.copy(rest, script).await?,
+            "c" | "connect" | "conninfo" if rest.is_empty() => print_line(self.client.told()),
+            "c" | "connect" => self.connect(rest).await?,
+            "change_tenant" => self.change_tenant(rest).await?,
+            "password" => self.change_password(rest).await?,
+            _ => self.list(name, rest).await?,
         }
         Ok(())
     }
 
-    /// Runs commands that ask the server about its objects, or connect to it.
-    async fn look_or_connect(&mut self, name: &str, rest: &str) -> Result<(), String> {
-        let expanded = self.expanded;
-        match (name.trim_end_matches('+'), rest) {
-            ("l" | "dn", _) => self.statement("SHOW DATABASES", expanded).await?,
-            ("dt", pattern) if name == "dt+" || !pattern.is_empty() || self.is_interactive => {
-                match self.statement(&tables::query(pattern, name == "dt+"), expanded).await {
-                    // A server before 0.4.0 knows no kinds.
-                    Err(message) if message.starts_with("ERROR:  42") => {
-                        self.statement("SHOW TABLES", expanded).await?;
-                    }
-                    listed => listed?,
-                }
-            }
-            ("dt", _) | ("d", "") => self.statement("SHOW TABLES", expanded).await?,
-            ("du", _) => self.statement("SHOW USERS", expanded).await?,
-            ("dv", _) => {
-                let views = "SELECT table_schema, table_name FROM information_schema.tables \
-                             WHERE table_type = 'VIEW' AND table_schema NOT IN \
-                             ('information_schema', 'pg_catalog') ORDER BY 1, 2";
-                self.statement(views, expanded).await?;
-            }
-            ("df", pattern) => {
-                if let Answer::Rows(columns, rows) = functions::list(&self.client, pattern).await? {
-                    self.output.write(&render::rows(&columns, &rows, self.format, expanded))?;
-                }
-            }
-            ("d", table) => self.statement(&format!("DESCRIBE TABLE {table}"), expanded).await?,
-            ("c" | "connect" | "conninfo", "") => print_line(self.client.told()),
-            ("change_tenant", tenant) => {
-                // SHOW DDL writes odd names as JSON strings.
-                let quoted = serde_json::from_str::<String>(tenant).ok();
-                self.client = self.client.reconnect(quoted.as_deref().unwrap_or(tenant)).await?;
-                self.recovery.forget();
-                self.names_changed = true;
-            }
-            ("c" | "connect", dbname) => {
-                self.client = self.client.reconnect(dbname).await?;
-                self.recovery.forget();
-                self.names_changed = true;
-                print_line(format_args!("You are now connected to \"{dbname}\"."));
-            }
-            ("password", user) => self.change_password(user).await?,
-            (other, _) => return Err(format!("invalid command \\{other}; try \\?")),
+    async fn include(&mut self, path: &Path) -> Result<(), String> {
+        if self.nested_scripts >= NESTED_SCRIPTS_MAX {
+            return Err(format!(
+                "{}: more than {NESTED_SCRIPTS_MAX} files include each other",
+                path.display()
+            ));
         }
-        Ok(())
+        let script = self.open(path)?;
+        let was_interactive = std::mem::take(&mut self.is_interactive);
+        self.nested_scripts += 1;
+        let has_run = self.run_script(script).await;
+        self.nested_scripts -= 1;
+        self.is_interactive = was_interactive;
+        // A dump that has stopped must not leave the prompt without its commands.
+        self.restriction.take_if(|_| was_interactive);
+        if has_run { Ok(()) } else { Err(format!("{}: stopped", path.display())) }
     }
 
-    /// Runs the last statement again.
-    async fn again(&mut self, expanded: bool) -> Result<(), String> {
-        let last = self.last()?;
-        self.statement(&last, expanded || self.expanded).await
+    /// Runs the last statement again, perhaps into a file.
+    async fn again(&mut self, is_expanded: bool, path: &str) -> Result<(), String> {
+        let (last, was_expanded, mut earlier) = (self.last()?, self.style.is_expanded, None);
+        if !path.is_empty() && (self.variables.are_enabled || self.is_interactive) {
+            if path.starts_with(['(', '|']) {
+                return Err("usage: \\g [FILE]".to_owned());
+            }
+            let mut file = Output::default();
+            file.redirect(path)?;
+            earlier = Some(std::mem::replace(&mut self.output, file));
+        }
+        self.style.is_expanded |= is_expanded;
+        let outcome = self.statement(&last).await;
+        self.style.is_expanded = was_expanded;
+        if let Some(earlier) = earlier {
+            self.output = earlier;
+        }
+        outcome
     }
 
     fn last(&self) -> Result<String, String> {
@@ -316,7 +279,7 @@ impl Shell {
         let stopped = loop {
             let now = chrono::Utc::now().format("%F %T UTC");
             print_line(format_args!("{now} (every {} s)", pause.as_secs_f64()));
-            if let Err(message) = self.statement(&last, self.expanded).await {
+            if let Err(message) = self.statement(&last).await {
                 break Err(message);
             }
             tokio::select! {
@@ -330,9 +293,7 @@ impl Shell {
 
     async fn plot(&mut self) -> Result<(), String> {
         let last = self.last()?;
-        let Some(Answer::Rows(columns, rows)) = self.answer(&last).await? else {
-            return Err("\\plot draws rows".to_owned());
-        };
+        let (columns, rows) = self.fetch(&last).await?.ok_or("\\plot draws rows")?;
         let width = output::terminal().map_or(80, |(columns, _)| columns);
         self.output.write(&plot::draw(&columns, &rows, width)?)
     }
@@ -366,52 +327,4 @@ impl Shell {
         }
         Ok(())
     }
-
-    async fn copy(&mut self, arguments: &str) -> Result<(), String> {
-        let usage = || "usage: \\copy TABLE FROM|TO 'FILE' [WITH (...)]".to_owned();
-        let upper = arguments.to_ascii_uppercase();
-        let find = |word: &str| upper.find(&format!(" {word} '"));
-        let (at, word) = match (find("FROM"), find("TO")) {
-            (Some(at), _) => (at, "FROM"),
-            (None, Some(at)) => (at, "TO"),
-            (None, None) => return Err(usage()),
-        };
-        let quoted = &arguments[at + word.len() + 3..];
-        let (path, options) = quoted.split_once('\'').ok_or_else(usage)?;
-        let source = &arguments[..at];
-        let canceller = self.client.canceller();
-        let count = if word == "FROM" {
-            let statement = format!("COPY {source} FROM STDIN {options}");
-            let rows = until_interrupted(canceller, self.client.copy_in(&statement, path)).await?;
-            format!("COPY {rows}")
-        } else {
-            let statement = format!("COPY {source} TO STDOUT {options}");
-            let copied = self.client.copy_out(&statement, Some(path));
-            let bytes = until_interrupted(canceller, copied).await?;
-            format!("COPY, {bytes} bytes")
-        };
-        print_line(count);
-        Ok(())
-    }
-}
-
-/// Returns whether a piece uses the present connection.
-fn needs_server(piece: &Piece) -> bool {
-    let Piece::Command(command, _) = piece else { return true };
-    let mut words = command.split_whitespace();
-    match words.next().unwrap_or_default() {
-        "c" | "connect" | "change_tenant" => words.next().is_none(),
-        name => !LOCAL.contains(&name),
-    }
-}
-
-fn changes_rows(statement: &str) -> bool {
-    let first = statement.split_whitespace().next().unwrap_or_default();
-    ["INSERT", "UPDATE", "DELETE", "MERGE", "COPY", "WITH"]
-        .iter()
-        .any(|word| word.eq_ignore_ascii_case(first))
-}
-
-fn on_off(is_on: bool) -> &'static str {
-    if is_on { "on" } else { "off" }
 }

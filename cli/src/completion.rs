@@ -18,10 +18,6 @@ const KEYWORDS: &str = "\
     STDOUT STRING TABLE TABLES TAGS TENANT THEN TTL UNION USER VIEW VNODE_DURATION WHEN \
     WHERE WINDOW WITH";
 
-const COMMANDS: &str = "\
-    \\! \\? \\c \\change_tenant \\connect \\conninfo \\copy \\d \\df \\dn \\dt \\du \\dv \\echo \\format \\g \\gx \\h \
-    \\e \\help \\i \\import \\l \\o \\pager \\password \\plot \\q \\quit \\timing \\watch \\x";
-
 /// Words behind which a table is named.
 const BEFORE_TABLES: [&str; 8] =
     ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE", "DESCRIBE", "VIEW"];
@@ -63,9 +59,9 @@ impl Names {
             .rfind(|c: char| !(c.is_alphanumeric() || "_.\\?".contains(c)))
             .map_or(0, |at| at + before[at..].chars().next().map_or(1, char::len_utf8));
         let word = &before[begin..];
-        if word.starts_with('\\') {
-            let offered = COMMANDS.split(' ').filter(|one| one.starts_with(word));
-            return (begin, offered.map(|one| (*one).to_owned()).collect());
+        if let Some(start) = word.strip_prefix('\\') {
+            let offered = crate::commands::names::all().filter(|name| name.starts_with(start));
+            return (begin, offered.map(|name| format!("\\{name}")).collect());
         }
         let last = before[..begin].split_whitespace().next_back().unwrap_or_default();
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -98,7 +94,7 @@ async fn ask(client: &Client, query: &str) -> BTreeSet<String> {
         Ok(Answer::Rows(_, rows)) => {
             rows.into_iter().filter_map(|row| row.into_iter().next().flatten()).collect()
         }
-        Ok(Answer::Done(_)) | Err(_) => BTreeSet::new(),
+        Ok(Answer::Done) | Err(_) => BTreeSet::new(),
     }
 }
 

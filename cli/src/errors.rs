@@ -22,6 +22,11 @@ pub(crate) fn describe(error: &tokio_postgres::Error, statement: Option<&str>) -
     text
 }
 
+/// Returns the SQLSTATE in such a description; it is empty for an error of the client.
+pub(crate) fn sqlstate_of(description: &str) -> &str {
+    description.split_once(":  ").and_then(|(_, rest)| rest.get(..5)).unwrap_or_default()
+}
+
 /// Shows the line that has the character at `position`, counted from 1.
 fn point_at(statement: &str, position: usize) -> String {
     let at = statement.char_indices().nth(position.saturating_sub(1));

@@ -1,7 +1,37 @@
 //! What is typed or read from a file, line by line: whole statements and backslash commands come out of it, the rest waits.
 
+use crate::tokens::end_of_token;
+use crate::variables::{Variables, end_of_arguments};
+
 /// Commands that take the statement before them, or the last one where none stands there.
-const TAKE_QUERY: [&str; 5] = ["g", "gx", "gdesc", "plot", "watch"];
+const TAKE_QUERY: [&str; 7] = ["g", "gx", "gdesc", "gexec", "gset", "plot", "watch"];
+/// Commands that read the rest of their line in their own way.
+pub(crate) const TAKE_LINE: [&str; 6] = ["!", "change_tenant", "copy", "h", "help", "import"];
+/// Commands whose arguments are always read as psql reads them.
+pub(crate) const SCRIPTING: [&str; 17] = [
+    "a",
+    "elif",
+    "else",
+    "endif",
+    "f",
+    "getenv",
+    "gexec",
+    "gset",
+    "if",
+    "pset",
+    "qecho",
+    "restrict",
+    "set",
+    "t",
+    "unrestrict",
+    "unset",
+    "warn",
+];
+
+/// Returns the name of a command, and the rest.
+pub(crate) fn split_command(command: &str) -> (&str, &str) {
+    command.split_once(char::is_whitespace).unwrap_or((command, ""))
+}
 
 /// A statement or a command to be run.
 #[derive(Debug, PartialEq, Eq)]
@@ -19,6 +49,8 @@ pub(crate) struct Buffer {
     /// Where what was not run begins.
     begin: usize,
     seen: Seen,
+    /// The length of the end of the text that holds no value of a variable.
+    unexpanded_bytes: usize,
 }
 
 /// How far the text was looked at.
@@ -32,6 +64,8 @@ struct Seen {
 impl Buffer {
     /// Adds a line, or many.
     pub(crate) fn push(&mut self, text: &str) {
+        self.text.drain(..std::mem::take(&mut self.begin));
+        self.unexpanded_bytes += text.len() + 1;
         self.text.push_str(text);
         self.text.push('\n');
     }
@@ -60,28 +94,78 @@ impl Buffer {
 
     /// Takes the next statement that is whole, or the next command.
     pub(crate) fn next(&mut self) -> Option<Piece> {
-        let scanned = scan(&self.text[self.begin..], &mut self.seen);
-        match scanned {
-            Scanned::Ends(end) => {
-                let statement = self.left()[..end].trim().to_owned();
-                self.pass(end);
-                Some(Piece::Statement(statement))
-            }
-            Scanned::Command(at) => {
-                let left = self.left();
-                let line_end = left[at..].find('\n').map_or(left.len(), |end| at + end);
-                let command = left[at + 1..line_end].trim().to_owned();
-                let before = left[..at].trim().to_owned();
-                let name = command.split_whitespace().next().unwrap_or_default();
-                if before.is_empty() || TAKE_QUERY.contains(&name) {
-                    self.pass(line_end);
-                    return Some(Piece::Command(command, before));
+        self.next_with(&Variables::default())
+    }
+
+    /// Does [`Self::next`], and puts in the values of variables.
+    pub(crate) fn next_with(&mut self, variables: &Variables) -> Option<Piece> {
+        loop {
+            match scan(&self.text[self.begin..], &mut self.seen) {
+                Scanned::Ends(end) => {
+                    let statement = self.left()[..end].trim().to_owned();
+                    self.pass(end);
+                    return Some(Piece::Statement(statement));
                 }
-                self.text.replace_range(self.begin + at..self.begin + line_end, "");
-                self.seen = Seen::default();
-                Some(Piece::Command(command, String::new()))
+                Scanned::Command(at) => {
+                    let command = self.cut_command(at, variables.are_enabled);
+                    let mut query = String::new();
+                    if TAKE_QUERY.contains(&split_command(&command).0) {
+                        self.left()[..at].trim().clone_into(&mut query);
+                        self.pass(at);
+                    }
+                    return Some(Piece::Command(command, query));
+                }
+                Scanned::Colon(at) => self.expand(at, variables),
+                Scanned::Open(_) => return None,
             }
-            Scanned::Open(_) => None,
+        }
+    }
+
+    /// Drops the text up to the next command, and takes that. A statement that was begun before stays.
+    pub(crate) fn skip_to_command(&mut self) -> Option<String> {
+        let (start, mut seen) = (self.begin + self.seen.at, Seen::default());
+        let is_command = loop {
+            match scan(&self.text[start..], &mut seen) {
+                Scanned::Ends(end) => seen.at = end,
+                Scanned::Colon(_) => {}
+                Scanned::Command(_) => break true,
+                Scanned::Open(_) => break false,
+            }
+        };
+        // An open quote stays with the `E` before it.
+        let skipped = &self.text[start..start + seen.at];
+        let length = if is_command {
+            seen.at
+        } else {
+            skipped.trim_end_matches(char::is_alphanumeric).len()
+        };
+        self.text.drain(start..start + length);
+        is_command.then(|| self.cut_command(self.seen.at, true))
+    }
+
+    /// Removes the command at a place. As in psql, a backslash may end it, and two lead back to SQL.
+    fn cut_command(&mut self, at: usize, is_like_psql: bool) -> String {
+        let line = self.left()[at + 1..].split('\n').next().unwrap_or_default();
+        let name = split_command(line).0;
+        let has_arguments =
+            (is_like_psql || SCRIPTING.contains(&name)) && !TAKE_LINE.contains(&name);
+        let (command, rest) =
+            line.split_at(if has_arguments { end_of_arguments(line) } else { line.len() });
+        let length = 1 + command.len() + if rest.starts_with(r"\\") { 2 } else { 0 };
+        let (command, start) = (command.trim().to_owned(), self.begin + at);
+        self.text.drain(start..start + length);
+        command
+    }
+
+    /// Replaces the reference at a place by its value, which is read as SQL but has no variables itself.
+    fn expand(&mut self, at: usize, variables: &Variables) {
+        let start = self.begin + at;
+        if self.text.len() - start <= self.unexpanded_bytes
+            && let Some((length, value)) = variables.expand(&self.text[start..])
+        {
+            self.unexpanded_bytes = self.text.len() - start - length;
+            self.text.replace_range(start..start + length, &value);
+            self.seen.at = at;
         }
     }
 
@@ -93,13 +177,13 @@ impl Buffer {
     }
 
     /// Returns the sign of the prompt: what the next line goes on with.
-    pub(crate) fn sign(&mut self) -> char {
+    pub(crate) fn sign(&self) -> char {
         if self.is_empty() {
             return '=';
         }
-        match scan(&self.text[self.begin..], &mut self.seen) {
+        match scan(self.left(), &mut self.seen.clone()) {
             Scanned::Open(sign) => sign,
-            Scanned::Ends(_) | Scanned::Command(_) => '-',
+            Scanned::Ends(_) | Scanned::Command(_) | Scanned::Colon(_) => '-',
         }
     }
 }
@@ -109,93 +193,33 @@ enum Scanned {
     Ends(usize),
     /// A command begins here.
     Command(usize),
+    /// A variable may begin here.
+    Colon(usize),
     /// Nothing is whole: a quote, a comment or a bracket is open, or the statement has no end.
     Open(char),
 }
 
-/// Looks for the first end of a statement, or the first backslash that is not quoted, from where it was looked at before.
+/// Looks for the first end of a statement, or the first backslash or colon that is not quoted, from where it was looked
+/// at before.
 fn scan(text: &str, seen: &mut Seen) -> Scanned {
-    let bytes = text.as_bytes();
-    let find = |from: usize, what: &str| {
-        let rest = text.get(from..).unwrap_or_default();
-        rest.find(what).map(|at| from + at + what.len())
-    };
-    while let Some(byte) = bytes.get(seen.at) {
+    while let Some(byte) = text.as_bytes().get(seen.at) {
         let at = seen.at;
-        let (end, sign) = match byte {
+        match byte {
             b';' if seen.brackets == 0 => return Scanned::Ends(at + 1),
             b'\\' => return Scanned::Command(at),
-            b'(' => {
-                seen.brackets += 1;
-                (Some(at + 1), '(')
-            }
-            b')' => {
-                seen.brackets = seen.brackets.saturating_sub(1);
-                (Some(at + 1), '(')
-            }
-            b'\'' if has_escapes(&text[..at]) => (end_of_escaped(bytes, at + 1), '\''),
-            b'\'' => (find(at + 1, "'"), '\''),
-            b'"' => (find(at + 1, "\""), '"'),
-            b'-' if bytes.get(at + 1) == Some(&b'-') => {
-                (Some(find(at, "\n").unwrap_or(text.len())), '-')
-            }
-            b'/' if bytes.get(at + 1) == Some(&b'*') => (end_of_comment(bytes, at), '*'),
-            b'$' => match dollar_tag(&text[at..]) {
-                Some(tag) => (find(at + tag.len(), tag), '$'),
-                None => (Some(at + 1), '-'),
-            },
-            _ => (Some(at + 1), '-'),
-        };
-        let Some(end) = end else { return Scanned::Open(sign) };
-        seen.at = end;
+            b'(' => seen.brackets += 1,
+            b')' => seen.brackets = seen.brackets.saturating_sub(1),
+            _ => {}
+        }
+        match end_of_token(text, at) {
+            Ok(end) => seen.at = end,
+            Err(sign) => return Scanned::Open(sign),
+        }
+        if *byte == b':' {
+            return Scanned::Colon(at);
+        }
     }
     Scanned::Open(if seen.brackets > 0 { '(' } else { '-' })
-}
-
-/// Returns whether a quote begins a text with escapes, `E'…'`.
-fn has_escapes(before: &str) -> bool {
-    let mut before = before.chars().rev();
-    let is_marked = matches!(before.next(), Some('e' | 'E'));
-    is_marked && !before.next().is_some_and(|c| c.is_alphanumeric() || c == '_')
-}
-
-fn end_of_escaped(bytes: &[u8], mut at: usize) -> Option<usize> {
-    loop {
-        match bytes.get(at)? {
-            b'\\' => at += 2,
-            b'\'' if bytes.get(at + 1) == Some(&b'\'') => at += 2,
-            b'\'' => return Some(at + 1),
-            _ => at += 1,
-        }
-    }
-}
-
-/// Returns where a comment ends, with those within it.
-fn end_of_comment(bytes: &[u8], mut at: usize) -> Option<usize> {
-    let mut depth = 0_usize;
-    loop {
-        match bytes.get(at..at + 2)? {
-            b"/*" => {
-                depth += 1;
-                at += 2;
-            }
-            b"*/" => {
-                depth -= 1;
-                at += 2;
-                if depth == 0 {
-                    return Some(at);
-                }
-            }
-            _ => at += 1,
-        }
-    }
-}
-
-/// Returns the opening of a dollar-quoted text, such as `$$` or `$tag$`.
-fn dollar_tag(text: &str) -> Option<&str> {
-    let end = text[1..].find('$')? + 2;
-    let tag = &text[..end];
-    tag[1..end - 1].chars().all(|c| c.is_alphanumeric() || c == '_').then_some(tag)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stderr, reason = "prompts and progress go to a terminal")]
 
-mod address;
+mod batch;
 mod client;
 mod commands;
 mod completion;
@@ -24,61 +24,35 @@ mod ready;
 mod recovery;
 mod render;
 mod repl;
+mod rows;
 mod rule_files;
-mod tables;
+mod script;
+mod target;
 mod tls;
+mod tokens;
+mod variables;
 mod wire;
 
-use std::io::Read;
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 use client::Client;
-use commands::Shell;
 use output::print_error;
-use render::Format;
 
 /// A client of CnosDB.
 #[derive(Parser)]
 #[command(name = "cnosdb-cli", version, disable_help_flag = true, args_override_self = true)]
 struct Arguments {
-    /// postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE. Options override its parts.
-    url: Option<String>,
-    /// The password of the URL.
-    #[arg(skip)]
-    url_password: Option<String>,
-    /// Host of the server.
-    #[arg(short = 'h', long, env = "PGHOST", default_value = "127.0.0.1")]
-    host: String,
-    /// Port of the server.
-    #[arg(short, long, env = "PGPORT", default_value_t = 5432)]
-    port: u16,
-    /// User.
-    #[arg(short = 'U', long, env = "PGUSER", default_value = "root")]
-    user: String,
-    /// Tenant, tenant.database, or database of the default tenant.
-    #[arg(short, long, env = "PGDATABASE", default_value = "cnosdb")]
-    dbname: String,
-    /// Asks for the password at once. Without it PGPASSWORD and the password file (~/.pgpass) are looked at, then the
-    /// terminal is asked if the server wants one.
-    #[arg(short = 'W', long)]
-    password: bool,
-    #[command(flatten)]
-    tls: tls::TlsOptions,
-    /// Runs this and ends. May be given several times.
-    #[arg(short, long)]
-    command: Vec<String>,
-    /// Runs the statements of this file and ends; `-` is standard input.
-    #[arg(short, long)]
-    file: Vec<String>,
-    /// Form of the answers.
-    #[arg(long, default_value = "table")]
-    format: Format,
     #[command(subcommand)]
     task: Option<Task>,
     /// Prints help.
     #[arg(long, global = true, action = clap::ArgAction::Help)]
     help: Option<bool>,
+    #[command(flatten)]
+    target: target::TargetOptions,
+    #[command(flatten)]
+    batch: batch::BatchOptions,
 }
 
 /// What can be done besides running statements.
@@ -125,22 +99,9 @@ enum Task {
     },
 }
 
-impl Arguments {
-    /// Reads the command line, with the parts of its URL before the other options.
-    fn with_url() -> Self {
-        let arguments = Self::parse();
-        let Some(url) = &arguments.url else { return arguments };
-        let address = address::parse(url).unwrap_or_else(|message| {
-            Self::command().error(clap::error::ErrorKind::InvalidValue, message).exit()
-        });
-        let mut words: Vec<_> = std::env::args_os().collect();
-        words.splice(1..1, address.options.into_iter().map(Into::into));
-        Self { url_password: address.password, ..Self::parse_from(words) }
-    }
-}
-
 fn main() -> ExitCode {
-    let arguments = Arguments::with_url();
+    let matches = Arguments::command().get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // What needs no server.
     match &arguments.task {
         Some(Task::Completions { shell }) => {
@@ -164,69 +125,51 @@ fn main() -> ExitCode {
             }
         };
     // 0: all went well; 1: a statement failed; 2: no connection. As psql with ON_ERROR_STOP.
-    runtime.block_on(run(arguments))
+    runtime.block_on(Box::pin(run(arguments, &matches))).unwrap_or_else(|message| {
+        print_error(format_args!("cnosdb-cli: {message}"));
+        ExitCode::from(2)
+    })
 }
 
-async fn run(arguments: Arguments) -> ExitCode {
-    if matches!(arguments.task, Some(Task::Ready)) {
-        return done(ready::check(&arguments.host, arguments.port).await);
+/// Returns an error for wrong options, and if there is no connection.
+async fn run(arguments: Arguments, matches: &ArgMatches) -> Result<ExitCode, String> {
+    let Arguments { task, target: options, batch, .. } = arguments;
+    let is_interactive = task.is_none() && !batch.has_scripts() && std::io::stdin().is_terminal();
+    let mut target = options.resolve(is_interactive)?;
+    if matches!(task, Some(Task::Ready)) {
+        return Ok(done(ready::check_any(&target.servers).await));
     }
-    let password = if arguments.password {
-        match password::wanted(&arguments.user) {
-            Some(password) => Some(password),
-            None => return ExitCode::from(2),
-        }
-    } else {
-        arguments.url_password
-    };
-    let Arguments { host, port, tls, user, dbname, command, file, format, task, .. } = arguments;
-    let has_script = task.is_some() || !command.is_empty() || !file.is_empty();
-    let connect = async {
-        let connector = tls.choose(&host, port, has_script).await?;
-        Client::connect(host, port, connector, user, dbname, password).await
-    };
-    let client = match connect.await {
-        Ok(client) => client,
-        Err(message) => {
-            print_error(format_args!("cnosdb-cli: {message}"));
-            return ExitCode::from(2);
-        }
-    };
-    let mut shell = Shell::new(client, format);
-    let mut well = true;
-    match task {
-        Some(Task::Generate(wanted)) => return done(generate::run(shell.client, wanted).await),
-        Some(Task::LoadRules(wanted)) => {
-            return done(rule_files::load(&shell.client, &wanted).await);
-        }
-        Some(Task::DumpDdl { tenant }) => return done(shell.dump_ddl(&tenant).await),
-        Some(Task::Move(wanted)) => return done(moving::run(&mut shell.client, &wanted).await),
+    if options.password {
+        let typed = password::wanted(target.user()).ok_or("no password was given")?;
+        target.parameters.set("password", &typed);
+    }
+    target.has_nanoseconds = task.is_some() || !batch.is_like_psql();
+    let client = Client::connect(target.with_encryption().await?).await?;
+    let mut shell = batch.shell(client, is_interactive)?;
+    let status = |has_succeeded: bool| ExitCode::from(u8::from(!has_succeeded));
+    Ok(match task {
+        Some(Task::Generate(wanted)) => done(generate::run(shell.client, wanted).await),
+        Some(Task::LoadRules(wanted)) => done(rule_files::load(&shell.client, &wanted).await),
+        Some(Task::DumpDdl { tenant }) => done(shell.dump_ddl(&tenant).await),
+        Some(Task::Move(wanted)) => done(moving::run(&mut shell.client, &wanted).await),
         Some(Task::RestorePgDump { file, everything }) => {
-            return done(pg_dump::restore(&mut shell.client, &file, everything).await);
+            done(pg_dump::restore(&mut shell.client, &file, everything).await)
         }
         Some(Task::RestoreDumpDdl { files }) => {
+            let mut has_succeeded = true;
             for path in &files {
-                well = well && run_file(&mut shell, path).await;
+                has_succeeded = has_succeeded && shell.run_file(path).await;
             }
-            return if well { ExitCode::SUCCESS } else { ExitCode::from(1) };
+            status(has_succeeded)
         }
-        Some(Task::Completions { .. } | Task::Man { .. } | Task::Ready) | None => {}
-    }
-    for text in &command {
-        well = well && shell.run_text(text).await;
-    }
-    for path in &file {
-        well = well && run_file(&mut shell, path).await;
-    }
-    if command.is_empty() && file.is_empty() {
-        use std::io::IsTerminal;
-        if std::io::stdin().is_terminal() {
+        None if is_interactive => {
             repl::run(&mut shell).await;
-        } else {
-            well = run_file(&mut shell, "-").await;
+            ExitCode::SUCCESS
         }
-    }
-    if well { ExitCode::SUCCESS } else { ExitCode::from(1) }
+        Some(Task::Completions { .. } | Task::Man { .. } | Task::Ready) | None => {
+            status(batch.run(&mut shell, matches).await)
+        }
+    })
 }
 
 fn done(outcome: Result<(), String>) -> ExitCode {
@@ -237,18 +180,4 @@ fn done(outcome: Result<(), String>) -> ExitCode {
             ExitCode::from(1)
         }
     }
-}
-
-async fn run_file(shell: &mut Shell, path: &str) -> bool {
-    let mut text = String::new();
-    let read = if path == "-" {
-        std::io::stdin().read_to_string(&mut text).map(|_| ())
-    } else {
-        std::fs::read_to_string(path).map(|read| text = read)
-    };
-    if let Err(error) = read {
-        print_error(format_args!("{path}: {error}"));
-        return false;
-    }
-    shell.run_text(&text).await
 }

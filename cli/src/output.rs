@@ -2,13 +2,17 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::process::{Command, Stdio};
+
+use crate::render::Style;
+use crate::rows::Rows;
 
 /// The pager where neither `PSQL_PAGER` nor `PAGER` names one: it ends by itself after one page.
 const PAGER: &str = "less -FSRX";
 /// What a shell reports of a program that SIGPIPE ends. Not 0, because the rest of a script has not run.
 const CLOSED_PIPE_STATUS: i32 = 141;
+const WRITE_BYTES: usize = 256 << 10;
 
 /// Takes answers.
 #[derive(Default)]
@@ -25,6 +29,24 @@ impl Output {
             path => Some(File::create(path).map_err(|error| format!("{path}: {error}"))?),
         };
         Ok(())
+    }
+
+    /// Returns the file, or else standard output.
+    pub(crate) fn sink(&self) -> Box<dyn Write + '_> {
+        match &self.file {
+            Some(file) => Box::new(file),
+            None => Box::new(Stdout),
+        }
+    }
+
+    pub(crate) fn write_rows(&mut self, rows: &Rows, style: &Style) -> Result<(), String> {
+        if self.has_pager && self.file.is_none() && terminal().is_some() {
+            let mut text = Vec::new();
+            style.write(rows, &mut text).map_err(|error| error.to_string())?;
+            return self.write(&String::from_utf8_lossy(&text));
+        }
+        let mut out = BufWriter::with_capacity(WRITE_BYTES, self.sink());
+        style.write(rows, &mut out).and_then(|()| out.flush()).map_err(|error| error.to_string())
     }
 
     /// Writes an answer.

@@ -16,12 +16,12 @@ pub(crate) struct Login<'a> {
 }
 
 /// Returns the password that is written down for a login: in `PGPASSWORD`, else in the password file.
-pub(crate) fn known(login: &Login<'_>) -> Option<String> {
-    std::env::var("PGPASSWORD").ok().or_else(|| in_file(login))
+pub(crate) fn known(login: &Login<'_>, file: Option<&str>) -> Option<String> {
+    std::env::var("PGPASSWORD").ok().or_else(|| in_file(login, file))
 }
 
-fn in_file(login: &Login<'_>) -> Option<String> {
-    let path = match std::env::var_os("PGPASSFILE") {
+fn in_file(login: &Login<'_>, file: Option<&str>) -> Option<String> {
+    let path = match file {
         Some(path) => PathBuf::from(path),
         None => std::env::home_dir()?.join(".pgpass"),
     };
@@ -31,7 +31,9 @@ fn in_file(login: &Login<'_>) -> Option<String> {
         eprintln!("password file \"{path}\" has group or world access; run chmod 0600 {path}");
         return None;
     }
-    text.lines().find_map(|line| password_in(line, login))
+    let find = |login| text.lines().find_map(|line| password_in(line, login));
+    let local = Login { host: "localhost", ..*login };
+    find(login).or_else(|| find(&local).filter(|_| login.host.starts_with('/')))
 }
 
 #[cfg(unix)]

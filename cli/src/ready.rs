@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+
+use crate::wire::Server;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A `StartupMessage` without a user. Every server refuses it, and the SQLSTATE tells why.
@@ -12,10 +13,19 @@ const STARTUP: &[u8] = b"\0\0\0\x19\0\x03\0\0database\0cnosdb\0\0";
 /// The most bytes of the refusal that are read.
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
-/// Returns why the server is not ready, if it is not.
-pub(crate) async fn check(host: &str, port: u16) -> Result<(), String> {
+/// Returns why no server is ready, if none is.
+pub(crate) async fn check_any(servers: &[Server]) -> Result<(), String> {
+    let mut problems = Vec::new();
+    for server in servers {
+        let Err(problem) = check(server).await else { return Ok(()) };
+        problems.push(problem);
+    }
+    Err(problems.join("\n"))
+}
+
+async fn check(server: &Server) -> Result<(), String> {
     let answer = async {
-        let mut socket = TcpStream::connect((host, port)).await?;
+        let mut socket = server.connect(None).await?;
         socket.write_all(STARTUP).await?;
         let mut answer = Vec::new();
         socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
@@ -32,7 +42,7 @@ pub(crate) async fn check(host: &str, port: u16) -> Result<(), String> {
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", TIMEOUT.as_secs()),
     };
-    Err(format!("{host}:{port} is not ready: {problem}"))
+    Err(format!("{server} is not ready: {problem}"))
 }
 
 /// Returns the SQLSTATE of an `ErrorResponse`: its type, its length, and then fields that end in 0.

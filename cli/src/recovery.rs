@@ -85,12 +85,17 @@ impl Recovery {
     }
 
     async fn reconnect(&mut self, client: &mut Client) -> Result<(), String> {
-        let connected = client.reconnect(&client.dbname).await;
+        let connected = client.fail_over().await;
         *client = connected.map_err(|message| {
             format!("{message}\nNot connected: the next statement tries again.")
         })?;
         self.is_disconnected = false;
-        print_error(format_args!("Connected again to \"{}\".", client.dbname));
+        let on = if client.target.servers.len() > 1 {
+            format!(" on {}", client.server())
+        } else {
+            String::new()
+        };
+        print_error(format_args!("Connected again to \"{}\"{on}.", client.dbname));
         Ok(())
     }
 }

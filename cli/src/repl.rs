@@ -11,8 +11,8 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use crate::client::Client;
 use crate::commands::Shell;
 use crate::completion::Names;
-use crate::input::Buffer;
 use crate::output::{print_error, print_line};
+use crate::script::Script;
 
 /// Lines the history keeps.
 const HISTORY_LINES: usize = 5_000;
@@ -73,15 +73,15 @@ pub(crate) async fn run(shell: &mut Shell) {
     {
         print_error(format_args!("{}: {error}", path.display()));
     }
-    shell.output.has_pager = true;
     shell.is_interactive = true;
-    let (mut buffer, mut place) = (Buffer::default(), String::new());
+    let (mut script, mut place) = (Script::of_text(""), String::new());
     while !shell.quit {
         if std::mem::take(&mut shell.names_changed) {
             names.refresh(&shell.client).await;
             place = place_of(&shell.client).await;
         }
-        let prompt = format!("{place}{}> ", buffer.sign());
+        let prompt =
+            format!("{place}{}> ", if script.is_skipping() { '@' } else { script.buffer.sign() });
         // Reading blocks; nothing else has to run meanwhile.
         match tokio::task::block_in_place(|| editor.readline(&prompt)) {
             Ok(text) => {
@@ -91,21 +91,28 @@ pub(crate) async fn run(shell: &mut Shell) {
                 {
                     print_error(format_args!("{}: {error}", path.display()));
                 }
-                let text = if buffer.is_empty() { command_of(&text) } else { &text };
-                buffer.push(text);
+                script.continue_with(if script.buffer.is_empty() {
+                    command_of(&text)
+                } else {
+                    &text
+                });
                 let losses = shell.recovery.losses;
-                while let Some(piece) = buffer.next() {
-                    shell.run(piece).await;
+                while !shell.quit
+                    && let Ok(Some(piece)) = script.next(&shell.variables)
+                {
+                    shell.run(piece, &mut script).await;
                     shell.names_changed |= shell.recovery.losses != losses;
                     // What was typed or pasted with it was meant for the lost session.
-                    if shell.recovery.losses != losses && !buffer.is_empty() {
+                    if shell.recovery.losses != losses
+                        && (script.has_lines() || !script.buffer.is_empty())
+                    {
                         print_error("The rest of the input was not run.");
-                        buffer.clear();
+                        script = Script::of_text("");
                     }
                 }
             }
-            // What was typed of a statement is forgotten.
-            Err(ReadlineError::Interrupted) => buffer.clear(),
+            // What was typed of a statement or a block is forgotten.
+            Err(ReadlineError::Interrupted) => script = Script::of_text(""),
             Err(ReadlineError::Eof) => return,
             Err(error) => return print_error(error),
         }

@@ -1,16 +1,19 @@
-//! TLS for the connection, with the modes that libpq calls `disable`, `require` and `verify-full`.
+//! TLS for the connection, with libpq's modes.
 //!
 //! The driver never sees it, because `wire` must read the messages in plain text. So a login is not
 //! bound to its channel.
 
-use std::io::{self, IsTerminal};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use clap::ValueEnum;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -18,82 +21,97 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::output::print_error;
+use crate::target::parameters::Parameters;
+use crate::wire::Server;
 
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
 /// The options of TLS.
-#[derive(Clone, clap::Args)]
+#[derive(Clone)]
 pub(crate) struct TlsOptions {
-    /// Whether the connection is encrypted. The default is PGSSLMODE, or else disable.
-    #[arg(long)]
     sslmode: Option<SslMode>,
-    /// PEM file of the authorities that verify-full trusts.
-    #[arg(long)]
     sslrootcert: Option<PathBuf>,
-    /// PEM file of the certificate to log in with.
-    #[arg(long)]
     sslcert: Option<PathBuf>,
-    /// PEM file of its private key, unless the key is in the certificate's file.
-    #[arg(long, requires = "sslcert")]
     sslkey: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, clap::ValueEnum)]
+#[derive(Clone, Copy, ValueEnum)]
 enum SslMode {
     /// Plain text.
     Disable,
-    /// Encrypted, but the server may be anybody.
+    /// Plain text, unless the server refuses it.
+    Allow,
+    /// Encrypted, unless the server refuses it.
+    Prefer,
+    /// Encrypted, but the server may be anybody unless authorities are given.
     Require,
-    /// Encrypted, and the certificate must be for the host and from a trusted authority.
+    /// Encrypted, and the certificate must be from a trusted authority.
+    VerifyCa,
+    /// The certificate must also be for the host.
     VerifyFull,
 }
 
+impl SslMode {
+    fn named(name: &str) -> Result<Self, String> {
+        let known = "disable, allow, prefer, require, verify-ca, verify-full";
+        Self::from_str(name, false).map_err(|_| format!("sslmode must be one of {known}"))
+    }
+}
+
 impl TlsOptions {
-    /// Returns what encrypts connections, by the options or else by libpq's variables.
-    ///
-    /// Scripts may have the variables set for another server. So if their demand cannot be met, a
-    /// script gets a warning and connects by its options alone. A user at the prompt gets an error.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Self, String> {
+        let [sslrootcert, sslcert, sslkey] = ["sslrootcert", "sslcert", "sslkey"]
+            .map(|name| parameters.get(name).map(PathBuf::from));
+        if sslkey.is_some() && sslcert.is_none() {
+            return Err("--sslkey needs --sslcert".to_owned());
+        }
+        let sslmode = parameters.get("sslmode").map(SslMode::named).transpose()?;
+        Ok(Self { sslmode, sslrootcert, sslcert, sslkey })
+    }
+
+    /// Returns the ways to connect, in the order in which they are tried. `None` is plain text.
     pub(crate) async fn choose(
         &self,
-        host: &str,
-        port: u16,
-        has_script: bool,
-    ) -> Result<Option<TlsConnector>, String> {
-        let demand = std::env::var("PGSSLMODE").unwrap_or_default();
-        let mode = match (self.sslmode, demand.as_str()) {
-            (Some(SslMode::Disable), _) | (None, "" | "disable" | "allow" | "prefer") => {
-                return self.connector();
-            }
-            (Some(mode), _) => {
-                let completed = self.with_variables(mode).connector();
-                return completed.or_else(|reason| {
-                    let connector = self.connector().map_err(|_| reason.clone())?;
-                    print_error(format_args!(
-                        "WARNING:  PGSSLCERT and PGSSLKEY are ignored: {reason}"
-                    ));
-                    Ok(connector)
-                });
-            }
-            (None, "require") => Ok(SslMode::Require),
-            // Checking the host's name too meets the demand of verify-ca.
-            (None, "verify-ca" | "verify-full") => Ok(SslMode::VerifyFull),
-            (None, _) => Err("there is no such mode".to_owned()),
+        servers: &[Server],
+    ) -> Result<Vec<Option<TlsConnector>>, String> {
+        let connector = match self.sslmode {
+            None => self.by_variable(servers).await?,
+            Some(SslMode::Disable) => self.connector()?,
+            Some(mode) => self.with_variables(mode).connector().or_else(|reason| {
+                let connector = self.connector().map_err(|_| reason.clone())?;
+                print_error(format_args!("WARNING:  PGSSLCERT and PGSSLKEY are ignored: {reason}"));
+                Ok::<_, String>(connector)
+            })?,
         };
+        Ok(match self.sslmode {
+            Some(SslMode::Allow) => vec![None, connector],
+            Some(SslMode::Prefer) => vec![connector, None],
+            _ => vec![connector],
+        })
+    }
+
+    /// Scripts may have `PGSSLMODE` set for another server. So if no server meets its demand, a
+    /// script gets a warning and connects by its options alone.
+    async fn by_variable(&self, servers: &[Server]) -> Result<Option<TlsConnector>, String> {
+        let demand = std::env::var("PGSSLMODE").unwrap_or_default();
+        if matches!(demand.as_str(), "" | "disable" | "allow" | "prefer") {
+            return self.connector();
+        }
         let handshake = async {
-            let connector = self.with_variables(mode?).connector()?;
-            let connected = crate::wire::connect(host, port, connector.as_ref()).await;
-            connected
-                .map(|_| connector)
-                .map_err(|error| format!("connect to {host}:{port}: {error}"))
+            let connector = self.with_variables(SslMode::named(&demand)?).connector()?;
+            let mut reasons = Vec::new();
+            for server in servers {
+                match server.connect(connector.as_ref()).await {
+                    Ok(_) => return Ok(connector),
+                    Err(error) => reasons.push(format!("connect to {server}: {error}")),
+                }
+            }
+            Err(reasons.join("; "))
         };
         handshake.await.or_else(|reason| {
-            let unmet = format!("PGSSLMODE={demand} cannot be met: {reason}");
-            if !has_script && io::stdin().is_terminal() {
-                return Err(format!("{unmet}; --sslmode disable connects in plain text"));
-            }
             print_error(format_args!(
-                "WARNING:  {unmet}; connecting in plain text, which --sslmode would refuse"
+                "WARNING:  PGSSLMODE={demand} cannot be met: {reason}; connecting in plain text, which --sslmode would refuse"
             ));
             self.connector()
         })
@@ -103,8 +121,10 @@ impl TlsOptions {
     fn with_variables(&self, mode: SslMode) -> Self {
         let file = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
         let mut options = Self { sslmode: Some(mode), ..self.clone() };
-        if matches!(mode, SslMode::VerifyFull) && options.sslrootcert.is_none() {
-            options.sslrootcert = file("PGSSLROOTCERT");
+        if matches!(mode, SslMode::VerifyCa | SslMode::VerifyFull) && options.sslrootcert.is_none()
+        {
+            let usual = std::env::home_dir().map(|home| home.join(".postgresql/root.crt"));
+            options.sslrootcert = file("PGSSLROOTCERT").or(usual.filter(|path| path.is_file()));
         }
         if options.sslcert.is_none() {
             (options.sslcert, options.sslkey) = (file("PGSSLCERT"), file("PGSSLKEY"));
@@ -127,20 +147,21 @@ impl TlsOptions {
                 return Err("--sslcert needs --sslmode require or verify-full".to_owned());
             }
             (SslMode::Disable, None) => return Ok(None),
-            (SslMode::Require, None) => builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(AnyCertificate(algorithms))),
-            (SslMode::VerifyFull, Some(file)) => {
-                let mut roots = RootCertStore::empty();
-                if roots.add_parsable_certificates(read_certificates(file)?).0 == 0 {
-                    return Err(format!("{}: it holds no certificate in PEM", file.display()));
-                }
-                builder.with_root_certificates(roots)
+            (SslMode::Disable, Some(_)) => {
+                return Err("--sslrootcert goes with --sslmode verify-full".to_owned());
             }
-            (SslMode::VerifyFull, None) => {
-                return Err("verify-full needs --sslrootcert or PGSSLROOTCERT".to_owned());
+            (SslMode::VerifyCa | SslMode::VerifyFull, None) => {
+                return Err(
+                    "verify-ca and verify-full need --sslrootcert or PGSSLROOTCERT".to_owned()
+                );
             }
-            _ => return Err("--sslrootcert goes with --sslmode verify-full".to_owned()),
+            (SslMode::VerifyFull, Some(file)) => builder.with_root_certificates(read_roots(file)?),
+            (_, file) => {
+                let roots = file.as_deref().map(read_roots).transpose()?;
+                builder
+                    .dangerous()
+                    .with_custom_certificate_verifier(Arc::new(AnyName { algorithms, roots }))
+            }
         };
         let config = match &self.sslcert {
             None => builder.with_no_client_auth(),
@@ -157,6 +178,14 @@ impl TlsOptions {
         };
         Ok(Some(TlsConnector::from(Arc::new(config))))
     }
+}
+
+fn read_roots(file: &Path) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    if roots.add_parsable_certificates(read_certificates(file)?).0 == 0 {
+        return Err(format!("{}: it holds no certificate in PEM", file.display()));
+    }
+    Ok(roots)
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -178,19 +207,33 @@ pub(crate) async fn start(
     connector.connect(name, socket).await
 }
 
-/// Accepts every certificate whose key the server has.
+/// Accepts a certificate for any host, if the server has its key.
 #[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
+struct AnyName {
+    algorithms: WebPkiSupportedAlgorithms,
+    /// The authorities of which one must have signed it.
+    roots: Option<RootCertStore>,
+}
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for AnyName {
     fn verify_server_cert(
         &self,
-        _certificate: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         _ocsp_response: &[u8],
-        _now: UnixTime,
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        if let Some(roots) = &self.roots {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -200,7 +243,7 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -209,10 +252,10 @@ impl ServerCertVerifier for AnyCertificate {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }

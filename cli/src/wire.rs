@@ -1,24 +1,26 @@
-//! The socket under the driver. It watches the server's messages for the state of the transaction, which the driver
-//! does not report.
+//! The socket under the driver. It watches the server's messages for the state of the transaction and for the tags of
+//! statements, which the driver does not report.
 //!
 //! It also drops a ReadyForQuery that answers nothing. When the server refuses to begin a COPY FROM STDIN, the driver
 //! sends a second Sync, does not expect its answer, and would close the connection.
 
-use std::io;
+use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A message begins with its type and its length, which counts itself.
 const HEADER_BYTES: usize = 5;
 const READY_FOR_QUERY: u8 = b'Z';
+const COMMAND_COMPLETE: u8 = b'C';
 /// Notices, changed settings and notifications come at any time.
 const ASYNCHRONOUS: [u8; 3] = *b"NSA";
 
@@ -27,20 +29,50 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
-/// Connects to a host, or to the socket in a folder, which is never encrypted.
-pub(crate) async fn connect(
-    host: &str,
-    port: u16,
-    tls: Option<&TlsConnector>,
-) -> io::Result<Box<dyn Socket>> {
-    if host.starts_with('/') {
-        return Ok(Box::new(UnixStream::connect(format!("{host}/.s.PGSQL.{port}")).await?));
+/// Where a server listens.
+#[derive(Clone)]
+pub(crate) struct Server {
+    /// A name, or the folder of a socket.
+    pub(crate) host: String,
+    /// Takes the place of a lookup of the name.
+    pub(crate) address: Option<String>,
+    pub(crate) port: u16,
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.host, self.port)
     }
-    let socket = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await??;
-    socket.set_nodelay(true)?;
-    let Some(tls) = tls else { return Ok(Box::new(socket)) };
-    let encrypted = Box::pin(crate::tls::start(socket, host, tls));
-    Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, encrypted).await??))
+}
+
+impl Server {
+    /// Connects to the host, or to the socket in the folder, which is never encrypted.
+    pub(crate) async fn connect(&self, tls: Option<&TlsConnector>) -> io::Result<Box<dyn Socket>> {
+        let (address, port) = (self.address.as_deref().unwrap_or(&self.host), self.port);
+        if address.starts_with('/') {
+            return Ok(Box::new(UnixStream::connect(format!("{address}/.s.PGSQL.{port}")).await?));
+        }
+        let socket =
+            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await??;
+        socket.set_nodelay(true)?;
+        let Some(tls) = tls else { return Ok(Box::new(socket)) };
+        let encrypted = Box::pin(crate::tls::start(socket, &self.host, tls));
+        Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, encrypted).await??))
+    }
+}
+
+/// What the server has said and the driver does not report.
+#[derive(Default)]
+pub(crate) struct Status {
+    pub(crate) in_transaction: AtomicBool,
+    tags: Mutex<VecDeque<String>>,
+}
+
+impl Status {
+    /// Returns the unread tags, such as `INSERT 0 1`, of the last request that had any.
+    pub(crate) fn tags(&self) -> MutexGuard<'_, VecDeque<String>> {
+        self.tags.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A socket whose incoming messages are watched.
@@ -50,15 +82,19 @@ pub(crate) struct Wire {
 }
 
 impl Wire {
-    pub(crate) fn new(socket: Box<dyn Socket>, in_transaction: Arc<AtomicBool>) -> Self {
-        Self { socket, messages: Messages { in_transaction, ..Messages::default() } }
+    pub(crate) fn new(socket: Box<dyn Socket>, status: Arc<Status>) -> Self {
+        Self { socket, messages: Messages { status, ..Messages::default() } }
     }
 }
 
 /// The place in the stream of messages.
 #[derive(Default)]
 struct Messages {
-    in_transaction: Arc<AtomicBool>,
+    status: Arc<Status>,
+    /// The part of a tag that has come.
+    tag: Vec<u8>,
+    /// Whether the unread tags are those of an earlier request.
+    are_tags_stale: bool,
     header: [u8; HEADER_BYTES],
     header_read: usize,
     body_left: usize,
@@ -77,10 +113,13 @@ impl Messages {
                 1
             } else {
                 if self.header[0] == READY_FOR_QUERY {
-                    self.in_transaction.store(bytes[at] != b'I', Ordering::Relaxed);
+                    self.status.in_transaction.store(bytes[at] != b'I', Ordering::Relaxed);
                 }
                 let count = self.body_left.min(bytes.len() - at);
                 self.body_left -= count;
+                if self.header[0] == COMMAND_COMPLETE {
+                    self.read_tag(&bytes[at..at + count]);
+                }
                 count
             };
             if !self.is_dropped {
@@ -94,10 +133,22 @@ impl Messages {
         passed
     }
 
+    fn read_tag(&mut self, bytes: &[u8]) {
+        self.tag.extend(bytes.iter().filter(|byte| **byte != 0));
+        if self.body_left == 0 {
+            if std::mem::take(&mut self.are_tags_stale) {
+                self.status.tags().clear();
+            }
+            self.status.tags().push_back(String::from_utf8_lossy(&self.tag).into_owned());
+            self.tag.clear();
+        }
+    }
+
     fn read_header(&mut self, byte: u8) {
         if self.header_read == 0 {
             self.is_dropped = self.is_ready && byte == READY_FOR_QUERY;
             if !ASYNCHRONOUS.contains(&byte) {
+                self.are_tags_stale |= self.is_ready;
                 self.is_ready = byte == READY_FOR_QUERY;
             }
         }

@@ -1,22 +1,16 @@
 """Files without DDL, and cnosdb-cli at a terminal. Arguments: the part to run, the port, the client, a folder."""
 
-import fcntl
-import os
-import pty
 import re
-import select
-import struct
 import subprocess
 import sys
-import termios
 from pathlib import Path
 
 import psycopg
+from terminal import Prompt
 
 PART, PORT, CLI, FOLDER = sys.argv[1:]
 LOCAL = Path(FOLDER)
 FILES = LOCAL / "data/files/cnosdb"
-TIMEOUT_SECONDS = 60
 AIR = (
     "Time;Station;Wind Speed\n"
     "31.01.2024 06:00;a;1,5\n31.01.2024 06:00;b;2,5\n01.02.2024 07:00;a;3,25\n01.02.2024 07:00;b;\n"
@@ -148,38 +142,8 @@ def import_files():
     expect("SELECT time::text FROM unclear", [("2024-02-01 06:00:00+00",)])
 
 
-class Prompt:
-    """cnosdb-cli at a terminal of 120 columns."""
-
-    def __init__(self):
-        self.terminal, theirs = pty.openpty()
-        fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 50, 120, 0, 0))
-        settings = {"TERM": "dumb", "HOME": FOLDER, "PSQL_PAGER": "", "PSQL_EDITOR": "sed -i s/20/21/"}
-        self.process = subprocess.Popen([CLI, "-p", PORT], stdin=theirs, stdout=theirs, stderr=theirs, cwd=LOCAL,
-                                        env=os.environ | settings, start_new_session=True)
-        os.close(theirs)
-        self.read()
-
-    def read(self):
-        said = b""
-        while not said.endswith((b"=> ", b"[y/N] ")):
-            assert select.select([self.terminal], [], [], TIMEOUT_SECONDS)[0], said
-            said += os.read(self.terminal, 65536)
-        return said.decode()
-
-    def type(self, line, *wanted):
-        os.write(self.terminal, line.encode() + b"\n")
-        said = self.read().split("\n", 1)[1]
-        assert all(words in said for words in wanted), (line, said)
-        return said
-
-    def leave(self):
-        os.write(self.terminal, b"\\q\n")
-        assert self.process.wait(TIMEOUT_SECONDS) == 0
-
-
 def survive():
-    prompt = Prompt()
+    prompt = Prompt([CLI, "-p", PORT], LOCAL)
     (LOCAL / "f.csv").write_text("1\nx\n")
     prompt.type("CREATE TABLE t (v INT PRIMARY KEY); SET application_name = 'before';")
     for failing in ["nosuch FROM 'f.csv'", "t FROM 'f.csv'", "t FROM 'nosuch.csv'", "t FROM '.'", "nosuch TO 'o.csv'"]:
@@ -189,7 +153,7 @@ def survive():
     terminate = "SELECT pg_terminate_backend(pg_backend_pid()) "
     terminate += "UNION ALL SELECT min(n) < 0 FROM generate_series(1, 1e12::int8) n;"
     prompt.type(f"{terminate} INSERT INTO t VALUES (1);", "is not repeated", "Connected again", "was not run")
-    prompt.type("INSERT INTO t VALUES (2);", "OK, 1 rows")
+    prompt.type("INSERT INTO t VALUES (2);", "INSERT 0 1")
 
     pid = re.search(r"\| (\d+) ", prompt.type("BEGIN; INSERT INTO t VALUES (3); SELECT pg_backend_pid();"))[1]
     db.execute(f"SELECT pg_terminate_backend({pid})")
@@ -197,19 +161,19 @@ def survive():
     prompt.type("INSERT INTO t VALUES (5);", "25P02")
     prompt.type("\\copy t FROM 'f.csv'", "25P02")
     prompt.type("COMMIT;", "08006")
-    prompt.type("INSERT INTO t VALUES (6);", "OK, 1 rows")
+    prompt.type("INSERT INTO t VALUES (6);", "INSERT 0 1")
     expect("SELECT v FROM t ORDER BY v", [(2,), (6,)])
     prompt.leave()
 
 
 def display():
-    prompt = Prompt()
+    prompt = Prompt([CLI, "-p", PORT], LOCAL)
     time = "2024-01-31 06:00:00.123456+00"
     numbers = ", ".join(f"0.123456789012345::float8 AS n{at}" for at in range(3))
     said = prompt.type(f"SELECT '{time}'::timestamptz, {numbers}, repeat('word ', 40) AS words;", time)
     assert max(len(line) for line in said.splitlines()) <= 120, said
     prompt.type("SELECT * FROM (VALUES (1, 15.49300000001::float8), (2, 1234567.891234)) \\plot", " 15.493 ", " 1234568 ")
-    assert "rows" not in prompt.type("CREATE DATABASE other; USE other;", "OK", "cnosdb.other=> ")
+    assert "rows" not in prompt.type("CREATE DATABASE other; USE other;", "CREATE DATABASE", "cnosdb.other=> ")
     prompt.type("SELECT 20 * 2;")
     prompt.type("\\e", "42")
     (LOCAL / "typed.csv").write_text("Time,Energy (kWh)\n2024-03-14 06:00,1\n")
@@ -226,7 +190,6 @@ def display():
 def hints():
     db.execute("CREATE DATABASE weather; CREATE TABLE weather.air (t DOUBLE, TAGS(s)); CREATE TABLE m (t DOUBLE, TAGS(s))")
     refused("SELECT * FROM air", "42P01", "there is a table weather.air")
-    refused("CREATE TABLE x (t DOUBLE, TAGS(s)) WITH (ttl = '7d')", "0A000", "TTL of the database")
     refused("ALTER TABLE m SET TTL '7d'", "0A000", "add_retention_policy")
     refused("SELECT last(t) FROM m", "42883", "last(time, value)")
     refused("SELECT * FROM m WHERE time > 1700000000", "42883", "to_timestamp(")

@@ -270,7 +270,11 @@ def test_alone_our_client_encrypts_and_checks_the_certificate_as_it_is_told(stac
     assert "requires TLS" in said() and " 42" in said("--sslmode=require") and " 42" in said(*verified)
     assert "not valid for name" in said(*verified, host="localhost")
     assert "invalid peer certificate" in said("--sslmode=verify-full", f"--sslrootcert={node.folder}/other.pem")
-    assert "goes with" in said("--sslmode=require", verified[1])
+    assert "goes with" in said(verified[1])
+    assert " 42" in said("--sslmode=allow") and " 42" in said("--sslmode=prefer")
+    for mode in "--sslmode=require", "--sslmode=verify-ca":
+        assert " 42" in said(mode, verified[1], host="localhost")
+        assert "invalid peer certificate" in said(mode, f"--sslrootcert={node.folder}/other.pem")
 
 
 def test_alone_wrong_settings_stop_the_start_with_their_names(stack):

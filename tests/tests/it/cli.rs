@@ -144,3 +144,13 @@ fn the_root_of_the_http_port_says_what_it_is() {
     assert_eq!(answer.status, 200);
     assert!(answer.body.starts_with("CnosDB ") && answer.body.contains("/api/v1/sql"));
 }
+
+#[test]
+fn connections_flags_and_scripts_are_those_of_psql() {
+    crate::clients::unittest("cli/beside_psql.py", &[]);
+}
+
+#[test]
+fn the_prompt_shows_a_tenant_whole_and_goes_on_through_another_node() {
+    crate::clients::unittest("cli/at_the_prompt.py", &[]);
+}

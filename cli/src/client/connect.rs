@@ -1,0 +1,180 @@
+//! Opens a connection: to the first server of a target that takes it.
+
+use std::error::Error as _;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use tokio::sync::mpsc;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{AsyncMessage, NoTls};
+use tokio_rustls::TlsConnector;
+
+use super::Client;
+use crate::errors::describe;
+use crate::password::{self, Login};
+use crate::target::Target;
+use crate::wire::{Status, Wire};
+
+/// Notices that may wait to be printed; more are dropped.
+const NOTICES_MAX: usize = 1_024;
+
+/// Why a server gave no connection.
+struct Refused {
+    cause: Cause,
+    message: String,
+}
+
+/// Of two attempts on one server, the greater cause is reported.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// The next server is tried.
+    Unavailable,
+    /// It may depend on the encryption.
+    NotAdmitted,
+    NeedsPassword,
+    Denied,
+}
+
+impl Client {
+    pub(crate) async fn connect(mut target: Target) -> Result<Self, String> {
+        let (mut reasons, mut second_choice) = (Vec::new(), None);
+        for _ in 0..target.servers.len() {
+            match Box::pin(Self::log_in(&mut target)).await {
+                Ok(client) => match target.parameters.get("target_session_attrs") {
+                    Some(kind) if !client.is_of_kind(kind).await => {
+                        reasons.push(format!("{} is not {kind}", client.server()));
+                        second_choice =
+                            second_choice.or((kind == "prefer-standby").then_some(client));
+                    }
+                    _ => return Ok(client),
+                },
+                Err(Refused { cause, message }) => {
+                    reasons.push(message);
+                    if cause != Cause::Unavailable {
+                        break;
+                    }
+                }
+            }
+            target.servers.rotate_left(1);
+        }
+        second_choice.ok_or_else(|| reasons.join("\n"))
+    }
+
+    /// Connects anew, to another database.
+    pub(crate) async fn reconnect(&self, dbname: &str) -> Result<Self, String> {
+        let mut target = self.target.clone();
+        target.parameters.set("dbname", dbname);
+        Self::connect(target).await
+    }
+
+    /// Connects anew, and tries the present server last.
+    pub(crate) async fn fail_over(&self) -> Result<Self, String> {
+        let mut target = self.target.clone();
+        target.servers.rotate_left(1);
+        Self::connect(target).await
+    }
+
+    /// Connects to the first server. The terminal is asked for a password only if that wants one.
+    async fn log_in(target: &mut Target) -> Result<Self, Refused> {
+        let (server, mut completed) = (&target.servers[0], target.clone());
+        if target.parameters.get("password").is_none() {
+            let login = Login {
+                host: &server.host,
+                port: server.port,
+                dbname: target.dbname(),
+                user: target.user(),
+            };
+            let known = password::known(&login, target.parameters.get("passfile"));
+            completed.parameters.set("password", &known.unwrap_or_default());
+        }
+        match Self::negotiate(&completed).await {
+            Err(refused) if refused.cause == Cause::NeedsPassword && target.may_ask_password => {
+                let typed = password::ask(target.user()).ok_or(refused)?;
+                target.parameters.set("password", &typed);
+                Self::negotiate(target).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Tries each encryption that the target allows.
+    async fn negotiate(target: &Target) -> Result<Self, Refused> {
+        let timed_out = || unavailable(target, "no answer in time");
+        let mut refusal = timed_out();
+        for tls in &target.encryptions {
+            let opened =
+                tokio::time::timeout(target.timeout, Self::open(target, tls.clone())).await;
+            match opened.map_err(|_| timed_out())? {
+                Err(next) if next.cause <= Cause::NotAdmitted => {
+                    refusal = std::cmp::max_by_key(refusal, next, |refused| refused.cause);
+                }
+                outcome => return outcome,
+            }
+        }
+        Err(refusal)
+    }
+
+    async fn open(target: &Target, tls: Option<TlsConnector>) -> Result<Self, Refused> {
+        let mut config = target.startup();
+        if let Some(password) = target.parameters.get("password") {
+            config.password(password);
+        }
+        let socket = target.servers[0].connect(tls.as_ref()).await;
+        let status = Arc::<Status>::default();
+        let wire =
+            Wire::new(socket.map_err(|error| unavailable(target, error))?, Arc::clone(&status));
+        let connected = config.connect_raw(wire, NoTls).await;
+        let (client, mut connection) = connected.map_err(|error| refusal(target, &error))?;
+        let version = connection.parameter("server_version").unwrap_or_default().to_owned();
+        let (sender, notices) = mpsc::channel(NOTICES_MAX);
+        tokio::spawn(async move {
+            let mut messages =
+                futures::stream::poll_fn(move |context| connection.poll_message(context));
+            while let Some(Ok(message)) = messages.next().await {
+                if let AsyncMessage::Notice(notice) = message {
+                    let line = format!("{}:  {}", notice.severity(), notice.message());
+                    drop(sender.try_send(line));
+                }
+            }
+        });
+        if target.has_nanoseconds {
+            // What is exported must not lose digits. An earlier server has no such setting, and sends them all.
+            drop(client.simple_query("SET timestamp_precision = 9").await);
+        }
+        let dbname = target.dbname().to_owned();
+        Ok(Self { client, notices, status, target: target.clone(), tls, dbname, version })
+    }
+
+    /// Returns whether the session meets `target_session_attrs`.
+    async fn is_of_kind(&self, kind: &str) -> bool {
+        let (query, wanted) = match kind {
+            "read-write" => ("SHOW transaction_read_only", "off"),
+            "read-only" => ("SHOW transaction_read_only", "on"),
+            "primary" => ("SELECT pg_is_in_recovery()", "f"),
+            "standby" | "prefer-standby" => ("SELECT pg_is_in_recovery()", "t"),
+            _ => return true,
+        };
+        self.rows(query).await.is_ok_and(|rows| rows == [[Some(wanted.to_owned())]])
+    }
+}
+
+fn unavailable(target: &Target, reason: impl std::fmt::Display) -> Refused {
+    Refused {
+        cause: Cause::Unavailable,
+        message: format!("connect to {}: {reason}", target.servers[0]),
+    }
+}
+
+fn refusal(target: &Target, error: &tokio_postgres::Error) -> Refused {
+    let cause = match error.code() {
+        None if error.source().is_some_and(|cause| cause.to_string() == "password missing") => {
+            let reason = "the server wants a password; set PGPASSWORD, or use ~/.pgpass";
+            return Refused { cause: Cause::NeedsPassword, ..unavailable(target, reason) };
+        }
+        None => return unavailable(target, error),
+        Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS) => Cause::Unavailable,
+        Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) => Cause::NotAdmitted,
+        Some(_) => Cause::Denied,
+    };
+    Refused { cause, message: describe(error, None) }
+}

@@ -1,0 +1,254 @@
+//! Where the client connects, and as whom.
+//!
+//! A parameter comes from the first of these that has it: an option, the connection string, its
+//! service, a variable of the environment, the default.
+
+pub(crate) mod parameters;
+
+use std::time::Duration;
+
+use rand::seq::SliceRandom;
+use tokio_rustls::TlsConnector;
+
+use self::parameters::Parameters;
+use crate::tls::TlsOptions;
+use crate::wire::{CONNECT_TIMEOUT, Server};
+
+const DEFAULT_HOST: &str = "127.0.0.1";
+const DEFAULT_PORT: u16 = 5432;
+
+const VARIABLES: [(&str, &str); 5] = [
+    ("host", "PGHOST"),
+    ("port", "PGPORT"),
+    ("user", "PGUSER"),
+    ("dbname", "PGDATABASE"),
+    ("passfile", "PGPASSFILE"),
+];
+/// Scripts may have these set for other programs, and get them only by `--libpq-env`.
+const FURTHER_VARIABLES: [(&str, &str); 11] = [
+    ("application_name", "PGAPPNAME"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("datestyle", "PGDATESTYLE"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
+    ("options", "PGOPTIONS"),
+    ("service", "PGSERVICE"),
+    ("sslmode", "PGSSLMODE"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("timezone", "PGTZ"),
+];
+/// The values that the client can honour.
+const CHOICES: [(&str, &[&str]); 5] = [
+    ("channel_binding", &["disable", "prefer"]),
+    ("client_encoding", &["utf8", "utf-8", "auto"]),
+    ("gssencmode", &["disable", "prefer"]),
+    ("load_balance_hosts", &["disable", "random"]),
+    (
+        "target_session_attrs",
+        &["any", "read-write", "read-only", "primary", "standby", "prefer-standby"],
+    ),
+];
+
+/// The options of the connection.
+#[derive(clap::Args)]
+#[command(next_help_heading = "Connection")]
+pub(crate) struct TargetOptions {
+    /// A database, a postgresql:// URL, or "host=… dbname=…". Options override its parts.
+    #[arg(value_name = "DATABASE")]
+    address: Option<String>,
+    /// The same as --user.
+    #[arg(value_name = "USER")]
+    login: Option<String>,
+    /// Hosts or folders of sockets, with commas between them. The default is PGHOST, or else 127.0.0.1.
+    #[arg(short = 'h', long)]
+    host: Option<String>,
+    /// One port, or one for each host. The default is PGPORT, or else 5432.
+    #[arg(short, long)]
+    port: Option<String>,
+    /// The default is PGUSER, or else root.
+    #[arg(short = 'U', long, alias = "username")]
+    user: Option<String>,
+    /// Tenant, tenant.database, or database of the default tenant. The default is PGDATABASE, or else cnosdb.
+    #[arg(short, long)]
+    dbname: Option<String>,
+    /// Asks for the password at once. Without it PGPASSWORD and the password file (~/.pgpass) are looked at, then the
+    /// terminal is asked if the server wants one.
+    #[arg(short = 'W', long)]
+    pub(crate) password: bool,
+    /// Never asks for a password.
+    #[arg(short = 'w', long)]
+    no_password: bool,
+    /// Whether the connection is encrypted. The default is PGSSLMODE, or else disable.
+    #[arg(long, value_parser = ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"])]
+    sslmode: Option<String>,
+    /// PEM file of the trusted authorities.
+    #[arg(long)]
+    sslrootcert: Option<String>,
+    /// PEM file of the certificate to log in with.
+    #[arg(long)]
+    sslcert: Option<String>,
+    /// PEM file of its private key, unless the key is in the certificate's file.
+    #[arg(long)]
+    sslkey: Option<String>,
+    /// Lets a script read all variables that the prompt reads, such as PGTZ, PGOPTIONS and PGSERVICE.
+    #[arg(long)]
+    libpq_env: bool,
+}
+
+/// All that is needed to connect, and to connect again.
+#[derive(Clone)]
+pub(crate) struct Target {
+    pub(crate) parameters: Parameters,
+    /// In the order in which they are tried; never empty.
+    pub(crate) servers: Vec<Server>,
+    /// What is tried on each server, in order. `None` is plain text.
+    pub(crate) encryptions: Vec<Option<TlsConnector>>,
+    /// How long one server may take to let the client in.
+    pub(crate) timeout: Duration,
+    pub(crate) may_ask_password: bool,
+    /// Whether times are sent with nine digits instead of PostgreSQL's six.
+    pub(crate) has_nanoseconds: bool,
+}
+
+impl TargetOptions {
+    /// Returns the target, still without its encryption.
+    pub(crate) fn resolve(&self, is_interactive: bool) -> Result<Target, String> {
+        let mut given = Parameters::default();
+        for text in self.address.iter().chain(&self.dbname) {
+            given = Parameters::parse(text)?.or(given);
+        }
+        for (name, value) in [
+            ("host", &self.host),
+            ("port", &self.port),
+            ("user", &self.login),
+            ("user", &self.user),
+            ("sslmode", &self.sslmode),
+            ("sslrootcert", &self.sslrootcert),
+            ("sslcert", &self.sslcert),
+            ("sslkey", &self.sslkey),
+        ] {
+            given.set(name, value.as_deref().unwrap_or_default());
+        }
+        let mut environment = Parameters::default();
+        let further = FURTHER_VARIABLES.iter().filter(|_| is_interactive || self.libpq_env);
+        for (name, variable) in VARIABLES.iter().chain(further) {
+            environment.set(name, &std::env::var(variable).unwrap_or_default());
+        }
+        Ok(Target { may_ask_password: !self.no_password, ..Target::new(given, environment)? })
+    }
+}
+
+impl Target {
+    fn new(mut given: Parameters, mut defaults: Parameters) -> Result<Self, String> {
+        if let Some(service) = given.take("service").or(defaults.take("service")) {
+            given = given.or(Parameters::of_service(&service)?);
+        }
+        let mut parameters = given.or(defaults);
+        for (name, choices) in CHOICES {
+            let Some(value) = parameters.get(name).map(str::to_ascii_lowercase) else { continue };
+            if !choices.contains(&value.as_str()) {
+                return Err(format!("{name} must be one of {}", choices.join(", ")));
+            }
+            parameters.set(name, &value);
+        }
+        let servers = servers(&parameters)?;
+        let timeout = match parameters.get("connect_timeout").map(str::parse::<i64>) {
+            Some(Err(_)) => return Err("connect_timeout must be a number of seconds".to_owned()),
+            Some(Ok(seconds @ 1..)) => Duration::from_secs(seconds.unsigned_abs()),
+            None if servers.len() > 1 => CONNECT_TIMEOUT,
+            // A server that is starting lets its clients wait.
+            _ => Duration::MAX,
+        };
+        Ok(Self {
+            parameters,
+            servers,
+            encryptions: Vec::new(),
+            timeout,
+            may_ask_password: true,
+            has_nanoseconds: true,
+        })
+    }
+
+    /// Decides how the connections are encrypted, which may need a handshake.
+    pub(crate) async fn with_encryption(self) -> Result<Self, String> {
+        let options = TlsOptions::of(&self.parameters)?;
+        Ok(Self { encryptions: options.choose(&self.servers).await?, ..self })
+    }
+
+    /// Returns the target of `\connect`. A password goes to no other server and for no other user.
+    pub(crate) async fn changed(&self, given: Parameters) -> Result<Self, String> {
+        let mut kept = self.parameters.clone();
+        let differs =
+            |name| given.get(name).is_some_and(|new| Some(new) != self.parameters.get(name));
+        if ["host", "service"].into_iter().any(differs) {
+            kept.take("hostaddr");
+        }
+        if ["host", "hostaddr", "port", "service", "user"].into_iter().any(differs) {
+            kept.take("password");
+        }
+        let Self { may_ask_password, has_nanoseconds, .. } = *self;
+        Self { may_ask_password, has_nanoseconds, ..Self::new(given, kept)? }
+            .with_encryption()
+            .await
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        self.parameters.get("user").unwrap_or("root")
+    }
+
+    pub(crate) fn dbname(&self) -> &str {
+        self.parameters.get("dbname").unwrap_or("cnosdb")
+    }
+
+    /// Returns what the first message tells the server.
+    pub(crate) fn startup(&self) -> tokio_postgres::Config {
+        let get = |name| self.parameters.get(name);
+        let mut config = tokio_postgres::Config::new();
+        config
+            .ssl_mode(tokio_postgres::config::SslMode::Disable)
+            .user(self.user())
+            .dbname(self.dbname());
+        config.application_name(
+            get("application_name").or(get("fallback_application_name")).unwrap_or("cnosdb-cli"),
+        );
+        let mut options = Vec::from_iter(get("options").map(str::to_owned));
+        for name in ["datestyle", "timezone"] {
+            let escaped = get(name)
+                .map(|value| value.replace('\\', r"\\").replace(char::is_whitespace, r"\ "));
+            options.extend(escaped.map(|value| format!("-c {name}={value}")));
+        }
+        if !options.is_empty() {
+            config.options(options.join(" "));
+        }
+        config
+    }
+}
+
+/// Pairs the lists of hosts, addresses and ports.
+fn servers(parameters: &Parameters) -> Result<Vec<Server>, String> {
+    let list =
+        |name| Vec::from_iter(parameters.get(name).unwrap_or_default().split(',').map(str::trim));
+    let lists = ["host", "hostaddr", "port"].map(list);
+    let count = lists[0].len().max(lists[1].len());
+    if lists.iter().any(|list| list.len() != 1 && list.len() != count) {
+        return Err(format!("give one port and address, or one for each of the {count} hosts"));
+    }
+    let mut servers = Vec::new();
+    for at in 0..count {
+        let [host, address, port] = lists
+            .each_ref()
+            .map(|list| Some(list[at % list.len()]).filter(|item| !item.is_empty()));
+        servers.push(Server {
+            host: host.or(address).unwrap_or(DEFAULT_HOST).to_owned(),
+            address: address.map(str::to_owned),
+            port: port
+                .map_or(Ok(DEFAULT_PORT), str::parse)
+                .map_err(|_| "a port must be a number up to 65535")?,
+        });
+    }
+    if parameters.get("load_balance_hosts") == Some("random") {
+        servers.shuffle(&mut rand::rng());
+    }
+    Ok(servers)
+}

@@ -1,0 +1,204 @@
+//! libpq's parameters of a connection, from a URL, a `key=value` string or a service file.
+//!
+//! The driver's own parser knows neither services, nor certificates, nor three of the modes of TLS.
+//! Invariant: an error repeats no value, because that may be a password.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use percent_encoding::percent_decode_str;
+
+const NAMES: &str = "application_name channel_binding client_encoding connect_timeout dbname \
+    fallback_application_name gssencmode host hostaddr load_balance_hosts options passfile password \
+    port service sslcert sslkey sslmode sslrootcert target_session_attrs user";
+/// These only tune libpq, and have no effect.
+const IGNORED_NAMES: &str = "keepalives keepalives_count keepalives_idle keepalives_interval \
+    krbsrvname sslcompression sslsni tcp_user_timeout";
+
+/// Values by name. None is empty.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Parameters(BTreeMap<String, String>);
+
+impl Parameters {
+    /// Reads a URL, a `key=value` string, or else the name of a database.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut parameters = Self::default();
+        match without_scheme(text) {
+            Some(url) => parameters.read_url(url)?,
+            None if is_connection_string(text) => parameters.read_pairs(text)?,
+            None => parameters.set("dbname", text),
+        }
+        Ok(parameters)
+    }
+
+    /// Reads a section of the user's service file, or else of the system's.
+    pub(super) fn of_service(service: &str) -> Result<Self, String> {
+        let variable = |name| std::env::var_os(name).map(PathBuf::from);
+        let own = variable("PGSERVICEFILE")
+            .or_else(|| Some(std::env::home_dir()?.join(".pg_service.conf")));
+        let shared = variable("PGSYSCONFDIR").map(|folder| folder.join("pg_service.conf"));
+        for path in own.iter().chain(&shared).filter(|path| path.is_file()) {
+            let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+            let section = text.and_then(|text| Self::of_section(&text, service));
+            if let Some(found) = section.map_err(|error| format!("{}: {error}", path.display()))? {
+                return Ok(found);
+            }
+        }
+        Err(format!(
+            "service \"{service}\" is defined neither in ~/.pg_service.conf nor in PGSERVICEFILE"
+        ))
+    }
+
+    fn of_section(text: &str, service: &str) -> Result<Option<Self>, String> {
+        let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+        if !lines.any(|(line, _)| line == format!("[{service}]")) {
+            return Ok(None);
+        }
+        let mut parameters = Self::default();
+        for (line, number) in lines.take_while(|(line, _)| !line.starts_with('[')) {
+            if !line.is_empty() && !line.starts_with('#') {
+                let (name, value) =
+                    line.split_once('=').ok_or_else(|| format!("line {number} has no \"=\""))?;
+                parameters.set_known(name.trim(), value.trim())?;
+            }
+        }
+        Ok(Some(parameters))
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn set(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.0.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        self.0.remove(name)
+    }
+
+    /// Adds those of `defaults` that are missing.
+    #[must_use]
+    pub(super) fn or(self, mut defaults: Self) -> Self {
+        defaults.0.extend(self.0);
+        defaults
+    }
+
+    fn set_known(&mut self, name: &str, value: &str) -> Result<(), String> {
+        if !is_known(name) {
+            let known = NAMES.replace(' ', ", ");
+            return Err(format!("a connection takes no parameter \"{name}\", but {known}"));
+        }
+        self.set(name, value);
+        Ok(())
+    }
+
+    /// Reads `user:password@host:port,…/database?name=value&…`, in which each part is optional.
+    fn read_url(&mut self, url: &str) -> Result<(), String> {
+        let (url, query) = split(url, '?');
+        let (authority, dbname) = split(url, '/');
+        let (login, servers) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (user, password) = split(login, ':');
+        let servers = servers.split(',').map(|server| match server.strip_prefix('[') {
+            Some(ipv6) => (split(ipv6, ']').0, split(ipv6, ']').1.trim_start_matches(':')),
+            None => split(server, ':'),
+        });
+        let (hosts, ports): (Vec<_>, Vec<_>) = servers.unzip();
+        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let ports = if ports.trim_matches(',').is_empty() { "" } else { &ports };
+        let parts = [
+            ("host", hosts.as_str()),
+            ("port", ports),
+            ("user", user),
+            ("password", password),
+            ("dbname", dbname),
+        ];
+        let pairs = parts.into_iter().chain(query.split('&').map(|pair| split(pair, '=')));
+        for pair in pairs.filter(|(_, value)| !value.is_empty()) {
+            // As JDBC writes it.
+            let (name, value) = if pair == ("ssl", "true") { ("sslmode", "require") } else { pair };
+            self.set_known(name, &percent_decode_str(value).decode_utf8_lossy())?;
+        }
+        Ok(())
+    }
+
+    /// Reads `name=value name = 'a value'`. A backslash escapes any character.
+    fn read_pairs(&mut self, mut text: &str) -> Result<(), String> {
+        while !text.trim().is_empty() {
+            let pair = text.split_once('=').filter(|(name, _)| !name.trim().contains(' '));
+            let (name, rest) = pair.ok_or(
+                "the connection string has a word without \"=\"; quote values that have blanks",
+            )?;
+            let quoted = rest.trim_start().strip_prefix('\'');
+            let (mut chars, mut value) =
+                (quoted.unwrap_or(rest.trim_start()).chars(), String::new());
+            loop {
+                match (chars.next(), quoted.is_some()) {
+                    (None, true) => {
+                        return Err("the connection string has an open quote".to_owned());
+                    }
+                    (None, false) | (Some('\''), true) => break,
+                    (Some(blank), false) if blank.is_ascii_whitespace() => break,
+                    (Some('\\'), _) => value.extend(chars.next()),
+                    (Some(other), _) => value.push(other),
+                }
+            }
+            self.set_known(name.trim(), &value)?;
+            text = chars.as_str();
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a text is more than the name of a database, which may have an `=` too.
+pub(crate) fn is_connection_string(text: &str) -> bool {
+    let mut names =
+        text.rsplit('=').skip(1).filter_map(|before| before.split_whitespace().next_back());
+    without_scheme(text).is_some() || names.any(is_known)
+}
+
+fn without_scheme(text: &str) -> Option<&str> {
+    text.strip_prefix("postgresql://").or_else(|| text.strip_prefix("postgres://"))
+}
+
+fn is_known(name: &str) -> bool {
+    NAMES.split(' ').chain(IGNORED_NAMES.split(' ')).any(|known| known == name)
+}
+
+fn split(text: &str, separator: char) -> (&str, &str) {
+    text.split_once(separator).unwrap_or((text, ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_and_pairs_give_the_same_parameters() {
+        for (url, pairs) in [
+            (
+                "postgres://a:p%20'w@h:1,[::1]:2/d",
+                r"user=a password='p \'w' host = h,::1 port=1,2 dbname=d",
+            ),
+            ("postgresql://%2Ftmp?ssl=true", "host=/tmp sslmode=require"),
+            ("postgresql://a,b", "host=a,b port=''"),
+            ("postgresql:///x%3Dy", "x=y"),
+        ] {
+            assert_eq!(Parameters::parse(url).unwrap().0, Parameters::parse(pairs).unwrap().0);
+        }
+    }
+
+    #[test]
+    fn an_error_does_not_repeat_a_password() {
+        for text in [
+            "password=top secret",
+            "password=top secret port=1",
+            "password='secret",
+            "hots=a password=secret",
+        ] {
+            assert!(!Parameters::parse(text).unwrap_err().contains("secret"), "{text}");
+        }
+    }
+}
