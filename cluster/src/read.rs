@@ -505,7 +505,7 @@ impl Cluster {
         let is_cold = ids.clone().any(|set| catalog.bases_of(set).next().is_some());
         let sets = ids.zip(&parts).map(marked).collect();
         let mark = ReadMark { database, table: request.table, times: request.times, sets };
-        let buckets_all = catalog.buckets(database, TimeRange::ALL).len();
+        let buckets_all = catalog.bucket_ends(database, TimeRange::ALL).count();
         Ok(Scans { parts, buckets_all, buckets: buckets.len(), is_cold, mark })
     }
 

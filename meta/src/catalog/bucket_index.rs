@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
-use model::{BucketId, NodeId};
+use model::{BucketId, DatabaseId, NodeId, TimeRange};
 
 use super::{Bucket, Catalog};
 
@@ -16,6 +16,17 @@ impl Catalog {
     /// Returns how many vnodes each node holds; nodes that hold none are left out.
     pub fn vnodes_by_node(&self) -> BTreeMap<NodeId, usize> {
         self.vnode_counts.clone()
+    }
+
+    /// Returns the last time of each bucket of a database that ends within some times, in order.
+    pub fn bucket_ends(
+        &self,
+        database: DatabaseId,
+        times: TimeRange,
+    ) -> impl DoubleEndedIterator<Item = i64> {
+        let ends = (!times.is_empty())
+            .then(|| self.bucket_ends.range((database, times.min)..=(database, times.max)));
+        ends.into_iter().flatten().map(|((_, end), _)| *end)
     }
 
     /// Returns the buckets of this catalog that a newer one has changed or dropped.

@@ -7,6 +7,7 @@ pub(crate) mod ends;
 mod hidden_chunks;
 pub mod key_filter;
 mod lookups;
+mod nearest_buckets;
 pub(crate) mod pushdown;
 pub mod tag_tests;
 pub mod time_bounds;
@@ -208,10 +209,11 @@ impl TskvTable {
         limit: Option<usize>,
     ) -> PlannedPlan<'a> {
         Box::pin(async move {
-            let (table, projection) = (self.table.clone(), projection.cloned());
+            let (mut table, projection) = (self.table.clone(), projection.cloned());
             let (filters, rest): (_, Vec<_>) =
                 filters.iter().cloned().partition(|one| table.is_still_pushed(one));
             let limit = limit.filter(|_| rest.is_empty());
+            table.ends.take_if(|_| !rest.is_empty());
             let read = TableRead { table, projection, filters, limit };
             let options = &ReadOptions::of(state.config());
             if let Some(outer) = &self.outer {
@@ -417,22 +419,21 @@ impl TableRead {
         let min = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
         let alive = TimeRange { min, ..TimeRange::ALL };
         request.times = asked.intersect(&alive);
-        let mut scans = match database.expired.hidden_before(table.id) {
-            None if self.table.stored_rows(options) != StoredRows::Dropped => {
-                self.scans(cluster, options, &request).await?
+        let is_sifted = database.expired.hidden_before(table.id).is_some()
+            || self.table.stored_rows(options) == StoredRows::Dropped;
+        let mut scans = match self.needed_rows(&request, bound_values) {
+            _ if is_sifted => {
+                Box::pin(self.sifted_scans(cluster, options, &mut request, asked)).await?
             }
-            _ => Box::pin(self.sifted_scans(cluster, options, &mut request, asked)).await?,
+            Some(ends) => Box::pin(self.nearest_scans(cluster, options, &request, ends)).await?,
+            None => self.scans(cluster, options, &request).await?,
         };
         let catalog = cluster.catalog();
         let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
         let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
+        let expired = TimeRange { max: asked.max.min(alive.min.saturating_sub(1)), ..asked };
         let bands = match asked.min < alive.min {
-            true => history::bands(
-                &catalog,
-                table,
-                TimeRange { max: asked.max.min(alive.min - 1), ..asked },
-                now,
-            ),
+            true => history::bands(&catalog, table, expired, now),
             false => Vec::new(),
         };
         let mut history = History::new(&catalog, (table, asked), &bands, thin)
@@ -563,6 +564,16 @@ pub fn computed(filter: Expr) -> Result<Expr> {
     let compute = |expr: Expr| {
         if matches!(expr, Expr::Literal(..)) || expr.any_column_refs() {
             return Ok(Transformed::no(expr));
+        }
+        // Drivers send small integers in narrow types, and a simplifier takes long to set up.
+        if let Expr::Cast(cast) = &expr
+            && let Some(number) = cast.expr.as_literal()
+            && (number.data_type().is_integer() && cast.field.data_type().is_integer())
+        {
+            return Ok(Transformed::yes(Expr::Literal(
+                number.cast_to(cast.field.data_type())?,
+                None,
+            )));
         }
         Ok(Transformed::new(simplifier.simplify(expr)?, true, TreeNodeRecursion::Jump))
     };

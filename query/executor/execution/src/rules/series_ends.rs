@@ -78,8 +78,9 @@ fn of_only_input(plan: &LogicalPlan) -> Option<Mark> {
     match plan {
         LogicalPlan::Aggregate(aggregate) => of_aggregate(aggregate),
         LogicalPlan::Filter(filter) => of_ranks(filter),
-        LogicalPlan::Sort(Sort { expr, input, fetch: Some(1) }) => {
+        LogicalPlan::Sort(Sort { expr, input, fetch: Some(fetch) }) => {
             let mut demand = Demand::any_row();
+            demand.needed.ends.count = u32::try_from(*fetch).ok()?;
             demand.order_by(input, expr, |sort| !sort.asc)?;
             (demand.needed.gain, demand.needed.ends.has_ties) = (Gain::IfCold, expr.len() > 1);
             demand.pass_to(input)

@@ -20,6 +20,22 @@ pub(crate) struct NeededEnds {
     /// A constant or a parameter that replaces the count of `ends`.
     pub(crate) count: Option<Expr>,
     pub(crate) gain: Gain,
+    /// The tags for each of whose values the rows are needed.
+    pub(crate) key_tags: Vec<ColumnId>,
+}
+
+impl NeededEnds {
+    /// Returns how many rows are needed, unless they are too many for a seek.
+    pub(super) fn row_count(&self, values: &[ScalarValue]) -> Option<u32> {
+        let count = match &self.count {
+            Some(count) => {
+                let count = bound(count, values).ok()?.as_literal()?.cast_to(&DataType::UInt32);
+                u32::try_from(count.ok()?).ok()?
+            }
+            None => self.ends.count,
+        };
+        (1..=END_ROWS_MAX).contains(&count).then_some(count)
+    }
 }
 
 /// The scans for which a seek is the fastest way.
@@ -79,14 +95,8 @@ impl TableRead {
     }
 
     fn ends_for(&self, scan: &TskvScanExec, values: &[ScalarValue]) -> Option<Ends> {
-        let NeededEnds { ends, count, gain } = self.table.ends.as_ref()?;
-        let count = match count {
-            Some(count) => {
-                let count = bound(count, values).ok()?.as_literal()?.cast_to(&DataType::UInt32);
-                u32::try_from(count.ok()?).ok()?
-            }
-            None => ends.count,
-        };
+        let needed @ NeededEnds { ends, gain, .. } = self.table.ends.as_ref()?;
+        let count = needed.row_count(values)?;
         let has_ties = ends.has_ties && self.table.table.keyless;
         let ends = Ends { count, has_ties, ..*ends };
         let needs_store = scan.is_cold && ends != Ends::LAST_ROW;
@@ -97,6 +107,6 @@ impl TableRead {
             Gain::UnlessKnown => !needs_store && !scan.is_known(),
             Gain::IfCold => !needs_store && scan.is_cold,
         };
-        (gains && (1..=END_ROWS_MAX).contains(&count)).then_some(ends)
+        gains.then_some(ends)
     }
 }

@@ -28,7 +28,12 @@ pub(super) struct Demand {
 
 impl Demand {
     pub(super) fn any_row() -> Self {
-        let needed = NeededEnds { ends: Ends::LAST_ROW, count: None, gain: Gain::Always };
+        let needed = NeededEnds {
+            ends: Ends::LAST_ROW,
+            count: None,
+            gain: Gain::Always,
+            key_tags: Vec::new(),
+        };
         Self { needed, time: None, keys: BTreeSet::new() }
     }
 
@@ -145,6 +150,11 @@ impl Demand {
     fn mark(mut self, scan: &TableScan) -> Option<Mark> {
         let table = TskvTable::of_scan(scan).filter(TskvTable::needs_all_rows)?;
         let keys = self.keys.iter().map(|at| scan.projected_schema.field(*at).name());
+        let columns = keys.clone().filter_map(|name| table.definition().column(name));
+        self.needed.key_tags = columns
+            .filter(|column| column.kind == ColumnKind::Tag)
+            .map(|column| column.id)
+            .collect();
         let mut others = keys.filter(|name| table.kind_of(name) != Some(ColumnKind::Tag));
         if let Some(name) = others.next() {
             // Any field may be asked for its distinct values; only an index suggests that it is a key.
