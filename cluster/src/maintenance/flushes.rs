@@ -1,17 +1,22 @@
-//! Flushes the vnodes that are large, the largest if memory or disk is short, and those that keep
-//! old segments of the log.
+//! Flushes the vnodes that are large or have many deletes, the largest if memory or disk is short,
+//! and those that keep old segments of the log.
 //!
 //! Invariant: this task waits for no compaction and no removal, because all writers wait for it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::VnodeId;
 use replication::Purge;
 use tokio::sync::watch;
 
+use super::compaction::all_read_states;
 use super::upkeep::LOG_TARGET;
 use crate::Cluster;
 use crate::replicas::vnodes::HostedVnode;
+
+/// How long a flush waits for the catalog to allow window states. It writes none otherwise.
+const FORMATS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs a round whenever one is wanted, until the sender of `stop` is dropped.
 pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<()>) {
@@ -65,8 +70,15 @@ async fn flush_large(cluster: &Cluster) {
     due.retain(|(member, hosted)| {
         let vnode = &hosted.replica.vnode;
         is_full(cluster, VnodeId(*member), vnode.bytes_toward_flush())
+            || vnode.has_costly_deletes()
             || (is_short && vnode.memcache_bytes() >= largest.max(1))
     });
+    if !due.is_empty()
+        && all_read_states(&cluster.meta.catalog())
+        && tokio::time::timeout(FORMATS_TIMEOUT, cluster.has_transactions()).await != Ok(true)
+    {
+        tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
+    }
     for (_, hosted) in due {
         flush(cluster, hosted, Purge::Replicated).await;
     }

@@ -22,6 +22,8 @@ const LOG_TARGET: &str = "cluster::known_time";
 
 /// The file of the time noted last.
 const FILE: &str = "clock";
+/// The file is written when it is this far off, which is little beside [`STEP_NS`].
+const REWRITE_AFTER_NS: i64 = HOUR_NS / 4;
 /// A longer step is to be confirmed.
 const STEP_NS: i64 = DAY_NS;
 /// Clocks that are no further apart agree.
@@ -45,6 +47,8 @@ pub(crate) struct KnownTime(Mutex<State>);
 #[derive(Debug)]
 struct State {
     noted: Noted,
+    /// What this process has last written to the file.
+    written: Option<Noted>,
     /// When that was, by a clock that nobody sets.
     at: Instant,
     /// How far the clocks of most nodes are ahead of this one's, where they are far apart.
@@ -68,7 +72,7 @@ impl State {
 
 impl KnownTime {
     fn new(noted: Noted) -> Self {
-        Self(Mutex::new(State { noted, at: Instant::now(), ahead: 0 }))
+        Self(Mutex::new(State { noted, written: None, at: Instant::now(), ahead: 0 }))
     }
 
     /// Reads what was noted; where nothing was, the time at which the log in `folder` was written last.
@@ -189,8 +193,17 @@ impl Cluster {
     }
 
     async fn write_time(&self, noted: Noted) -> Result<()> {
+        let is_recent = |written: Noted| {
+            written.confirmed == noted.confirmed
+                && written.now.abs_diff(noted.now) < REWRITE_AFTER_NS.unsigned_abs()
+        };
+        if self.known_time.0.lock().written.is_some_and(is_recent) {
+            return Ok(());
+        }
         let bytes = serde_json::to_vec(&noted).map_err(crate::Error::internal)?;
-        self.replace_own_file(FILE, bytes).await
+        self.replace_own_file(FILE, bytes).await?;
+        self.known_time.0.lock().written = Some(noted);
+        Ok(())
     }
 }
 

@@ -23,6 +23,8 @@ use crate::database::threads::caught;
 
 /// How often a node checks whether it leads the catalog.
 const LEAD_INTERVAL: Duration = Duration::from_millis(250);
+/// The same for a leader that no other node could replace.
+const LONE_LEAD_INTERVAL: Duration = Duration::from_secs(5);
 /// How often it asks which nodes live.
 const NODES_INTERVAL: Duration = Duration::from_secs(1);
 /// The tasks of a node that is silent for this long move to the others.
@@ -163,9 +165,10 @@ async fn assign(
         }
         drop(before);
         needs_nodes.send_if_modified(|known| std::mem::replace(known, has_moving) != has_moving);
+        let is_lone_leader = leads && catalog.nodes().count() == 1;
         let lead_has_changed = async {
             while runtime.meta().leading_term().is_some() == leads {
-                sleep(LEAD_INTERVAL).await;
+                sleep(if is_lone_leader { LONE_LEAD_INTERVAL } else { LEAD_INTERVAL }).await;
             }
         };
         tokio::select! {
