@@ -2,6 +2,7 @@
 //!
 //! Invariant: a lock goes to another session only after its holder's node has given it up or has seen its lease end.
 //! So a lease is renewed only while a majority confirms the leader, and a new leader first lets all leases run out.
+//! Meanwhile, nodes whose lease still runs reclaim their locks from it, as in the grace period of NFS.
 //! Locks of rows are exempt and granted at once: they only make writers wait, and commits check the rows in any case.
 // FORMAT: docs/formats/rpc.md, v1
 
@@ -38,6 +39,8 @@ pub(super) enum Request {
     /// Answer when the claim is free, or after a round.
     Wait(Claim),
     List(TenantId),
+    /// Open a lease with the locks that an earlier keeper has granted. Nodes up to 0.4.0 refuse it.
+    Reclaim(Renewal, Vec<Claim>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +52,8 @@ pub(super) enum Response {
         is_deadlocked: bool,
     },
     Claims(Vec<(Claim, bool)>),
+    /// The lease is open, with all locks but these.
+    Reclaimed(Vec<Claim>),
     NotLeader,
 }
 
@@ -119,6 +124,7 @@ impl Keeper {
         }
         match request {
             Request::Renew(renewal, claim) => self.renew(renewal, *claim),
+            Request::Reclaim(renewal, claims) => self.reclaim(renewal, claims),
             Request::Wait(claim) => self.wait(*claim).await,
             Request::List(tenant) => Response::Claims(self.state.lock().table.claims(*tenant)),
         }
@@ -138,6 +144,19 @@ impl Keeper {
         let claim =
             claim.filter(|claim| are_old_leases_over || matches!(claim.key, LockKey::Row(_)));
         Response::Renewed(claim.map(|claim| state.table.take(claim)))
+    }
+
+    fn reclaim(&self, renewal: &Renewal, claims: &[Claim]) -> Response {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        let until = (renewal.node != self.node).then(|| now + LEASE_KEPT);
+        // Afterwards another session may have held one of them.
+        let is_in_grace = state.grants_from.is_some_and(|from| now < from);
+        if !is_in_grace || !state.table.renew(renewal, until) {
+            return Response::LeaseLost;
+        }
+        let mut lost = claims.to_vec();
+        lost.retain(|claim| state.table.take(*claim) != LockOutcome::Granted);
+        Response::Reclaimed(lost)
     }
 
     async fn wait(&self, claim: Claim) -> Response {

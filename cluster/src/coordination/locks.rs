@@ -158,8 +158,13 @@ impl AdvisoryLocks {
     /// Renews the lease each round, and sends releases as they come.
     pub(super) async fn renew(self: Arc<Self>) {
         loop {
+            // The lease runs out while a new keeper is looked for.
+            let is_searching = {
+                let state = self.state.lock();
+                state.keeper.is_none() && !state.held.is_empty()
+            };
             tokio::select! {
-                () = sleep(ROUND) => {}
+                () = sleep(if is_searching { RETRY_DELAY } else { ROUND }) => {}
                 () = self.has_released.notified() => {}
             }
             self.send_renewal(None).await;
@@ -185,11 +190,13 @@ impl AdvisoryLocks {
         let (opened, released) = (renewal.opened, renewal.released.clone());
         let end = Instant::now() + LEASE;
         let response = self.ask(&Request::Renew(renewal, claim)).await?;
-        let mut state = self.state.lock();
         let Response::Renewed(outcome) = response else {
-            state.lose_lease();
+            if Box::pin(self.reclaim()).await.is_none() {
+                self.state.lock().lose_lease();
+            }
             return None;
         };
+        let mut state = self.state.lock();
         if end <= Instant::now() {
             // The process stood still: the answer proves nothing now.
             return None;
@@ -202,6 +209,28 @@ impl AdvisoryLocks {
             state.held.insert(claim, Arc::clone(on_lost));
         }
         outcome
+    }
+
+    /// Moves the lease and its locks to a new keeper. Returns `None` if that fails.
+    async fn reclaim(&self) -> Option<()> {
+        let (stamp, old_end, held) = {
+            let mut state = self.state.lock();
+            let (_, end) = state.lease.filter(|_| !state.held.is_empty())?;
+            (state.stamp.advance(), end, state.held.keys().copied().collect())
+        };
+        let renewal = Renewal { node: self.here.node, stamp, opened: stamp, released: Vec::new() };
+        let end = Instant::now() + LEASE;
+        let Response::Reclaimed(lost) = self.ask(&Request::Reclaim(renewal, held)).await? else {
+            return None;
+        };
+        let mut state = self.state.lock();
+        // The two leases must overlap, or a keeper in between may have granted the locks.
+        if old_end <= Instant::now() {
+            return None;
+        }
+        state.lease = Some((stamp, end));
+        lost.iter().filter_map(|claim| state.held.remove(claim)).for_each(|on_lost| on_lost());
+        Some(())
     }
 
     /// Returns `None` if there is nothing to take, keep or release.
