@@ -6,6 +6,7 @@
 //! | `read`         | the scans that a query needs, here and on other nodes        |
 //! | `transaction`  | uncommitted changes, change locks, one- and two-phase commit |
 //! | `replicas`     | Raft groups over vnodes: leaders, members, balance, repair   |
+//! | `health`       | the disks and links of all nodes; leads leave a sick node    |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
 //! | `jobs`         | changes of tables that commit rows ahead, and their undo     |
@@ -21,6 +22,7 @@ pub mod census;
 mod change_log;
 mod coordination;
 mod error;
+mod health;
 mod jobs;
 mod maintenance;
 mod read;
@@ -63,6 +65,7 @@ pub use coordination::lock_table::{
 pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
 pub use error::{Error, Result, SentFailure};
+pub use health::{Ailment, Health};
 pub use jobs::RunningJob;
 use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
@@ -84,10 +87,13 @@ pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
 pub use replicas::copies::CopyLimits;
 pub use replicas::eviction::{OpenLimits, VnodeBudget};
+pub use replicas::growth::{grow_sets, short_sets};
 use replicas::lost_entries;
 pub use replicas::lost_entries::note_cut_catalog;
 pub use replicas::members::{ReplicaChecksum, lacks_majority};
+pub use replicas::recovery::{CommitFate, InterruptedCommit, RecoveredSet, RecoveryPlan};
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
+pub use replicas::restored::catch_up_restored;
 use replicas::vnodes::Vnodes;
 pub use rowstore::{
     Condition, Digest, Direction, KeyChange, KeyRange, Page, RowChanges, Segment, fence_key,
@@ -204,6 +210,8 @@ pub struct Cluster {
     pub(crate) records: RecordGauges,
     /// The scans and writes of each table.
     pub activity: census::TableActivity,
+    /// The health of all nodes.
+    pub health: Arc<Health>,
     /// Vnodes that others rebuild, as they lost entries of their log.
     pub(crate) lost_entries: BTreeSet<VnodeId>,
 }
@@ -248,7 +256,7 @@ impl ClusterNode {
     ) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             config.wal.segment_bytes =
-                disk_space::segment_bytes(&config.data_dir, config.wal.segment_bytes);
+                disk_space::segment_bytes(&*disk, &config.data_dir, config.wal.segment_bytes);
             let (files, now) = ((Arc::clone(&disk), config.clone()), clock.now_ns());
             let opened = tokio::task::spawn_blocking(move || open_files(files, now)).await;
             let (known_time, wal, hand_off, staged) = opened.map_err(Error::internal)??;
@@ -268,7 +276,8 @@ impl ClusterNode {
                 Arc::clone(&disk),
                 config.reserve_bytes_max,
             );
-            let (coordination, coordinating) =
+            let health = Arc::new(Health::new(config.node));
+            let (coordination, mut coordinating) =
                 Coordination::start(config.node, session, &meta, network.as_ref());
             let cluster = Arc::new_cyclic(|this| Cluster {
                 this: Weak::clone(this),
@@ -278,7 +287,8 @@ impl ClusterNode {
                 spill_files: AtomicU64::new(0),
                 coordinator: transaction::commit::Coordinator::default(),
                 gate: transaction::commit_gate::CommitGate::default(),
-                vnodes: Vnodes::new(session, groups, &config),
+                vnodes: Vnodes::new(session, groups, &config, Arc::clone(&health)),
+                health,
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: PinnedResources::new(session),
                 known_series: KnownSeries::default(),
@@ -306,9 +316,7 @@ impl ClusterNode {
             });
             cluster.remove_strangers().await?;
             if let (Some(network), Some(way)) = (network, way) {
-                let members = VnodeMembers(Arc::downgrade(&cluster));
-                network.services.offer(VNODES, Arc::new(RaftService::new(members, way)));
-                network.services.offer(ROWS, Arc::new(RowsService(Arc::downgrade(&cluster))));
+                join_network(&cluster, &network, way, &mut coordinating);
             }
             let (stop, stopped) = oneshot::channel();
             let upkeep = tokio::spawn(maintenance::upkeep::run(Arc::clone(&cluster), stopped));
@@ -335,6 +343,22 @@ impl ClusterNode {
             self.cluster.wal.close().await;
         })
     }
+}
+
+/// Offers the node's services to the others, and starts to probe them.
+fn join_network(
+    cluster: &Arc<Cluster>,
+    network: &NodeNetwork,
+    way: Network,
+    tasks: &mut JoinSet<()>,
+) {
+    if network.is_restored {
+        cluster.vnodes.restored.add_all(&cluster.catalog(), cluster.node());
+    }
+    let members = VnodeMembers(Arc::downgrade(cluster));
+    network.services.offer(VNODES, Arc::new(RaftService::new(members, way)));
+    network.services.offer(ROWS, Arc::new(RowsService(Arc::downgrade(cluster))));
+    health::monitor::start(cluster, network, tasks);
 }
 
 fn group_config(way: Option<Network>, network: Option<&NodeNetwork>) -> GroupConfig {

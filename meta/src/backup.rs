@@ -17,7 +17,7 @@ const VERSION: u32 = 1;
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// Ids of each kind, and columns of each table, that a restored catalog leaves out.
-const IDS_SKIPPED: u32 = 1 << 20;
+pub(crate) const IDS_SKIPPED: u32 = 1 << 20;
 const COLUMNS_SKIPPED: u32 = 1 << 12;
 
 /// The first line.
@@ -30,7 +30,7 @@ struct Header {
     rows: usize,
 }
 
-fn damaged(error: impl std::fmt::Display) -> Error {
+pub(crate) fn damaged(error: impl std::fmt::Display) -> Error {
     Error::Corrupt(error.to_string())
 }
 
@@ -61,17 +61,26 @@ pub fn dump(folder: &Path, out: &mut impl Write) -> Result<u64> {
 
 /// Returns a row whose counters are beyond all that may have been handed out after the dump: a session, table
 /// or vnode of then must not be taken for one that is yet to come.
-fn beyond(row: &Bytes) -> io::Result<Bytes> {
-    let entity = match decode_row(row)? {
+pub(crate) fn beyond(entity: Entity) -> Entity {
+    match entity {
         Entity::Counters(counters) => Entity::Counters(counters.raised(IDS_SKIPPED)),
         Entity::Journal(row) => Entity::Journal(row.restored()),
         Entity::Table(mut table) => {
             table.next_column = table.next_column.saturating_add(COLUMNS_SKIPPED);
             Entity::Table(table)
         }
-        _ => return Ok(row.clone()),
-    };
-    Ok(encode_row(&entity)?.into())
+        other => other,
+    }
+}
+
+/// Replaces the catalog in a folder by these rows, with `node` as its only member.
+pub(crate) fn begin_alone(folder: &Path, node: NodeId, rows: &[Entity]) -> Result<()> {
+    let rows = rows.iter().map(|row| encode_row(row).map(Bytes::from));
+    let rows = rows.collect::<io::Result<Vec<_>>>().map_err(damaged)?;
+    let begun = replication::begun_alone(node.0, node);
+    let image = encode_image(Some(&begun.state), &rows);
+    let rows = keyed(rows).map_err(damaged)?;
+    MetaStore::open(folder)?.begin_with(&rows, &image, &begun).map_err(damaged)
 }
 
 /// Makes a catalog of a dump in a folder that is not there yet: a node is its only member, which others join.
@@ -105,12 +114,7 @@ pub fn restore(folder: &Path, node: NodeId, dump: &mut impl BufRead) -> Result<u
     if catalog.node(node).is_none() {
         return Err(Error::not_found("node", &node.to_string()));
     }
-    let rows = rows.iter().map(beyond).collect::<io::Result<Vec<_>>>();
-    let rows = rows.map_err(damaged)?;
-    let begun = replication::begun_alone(node.0, node);
-    let image = encode_image(Some(&begun.state), &rows);
-    let rows = keyed(rows).map_err(damaged)?;
-    let store = MetaStore::open(folder)?;
-    store.begin_with(&rows, &image, &begun).map_err(damaged)?;
+    let rows = rows.iter().map(|row| decode_row(row).map(beyond));
+    begin_alone(folder, node, &rows.collect::<io::Result<Vec<_>>>().map_err(damaged)?)?;
     Ok(header.version)
 }

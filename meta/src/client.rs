@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use model::{NodeId, TenantId};
-use replication::GroupStatus;
 use replication::transport::{CallError, Transport};
+use replication::{Group, GroupStatus};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -232,16 +232,9 @@ impl MetaClient {
         self.here.as_ref()?.group.leading_term()
     }
 
-    /// Hands the lead of the catalog from this node to another voter.
-    ///
-    /// # Errors
-    /// `Unavailable` if this node does not lead, or the other one does not take over in time.
-    pub fn hand_over_lead(&self, to: NodeId) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            let no_member = || Error::Unavailable("this node keeps no catalog".to_owned());
-            let handed = self.here.as_ref().ok_or_else(no_member)?.group.hand_over(to.0).await;
-            handed.map_err(|error| Error::Unavailable(error.to_string()))
-        })
+    /// Returns the member of this process in the catalog's group, if it has one.
+    pub fn group(&self) -> Option<&Group> {
+        self.here.as_ref().map(|here| &*here.group)
     }
 
     /// Returns once another node than `than` is known to lead.

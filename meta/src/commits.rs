@@ -60,6 +60,24 @@ impl Commits {
         }
     }
 
+    /// Returns whether a transaction has a commit record; `None` if it is undecided.
+    pub(crate) fn is_committed(&self, id: TransactionId) -> Option<bool> {
+        match self.0.get(&id.session)?.record(id.number) {
+            Record::Undecided => None,
+            record => Some(record != Record::Aborted),
+        }
+    }
+
+    /// Records a commit that only a replica set remembers.
+    pub(crate) fn force_commit(&mut self, id: TransactionId) {
+        let empty = SessionCommits { session: id.session, ..SessionCommits::default() };
+        self.0.entry(id.session).or_insert(empty).records.insert(id.number, Record::Committed);
+    }
+
+    pub(crate) fn into_rows(self) -> impl Iterator<Item = Entity> {
+        self.0.into_values().map(Entity::Commits)
+    }
+
     /// Returns what any command does to the records and the catalog.
     pub(crate) fn apply(
         &self,

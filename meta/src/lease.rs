@@ -134,7 +134,10 @@ impl MetaClient {
         let mut waited = Duration::ZERO;
         loop {
             let sent = Instant::now();
-            if let Ok(Some(duration)) = timeout(REQUEST_TIMEOUT, self.ask_for_lease(node)).await {
+            let slack = self.transport.as_ref().map_or(Duration::ZERO, |way| way.vitals().slack());
+            if let Ok(Some(duration)) =
+                timeout(REQUEST_TIMEOUT + slack, self.ask_for_lease(node)).await
+            {
                 let state = State { valid_until: Some(sent + duration), is_failing: false };
                 if self.lease.state.send_replace(state).is_failing {
                     tracing::info!("the catalog of this node is confirmed again");

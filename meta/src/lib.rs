@@ -13,6 +13,7 @@
 //! | `verify`  | checks and reads the catalog of a stopped node                          |
 //! | `machine` | the state machine over the store                                        |
 //! | `backup`  | the catalog of a stopped node as text, and back                         |
+//! | `recovery` | the catalog of the only node that is left                              |
 //! | `excerpt` | the rows that a backup holds                                            |
 //! | `client`  | what the rest of the program talks to                                   |
 //! | `lease`   | the lease that keeps a cached catalog current                           |
@@ -46,6 +47,7 @@ mod node;
 mod placement;
 mod rates;
 mod receipts;
+mod recovery;
 mod rocks_log;
 mod service;
 mod stewardship;
@@ -109,6 +111,7 @@ pub use limits::{ObjectLimits, Rate, RateGroup, Rates};
 pub use machine::MetaMachine;
 pub use node::{MetaNode, fetch_catalog, register};
 pub use placement::NodeLoad;
+pub use recovery::SurvivingCatalog;
 pub use rocks_log::cut;
 pub use service::NodeReport;
 pub use stewardship::LeaderSettings;

@@ -2,6 +2,7 @@
 
 mod entry;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -136,6 +137,33 @@ fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, SideState)> {
         }
     }
     Ok((catalog, side))
+}
+
+/// Applies the commands of log entries to rows, in memory. Returns the catalog and all its rows.
+pub(crate) fn replay(
+    rows: Vec<Bytes>,
+    entries: &[Bytes],
+) -> io::Result<(Arc<Catalog>, Vec<Entity>)> {
+    let (catalog, mut side) = state_of(&rows)?;
+    let mut catalog = Arc::new(catalog);
+    let mut rows: BTreeMap<_, _> = keyed(rows)?.into_iter().collect();
+    for logged in entries {
+        let mut entry = Entry::new(catalog, &mut side);
+        for command in replication::commands_of(logged).map_err(damaged)? {
+            let (ticket, command) = command::decode(&command).map_err(damaged)?;
+            // A refusal is an outcome like any other, and no client waits for it.
+            drop(entry.apply_once(ticket, command));
+        }
+        let beside = entry.finish();
+        for change in entry.changes.iter().chain(&beside) {
+            match row_of(change)? {
+                (key, Some(row)) => rows.insert(key, row.into()),
+                (key, None) => rows.remove(&key),
+            };
+        }
+        catalog = entry.catalog;
+    }
+    Ok((catalog, rows.values().map(|row| decode_row(row)).collect::<io::Result<_>>()?))
 }
 
 /// Returns a catalog with some rows changed.

@@ -10,7 +10,9 @@ use futures::StreamExt;
 use futures::future::{BoxFuture, FutureExt};
 use model::NodeId;
 use replication::transport::{CallError, NodeNetwork, Transport};
-use replication::{Group, GroupConfig, HoldsGroup, Members, Network, Origin, Purge, RaftService};
+use replication::{
+    Group, GroupConfig, HoldsGroup, Members, Network, Origin, Purge, RaftService, Witnesses,
+};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -81,7 +83,7 @@ impl MetaNode {
         settings: LeaderSettings,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            let NodeNetwork { transport, services } = network;
+            let NodeNetwork { transport, services, is_restored, .. } = network;
             let way = Network::new(Arc::clone(transport), META_RAFT, node);
             let origin = if founds {
                 Origin::Founded(BTreeMap::from([(node.0, node)]))
@@ -89,7 +91,8 @@ impl MetaNode {
                 Origin::Added
             };
             // Before the group opens: a member that is known may speak to others at once.
-            let config = GroupConfig::distant(way.clone(), transport.round_trip());
+            let config = GroupConfig::distant(way.clone(), transport.round_trip())
+                .restored(is_restored.then_some(Witnesses::Stored));
             let store = open_store(folder).await?;
             let machine = Arc::new(MetaMachine::open(store.clone())?);
             let mut tasks =

@@ -8,14 +8,18 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
+use replication::transport::block_if;
 use replication::{BegunAlone, Completion, LogStore};
 use rocksdb::properties::{BLOCK_CACHE_USAGE, CUR_SIZE_ALL_MEM_TABLES, ESTIMATE_TABLE_READERS_MEM};
 use rocksdb::{
     ColumnFamily, ColumnFamilyDescriptor, DB, Direction, FlushOptions, InfoLogger, IteratorMode,
     LogLevel, Options, WriteBatch, WriteOptions,
 };
+use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::journal::JournalKey;
@@ -37,11 +41,14 @@ const FORMAT: &[u8] = b"format";
 const SNAPSHOT: &[u8] = b"snapshot";
 /// The version of what is stored.
 const VERSION: &[u8] = b"1";
+/// After an fsync of this length, writes no longer wait on the threads that send heartbeats.
+const SLOW_SYNC: Duration = Duration::from_millis(50);
 
 /// The open database of a meta member.
 #[derive(Clone, Debug)]
 pub struct MetaStore {
     db: Arc<DB>,
+    was_sync_slow: Arc<AtomicBool>,
 }
 
 fn io(error: rocksdb::Error) -> io::Error {
@@ -74,7 +81,7 @@ impl MetaStore {
         if let Err(error) = fs::set_permissions(folder, Permissions::from_mode(0o700)) {
             tracing::warn!(%error, folder = %folder.display(), "others may read the catalog's files");
         }
-        let store = Self { db: Arc::new(db) };
+        let store = Self { db: Arc::new(db), was_sync_slow: Arc::default() };
         let damaged = |error: io::Error| Error::Corrupt(error.to_string());
         match store.get(STATE, FORMAT).map_err(damaged)? {
             None => store.put_synced(STATE, FORMAT, VERSION).map_err(damaged)?,
@@ -102,7 +109,7 @@ impl MetaStore {
             [LOG, STATE, ROWS].map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
         let opened = DB::open_cf_descriptors_read_only(&options, folder, families, false);
         let failed = |error| Error::Unavailable(format!("open {}: {error}", folder.display()));
-        Ok(Self { db: Arc::new(opened.map_err(failed)?) })
+        Ok(Self { db: Arc::new(opened.map_err(failed)?), was_sync_slow: Arc::default() })
     }
 
     /// Reads all blocks, whose checksums are compared. Returns the first failure of each family.
@@ -154,7 +161,13 @@ impl MetaStore {
     fn write(&self, batch: WriteBatch, sync: bool) -> io::Result<()> {
         let mut options = WriteOptions::default();
         options.set_sync(sync);
-        self.db.write_opt(batch, &options).map_err(io)
+        // Even a write without fsync queues behind one that has it.
+        let (may_block, begun) = (self.was_sync_slow.load(Ordering::Relaxed), Instant::now());
+        let written = block_if(may_block, || self.db.write_opt(batch, &options));
+        if sync {
+            self.was_sync_slow.store(begun.elapsed() >= SLOW_SYNC, Ordering::Relaxed);
+        }
+        written.map_err(io)
     }
 
     /// Returns all rows of the catalog.
@@ -201,6 +214,15 @@ impl MetaStore {
         rows: &[(Vec<u8>, Bytes)],
         (raft_state, snapshot): (&[u8], &[u8]),
     ) -> io::Result<()> {
+        self.write(self.replacement(rows, raft_state, snapshot), true)
+    }
+
+    fn replacement(
+        &self,
+        rows: &[(Vec<u8>, Bytes)],
+        raft_state: &[u8],
+        snapshot: &[u8],
+    ) -> WriteBatch {
         let mut batch = WriteBatch::default();
         batch.delete_range_cf(self.family(ROWS), &[0_u8][..], &[0xff_u8][..]);
         for (key, row) in rows {
@@ -208,20 +230,24 @@ impl MetaStore {
         }
         batch.put_cf(self.family(STATE), APPLIED, raft_state);
         batch.put_cf(self.family(STATE), SNAPSHOT, snapshot);
-        self.write(batch, true)
+        batch
     }
 
     /// Begins as the only member of a group that has rows already, durably; `snapshot` is their image.
+    /// An earlier log goes in the same step.
     pub(crate) fn begin_with(
         &self,
         rows: &[(Vec<u8>, Bytes)],
         snapshot: &[u8],
         begun: &BegunAlone,
     ) -> io::Result<()> {
-        self.put_synced(STATE, VOTE, &begun.vote)?;
+        let mut batch = self.replacement(rows, &begun.state, snapshot);
+        batch.delete_range_cf(self.family(LOG), &index_key(0)[..], &[0xff; 9][..]);
+        batch.delete_cf(self.family(STATE), COMMITTED);
+        batch.put_cf(self.family(STATE), VOTE, &begun.vote);
         let purged = [&index_key(begun.last_index)[..], &begun.last[..]].concat();
-        self.put_synced(STATE, PURGED, &purged)?;
-        self.replace(rows, (&begun.state, snapshot))
+        batch.put_cf(self.family(STATE), PURGED, purged);
+        self.write(batch, true)
     }
 
     /// Keeps an image as the current snapshot, durably, and with it all that was applied.

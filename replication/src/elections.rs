@@ -3,21 +3,28 @@
 //! openraft 0.9 does not ask: a member that was paused or cut off would come back with a higher term, and unseat a
 //! leader whom all others hear. Its own timer is off; only a member that the leader tells to stand asks nobody.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, Raft};
 use parking_lot::Mutex;
 use rand08::Rng;
 use tokio::time::Instant;
 
+use crate::error::{Error, Result};
 use crate::group::{LEASE_MS, Metrics};
-use crate::network::{Network, node_of};
+use crate::messages::{Message, Reply};
+use crate::network::Network;
+use crate::restoration::Restoration;
 use crate::runtime::Runtime;
 use crate::transport::RoundTrip;
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, Vote};
+use crate::vitals::Vitals;
+use crate::votes::{is_majority, other_voters, position, position_request};
 
 /// After so many milliseconds without a leader a member asks the others; chosen anew each time, so that members differ.
 const SILENCE_MS: std::ops::Range<u64> = 350..LEASE_MS;
@@ -25,12 +32,27 @@ const SILENCE_MS: std::ops::Range<u64> = 350..LEASE_MS;
 const AGAIN_MS: std::ops::Range<u64> = 100..250;
 /// A candidate that met a longer log stands again after so many, when that member has had its turn.
 const BEHIND_MS: std::ops::Range<u64> = 3 * LEASE_MS..4 * LEASE_MS;
+/// A member on a node that is unfit to lead stands this much later, so only if no other can win.
+const UNFIT_DELAY: Duration = Duration::from_secs(3);
+/// How often a member that waits beyond its silence looks at the measurements again.
+const DELAY_POLL: Duration = Duration::from_millis(100);
+/// How long a near and fast voter may take to answer a canvass.
+const CANVASS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a member knows of the leader's signs of life.
 #[derive(Debug)]
 pub(crate) struct Elections {
     state: Mutex<State>,
     pub(crate) round_trip: RoundTrip,
+    vitals: Arc<Vitals>,
+    pub(crate) restoration: Restoration,
+}
+
+/// The votes that a member has collected before it stands.
+#[derive(Debug)]
+struct Canvass {
+    request: VoteRequest<u64>,
+    grants: BTreeMap<u64, VoteResponse<u64>>,
 }
 
 #[derive(Debug)]
@@ -43,6 +65,9 @@ struct State {
     is_still: bool,
     /// How many images it takes now: the leader is silent until they are there.
     images: usize,
+    /// The vote that it is asking for.
+    canvassing: Option<Vote>,
+    canvass: Option<Canvass>,
 }
 
 fn after(ms: std::ops::Range<u64>, round_trip: RoundTrip) -> Instant {
@@ -51,10 +76,48 @@ fn after(ms: std::ops::Range<u64>, round_trip: RoundTrip) -> Instant {
 }
 
 impl Elections {
-    pub(crate) fn new(round_trip: RoundTrip) -> Self {
+    pub(crate) fn new(round_trip: RoundTrip, vitals: Arc<Vitals>) -> Self {
         let due = after(SILENCE_MS, round_trip);
-        let state = Mutex::new(State { heard: None, due, is_still: false, images: 0 });
-        Self { state, round_trip }
+        let state = Mutex::new(State {
+            heard: None,
+            due,
+            is_still: false,
+            images: 0,
+            canvassing: None,
+            canvass: None,
+        });
+        Self { state, round_trip, vitals, restoration: Restoration::default() }
+    }
+
+    pub(crate) fn slack(&self) -> Duration {
+        self.vitals.slack()
+    }
+
+    /// Lengthens a timeout for the distance in the settings, and for what is measured beyond it.
+    pub(crate) fn stretch(&self, timeout: Duration) -> Duration {
+        self.round_trip.stretch(timeout) + self.slack()
+    }
+
+    /// Refuses a message that openraft must not see, because it does not know why to refuse it.
+    pub(crate) fn admit(&self, message: &Message) -> Result<()> {
+        // Like a candidate. Two members that canvass at once would otherwise both give way.
+        if let Message::Vote(request) = message
+            && *request != position_request()
+            && self.state.lock().canvassing.is_some_and(|own| request.vote < own)
+        {
+            return Err(Error::NotReady("the member asks for votes itself".to_owned()));
+        }
+        self.restoration.admit(message)
+    }
+
+    /// Returns the answer of a voter that has granted this very request in a canvass.
+    pub(crate) fn take_grant(
+        &self,
+        voter: u64,
+        request: &VoteRequest<u64>,
+    ) -> Option<VoteResponse<u64>> {
+        let mut state = self.state.lock();
+        state.canvass.as_mut().filter(|canvass| canvass.request == *request)?.grants.remove(&voter)
     }
 
     /// Notes a sign of life of a leader.
@@ -89,7 +152,11 @@ impl Elections {
 
     /// Returns whether the member knows of a leader that is alive.
     pub(crate) fn hears_leader(&self, metrics: &Metrics) -> bool {
-        let lease_ms = self.round_trip.stretch_ms(LEASE_MS);
+        // An election would be in vain.
+        if self.restoration.is_asking() {
+            return true;
+        }
+        let lease_ms = self.stretch(Duration::from_millis(LEASE_MS)).as_millis() as u64;
         if metrics.state.is_leader() {
             return metrics.millis_since_quorum_ack.is_some_and(|ms| ms < lease_ms);
         }
@@ -103,6 +170,8 @@ impl Elections {
 
     /// Stands for election whenever a leader is missed.
     pub(crate) async fn watch(&self, raft: Raft<TypeConfig>, member: u64, network: Network) {
+        // A slow election takes long, so the members must differ by more too.
+        let mut spread = None;
         loop {
             let (due, is_held) = {
                 let state = self.state.lock();
@@ -121,13 +190,29 @@ impl Elections {
                 self.wait_on(SILENCE_MS);
                 continue;
             }
+            let slack = self.slack();
+            let factor = *spread.get_or_insert_with(|| Runtime::thread_rng().gen_range(1.0..1.5));
+            let handicap =
+                if self.vitals.is_unfit_to_lead() { UNFIT_DELAY } else { Duration::ZERO };
+            let delay = (slack.mul_f64(factor) + handicap).saturating_sub(due.elapsed());
+            if !delay.is_zero() {
+                tokio::time::sleep(delay.min(DELAY_POLL)).await;
+                continue;
+            }
+            spread = None;
             let may_stand = nobody_hears(&metrics, member, &network).await;
             // A leader or a candidate has spoken while the others were asked.
             if self.state.lock().due != due {
                 continue;
             }
             if may_stand {
+                // The last election may have failed because its votes came too late.
+                let is_slow = !slack.is_zero() || metrics.state.is_candidate();
+                let is_outrun = is_slow && !self.canvass(&raft, &metrics, &network).await;
                 self.wait_on(SILENCE_MS);
+                if is_outrun {
+                    continue;
+                }
                 if let Err(error) = raft.trigger().elect().await {
                     tracing::debug!(%error, "a member stands for no election any more");
                     return;
@@ -137,25 +222,48 @@ impl Elections {
             }
         }
     }
+
+    /// Collects the votes that openraft will ask for, because it gives them only a fixed time. To
+    /// the voters this is the election itself. Returns false if another member was quicker.
+    async fn canvass(&self, raft: &Raft<TypeConfig>, metrics: &Metrics, network: &Network) -> bool {
+        // The metrics lag while openraft waits for its log: the last election may have succeeded.
+        let current = position(raft).await.ok().filter(|now| now.vote == metrics.vote);
+        let Some(before) = current else { return false };
+        let vote = Vote::new(before.vote.leader_id.term + 1, metrics.id);
+        let request = VoteRequest { vote, last_log_id: before.last_log_id };
+        let (message, patience) = (&Message::Vote(request.clone()), self.stretch(CANVASS_TIMEOUT));
+        let mut answers = FuturesUnordered::new();
+        for target in other_voters(&metrics.membership_config, metrics.id) {
+            answers.push(async move { (target.1, network.ask(target, message, patience).await) });
+        }
+        self.state.lock().canvassing = Some(vote);
+        let (mut grants, mut voters) = (BTreeMap::new(), BTreeSet::from([metrics.id]));
+        while !is_majority(&metrics.membership_config, &voters) {
+            match answers.next().await {
+                Some((voter, Ok(Reply::Vote(answer)))) if answer.vote_granted => {
+                    voters.insert(voter);
+                    grants.insert(voter, answer);
+                }
+                Some((_, Err(_))) => {}
+                // After a refusal it stands all the same, so that openraft learns the reason.
+                Some((_, Ok(_))) | None => break,
+            }
+        }
+        let is_unchanged = position(raft).await.is_ok_and(|now| now.vote == before.vote);
+        let mut state = self.state.lock();
+        (state.canvassing, state.canvass) = (None, Some(Canvass { request, grants }));
+        is_unchanged
+    }
 }
 
 /// Asks the other voters; returns once a majority, this member with it, hears of no leader, or cannot.
 async fn nobody_hears(metrics: &Metrics, member: u64, network: &Network) -> bool {
-    let membership = metrics.membership_config.membership();
     let mut silent = BTreeSet::from([member]);
-    let agrees = |silent: &BTreeSet<u64>| {
-        // Each half of a change of members counts by itself.
-        membership
-            .get_joint_config()
-            .iter()
-            .all(|half| half.iter().filter(|voter| silent.contains(voter)).count() * 2 > half.len())
-    };
-    let others = membership.voter_ids().filter(|voter| *voter != member);
-    let mut asked: FuturesUnordered<_> = others
-        .filter_map(|voter| Some((node_of(membership.get_node(&voter)?)?, voter)))
+    let mut asked: FuturesUnordered<_> = other_voters(&metrics.membership_config, member)
+        .into_iter()
         .map(|target| async move { (target.1, network.hears_leader(target).await) })
         .collect();
-    while !agrees(&silent) {
+    while !is_majority(&metrics.membership_config, &silent) {
         match asked.next().await {
             Some((voter, Some(false))) => drop(silent.insert(voter)),
             Some(_) => {}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use model::NodeId;
-use openraft::error::{CheckIsLeaderError, ClientWriteError, InitializeError, RaftError};
+use openraft::error::{ClientWriteError, InitializeError, RaftError};
 use openraft::{BasicNode, Config, LogIdOptionExt, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, mpsc, oneshot};
@@ -23,9 +23,11 @@ use crate::log::{Durable, LogStore, RaftLog, told};
 use crate::machine::{Files, Machine, RaftMachine};
 use crate::network::{Links, Network, node_entry, node_of};
 use crate::pipeline::{ENTRIES_PER_ROUND_TRIP, LogTail};
+use crate::restoration::{Witnesses, forget_leader};
 use crate::transfer::{LARGE_BYTES, announce};
 use crate::transport::RoundTrip;
 use crate::types::{Commands, TypeConfig};
+use crate::votes::{other_voters, position};
 
 /// Proposals that may wait for the next entry.
 const PROPOSALS_MAX: usize = 1_024;
@@ -41,7 +43,7 @@ const ENTRY_BYTES_SENT: usize = 1 << 20;
 /// How long a group may take to open, to flush and to close.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leader may take to begin its term.
-const TERM_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TERM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a member that hears of a leader refuses its vote to others: openraft takes the longest timeout of
 /// an election for it, milliseconds.
 pub(crate) const LEASE_MS: u64 = 550;
@@ -58,6 +60,8 @@ pub struct GroupConfig {
     raft: Arc<Config>,
     network: Option<Network>,
     round_trip: RoundTrip,
+    /// Set for a member that starts from a copy of its files.
+    witnesses: Option<Witnesses>,
 }
 
 fn raft_config() -> Config {
@@ -82,7 +86,7 @@ impl GroupConfig {
             enable_tick: false,
             ..raft_config()
         };
-        Self { raft: Arc::new(raft), network: None, round_trip: RoundTrip::NEAR }
+        Self { raft: Arc::new(raft), network: None, round_trip: RoundTrip::NEAR, witnesses: None }
     }
 
     /// Settings of groups whose members may be on several nodes.
@@ -102,7 +106,29 @@ impl GroupConfig {
             enable_elect: false,
             ..raft_config()
         };
-        Self { raft: Arc::new(raft), network: Some(network), round_trip }
+        Self { raft: Arc::new(raft), network: Some(network), round_trip, witnesses: None }
+    }
+
+    /// Returns these settings for a member that starts from a copy of its files, if it has witnesses.
+    pub fn restored(self, witnesses: Option<Witnesses>) -> Self {
+        Self { witnesses, ..self }
+    }
+
+    /// Returns the voters that a member asks before it takes part.
+    async fn witnesses_of(
+        &self,
+        raft: &Raft<TypeConfig>,
+        member: u64,
+    ) -> Result<Vec<(NodeId, u64)>> {
+        match &self.witnesses {
+            None => Ok(Vec::new()),
+            Some(Witnesses::Listed(listed)) => Ok(listed.clone()),
+            Some(Witnesses::Stored) => {
+                // The metrics are filled once the member has answered anything.
+                position(raft).await?;
+                Ok(other_voters(&raft.metrics().borrow().membership_config, member))
+            }
+        }
     }
 }
 
@@ -144,7 +170,7 @@ pub struct Group {
     proposals: mpsc::Sender<Proposal>,
     closing: Mutex<Option<Closing>>,
     /// The term and the last index of a lead that the member took up again when it was opened.
-    resumed: Option<(u64, u64)>,
+    pub(crate) resumed: Option<(u64, u64)>,
     /// The index that the snapshot before the last covered: what followers lack is kept from there on.
     covered_before: Mutex<Option<u64>>,
     pub(crate) elections: Arc<Elections>,
@@ -190,23 +216,23 @@ impl Group {
         let (in_use, machine_in_use) = mpsc::channel(1);
         let files: Weak<dyn Files> = Arc::<M>::downgrade(&machine);
         let machine = RaftMachine::new(machine, in_use);
-        let durable = Durable::default();
-        let covered = Some(machine.covered());
-        let log = RaftLog {
-            tail: LogTail::new(log.clone()),
-            store: log,
-            covered,
-            durable: durable.clone(),
-            large_read: Weak::new(),
-            large_until: Arc::default(),
-        };
-        let elections = Arc::new(Elections::new(config.round_trip));
+        if config.witnesses.is_some() {
+            forget_leader(&log).await.map_err(|error| Error::Stopped(error.to_string()))?;
+        }
+        let vitals = config.network.as_ref().map(|network| Arc::clone(&network.vitals));
+        let elections =
+            Arc::new(Elections::new(config.round_trip, vitals.clone().unwrap_or_default()));
+        let log = RaftLog { covered: Some(machine.covered()), vitals, ..RaftLog::new(log) };
+        let durable = log.durable.clone();
         let (network, tail) = (config.network.clone(), Arc::downgrade(&log.tail));
         let links =
             Links { network, member, elections: Arc::clone(&elections), tail: Weak::clone(&tail) };
         let raft = Raft::new(member, Arc::clone(&config.raft), links, log, machine).await;
         let raft = raft.map_err(|error| Error::Stopped(error.to_string()))?;
-        if let Err(error) = begin(&raft, member, origin).await {
+        let witnesses = config.witnesses_of(&raft, member).await?;
+        if !witnesses.is_empty() {
+            elections.restoration.begin();
+        } else if let Err(error) = begin(&raft, member, origin).await {
             if let Err(join) = raft.shutdown().await {
                 tracing::debug!(%join, "raft did not stop cleanly");
             }
@@ -229,7 +255,11 @@ impl Group {
         let proposer = tokio::spawn(propose_all(stages, queue, stopped));
         let candidate = config.network.clone().map(|network| {
             let (elections, raft) = (Arc::clone(&elections), raft.clone());
-            tokio::spawn(async move { elections.watch(raft, member, network).await })
+            tokio::spawn(async move {
+                if elections.restoration.run(&raft, &network, &witnesses).await.is_ok() {
+                    elections.watch(raft, member, network).await;
+                }
+            })
         });
         let closing = Mutex::new(Some(Closing { stop, proposer, candidate, machine_in_use }));
         Ok(Self {
@@ -260,7 +290,7 @@ impl Group {
                 metrics.membership_config.membership().get_joint_config().is_empty()
             };
             let Origin::Founded(members) = origin else { return Ok(()) };
-            if !blank {
+            if !blank || self.is_restoring() {
                 return Ok(());
             }
             match self.raft.initialize(entries(members)).await {
@@ -299,63 +329,9 @@ impl Group {
         })
     }
 
-    /// Returns once what this member then holds is all that was acknowledged before the call.
-    ///
-    /// # Errors
-    /// `NotLeader`, also where a quorum cannot be asked.
-    pub fn read_barrier(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move {
-            let resumed = {
-                let metrics = self.raft.metrics();
-                let metrics = metrics.borrow();
-                let mut voters = metrics.membership_config.voter_ids();
-                // What a member alone has acknowledged, it has applied.
-                if metrics.state.is_leader() && voters.all(|voter| voter == self.member) {
-                    return Ok(());
-                }
-                self.resumed.filter(|(term, _)| *term == metrics.current_term)
-            };
-            let barrier = async {
-                let _leads = self.lead.read().await;
-                self.raft.ensure_linearizable().await
-            };
-            match tokio::time::timeout(TERM_TIMEOUT, barrier).await {
-                Ok(Ok(_)) => match resumed {
-                    Some(resumed) => self.wait_for_resumed(resumed).await,
-                    None => Ok(()),
-                },
-                Ok(Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(forward)))) => {
-                    Err(self.not_leader(forward.leader_id))
-                }
-                Ok(Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_)))) | Err(_) => {
-                    Err(Error::NotLeader { leader: None })
-                }
-                Ok(Err(RaftError::Fatal(fatal))) => Err(Error::Stopped(fatal.to_string())),
-            }
-        })
-    }
-
-    /// Waits until this member has applied what it had acknowledged before it was opened again.
-    ///
-    /// openraft lets who led lead on after a restart, in the same term, and knows no more of what was
-    /// committed than the disk tells, which is less: its own barrier would let older rows be read.
-    async fn wait_for_resumed(&self, (term, last): (u64, u64)) -> Result<()> {
-        let reached = move |metrics: &Metrics| {
-            metrics.current_term != term || metrics.last_applied.index() >= Some(last)
-        };
-        let waited = self.wait(reached, TERM_TIMEOUT).await;
-        match waited {
-            Ok(metrics) if metrics.last_applied.index() >= Some(last) => Ok(()),
-            Ok(_) | Err(Error::NotReady(_)) => Err(Error::NotLeader { leader: None }),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn not_leader(&self, leader: Option<u64>) -> Error {
-        let metrics = self.raft.metrics();
-        let membership = Arc::clone(&metrics.borrow().membership_config);
-        let node = leader.and_then(|leader| membership.membership().get_node(&leader));
-        Error::NotLeader { leader: leader.zip(node.and_then(node_of)) }
+    /// Returns whether the member started from a copy of its files, and has not caught up yet.
+    pub fn is_restoring(&self) -> bool {
+        !self.elections.restoration.is_done()
     }
 
     /// Returns the files of the machine.
@@ -578,10 +554,7 @@ impl Stages {
     async fn announce_lead(&self, bytes: usize) {
         if let Some(network) = self.network.as_ref().filter(|_| bytes >= LARGE_BYTES) {
             let metrics = self.raft.metrics().borrow().clone();
-            let membership = metrics.membership_config.membership();
-            let others = membership.voter_ids().filter(|voter| *voter != metrics.id);
-            let targets =
-                others.filter_map(|voter| Some((node_of(membership.get_node(&voter)?)?, voter)));
+            let targets = other_voters(&metrics.membership_config, metrics.id).into_iter();
             let announced: Vec<_> =
                 targets.map(|target| announce(network, target, metrics.vote, bytes)).collect();
             join_all(announced).await;

@@ -13,6 +13,12 @@
 //! | `group`   | one group: open, propose, snapshot, close                   |
 //! | `members` | who is in a group and who leads it                          |
 //! | `elections` | when a member stands for election                         |
+//! | `votes`   | majorities; reading and raising a member's vote             |
+//! | `barrier` | the confirmation of the lead before a read                  |
+//! | `vitals`  | the measured speed of logs and links, which deadlines follow |
+//! | `restoration` | a member that starts from a copy of its files           |
+//! | `recovery` | a member that becomes the only voter by force              |
+//! | `router`  | detours around links that are down                          |
 //! | `host`    | the groups of a process, opened on need                     |
 //! | `messages`| bytes of what members say to each other                     |
 //! | `network` | openraft's links over a transport, and the service they call |
@@ -27,6 +33,7 @@
 
 #![allow(clippy::result_large_err, reason = "openraft's errors are large and not ours to box")]
 
+mod barrier;
 mod codec;
 mod elections;
 mod error;
@@ -39,11 +46,16 @@ mod members;
 mod messages;
 mod network;
 mod pipeline;
+mod recovery;
+mod restoration;
+mod router;
 mod runtime;
 pub mod suite;
 mod transfer;
 pub mod transport;
 mod types;
+mod vitals;
+mod votes;
 
 pub use codec::{BegunAlone, begun_alone, begun_together, commands_of, last_entry_of};
 pub use error::{Error, Result};
@@ -53,3 +65,7 @@ pub use log::{Completion, LogStore, told};
 pub use machine::{Image, Machine};
 pub use members::{GroupStatus, MemberStatus};
 pub use network::{HoldsGroup, Members, Network, Pieces, RaftService};
+pub use recovery::force_sole_voter;
+pub use restoration::Witnesses;
+pub use router::Router;
+pub use vitals::Vitals;

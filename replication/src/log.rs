@@ -25,6 +25,7 @@ use crate::pipeline::LogTail;
 use crate::transfer::{LARGE_BYTES, bytes_of};
 use crate::transport::copy_in_place;
 use crate::types::{Commands, Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::vitals::Vitals;
 
 /// Called with the outcome once entries are durable.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -133,6 +134,8 @@ pub(crate) struct RaftLog<L> {
     pub(crate) large_read: Weak<Vec<Entry>>,
     /// The index after the last large append. A read from below it may take long.
     pub(crate) large_until: Arc<AtomicU64>,
+    /// Measures the writes of a node that has peers.
+    pub(crate) vitals: Option<Arc<Vitals>>,
 }
 
 fn read_error(error: &io::Error) -> StorageError {
@@ -148,6 +151,18 @@ fn malformed(error: &Malformed) -> StorageError {
 }
 
 impl<L: LogStore> RaftLog<L> {
+    pub(crate) fn new(store: L) -> Self {
+        Self {
+            tail: LogTail::new(store.clone()),
+            store,
+            covered: None,
+            durable: Durable::default(),
+            large_read: Weak::new(),
+            large_until: Arc::default(),
+            vitals: None,
+        }
+    }
+
     /// Waits until the machine holds durably what is to be purged: openraft purges the log while an
     /// image is still being installed, and a crash in between would leave neither.
     async fn wait_until_covered(&self, upto: u64) -> io::Result<()> {
@@ -244,6 +259,7 @@ impl<L: LogStore> RaftLogStorage<TypeConfig> for RaftLog<L> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+        let _timer = self.vitals.as_ref().map(|vitals| vitals.time_write(0));
         let saved = self.store.save_vote(codec::encode_vote(vote)).await;
         saved.map_err(|error| StorageIOError::write_vote(AnyError::new(&error)).into())
     }
@@ -289,7 +305,9 @@ impl<L: LogStore> RaftLogStorage<TypeConfig> for RaftLog<L> {
         }
         let publish = self.tail.publisher(&entries);
         let entries = copy_in_place(bytes, || entries.into_iter().map(encode).collect());
+        let timer = self.vitals.as_ref().map(|vitals| vitals.time_write(bytes));
         let done: Completion = Box::new(move |outcome| {
+            drop(timer);
             if outcome.is_ok() {
                 publish();
                 for one in waiting {

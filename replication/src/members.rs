@@ -11,6 +11,7 @@ use openraft::{ChangeMembers, LogIdOptionExt};
 use crate::error::{Error, Result};
 use crate::group::{Group, LEASE_MS, Metrics, translate};
 use crate::network::{node_entry, node_of};
+use crate::votes::{adopt, next_term};
 
 /// How long who takes over the lead may take to have it.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -257,6 +258,20 @@ impl Group {
         })
     }
 
+    /// Ends this member's term as leader, so that the others elect one. It needs no answer from them.
+    ///
+    /// # Errors
+    /// What stopped the group.
+    pub fn step_down(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let metrics = self.raft.metrics().borrow().clone();
+            if !metrics.state.is_leader() {
+                return Ok(());
+            }
+            adopt(&self.raft, next_term(&metrics.vote)).await
+        })
+    }
+
     /// Hands the lead over to another voter. Proposals and reads wait meanwhile, once the target holds nearly all
     /// of the log.
     ///
@@ -297,7 +312,7 @@ impl Group {
                 matched == metrics.last_log_index
             };
             let round_trip = self.elections.round_trip;
-            self.wait(caught_up, round_trip.stretch(LAST_ENTRIES_TIMEOUT)).await?;
+            self.wait(caught_up, self.elections.stretch(LAST_ENTRIES_TIMEOUT)).await?;
             let voters = self.status().members.iter().filter(|one| one.votes).count();
             let silent = (voters > 3).then(|| Silent::new(self));
             // A leader that is new refuses its vote for the time of a lease; then once more is enough.

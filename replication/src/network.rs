@@ -24,7 +24,9 @@ use crate::messages::{self, AppendRequest, Message, Reply};
 use crate::pipeline::{Distance, LogTail, Pipeline};
 use crate::transfer::{self, APPEND_TIMEOUT, Transfer};
 use crate::transport::{Answer, CallError, Service, Transport, copy_in_place};
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LogId, TypeConfig, Vote};
+use crate::vitals::Vitals;
+use crate::votes::{disown, next_term};
 
 /// How long a short message between members may take.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,12 +39,13 @@ pub struct Network {
     transport: Arc<dyn Transport>,
     service: &'static str,
     node: NodeId,
+    pub(crate) vitals: Arc<Vitals>,
 }
 
 impl Network {
     /// Makes the way to members by a service, for a node.
     pub fn new(transport: Arc<dyn Transport>, service: &'static str, node: NodeId) -> Self {
-        Self { transport, service, node }
+        Self { vitals: transport.vitals(), transport, service, node }
     }
 
     pub(crate) async fn ask(
@@ -77,7 +80,7 @@ impl Network {
 
     /// Asks a member whether it hears of a leader; `None` where it does not answer.
     pub(crate) async fn hears_leader(&self, target: (NodeId, u64)) -> Option<bool> {
-        match self.ask(target, &Message::HearsLeader, ELECT_TIMEOUT).await {
+        match self.ask(target, &Message::HearsLeader, ELECT_TIMEOUT + self.vitals.slack()).await {
             Ok(reply) => Some(matches!(reply, Reply::Hears)),
             // One that does not know the question has nothing against an election.
             Err(CallError::Refused(_)) => Some(false),
@@ -132,6 +135,8 @@ pub(crate) struct Link {
     transfer: Mutex<Option<Transfer>>,
     distance: Distance,
     pipeline: Option<Pipeline>,
+    /// The last entry that the member has confirmed. A link serves one term.
+    confirmed: Option<LogId>,
 }
 
 type Failed = RPCError<u64, BasicNode, RaftError<u64>>;
@@ -151,7 +156,14 @@ impl RaftNetworkFactory<TypeConfig> for Links {
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Link {
         let target = node_of(node).map(|node| (node, target));
         let distance = Distance::new(self.elections.round_trip, Weak::clone(&self.tail));
-        Link { links: self.clone(), target, transfer: Mutex::default(), distance, pipeline: None }
+        Link {
+            links: self.clone(),
+            target,
+            transfer: Mutex::default(),
+            distance,
+            pipeline: None,
+            confirmed: None,
+        }
     }
 }
 
@@ -233,8 +245,25 @@ impl RaftNetwork<TypeConfig> for Link {
             let error = io::Error::other("what was to be sent was purged meanwhile");
             return Err(RPCError::Network(NetworkError::new(&error)));
         }
+        let (vote, after) = (request.vote, request.prev_log_id);
         let answer = self.append(request).await;
-        answer.map_err(|error| RPCError::Unreachable(unreachable(&error)))
+        let answer = answer.map_err(|error| RPCError::Unreachable(unreachable(&error)))?;
+        match answer {
+            AppendEntriesResponse::Success => self.confirmed = self.confirmed.max(after),
+            AppendEntriesResponse::PartialSuccess(last) => {
+                self.confirmed = self.confirmed.max(last)
+            }
+            // Its disk was rolled back. openraft sends no entry twice in a term, so the term must end.
+            AppendEntriesResponse::Conflict if after <= self.confirmed => {
+                tracing::warn!(member = ?self.target, "a member has lost entries that it had confirmed");
+                return Ok(AppendEntriesResponse::HigherVote(next_term(&vote)));
+            }
+            AppendEntriesResponse::HigherVote(theirs) => {
+                return Ok(AppendEntriesResponse::HigherVote(disown(theirs, &vote)));
+            }
+            AppendEntriesResponse::Conflict => {}
+        }
+        Ok(answer)
     }
 
     async fn vote(
@@ -242,13 +271,18 @@ impl RaftNetwork<TypeConfig> for Link {
         request: VoteRequest<u64>,
         option: RPCOption,
     ) -> std::result::Result<VoteResponse<u64>, Failed> {
-        let own_log = request.last_log_id;
+        if let Some((_, voter)) = self.target
+            && let Some(grant) = self.links.elections.take_grant(voter, &request)
+        {
+            return Ok(grant);
+        }
+        let (own_vote, own_log) = (request.vote, request.last_log_id);
         match self.ask(&Message::Vote(request), option.hard_ttl()).await {
             Ok(Reply::Vote(response)) => {
                 if response.last_log_id > own_log {
                     self.links.elections.note_longer_log();
                 }
-                Ok(response)
+                Ok(VoteResponse { vote: disown(response.vote, &own_vote), ..response })
             }
             Ok(_) => Err(RPCError::Unreachable(unreachable(&unexpected_reply()))),
             Err(error) => Err(RPCError::Unreachable(unreachable(&error))),
@@ -275,7 +309,9 @@ impl RaftNetwork<TypeConfig> for Link {
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         match answer {
-            Ok(Reply::Image { vote }) => Ok(SnapshotResponse { vote }),
+            Ok(Reply::Image { vote: theirs }) => {
+                Ok(SnapshotResponse { vote: disown(theirs, &vote) })
+            }
             Ok(_) => Err(StreamingError::Unreachable(unreachable(&unexpected_reply()))),
             Err(error) => Err(StreamingError::Unreachable(unreachable(&error))),
         }
@@ -356,11 +392,21 @@ impl<M: Members> RaftService<M> {
         Ok(Reply::Done)
     }
 
+    async fn vote(group: &Group, request: VoteRequest<u64>) -> Result<Reply> {
+        let response = group.raft.vote(request).await;
+        let response = response.map_err(|error| Error::Stopped(error.to_string()))?;
+        if response.vote_granted {
+            group.elections.note_vote();
+        }
+        Ok(Reply::Vote(response))
+    }
+
     async fn answer(&self, request: &Bytes) -> Result<Reply> {
         let (member, message) =
             messages::decode(request).map_err(|error| Error::Stopped(error.to_string()))?;
         let holder = self.members.member(member).await?;
         let group = holder.group();
+        group.elections.admit(&message)?;
         let stopped = |error: &dyn std::fmt::Display| Error::Stopped(error.to_string());
         Ok(match message {
             Message::Append(request) if has_gap(&request) => {
@@ -387,14 +433,7 @@ impl<M: Members> RaftService<M> {
                 }
                 Reply::Append(response)
             }
-            Message::Vote(request) => {
-                let response = group.raft.vote(request).await;
-                let response = response.map_err(|error| stopped(&error))?;
-                if response.vote_granted {
-                    group.elections.note_vote();
-                }
-                Reply::Vote(response)
-            }
+            Message::Vote(request) => Self::vote(group, request).await?,
             Message::Image { vote, meta, data, node, source } => {
                 let raft_state =
                     crate::codec::encode_state(meta.last_log_id, &meta.last_membership);

@@ -142,8 +142,7 @@ impl Distance {
         }
     }
 
-    /// A read confirms the lead over a new link, which must really ask. So even a declared distance
-    /// needs its samples.
+    /// Even a declared distance needs its samples, because they pace the proposer.
     fn is_long(&self) -> bool {
         self.samples >= SAMPLES_MIN && (self.is_declared || self.shortest >= DISTANT_FROM)
     }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use openraft::testing::{StoreBuilder, Suite};
 
-use crate::log::{Durable, LogStore, RaftLog};
+use crate::log::{LogStore, RaftLog};
 use crate::machine::{Machine, RaftMachine};
-use crate::pipeline::LogTail;
 use crate::types::{StorageError, TypeConfig};
 
 /// Makes a fresh, empty log and machine, and what must outlive them.
@@ -32,14 +31,7 @@ impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>
     ) -> Result<(F::Guard, RaftLog<F::Log>, RaftMachine<F::Machine>), StorageError> {
         let (guard, log, machine) = self.0.make().await;
         let (in_use, _) = tokio::sync::mpsc::channel(1);
-        let log = RaftLog {
-            tail: LogTail::new(log.clone()),
-            store: log,
-            covered: None,
-            durable: Durable::default(),
-            large_read: std::sync::Weak::new(),
-            large_until: Arc::default(),
-        };
+        let log = RaftLog::new(log);
         Ok((guard, log, RaftMachine::new(Arc::new(machine), in_use)))
     }
 }

@@ -47,7 +47,7 @@ impl Transfer {
                 &network,
                 target,
                 request,
-                APPEND_TIMEOUT + SHARING_MAX * transfer_time(bytes),
+                APPEND_TIMEOUT + network.vitals.slack() + SHARING_MAX * transfer_time(bytes),
             );
             if bytes < LARGE_BYTES {
                 return sent.await;

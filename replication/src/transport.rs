@@ -15,7 +15,9 @@ use parking_lot::RwLock;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
+use crate::router::Router;
 use crate::transfer::LARGE_BYTES;
+use crate::vitals::Vitals;
 
 /// The most bytes of one message between nodes.
 pub const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -31,10 +33,15 @@ pub fn transfer_time(bytes: usize) -> Duration {
 /// Copies or encodes so many bytes. If they are many, the thread's other tasks move elsewhere
 /// meanwhile: heartbeats are among them, and a copy of 60 MiB can outlast an election timeout.
 pub fn copy_in_place<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    block_if(bytes >= LARGE_BYTES, work)
+}
+
+/// Runs some work. If it may block, the thread's other tasks move elsewhere meanwhile.
+pub fn block_if<T>(may_block: bool, work: impl FnOnce() -> T) -> T {
     let has_other_threads = || {
         Handle::try_current().is_ok_and(|own| own.runtime_flavor() == RuntimeFlavor::MultiThread)
     };
-    if bytes >= LARGE_BYTES && has_other_threads() { block_in_place(work) } else { work() }
+    if may_block && has_other_threads() { block_in_place(work) } else { work() }
 }
 
 /// The longest round trip between two nodes, which heartbeats and elections allow for.
@@ -142,6 +149,11 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
         RoundTrip::NEAR
     }
 
+    /// Returns the measurements that all users of this transport share. By default they share none.
+    fn vitals(&self) -> Arc<Vitals> {
+        Arc::default()
+    }
+
     /// Asks a service of whoever listens on an address. In an error the node is named 0. A transport
     /// between nodes of known numbers refuses.
     fn call_address(
@@ -174,6 +186,18 @@ pub struct NodeNetwork {
     pub transport: Arc<dyn Transport>,
     /// What this node offers them.
     pub services: Services,
+    /// The detours of `transport`.
+    pub router: Arc<Router>,
+    /// Whether the node runs on a copy of its data directory, which may be older than the original.
+    pub is_restored: bool,
+}
+
+impl NodeNetwork {
+    /// Joins a node with the others over a transport.
+    pub fn new(direct: Arc<dyn Transport>, services: Services) -> Self {
+        let router = Arc::new(Router::new(direct, &services));
+        Self { transport: Arc::<Router>::clone(&router), services, router, is_restored: false }
+    }
 }
 
 /// What a node does for others.
@@ -209,6 +233,10 @@ impl Services {
     /// Ends all services.
     pub fn withdraw_all(&self) {
         self.by_name.write().clear();
+    }
+
+    pub(crate) fn offered_name(&self, name: &str) -> Option<&'static str> {
+        self.by_name.read().get_key_value(name).map(|(name, _)| *name)
     }
 
     fn find(&self, name: &str) -> Result<Arc<dyn Service>, CallError> {

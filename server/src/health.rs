@@ -1,9 +1,9 @@
 //! Whether the node is ready for clients, and the metrics that say how it sees the other nodes.
 //!
-//! A task asks the other nodes at intervals and records what it finds. A probe only reads that record,
+//! A task records what the cluster's model of health and the catalog's leader say. A probe only reads,
 //! so it answers at once whatever the others do.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ use pg::Certificates;
 use query::{Metric, QueryRuntime};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::membership::fingerprint::adopt_copy;
+
 /// The pause between two rounds of questions to the other nodes.
 const ROUND: Duration = Duration::from_secs(2);
 /// The same until the node has been ready once.
@@ -24,7 +26,6 @@ const FIRST_ROUNDS: Duration = Duration::from_millis(250);
 /// How long the catalog's leader may take to answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that has reached neither the catalog's leader nor most data nodes for this long is not ready.
-/// Another node that has not answered for this long counts as silent.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// What the status port tells.
@@ -42,13 +43,6 @@ struct State {
     database: Weak<QueryRuntime>,
     /// When the catalog's leader or most data nodes last answered.
     last_contact: Option<Instant>,
-    peers: BTreeMap<NodeId, LastAnswer>,
-}
-
-#[derive(Clone, Copy)]
-struct LastAnswer {
-    at: Instant,
-    round_trip: Duration,
 }
 
 impl Health {
@@ -60,7 +54,6 @@ impl Health {
             is_removed: false,
             database: Weak::new(),
             last_contact: None,
-            peers: BTreeMap::new(),
         };
         Self { http_metrics: HttpMetrics::default(), certificates, state: Mutex::new(state) }
     }
@@ -87,6 +80,11 @@ impl Health {
         if state.is_removed {
             return Some("removed from the cluster".to_owned());
         }
+        if let Some(database) = state.database.upgrade()
+            && let Some(ailment) = database.cluster().health.disabling_ailment()
+        {
+            return Some(ailment.to_string());
+        }
         let is_cut_off = state.last_contact.is_none_or(|at| at.elapsed() > CONTACT_AGE_MAX);
         is_cut_off.then(|| {
             let seconds = CONTACT_AGE_MAX.as_secs();
@@ -104,19 +102,30 @@ impl Health {
             let help = "Time until the certificate for clients expires";
             Metric::gauge("certificate_expiry_seconds", help, seconds as f64)
         }));
-        let (database, peers) = {
-            let state = self.state.lock();
-            (state.database.upgrade(), state.peers.clone())
-        };
+        let database = self.state.lock().database.upgrade();
         if let Some(database) = database {
-            metrics.extend(peer_metrics(&database, &peers));
+            metrics.extend(peer_metrics(&database));
             metrics.extend(database.measures().await);
         }
         metrics
     }
 
     /// Keeps the record current, from the end of the start until the future is dropped.
-    pub(crate) async fn monitor(self: Arc<Self>, database: Arc<QueryRuntime>) {
+    /// `copy` is the data directory, if it is a copy that has yet to catch up.
+    pub(crate) async fn monitor(
+        self: Arc<Self>,
+        database: Arc<QueryRuntime>,
+        copy: Option<PathBuf>,
+    ) {
+        let adopted = async {
+            if let Some(data_dir) = copy {
+                adopt_copy(Arc::clone(database.cluster()), data_dir).await;
+            }
+        };
+        tokio::join!(adopted, self.keep_record(Arc::clone(&database)));
+    }
+
+    async fn keep_record(&self, database: Arc<QueryRuntime>) {
         let (cluster, meta) = (database.cluster(), database.meta());
         self.ask_others(cluster, meta).await;
         self.state.lock().database = Arc::downgrade(&database);
@@ -133,10 +142,10 @@ impl Health {
     }
 
     async fn ask_others(&self, cluster: &Cluster, meta: &MetaClient) {
-        let (is_led, answers) =
-            tokio::join!(timeout(LEADER_TIMEOUT, meta.catch_up()), cluster.round_trips());
+        let is_led = timeout(LEADER_TIMEOUT, meta.catch_up()).await;
+        let answers = cluster.health.round_trips();
         let catalog = meta.catalog();
-        let answered = |id| id == cluster.node() || answers.iter().any(|(node, _)| *node == id);
+        let answered = |id| id == cluster.node() || answers.contains_key(&id);
         let data_nodes = || catalog.nodes().filter(|node| node.roles.data);
         let reached = data_nodes().filter(|node| answered(node.id)).count();
         let at = Instant::now();
@@ -145,15 +154,15 @@ impl Health {
             state.last_contact = Some(at);
         }
         state.is_removed = catalog.node(cluster.node()).is_none();
-        state.peers.retain(|_, answer| answer.at.elapsed() <= CONTACT_AGE_MAX);
-        for (node, round_trip) in answers {
-            state.peers.insert(node, LastAnswer { at, round_trip });
-        }
     }
 }
 
 /// Returns what the replicas of a node that has just started still lack.
 async fn own_replicas_problem(cluster: &Cluster) -> Option<String> {
+    let is_probed = cluster.catalog().nodes().all(|node| cluster.health.has_probed(node.id));
+    if !is_probed {
+        return Some("probing the other nodes".to_owned());
+    }
     if cluster.catalog().awaits_replicas(cluster.node()) {
         return Some("taking over the replicas of the node that it replaces".to_owned());
     }
@@ -181,7 +190,8 @@ fn stranded_set(catalog: &Catalog, successor: NodeId) -> Option<&ReplicaSet> {
     })
 }
 
-fn peer_metrics(database: &QueryRuntime, peers: &BTreeMap<NodeId, LastAnswer>) -> Vec<Metric> {
+fn peer_metrics(database: &QueryRuntime) -> Vec<Metric> {
+    let peers = database.cluster().health.round_trips();
     let catalog = database.catalog();
     let is_alive = |node: NodeId| node == database.cluster().node() || peers.contains_key(&node);
     let mut metrics = vec![Metric::gauge(
@@ -194,9 +204,9 @@ fn peer_metrics(database: &QueryRuntime, peers: &BTreeMap<NodeId, LastAnswer>) -
         let help = "Voters of the catalog that do not answer this node";
         metrics.push(Metric::gauge("meta_voters_silent", help, silent as f64));
     }
-    metrics.extend(peers.iter().map(|(node, answer)| {
+    metrics.extend(peers.iter().map(|(node, round_trip)| {
         let help = "How long the last answer of another node took";
-        let metric = Metric::gauge("peer_rtt_seconds", help, answer.round_trip.as_secs_f64());
+        let metric = Metric::gauge("peer_rtt_seconds", help, round_trip.as_secs_f64());
         metric.with("peer", &node.to_string())
     }));
     metrics
@@ -205,8 +215,7 @@ fn peer_metrics(database: &QueryRuntime, peers: &BTreeMap<NodeId, LastAnswer>) -
 fn under_replicated_sets(catalog: &Catalog, is_alive: impl Fn(NodeId) -> bool) -> usize {
     let is_short = |set: &ReplicaSet, replicas: usize| {
         let live = set.vnodes.iter().filter(|place| place.state.counts() && is_alive(place.node));
-        // A set keeps the number of replicas that its database had when the set was made.
-        live.count() < replicas.min(set.vnodes.len())
+        live.count() < replicas
     };
     let short = catalog.replica_sets().filter(|(bucket, set)| {
         let database = catalog.database_by_id(bucket.database);

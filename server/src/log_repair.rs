@@ -91,7 +91,7 @@ impl DamagedLog {
 }
 
 /// Returns the day of a time, as people write it.
-fn day(ns: i64) -> String {
+pub(crate) fn day(ns: i64) -> String {
     // Howard Hinnant's days_from_civil, backwards: years begin in March, so that a leap day is their last.
     let days = ns.div_euclid(86_400_000_000_000) + 719_468;
     let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));

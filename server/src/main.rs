@@ -13,6 +13,7 @@ mod memory;
 mod node;
 mod output;
 mod ports;
+mod recover;
 mod signals;
 mod tools;
 
@@ -71,6 +72,8 @@ enum CommandKind {
     },
     /// Writes the catalog of a stopped node out, or makes one of what was written out.
     Catalog(catalog::Arguments),
+    /// Turns the one node that is left of a cluster into a working cluster.
+    Recover(recover::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -92,6 +95,7 @@ fn main() -> ExitCode {
         CommandKind::Inspect(arguments) => tools::inspect(&arguments),
         CommandKind::Repair(arguments) => tools::mend(&arguments),
         CommandKind::Catalog(arguments) => catalog::run(&arguments),
+        CommandKind::Recover(arguments) => recover::run(&arguments),
         CommandKind::Run(flags) => config::load(&flags).and_then(|config| {
             if config.memory.bytes != 0 || memory::is_limited_by_group() {
                 memory::bound_allocator(&config);

@@ -1,12 +1,13 @@
 //! This node among others: how it founds or joins a cluster, and its part in the catalog.
 
 mod credentials;
-mod identity;
+pub(crate) mod fingerprint;
+pub(crate) mod identity;
 mod joining;
 mod query_node;
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -108,7 +109,9 @@ impl Membership {
         let identity = Identity::of(disk, &config.data_dir)?;
         let roles = config.cluster.roles()?;
         let mut tasks = JoinSet::new();
-        let rpc = Rpc::open(config, &identity, roles, &mut tasks).await?;
+        let mut rpc = Rpc::open(config, &identity, roles, &mut tasks).await?;
+        rpc.network.is_restored = fingerprint::is_copy(disk, &config.data_dir)
+            .map_err(|error| format!("{}: {error}", config.data_dir.display()))?;
         let mut joiner = Joiner { config, disk, rpc: &rpc, identity, roles };
         let node = joiner.take_number().await?;
         let meta = joiner.open_catalog(node).await?;
@@ -128,6 +131,11 @@ impl Membership {
     /// Returns the node's id.
     pub(crate) fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns the data directory if it is a copy, and there are other nodes to catch up with.
+    pub(crate) fn copy(&self, config: &Config) -> Option<PathBuf> {
+        self.rpc.as_ref()?.network.is_restored.then(|| config.data_dir.clone())
     }
 
     /// Returns a client of the catalog.
@@ -196,7 +204,7 @@ impl Rpc {
         let transport = Arc::new(GrpcTransport::new(Arc::clone(&handshaker)));
         let (services, mounts) = (Services::default(), Mounts::default());
         let offered = (services.clone(), mounts.clone());
-        let network = NodeNetwork { transport: Arc::<GrpcTransport>::clone(&transport), services };
+        let network = NodeNetwork::new(Arc::<GrpcTransport>::clone(&transport), services);
         let newcomer = Newcomer {
             identity: identity.identity.clone(),
             addr: advertised,

@@ -143,7 +143,7 @@ impl Node {
         };
         health.set_starting("asking the other nodes what it has missed");
         let login = first_login(&database.catalog());
-        let monitor = tasks.spawn(Arc::clone(&health).monitor(database));
+        let monitor = tasks.spawn(Arc::clone(&health).monitor(database, membership.copy(&config)));
         Ok(Self {
             membership,
             cluster,

@@ -74,7 +74,7 @@ pub(crate) struct Repair {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Format {
+pub(crate) enum Format {
     Table,
     Csv,
     Json,
@@ -236,7 +236,7 @@ fn told(damage: &Damage, action: Option<&str>) -> Vec<String> {
     row
 }
 
-fn print(table: &Table, format: Format) -> Result<(), String> {
+pub(crate) fn print(table: &Table, format: Format) -> Result<(), String> {
     match format {
         Format::Table => {
             let mut drawn = comfy_table::Table::new();

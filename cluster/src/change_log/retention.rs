@@ -10,7 +10,6 @@ use model::{DatabaseId, VnodeId};
 use super::submit;
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::maintenance::disk_space::space;
 
 const RELEASE_EVERY: Duration = Duration::from_millis(500);
 /// Without a setting, records may take this share of the disk.
@@ -47,7 +46,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 
 pub(super) fn bytes_max(cluster: &Cluster) -> u64 {
     match cluster.config.records_bytes_max {
-        0 => space(&cluster.config.data_dir).map_or(u64::MAX, |(_, size)| size / DISK_SHARE),
+        0 => cluster.disk_space().map_or(u64::MAX, |(_, size)| size / DISK_SHARE),
         bytes => bytes,
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct DiskSpace {
     reserve_max: u64,
     /// Whether rows were refused last, so that each change is said once.
     is_full: AtomicBool,
+    /// The bytes of the last rows if they were refused, else 0.
+    refused_bytes: AtomicUsize,
     has_reserve: AtomicBool,
     /// Bytes of the rows that were admitted and are not in a memcache yet.
     arriving_bytes: AtomicUsize,
@@ -58,15 +60,9 @@ impl Drop for Arriving<'_> {
     }
 }
 
-/// Returns the free bytes of a folder's disk, and all; nothing where it does not say.
-pub(crate) fn space(folder: &Path) -> Option<(u64, u64)> {
-    let disk = rustix::fs::statvfs(folder).ok()?;
-    Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
-}
-
 /// Gives the reserve to a node that starts on a full disk. The start writes to the catalog and begins a segment of the log.
 pub fn make_room_to_start(disk: &dyn Disk, folder: &Path) {
-    if space(folder).is_some_and(|(free, _)| free < START_BYTES)
+    if disk.space(folder).is_some_and(|(free, _)| free < START_BYTES)
         && disk.remove(&folder.join(RESERVE)).is_ok()
     {
         tracing::warn!(target: LOG_TARGET, "the disk is nearly full: the start uses its reserve");
@@ -74,16 +70,25 @@ pub fn make_room_to_start(disk: &dyn Disk, folder: &Path) {
 }
 
 /// Returns the size of the log's segments: the one that is wanted, or less on a small disk.
-pub(crate) fn segment_bytes(folder: &Path, wanted: u64) -> u64 {
-    let most = space(folder).map_or(u64::MAX, |(_, size)| size / SEGMENT_SHARE);
+pub(crate) fn segment_bytes(disk: &dyn Disk, folder: &Path, wanted: u64) -> u64 {
+    let most = disk.space(folder).map_or(u64::MAX, |(_, size)| size / SEGMENT_SHARE);
     wanted.min(most.max(SEGMENT_BYTES_MIN))
 }
 
 impl DiskSpace {
     pub(crate) fn new(folder: PathBuf, disk: Arc<dyn Disk>, reserve_max: u64) -> Self {
         let has_reserve = AtomicBool::new(disk.open(&folder.join(RESERVE)).is_ok());
-        let (is_full, arriving_bytes, flushing) = Default::default();
-        Self { folder, disk, reserve_max, is_full, has_reserve, arriving_bytes, flushing }
+        let (is_full, refused_bytes, arriving_bytes, flushing) = Default::default();
+        Self {
+            folder,
+            disk,
+            reserve_max,
+            is_full,
+            refused_bytes,
+            has_reserve,
+            arriving_bytes,
+            flushing,
+        }
     }
 
     /// Returns whether the disk is full and a flush of so many bytes can help: it frees segments of the log.
@@ -94,12 +99,12 @@ impl DiskSpace {
     /// Returns whether the disk is full or soon may be, so that nothing is kept that is not needed.
     pub(crate) fn is_filling(&self) -> bool {
         let is_short = |(free, size): (u64, u64)| free < FILLING_BYTES.min(size / FILLING_SHARE);
-        self.is_full.load(Ordering::Acquire) || space(&self.folder).is_some_and(is_short)
+        self.is_full.load(Ordering::Acquire) || self.disk.space(&self.folder).is_some_and(is_short)
     }
 
     /// Returns the free bytes. A disk that does not say has no limit.
     pub(super) fn free_bytes(&self) -> u64 {
-        space(&self.folder).map_or(u64::MAX, |(free, _)| free)
+        self.disk.space(&self.folder).map_or(u64::MAX, |(free, _)| free)
     }
 
     /// Returns whether the last rows were refused.
@@ -113,7 +118,7 @@ impl DiskSpace {
 
     /// Returns the free bytes if they are fewer than these and the reserve.
     fn lacks(&self, bytes: u64) -> Option<u64> {
-        let (free, size) = space(&self.folder)?;
+        let (free, size) = self.disk.space(&self.folder)?;
         let held = if self.has_reserve.load(Ordering::Acquire) { 0 } else { self.reserve(size) };
         (free < held + bytes).then_some(free)
     }
@@ -124,7 +129,7 @@ impl DiskSpace {
 
     /// Makes the reserve again where there is space for twice as much.
     pub(crate) fn keep_reserve(&self) {
-        let Some((free, size)) = space(&self.folder) else { return };
+        let Some((free, size)) = self.disk.space(&self.folder) else { return };
         let wanted = self.reserve(size);
         if wanted == 0 || self.has_reserve.load(Ordering::Acquire) || free < 2 * wanted {
             return;
@@ -161,6 +166,7 @@ impl Cluster {
         // Twice: rows that are longer than a segment make it larger, and then they are in memory.
         let wanted = (self.gauge.bytes() + 2 * bytes) as u64 + self.config.wal.segment_bytes;
         let lacks = self.space.lacks(wanted);
+        self.space.refused_bytes.store(lacks.map_or(0, |_| bytes), Ordering::Relaxed);
         if self.space.is_full.swap(lacks.is_some(), Ordering::AcqRel) != lacks.is_some() {
             match lacks {
                 Some(free) => {
@@ -178,6 +184,24 @@ impl Cluster {
             }
         }
         lacks.map_or(Ok(arriving), |free| Err(self.space.full(free)))
+    }
+
+    /// Refuses a command for which the disk or the log has no room.
+    pub(crate) fn admit_command(&self, command: &[u8]) -> Result<Option<Arriving<'_>>> {
+        let arriving = if tskv::adds_rows(command) {
+            Some(self.admit_rows(command.len())?)
+        } else {
+            self.make_room();
+            None
+        };
+        self.wal.admit()?;
+        Ok(arriving)
+    }
+
+    /// Returns whether there is no room for any rows, or still none for those that were refused last.
+    pub(crate) fn would_refuse_rows(&self) -> bool {
+        let refused = self.space.refused_bytes.load(Ordering::Relaxed) as u64;
+        !self.has_room_to_compact(2 * refused + 1) || self.wal.admit().is_err()
     }
 
     /// Returns whether a compaction can write so many bytes and leave the room that rows in memory and the log need.
@@ -201,7 +225,7 @@ impl Cluster {
     /// # Errors
     /// `DiskFull`.
     pub(crate) fn check_room_to_flush(&self, vnode: VnodeId, bytes: usize) -> Result<()> {
-        let Some((free, _)) = space(&self.config.data_dir) else { return Ok(()) };
+        let Some((free, _)) = self.disk_space() else { return Ok(()) };
         if free >= bytes as u64 {
             return Ok(());
         }

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::VnodeId;
+use model::{NodeId, VnodeId};
 use tskv::disk::Disk;
-use tskv::wal::{Covered, LogDamage, LostEntries, ReadableLog};
+use tskv::inspect::CommandSummary;
+use tskv::wal::{Covered, LogDamage, LostEntries, ReadableLog, Wal, WalConfig};
 
 use crate::error::{Error, Result};
+use crate::maintenance::disk_space::segment_bytes;
+use crate::replicas::replica_set::VnodeLogStore;
 use crate::{maintenance::quarantine, replicas::lost_entries};
 
 /// The folder in the data directory in which the new log is written.
@@ -24,6 +27,7 @@ pub struct StoppedLog {
     log: ReadableLog,
     /// Up to where the files of vnodes hold the log.
     covered: BTreeMap<VnodeId, Covered>,
+    folders: BTreeMap<VnodeId, PathBuf>,
 }
 
 impl StoppedLog {
@@ -37,13 +41,14 @@ impl StoppedLog {
             return Ok(None);
         }
         let log = ReadableLog::read(&*disk, &folder)?;
-        let flushed = tskv::inspect::flushed(&*disk, data_dir)?.into_iter();
-        let covered = flushed.filter_map(|(vnode, _, progress)| {
+        let flushed = tskv::inspect::flushed(&*disk, data_dir)?;
+        let folders = flushed.iter().map(|(vnode, folder, _)| (*vnode, folder.clone())).collect();
+        let covered = flushed.into_iter().filter_map(|(vnode, _, progress)| {
             let last = replication::last_entry_of(&progress.raft_state).ok()??;
             Some((vnode, last))
         });
         let covered = covered.collect();
-        Ok(Some(Self { disk, data_dir: data_dir.to_path_buf(), log, covered }))
+        Ok(Some(Self { disk, data_dir: data_dir.to_path_buf(), log, covered, folders }))
     }
 
     fn covered(&self, vnode: VnodeId) -> Option<u64> {
@@ -78,6 +83,40 @@ impl StoppedLog {
         }
         rows.retain(|_, count| *count > 0);
         Ok(rows)
+    }
+
+    /// Summarizes the commands of a vnode that no file holds yet.
+    pub(crate) fn commands(&self, vnode: VnodeId) -> Result<Vec<CommandSummary>> {
+        let mut summaries = Vec::new();
+        for entry in self.log.entries(vnode, self.covered(vnode)) {
+            for command in replication::commands_of(&entry?).map_err(Error::internal)? {
+                summaries.push(tskv::inspect::command(&command)?);
+            }
+        }
+        Ok(summaries)
+    }
+
+    /// Returns when the files of a vnode last changed, if it has any.
+    pub(crate) fn flushed_ns(&self, vnode: VnodeId) -> Option<i64> {
+        let modified =
+            self.folders.get(&vnode)?.join("summary").metadata().ok()?.modified().ok()?;
+        i64::try_from(modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos()).ok()
+    }
+
+    /// Makes each of these vnodes the only voter of its group, on the node with this number.
+    pub(crate) async fn force_sole_voters(&self, vnodes: &[VnodeId], node: NodeId) -> Result<()> {
+        let mut config = WalConfig::default();
+        config.segment_bytes = segment_bytes(&*self.disk, &self.data_dir, config.segment_bytes);
+        let wal =
+            Wal::open(Arc::clone(&self.disk), &self.data_dir.join(tskv::wal::FOLDER), &config)?;
+        for vnode in vnodes {
+            let flushed = self.covered.get(vnode).map(|(_, log_id)| &log_id[..]);
+            replication::force_sole_voter(&VnodeLogStore(wal.log(*vnode)), flushed, vnode.0, node)
+                .await
+                .map_err(Error::internal)?;
+        }
+        wal.close().await;
+        Ok(())
     }
 
     /// Puts a log of all that can be applied in the place of this one, which is moved to the quarantine. Returns where it

@@ -13,7 +13,6 @@ use tskv::Vnode;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::maintenance::disk_space::space;
 use crate::rpc::server::APPLY_TIMEOUT;
 
 struct StopOnDrop(Arc<AtomicBool>);
@@ -63,7 +62,7 @@ impl Cluster {
         if !self.has_room_to_compact(bytes) {
             let folder = self.config.data_dir.clone();
             return Err(Error::DiskFull {
-                free_mib: space(&folder).map_or(0, |(free, _)| free >> 20),
+                free_mib: self.disk.space(&folder).map_or(0, |(free, _)| free >> 20),
                 folder,
             });
         }
@@ -90,6 +89,6 @@ impl Cluster {
         if self.space.is_filling() {
             return 0;
         }
-        space(&self.config.data_dir).map_or(u64::MAX, |(_, size)| size)
+        self.disk_space().map_or(u64::MAX, |(_, size)| size)
     }
 }

@@ -37,7 +37,7 @@ enum Step {
 
 impl Cluster {
     /// Gives the lead of one replica set back to the node it was placed on first, where that answers: a
-    /// node that was away would lead nothing for ever. A node whose disk is full gives away all it leads.
+    /// node that was away would lead nothing for ever.
     pub(crate) async fn balance_leaders(&self) {
         if self.peers.is_none() {
             return;
@@ -45,9 +45,9 @@ impl Cluster {
         let Ok((_, reports)) = self.meta.nodes().await else { return };
         let answers = |node: NodeId| {
             let mut reports = reports.iter().filter(|one| one.node == node);
-            reports.any(|one| one.was_heard_within(HEARTBEAT_AGE_MAX) && !one.load.is_full())
+            self.health.is_sound(node)
+                && reports.any(|one| one.was_heard_within(HEARTBEAT_AGE_MAX) && !one.load.is_full())
         };
-        let full = self.wal.admit().is_err();
         let (catalog, mut returned) = (self.meta.catalog(), 0);
         for (member, hosted) in self.vnodes.open_now() {
             let Some((_, set)) = catalog.replica_set_of(VnodeId(member)) else { continue };
@@ -66,18 +66,17 @@ impl Cluster {
                 place.id.0 != member && status.settled && follows && answers(place.node)
             };
             let mut stay = set.vnodes.iter().filter(|place| !place.state.leaves());
-            let heir = if full { stay.find(fit) } else { stay.next().filter(fit) };
-            let Some(heir) = heir else { continue };
+            let Some(heir) = stay.next().filter(fit) else { continue };
             match self.hand_over_here(&hosted, heir.id, BALANCE_TIMEOUT).await {
                 Ok(()) => {
-                    tracing::debug!(target: LOG_TARGET, replica_set = %set.id, full, "the lead was given away")
+                    tracing::debug!(target: LOG_TARGET, replica_set = %set.id, "the lead was given away")
                 }
                 Err(error) => {
                     tracing::debug!(target: LOG_TARGET, %error, "the lead stays where it is")
                 }
             }
             returned += 1;
-            if !full && (returned >= RETURNS_MAX || !is_preferred(&catalog, set, heir.node)) {
+            if returned >= RETURNS_MAX || !is_preferred(&catalog, set, heir.node) {
                 return;
             }
         }

@@ -18,7 +18,6 @@ use tskv::{VnodeChecksum, encode_checksum};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::maintenance::disk_space::space;
 use crate::maintenance::priority::at_low_priority;
 use crate::replicas::balance::target;
 use crate::replicas::copies::{Copies, CopyLimits, sender};
@@ -289,7 +288,7 @@ impl Cluster {
     }
 
     /// Adds a vnode to a set on the best node, if there is one and the limit of copies allows it.
-    async fn add_replica(
+    pub(super) async fn add_replica(
         &self,
         bucket: &Bucket,
         set: &ReplicaSet,
@@ -344,7 +343,7 @@ impl Cluster {
 
     /// Gives a sign of life.
     pub(crate) async fn give_sign_of_life(&self) {
-        let (disk_free, disk_size) = space(&self.config.data_dir).unwrap_or_else(|| {
+        let (disk_free, disk_size) = self.disk_space().unwrap_or_else(|| {
             tracing::warn!(target: LOG_TARGET, "the disk does not tell how full it is");
             (0, 0)
         });

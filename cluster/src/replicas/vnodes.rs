@@ -20,10 +20,12 @@ use tskv::{ChangeFormat, Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 use crate::backup::staging::Staged;
 use crate::census::vnodes::SizeCache;
 use crate::error::{Error, Result};
+use crate::health::Health;
 use crate::maintenance::compaction::all_read_states;
 use crate::replicas::copies::FetchPacer;
 use crate::replicas::eviction::VnodeBudget;
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
+use crate::replicas::restored::RestoredVnodes;
 use crate::{Cluster, ClusterConfig};
 
 /// The name of these messages in `log.filter`.
@@ -77,12 +79,19 @@ pub(crate) struct Vnodes {
     /// The nodes whose heartbeats the catalog's leader has had lately.
     living: Mutex<Vec<NodeId>>,
     pacer: Arc<FetchPacer>,
+    health: Arc<Health>,
+    pub(crate) restored: RestoredVnodes,
     pub(crate) sizes: SizeCache,
     pub(crate) budget: Arc<VnodeBudget>,
 }
 
 impl Vnodes {
-    pub(crate) fn new(session: u64, groups: GroupConfig, config: &ClusterConfig) -> Self {
+    pub(crate) fn new(
+        session: u64,
+        groups: GroupConfig,
+        config: &ClusterConfig,
+        health: Arc<Health>,
+    ) -> Self {
         let host = RaftHost::new(groups);
         Self {
             host,
@@ -94,6 +103,8 @@ impl Vnodes {
             pacer: Arc::new(FetchPacer::new(config.copies)),
             budget: Arc::new(VnodeBudget::new(config.open)),
             sizes: SizeCache::default(),
+            health,
+            restored: RestoredVnodes::default(),
         }
     }
 
@@ -108,6 +119,10 @@ impl Vnodes {
     }
 
     pub(crate) fn is_suspected(&self, node: NodeId) -> bool {
+        self.is_doubted(node) || self.health.is_out_of_service(node)
+    }
+
+    fn is_doubted(&self, node: NodeId) -> bool {
         let mut doubted = self.doubted.lock();
         doubted.retain(|_, since| since.elapsed() < DOUBT_TIME);
         doubted.contains_key(&node)
@@ -118,7 +133,7 @@ impl Vnodes {
     }
 
     pub(crate) fn is_living(&self, node: NodeId) -> bool {
-        !self.is_suspected(node) && self.living.lock().contains(&node)
+        !self.is_doubted(node) && self.living.lock().contains(&node)
     }
 
     pub(crate) fn leader_hint(&self, set: ReplicaSetId) -> Option<NodeId> {
@@ -242,7 +257,8 @@ impl Cluster {
             return Err(Error::Internal(message));
         };
         let id = place.id;
-        let open = |config| {
+        let open = |config: GroupConfig| {
+            let config = config.restored(self.vnodes.restored.witnesses(replica_set, id));
             let opening = self.opening(bucket, replica_set, id);
             let lost = self.lost_entries.contains(&id);
             let (gauges, set) = (self.records.clone(), replica_set.id);

@@ -150,13 +150,12 @@ impl Cluster {
         (bucket, lock, only_durable, checked): (BucketId, Option<LockId>, bool, Option<u64>),
         command: Bytes,
     ) -> Result<(u8, u64)> {
-        let _arriving = if tskv::adds_rows(&command) {
-            Some(self.admit_rows(command.len())?)
-        } else {
-            self.make_room();
-            None
-        };
-        self.wal.admit()?;
+        let _arriving = self.admit_command(&command).map_err(|refusal| match lock {
+            _ if hosted.group.leads() => refusal,
+            // The disk of a follower is no reason to refuse a write.
+            None => replication::Error::NotLeader { leader: hosted.group.status().leader }.into(),
+            Some(_) => Error::LockLost,
+        })?;
         let step = commit_step(&command);
         // Readers and writers wait for a `resolve`, so it waits for no lock, and for memory only if it has much to apply.
         if step == Some(CommitStep::Resolve) {

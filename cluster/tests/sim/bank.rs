@@ -6,6 +6,7 @@
 
 mod cuts;
 mod elections;
+mod lasting;
 mod nodes;
 mod ordinary;
 mod table_sets;

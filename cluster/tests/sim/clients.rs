@@ -57,7 +57,9 @@ impl Client {
                     let until = self.value(self.sequence + ahead);
                     self.change(set, Change::End { until }).await;
                 }
-                _ => self.read(set).await,
+                _ => {
+                    self.read(set).await;
+                }
             }
         }
     }
@@ -107,14 +109,15 @@ impl Client {
         false
     }
 
-    async fn read(&mut self, set: usize) {
+    /// Reads a set. Returns whether it was answered.
+    pub(crate) async fn read(&mut self, set: usize) -> bool {
         let world = Arc::clone(&self.world);
         let floor = world.around.invariants.read_begins(set);
-        let Some((node, hosting)) = world.leader(set, &mut self.random).await else { return };
+        let Some((node, hosting)) = world.leader(set, &mut self.random).await else { return false };
         let barrier = tokio::time::timeout(TIMEOUT, hosting.group.read_barrier()).await;
         let is_answered = world.sabotage.reads_without_barrier || matches!(barrier, Ok(Ok(())));
         if !is_answered || !node.power.is_on() {
-            return;
+            return false;
         }
         match rows::read(&hosting.replica.vnode) {
             Ok(rows) => {
@@ -124,6 +127,7 @@ impl Client {
             }
             Err(error) => world.around.invariants.broken(format!("a read fails: {error}")),
         }
+        true
     }
 }
 

@@ -145,7 +145,7 @@ impl World {
             return;
         }
         let transport = Arc::new(End(self.clone(), at));
-        let network = NodeNetwork { transport, services: Services::default() };
+        let network = NodeNetwork::new(transport, Services::default());
         let (identity, is_member) = (machine.identity.clone(), machine.cluster.is_some());
         let node = Newcomer { identity, addr: addr(at), seeds, keeps_catalog: true, is_member };
         let discovery = Discovery::offer(&network, node);

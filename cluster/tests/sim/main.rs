@@ -19,6 +19,7 @@ mod entropy;
 mod faults;
 mod founding;
 mod invariants;
+mod lasting;
 mod node;
 mod rows;
 mod trace;
@@ -27,21 +28,25 @@ mod world;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use world::{Report, Sabotage};
+use world::{Faults, Report, Sabotage};
 
 /// Seeds that once found something: a hole in a log, a proposer that waited for ever, a stale read,
 /// elections without end.
 const FOUND: [u64; 7] = [718, 761, 838, 899, 9, 2982, 4660];
 
-/// Simulates one seed on a thread of its own.
 fn simulate(seed: u64, sabotage: Sabotage) -> Report {
+    simulate_with(seed, sabotage, Faults::Passing)
+}
+
+/// Simulates one seed on a thread of its own.
+fn simulate_with(seed: u64, sabotage: Sabotage, kind: Faults) -> Report {
     // A panic names the seed.
     let thread = std::thread::Builder::new().name(format!("seed {seed}"));
     let simulated = thread.spawn(move || {
         entropy::seed(seed);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        runtime.block_on(world::run(seed, sabotage))
+        runtime.block_on(world::run(seed, sabotage, kind))
     });
     simulated.unwrap().join().unwrap()
 }
@@ -51,7 +56,7 @@ fn number(variable: &str, otherwise: u64) -> u64 {
 }
 
 /// Simulates many seeds, on as many threads as there are cores.
-fn simulate_all(seeds: &[u64]) -> Vec<(u64, Report)> {
+fn simulate_all(seeds: &[u64], kind: Faults) -> Vec<(u64, Report)> {
     let next = AtomicUsize::new(0);
     let worker = || {
         let mut reports = Vec::new();
@@ -59,7 +64,7 @@ fn simulate_all(seeds: &[u64]) -> Vec<(u64, Report)> {
             let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)).copied() else {
                 return reports;
             };
-            reports.push((seed, simulate(seed, Sabotage::default())));
+            reports.push((seed, simulate_with(seed, Sabotage::default(), kind)));
         }
     };
     std::thread::scope(|scope| {
@@ -76,7 +81,7 @@ fn no_seed_breaks_an_invariant_and_all_heal() {
     let (mut steps, mut faults, mut acknowledged, mut ended, mut reads) = (0, 0, 0, 0, 0);
     let all: Vec<u64> = (first..first + seeds).chain(FOUND).collect();
     let mut found = Vec::new();
-    for (seed, report) in simulate_all(&all) {
+    for (seed, report) in simulate_all(&all, Faults::Passing) {
         let Report { broken, last_events, .. } = &report;
         if !broken.is_empty() {
             println!("{last_events}\nseed {seed}: {broken:#?}");
@@ -98,7 +103,21 @@ fn no_seed_breaks_an_invariant_and_all_heal() {
 }
 
 #[test]
+fn groups_serve_while_disks_and_links_stay_slow() {
+    let first = number("CNOSDB_SIM_FIRST", 1);
+    let seeds: Vec<u64> = (first..first + number("CNOSDB_LASTING_SEEDS", 5)).collect();
+    let reports = simulate_all(&seeds, Faults::Lasting).into_iter();
+    let found: Vec<_> = reports
+        .map(|(seed, report)| (seed, report.broken))
+        .filter(|(_, broken)| !broken.is_empty())
+        .collect();
+    assert!(found.is_empty(), "{found:?}");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
+    let lasting = || simulate_with(3, Sabotage::default(), Faults::Lasting);
+    assert_eq!(lasting(), lasting());
     for seed in [1, 2, 3] {
         assert_eq!(simulate(seed, Sabotage::default()), simulate(seed, Sabotage::default()));
     }

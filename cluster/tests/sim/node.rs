@@ -79,6 +79,8 @@ pub(crate) struct Surroundings {
     pub(crate) wires: Arc<Wires>,
     pub(crate) places: Arc<Places>,
     pub(crate) invariants: Arc<Invariants>,
+    /// How long an fsync of the log takes, on the nodes whose disk is slow.
+    pub(crate) fsyncs: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
 }
 
 /// A node that runs.
@@ -121,7 +123,7 @@ impl Node {
         wires.plug_in(id, services, node.power.clone());
         let random = |what: u64| StdRng::seed_from_u64(what << 32 | id.0 << 16 | life);
         let tasks = [
-            tokio::spawn(write_log(Arc::clone(&node.wal), random(1))),
+            tokio::spawn(write_log(Arc::clone(&node), random(1))),
             tokio::spawn(keep_up(Arc::clone(&node), random(2))),
         ];
         node.tasks.lock().extend(tasks);
@@ -209,10 +211,14 @@ fn folder(member: Member) -> PathBuf {
 }
 
 /// Writes the log a while after something was appended.
-async fn write_log(wal: Arc<Wal>, mut random: StdRng) {
+async fn write_log(node: Arc<Node>, mut random: StdRng) {
     loop {
         tokio::time::sleep(Duration::from_micros(random.random_range(100..4_000))).await;
-        wal.write_queued();
+        let fsync = node.around.fsyncs.lock().get(&node.id).copied();
+        if let Some(fsync) = fsync {
+            tokio::time::sleep(fsync).await;
+        }
+        node.wal.write_queued();
     }
 }
 

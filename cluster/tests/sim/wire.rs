@@ -78,6 +78,10 @@ struct State {
     random: StdRng,
     nodes: BTreeMap<NodeId, (Services, Power)>,
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Callers and targets whose requests are dropped. Answers in that direction pass.
+    firewalled: BTreeSet<(NodeId, NodeId)>,
+    /// Round trips that are added to all links of a node.
+    distances: BTreeMap<NodeId, Duration>,
     held_until: BTreeMap<NodeId, Instant>,
     weather: Weather,
     doubled_count: u64,
@@ -97,6 +101,8 @@ impl Wires {
             random: StdRng::seed_from_u64(seed),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
+            firewalled: BTreeSet::new(),
+            distances: BTreeMap::new(),
             held_until: BTreeMap::new(),
             weather: Weather::FAIR,
             doubled_count: 0,
@@ -118,6 +124,15 @@ impl Wires {
         self.state.lock().cut.insert((from, to));
     }
 
+    /// Drops the calls of one node to another, like a firewall that lets only one side connect.
+    pub(crate) fn drop_calls(&self, from: NodeId, to: NodeId) {
+        self.state.lock().firewalled.insert((from, to));
+    }
+
+    pub(crate) fn slow_down(&self, node: NodeId, round_trip: Duration) {
+        self.state.lock().distances.insert(node, round_trip);
+    }
+
     /// Holds back all that a node says and is told, as if it stood still.
     pub(crate) fn hold(&self, node: NodeId, time: Duration) {
         self.state.lock().held_until.insert(node, Instant::now() + time);
@@ -135,6 +150,8 @@ impl Wires {
     pub(crate) fn heal(&self) {
         let mut state = self.state.lock();
         state.cut.clear();
+        state.firewalled.clear();
+        state.distances.clear();
         state.held_until.clear();
         state.weather = Weather::FAIR;
     }
@@ -153,6 +170,7 @@ impl Wires {
         let again_after = state.random.random_bool(weather.doubled).then_some(delay * 5);
         let mut arrives = Instant::now() + delay;
         for node in [from, to] {
+            arrives += state.distances.get(&node).copied().unwrap_or_default() / 2;
             arrives = arrives.max(state.held_until.get(&node).copied().unwrap_or(arrives));
         }
         Fate { arrives, is_lost, again_after }
@@ -186,7 +204,9 @@ impl Wire {
     async fn carry(self, node: NodeId, service: &'static str, request: Bytes) -> Answer {
         let there = self.wires.fate(self.node, node);
         tokio::time::sleep_until(there.arrives).await;
-        if there.is_lost || self.wires.is_cut(self.node, node) || !self.power.is_on() {
+        let is_dropped = self.wires.state.lock().firewalled.contains(&(self.node, node));
+        if there.is_lost || is_dropped || self.wires.is_cut(self.node, node) || !self.power.is_on()
+        {
             return never_heard_of(node).await;
         }
         let Some((services, power)) = self.wires.end(node).filter(|(_, power)| power.is_on())

@@ -71,13 +71,23 @@ struct State {
     members: [u64; SETS],
 }
 
+/// The kind of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Faults {
+    /// Many, which all end before progress is demanded.
+    Passing,
+    /// One, under which progress is demanded.
+    Lasting,
+}
+
 /// Simulates to the end. On a thread of its own.
-pub(crate) async fn run(seed: u64, sabotage: Sabotage) -> Report {
+pub(crate) async fn run(seed: u64, sabotage: Sabotage, kind: Faults) -> Report {
     let trace = Arc::new(Trace::new());
     let around = Surroundings {
         wires: Arc::new(Wires::new(seed, Arc::clone(&trace))),
         places: Arc::new(Places::default()),
         invariants: Arc::new(Invariants::default()),
+        fsyncs: Arc::default(),
     };
     let state = State {
         random: StdRng::seed_from_u64(seed ^ 0x0f),
@@ -92,9 +102,14 @@ pub(crate) async fn run(seed: u64, sabotage: Sabotage) -> Report {
     let watching = tokio::spawn(watch(Arc::clone(&world)));
     let clients = (1..=CLIENTS).map(|session| tokio::spawn(Client::new(&world, session).act()));
     let clients: Vec<_> = clients.collect();
-    let faults = tokio::spawn(faults::run(Arc::clone(&world)));
-    tokio::time::sleep(FAULTS).await;
-    faults.abort();
+    match kind {
+        Faults::Passing => {
+            let faults = tokio::spawn(faults::run(Arc::clone(&world)));
+            tokio::time::sleep(FAULTS).await;
+            faults.abort();
+        }
+        Faults::Lasting => crate::lasting::run(&world).await,
+    }
     clients.into_iter().for_each(|client| client.abort());
     world.heal().await;
     watching.abort();
@@ -232,6 +247,7 @@ impl World {
     async fn heal(self: &Arc<Self>) {
         self.trace.tell("peace");
         self.around.wires.heal();
+        self.around.fsyncs.lock().clear();
         for node in 1..=NODES {
             match self.node(NodeId(node)) {
                 Some(running) if running.disk.lost_power() => self.cut_power(running.id).await,

@@ -20,9 +20,9 @@ const OWN_FILES: [&str; 6] = ["clock", "lost_entries", "meta", "restore", "wal",
 /// Who a data directory belongs to.
 // FORMAT: docs/formats/data_directory.md, v1
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// A random number, made with the directory.
-    pub(super) identity: String,
+    pub(crate) identity: String,
     /// What the cluster calls it; `None` before it has joined.
     pub(super) node: Option<NodeId>,
     /// Which cluster; 0 where that is not known.
@@ -54,7 +54,7 @@ impl Identity {
     }
 
     /// Returns what a data directory says; `None` where it says nothing yet.
-    pub(super) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Self>, String> {
+    pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> Result<Option<Self>, String> {
         let path = data_dir.join(NODE);
         let at = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         match read_file(disk, &path) {
@@ -73,7 +73,7 @@ impl Identity {
     }
 
     /// Records the node's numbers, and whether it founds its cluster.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         disk: &dyn Disk,
         data_dir: &Path,

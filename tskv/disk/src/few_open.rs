@@ -222,6 +222,10 @@ impl Disk for FewOpen {
         self.disk.sync_folder(folder)
     }
 
+    fn space(&self, folder: &Path) -> Option<(u64, u64)> {
+        self.disk.space(folder)
+    }
+
     fn blocks(&self) -> bool {
         self.disk.blocks()
     }

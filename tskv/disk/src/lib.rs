@@ -35,6 +35,8 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn remove_folder(&self, folder: &Path) -> Result<()>;
     /// Makes the names in a folder durable.
     fn sync_folder(&self, folder: &Path) -> Result<()>;
+    /// Returns the free bytes and the size of the file system of a folder, if it reports them.
+    fn space(&self, folder: &Path) -> Option<(u64, u64)>;
     /// Returns whether operations may take long, so that they belong on a thread of their own.
     fn blocks(&self) -> bool {
         true

@@ -16,6 +16,11 @@ pub struct OsDisk;
 struct OsFile(File);
 
 impl Disk for OsDisk {
+    fn space(&self, folder: &Path) -> Option<(u64, u64)> {
+        let disk = rustix::fs::statvfs(folder).ok()?;
+        Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+    }
+
     fn create(&self, path: &Path) -> Result<Arc<dyn DiskFile>> {
         let file =
             OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;

@@ -409,6 +409,10 @@ impl Disk for SimDisk {
         self.perform(SimEvent::SyncFolder(folder.to_path_buf()))
     }
 
+    fn space(&self, _folder: &Path) -> Option<(u64, u64)> {
+        self.shared.lock().is_full.then_some((0, 1 << 30))
+    }
+
     fn blocks(&self) -> bool {
         false
     }

@@ -90,6 +90,10 @@ impl Nodes {
         self.running.lock().get(&id).map(|one| (one.node.cluster(), one.power.clone()))
     }
 
+    pub(super) fn fill_disk(&self, id: NodeId, is_full: bool) {
+        self.running.lock()[&id].disk.fill(is_full);
+    }
+
     /// Cuts the power of a node and starts it again later.
     pub(super) async fn crash(&self, id: NodeId, survivors: u64, down: Duration) {
         let Running { meta, node, disk, power, services, tasks } =
@@ -108,7 +112,7 @@ impl Nodes {
     async fn start(&self, id: NodeId, disk: SimDisk) {
         let (power, services) = (Power::new(disk.clone()), Services::default());
         let wire = Wire { wires: Arc::clone(&self.wires), node: id, power: power.clone() };
-        let network = NodeNetwork { transport: Arc::new(wire), services: services.clone() };
+        let network = NodeNetwork::new(Arc::new(wire), services.clone());
         self.wires.plug_in(id, services.clone(), power.clone());
         let folder = self.catalogs.path().join(id.to_string());
         let never = Duration::from_secs(3_600);

@@ -3,9 +3,10 @@
 //! Nothing is stored here: each row follows from the state of its subsystem, and goes with its cause.
 //! Invariant: a subsystem that does not answer gives a row too, so an empty list means that all is well.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::KeyRange;
+use cluster::{Ailment, KeyRange};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use meta::{Catalog, NodeReport, ReaderReport, ReaderState};
@@ -126,7 +127,11 @@ async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
         ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
     ];
     let asked = join_all(subsystems).await.into_iter().flatten();
-    asked.chain(of_catalog(&catalog, runtime.now_ns())).collect()
+    asked
+        .chain(of_health(runtime))
+        .chain(of_short_sets(&catalog))
+        .chain(of_catalog(&catalog, runtime.now_ns()))
+        .collect()
 }
 
 async fn ask(
@@ -167,13 +172,41 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
     all
 }
 
+/// Lists the ailments of nodes. It needs no leader of the catalog.
+fn of_health(runtime: &QueryRuntime) -> impl Iterator<Item = Problem> {
+    runtime.cluster().health.ailments().into_iter().map(|(node, ailment)| {
+        let state = match ailment {
+            Ailment::DiskFull => State::Rejecting,
+            Ailment::DiskSlow | Ailment::LinksSlow | Ailment::Restoring => State::Behind,
+            _ => State::Failing,
+        };
+        Problem::new("node", node, state, ailment)
+    })
+}
+
+fn of_short_sets(catalog: &Catalog) -> impl Iterator<Item = Problem> {
+    let mut counts = BTreeMap::<DatabaseId, usize>::new();
+    for (bucket, _) in cluster::short_sets(catalog) {
+        *counts.entry(bucket.database).or_default() += 1;
+    }
+    counts.into_iter().map(|(database, count)| {
+        let detail = format!("{count} replica sets have too few replicas: run REPLICA GROW");
+        Problem::new("replicas", "REPLICA", State::Behind, detail).within(Some(database))
+    })
+}
+
 async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
     let mut all = Vec::new();
+    let health = &runtime.cluster().health;
+    let ailments = health.ailments();
     for report in runtime.meta().nodes().await?.1 {
         let NodeReport { node, load, .. } = report;
+        let is_silent = !report.was_heard_within(HEARTBEAT_AGE_MAX) || health.is_unreached(node);
+        // A single node and nodes up to 0.4.0 report no ailments.
+        let is_full = load.refuses_rows && !ailments.contains(&(node, Ailment::DiskFull));
         let troubles = [
-            (!report.was_heard_within(HEARTBEAT_AGE_MAX), State::Failing, "it does not answer"),
-            (load.refuses_rows, State::Rejecting, "its disk is full"),
+            (is_silent, State::Failing, "it does not answer"),
+            (is_full, State::Rejecting, "its disk is full"),
             (load.failed_compactions > 0, State::Failing, "a compaction has failed: see its log"),
             (load.clock_in_doubt, State::Held, "nothing expires until ALTER SYSTEM CONFIRM CLOCK"),
         ];
