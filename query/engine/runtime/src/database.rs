@@ -212,7 +212,9 @@ impl QueryRuntime {
         }
         let (running, usage) = (Arc::default(), Usage::default());
         let watchdog = Watchdog::start(cluster::VnodeBudget::from_cluster(&cluster))?;
-        let (listeners, backends) = messages::receive(cluster.relay(), &meta, &running);
+        let sequences = Arc::default();
+        let (listeners, backends) =
+            messages::receive(cluster.relay(), &meta, &running, Arc::clone(&sequences));
         Ok(Arc::new(Self {
             meta,
             cluster,
@@ -246,7 +248,7 @@ impl QueryRuntime {
             commit_queues: commit_groups::Queues::default(),
             listeners,
             backends,
-            sequences: Arc::default(),
+            sequences,
         }))
     }
 
@@ -258,9 +260,9 @@ impl QueryRuntime {
         )
     }
 
-    /// Returns whether other nodes may do part of a query.
+    /// Returns whether other nodes may do part of a query. Stages need direct links.
     pub fn has_stages(&self) -> bool {
-        self.stages.is_some()
+        self.stages.is_some() && !self.cluster().health.has_detours()
     }
 
     /// Refuses who failed to log in too often to try again so soon.

@@ -93,7 +93,12 @@ impl Sequences {
         Ok(numbers)
     }
 
-    /// Sets the number. Other nodes first use up the blocks that they have.
+    /// Drops this node's block, because another node has set the number.
+    pub fn discard_block(&self, sequence: TableId) {
+        self.blocks.lock().remove(&sequence);
+    }
+
+    /// Sets the number. The caller makes the other nodes discard their blocks.
     ///
     /// # Errors
     /// 22003 outside of the sequence's bounds.

@@ -27,6 +27,7 @@ use crate::functions::SessionContext;
 use crate::pg_catalog::objects::relation_oid;
 use crate::settings::Settings;
 use runtime::access::{Identity, check_sequence};
+use runtime::database::messages::announce_setval;
 
 /// The sequences of one session.
 #[derive(Debug)]
@@ -236,6 +237,7 @@ impl Function {
                         .sequences(&sequence)
                         .set(system.database.cluster(), &sequence, value, is_called)
                         .await?;
+                    announce_setval(&system.database, sequence.id).await;
                     given.lock().of_each.extend(is_called.then_some((sequence.id, value)));
                     Some(value)
                 });

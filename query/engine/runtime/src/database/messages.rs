@@ -6,7 +6,8 @@ use std::sync::Arc;
 use cluster::Relay;
 use execution::storage_error::storage_error;
 use meta::MetaClient;
-use model::{NodeId, TenantId, UserId};
+use model::{NodeId, TableId, TenantId, UserId};
+use ordinary_tables::sequences::Sequences;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
@@ -48,6 +49,10 @@ enum Message {
         user: UserId,
         id: u64,
     },
+    /// The receiver drops the numbers that it has taken from a sequence.
+    SequenceSet {
+        sequence: TableId,
+    },
 }
 
 fn encode(message: &impl Serialize) -> String {
@@ -59,6 +64,7 @@ pub(super) fn receive(
     relay: &Arc<Relay>,
     meta: &MetaClient,
     running: &Arc<AllRunning>,
+    sequences: Arc<Sequences>,
 ) -> (Arc<Listeners>, Arc<Backends>) {
     let made = (Arc::new(Listeners::new(Arc::downgrade(relay))), Arc::<Backends>::default());
     let ((listeners, backends), catalog) = (made.clone(), meta.watch());
@@ -77,6 +83,7 @@ pub(super) fn receive(
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&running.kill(&catalog, Identity::of(user, tenant), id));
             }
+            Ok(Message::SequenceSet { sequence }) => sequences.discard_block(sequence),
             Ok(Message::Notify { tenant, notification }) => {
                 listeners.deliver(tenant, &[notification])
             }
@@ -90,6 +97,25 @@ pub(super) fn receive(
 /// Queues a notification for the listeners on other nodes.
 pub(super) fn broadcast(relay: &Relay, tenant: TenantId, notification: Notification) {
     relay.broadcast(&encode(&Message::Notify { tenant, notification }));
+}
+
+/// Makes the other nodes drop their numbers of a sequence that was set. One that does not answer
+/// gets the message later.
+pub async fn announce_setval(database: &QueryRuntime, sequence: TableId) {
+    if sequence.is_temporary() {
+        return;
+    }
+    let (cluster, catalog) = (database.cluster(), database.catalog());
+    let message = encode(&Message::SequenceSet { sequence });
+    let others = catalog.nodes().map(|node| node.id).filter(|node| *node != cluster.node());
+    let (unreached, reached): (Vec<_>, Vec<_>) =
+        others.partition(|node| cluster.health.is_unreached(*node));
+    let asked: Vec<_> =
+        reached.into_iter().map(|node| cluster.relay().ask(node, message.clone())).collect();
+    let answers = futures::future::join_all(asked).await;
+    if !unreached.is_empty() || answers.iter().any(|answer| answer.is_err()) {
+        cluster.relay().broadcast(&message);
+    }
 }
 
 /// Signals a connection on any node. Returns whether it exists.
