@@ -158,6 +158,7 @@ async fn alter_database(
         AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
         AlterDatabaseOption::Replica(replicas) => {
             check_replicas(replicas, &catalog)?;
+            warn_of_short_sets(session, &found, replicas);
             DatabaseChange::Replicas(replicas)
         }
         AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
@@ -188,6 +189,24 @@ async fn alter_database(
     warn_of_shown_chunks(session, database, &commands[0]);
     check_hidden_rows(session, database, &mut commands).await?;
     session.submit_all(commands).await.map(|()| Output::Done("ALTER DATABASE"))
+}
+
+/// Warns of the replica sets that keep fewer replicas than a new REPLICA. Table sets grow by themselves.
+fn warn_of_short_sets(session: &Session, database: &meta::Database, replicas: u32) {
+    let catalog = session.catalog();
+    let short = catalog.replica_sets().filter(|(bucket, set)| {
+        bucket.database == database.id
+            && !bucket.holds_tables()
+            && set.vnodes.len() < replicas as usize
+    });
+    if let count @ 1.. = short.count() {
+        let message = format!(
+            "{count} replica sets of database \"{}\" keep fewer than {replicas} replicas, also for \
+             new rows, until an administrator runs REPLICA GROW",
+            database.name
+        );
+        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+    }
 }
 
 /// Warns if a change of DOWNSAMPLE shows dropped chunks again, so that the next drop can seal or remove them.
