@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Single writes, pgbench, a prepared join and a dashboard beside long scans: rates beside PostgreSQL's.
+"""Single writes, pgbench, prepared queries and a dashboard beside long scans: rates beside PostgreSQL's.
 
     bench/small_statements.py CNOSDB_BINARY [SECONDS] [SCALE] [PART_OF_NAME]
 
@@ -25,6 +25,12 @@ DEVICES = 1_000
 VARIABLES = f"\\set d random(1, {DEVICES})\n\\set v random(1, 1000000)\n"
 NEWEST = "SELECT d.site, r.time, r.v FROM devices d JOIN readings r ON r.device = d.name WHERE d.id = :d ORDER BY r.time DESC LIMIT 10"
 DASHBOARD = "SELECT date_trunc('minute', time), max(v) FROM readings WHERE device = 'd7' AND time < '2026-01-01 00:30Z' GROUP BY 1 ORDER BY 1"
+MEANS = "SELECT date_bin({}, time, '2026-01-01'), avg(v) FROM readings WHERE device = :device GROUP BY 1"
+CONSTANTS = ["--define=keys={3,141,592}", "--define=width=1 hour", "--define=device=d7"]
+FUNCTIONS = [
+    "site_of(k int) RETURNS int AS $$ DECLARE s int; BEGIN SELECT site INTO s FROM devices WHERE id = k; RETURN s; END $$",
+    "fahrenheit(c float8) RETURNS float8 AS $$ BEGIN RETURN c * 1.8 + 32; END $$",
+]
 LONG_SCAN = "SELECT count(*) FROM readings WHERE sin(v) > cos(v * 3) AND md5(device) > '1'"
 UPSERT = "INSERT INTO {0} (time, device, v) VALUES ('2026-01-01', 'd' || :d, 1) ON CONFLICT (time, device) DO UPDATE SET v = {0}.v + excluded.v"
 INSERT = "INSERT INTO {} (time, device, v) VALUES (now(), 'd' || :client_id, {})"
@@ -51,6 +57,16 @@ WORKLOADS = [
     Workload("INSERT into a hypertable with a key", INSERT.format("keyed", ":v"), "SELECT count(*) FROM keyed"),
     Workload("pgbench", "tpcb-like", BALANCED, clients=8, protocol="simple"),
     Workload("pgbench -S", "select-only", clients=8, protocol="simple"),
+    Workload("prepared: SELECT 1", "SELECT 1", clients=4),
+    Workload("prepared: a parameter and now()", "SELECT :v + 1, now()", clients=4),
+    Workload("prepared: by key", "SELECT site FROM devices WHERE id = :d", clients=4),
+    Workload("prepared: by key, computed", "SELECT site + :v FROM devices WHERE id = :d", clients=4),
+    Workload("prepared: by key, LIMIT $2", "SELECT site FROM devices WHERE id = :d LIMIT :d", clients=4),
+    Workload("prepared: = ANY($1)", "SELECT site FROM devices WHERE id = ANY(:keys)", clients=4),
+    Workload("prepared: by key in PL/pgSQL", "SELECT site_of(:d)", clients=4),
+    Workload("prepared: PL/pgSQL over 1,000 rows", "SELECT sum(fahrenheit(site)) FROM devices", clients=4),
+    Workload("prepared: hourly means", MEANS.format("'1 hour'"), clients=4),
+    Workload("prepared: means, width as $1", MEANS.format(":width"), clients=4),
     Workload("join of one device with its series", NEWEST),
     Workload("dashboard beside two long scans", DASHBOARD, clients=1, long_scans=2),
 ]
@@ -76,6 +92,8 @@ def load(url: str, scale: int, *, is_ours: bool) -> None:
     rows(url, f"CREATE TABLE keyed {keyed} {'WITH (tsdb.hypertable)' if is_ours else ''}")
     rows(url, "CREATE TABLE devices (id int PRIMARY KEY, name text, site int)")
     rows(url, f"INSERT INTO devices SELECT g, 'd' || g, g % 17 FROM generate_series(1, {DEVICES}) g")
+    for function in FUNCTIONS:
+        rows(url, f"CREATE FUNCTION {function} LANGUAGE plpgsql")
     readings = f"to_timestamp(1767225600 + g / {DEVICES} * 10), 'd' || (g % {DEVICES} + 1), g % 977 FROM generate_series(1, {200_000 * scale}) g"
     rows(url, f"INSERT INTO readings (time, device, v) SELECT {readings}")
     pgbench(url, "--initialize", f"--scale={scale}")
@@ -109,7 +127,7 @@ def rate(url: str, workload: Workload, seconds: int, scale: int) -> float:
     options = [f"--time={seconds}", f"--client={workload.clients}", f"--protocol={workload.protocol}", f"--scale={scale}", "--random-seed=1"]
     before = counted()
     with scanning(url, workload.long_scans):
-        report = pgbench(url, "--no-vacuum", script, *options, script=VARIABLES + workload.script)
+        report = pgbench(url, "--no-vacuum", script, *options, *CONSTANTS, script=VARIABLES + workload.script)
     acknowledged = int(re.findall(r"actually processed: (\d+)", report)[0])
     if workload.counter and counted() - before != acknowledged:
         sys.exit(f"{workload.name}: {acknowledged} were acknowledged, and {counted() - before} stored")

@@ -154,8 +154,8 @@ class Formulas(Beside):
             with self.subTest(statement=statement, params=params):
                 self.assertEqual(*results)
 
-    def test_counters_store_what_the_writer_stores(self):
-        rng, plain = random.Random(SEED), self.enterContext(self.node.connect(options="-c cnosdb.optimizer=off"))
+    def test_counters_store_the_same_in_a_commit_group_and_alone(self):
+        rng, plain = random.Random(SEED), self.enterContext(self.node.connect(options="-c cnosdb.optimizer=off -c lock_timeout=60s"))
         sessions = {"counted": self.ours, "written": plain}
         columns = "time timestamptz, k text, n int, b bigint, x float8, y float8 NOT NULL DEFAULT 2, PRIMARY KEY (time, k)"
         terms = ["r.@ + excluded.@", "r.@ - 3", "r.@ + %s", "greatest(r.@, excluded.@)", "least(excluded.@, 4)", "coalesce(r.@, 0) + 1", "r.x", "7"]

@@ -36,7 +36,7 @@ pub(super) fn queries(session: &Session) -> Vec<Series> {
         let unit = [1_000_000_000, 1_000_000, 1_000].into_iter().find(|unit| elapsed >= *unit);
         vec![
             Value::Unsigned(one.id),
-            one.text.as_str().into(),
+            one.text.shown.as_ref().into(),
             one.database.as_str().into(),
             format_go_duration(elapsed - elapsed % unit.unwrap_or(1)).into(),
             if one.token.is_cancelled() { "killed" } else { "running" }.into(),

@@ -28,7 +28,9 @@ UPDATE tags SET gross = 1
 UPDATE tags SET price = 1
 DELETE FROM tags WHERE is_gone
 DELETE FROM tags RETURNING tags.name
-DELETE FROM swapped WHERE EXISTS (SELECT 1 FROM offers WHERE item = id) -- refused
+BEGIN
+DELETE FROM swapped WHERE EXISTS (SELECT 1 FROM offers WHERE item = id) RETURNING *
+ROLLBACK
 DELETE FROM tags RETURNING to_json(tags) -- refused
 DELETE FROM total
 DELETE FROM few

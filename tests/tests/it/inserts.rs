@@ -107,3 +107,13 @@ fn one_write_of_a_point_a_day_since_1775_is_stored() {
     let rows = send("POST /api/v1/sql?db=public", "SELECT count(*), min(time) FROM m");
     assert!(rows.body.contains("88054,1775-01-01T00:00:00"), "{}", rows.body);
 }
+
+#[test]
+fn generated_writes_get_the_answers_of_the_release() {
+    crate::clients::unittest("writes/recorded_writes.py", &[]);
+}
+
+#[test]
+fn bound_writes_store_the_values_of_postgresql_and_are_reused_and_explained() {
+    crate::clients::unittest("writes/bound_writes.py", &[]);
+}

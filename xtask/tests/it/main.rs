@@ -103,7 +103,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "writer",
         &[
-            "analyzer",
             "cluster",
             "execution",
             "expressions",
@@ -479,6 +478,26 @@ fn only_the_analyzer_plans_queries_and_its_patterns_name_every_field() {
             "{} skips fields",
             path.display()
         );
+    }
+}
+
+#[test]
+fn the_writer_does_not_depend_on_sqlparser() {
+    // DataFusion exports the parser, so the manifest cannot tell. These two functions read only strings.
+    let allowed = ["use sql::dialect_marks::unmarked;", "use sql::normalize::is_moving;"];
+    let files: Vec<_> = sources()
+        .into_iter()
+        .filter(|(path, _)| path.starts_with("query/executor/writer"))
+        .collect();
+    assert!(files.len() > 10, "{} files were found", files.len());
+    for (path, text) in files {
+        for line in text.lines().filter(|line| !allowed.contains(line)) {
+            assert!(
+                !line.contains("sqlparser") && !line.contains("sql::"),
+                "{} reads syntax: {line}",
+                path.display()
+            );
+        }
     }
 }
 

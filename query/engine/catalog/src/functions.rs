@@ -84,11 +84,19 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
     if let Some(style) = names.settings.lock().interval_style() {
         state.config_mut().options_mut().extensions.insert(style);
     }
-    let version = format!("PostgreSQL {}", names.settings.lock().get("server_version")?);
-    let role = names.settings.lock().current_user();
     if let Some(output) = names.settings.lock().bytea_output() {
         state.config_mut().options_mut().extensions.insert(output);
     }
+    for function in session_functions(names)?.into_iter().chain(LOOKUPS.iter().cloned()) {
+        state.register_udf(function)?;
+    }
+    Ok(())
+}
+
+/// Returns the functions that hold the names or the settings of one session.
+pub fn session_functions(names: &SessionNames) -> Result<Vec<Arc<ScalarUDF>>> {
+    let version = format!("PostgreSQL {}", names.settings.lock().get("server_version")?);
+    let role = names.settings.lock().current_user();
     let constants = [
         ("current_database", &names.tenant),
         ("current_catalog", &names.tenant),
@@ -104,8 +112,5 @@ pub fn register_functions(state: &mut SessionState, names: &SessionNames) -> Res
     let schema = constant("current_schema", ScalarValue::Utf8(names.schema.clone()));
     let own =
         constants.into_iter().chain([schema]).chain(settings::all(&names.settings)).map(Arc::new);
-    for function in own.chain(LOOKUPS.iter().cloned()) {
-        state.register_udf(function)?;
-    }
-    Ok(())
+    Ok(own.collect())
 }

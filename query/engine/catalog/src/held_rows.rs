@@ -18,6 +18,8 @@ use values::error::Result;
 #[derive(Debug, Default)]
 pub struct HeldRows {
     tables: Mutex<SavedRows>,
+    /// The OID of the row type of those that stand for the rows of a stored table.
+    row_types: Mutex<BTreeMap<String, i32>>,
     count: AtomicU64,
 }
 
@@ -52,6 +54,11 @@ impl HeldRows {
         Ok(HeldTable { all: Arc::clone(self), name })
     }
 
+    /// Returns what [`HeldTable::set_row_type`] has set for a table.
+    pub fn row_type(&self, name: &str) -> Option<i32> {
+        self.row_types.lock().get(name).copied()
+    }
+
     /// Returns what [`Self::restore`] goes back to.
     pub fn save(&self) -> SavedRows {
         self.tables.lock().clone()
@@ -73,6 +80,11 @@ impl HeldRows {
 }
 
 impl HeldTable {
+    /// Gives its whole row the type of the rows of a stored table.
+    pub fn set_row_type(&self, oid: Option<i32>) {
+        self.all.row_types.lock().extend(oid.map(|oid| (self.name.clone(), oid)));
+    }
+
     /// Returns the name that queries find it by.
     pub fn name(&self) -> ast::ObjectName {
         vec![quoted(HELD_SCHEMA), quoted(&self.name)].into()
@@ -82,6 +94,7 @@ impl HeldTable {
 impl Drop for HeldTable {
     fn drop(&mut self) {
         self.all.tables.lock().0.remove(&self.name);
+        self.all.row_types.lock().remove(&self.name);
     }
 }
 

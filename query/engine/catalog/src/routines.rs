@@ -27,6 +27,8 @@ use writer::Firing;
 
 /// How many statements may run within each other.
 const DEPTH_MAX: usize = 64;
+/// How the name of a user's function begins in a plan.
+const NAME_PREFIX: &str = "function ";
 
 /// A row of a function's result.
 pub type TextRow = Vec<Option<String>>;
@@ -65,6 +67,12 @@ pub struct Request {
 #[derive(Default)]
 pub struct Calls(Mutex<Vec<(mpsc::Sender<Request>, bool)>>);
 
+/// The statement that answers the calls of a cached plan, among the options of one run.
+#[derive(Clone, Debug)]
+pub struct CallingStatement(Option<mpsc::Sender<Request>>);
+
+values::session_option!(CallingStatement, "calling_statement");
+
 /// The place of a running statement among these.
 pub struct Level<'a> {
     calls: &'a Calls,
@@ -75,6 +83,11 @@ impl Drop for Level<'_> {
     fn drop(&mut self) {
         self.calls.0.lock().pop();
     }
+}
+
+/// Returns whether a function of a plan is a user's. No other has a space in its name.
+pub fn is_routine(function: &ScalarUDF) -> bool {
+    function.name().starts_with(NAME_PREFIX)
 }
 
 /// Returns about how much memory a row takes.
@@ -199,14 +212,19 @@ impl Calls {
         self.0.lock().last().is_some_and(|(_, is_used)| *is_used)
     }
 
-    /// Returns a function for the innermost statement. It gives a string, or `as_rows` an array of rows of strings.
-    pub fn function(&self, callee: Callee, as_rows: bool) -> Arc<ScalarUDF> {
-        let statement = self.0.lock().last_mut().map(|(sender, is_used)| {
+    /// Returns the innermost statement, and notes that a plan of it has calls.
+    pub fn plan_calls(&self) -> CallingStatement {
+        CallingStatement(self.0.lock().last_mut().map(|(sender, is_used)| {
             *is_used = true;
             sender.clone()
-        });
+        }))
+    }
+
+    /// Returns a function for the innermost statement. It gives a string, or `as_rows` an array of rows of strings.
+    pub fn function(&self, callee: Callee, as_rows: bool) -> Arc<ScalarUDF> {
+        let statement = self.plan_calls();
         let (name, signature) = (
-            format!("function {}", callee.routine.name),
+            format!("{NAME_PREFIX}{}", callee.routine.name),
             Signature::variadic_any(Volatility::Volatile),
         );
         Arc::new(
@@ -228,7 +246,8 @@ struct Function {
     signature: Signature,
     callee: Arc<Callee>,
     as_rows: bool,
-    statement: Option<mpsc::Sender<Request>>,
+    /// The statement that planned the call.
+    statement: CallingStatement,
 }
 
 impl Function {
@@ -244,8 +263,9 @@ impl Function {
                 .iter()
                 .map(|one| one.to_array(args.number_rows))
                 .collect::<PlanResult<_>>()?;
+            let caller = args.config_options.extensions.get().unwrap_or(&self.statement);
             let (mut statement, (answer, answered)) =
-                (self.statement.clone().ok_or_else(|| self.misplaced())?, oneshot::channel());
+                (caller.0.clone().ok_or_else(|| self.misplaced())?, oneshot::channel());
             statement
                 .send(Request { callee: Arc::clone(&self.callee), arguments, answer })
                 .await

@@ -552,6 +552,16 @@ impl Settings {
         self.changed.get("cnosdb.optimizer").is_none_or(|value| value == "on")
     }
 
+    /// Returns the changed settings that the meaning of a statement may depend on. Those of an
+    /// application and the modes of a transaction are left out, because they change often.
+    pub fn for_binding(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.changed.iter().map(|(name, value)| (name.as_ref(), value.as_str()));
+        all.filter(|(name, _)| match name.split_once('.') {
+            Some((prefix, _)) => matches!(prefix, "cnosdb" | "timescaledb"),
+            None => Modes::SETTINGS.iter().all(|mode| mode.0 != *name),
+        })
+    }
+
     /// Returns whether queries may use cached plans.
     pub fn caches_plans(&self) -> bool {
         let mode = self.changed.get("plan_cache_mode");

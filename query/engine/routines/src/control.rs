@@ -7,6 +7,7 @@ use model::sqlstate;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
 use sql::statement::routines::RoutineStatement;
+use sql::tree::Tree;
 use values::error::{Error, Result};
 
 use crate::conditions::{self, catches, sqlstate_of};
@@ -16,7 +17,7 @@ use crate::program::{
     Block, Declaration, Declared, Destination, Label, ROW_COUNT, Raise, Repetition, SUBJECT,
     Source, Step, Target,
 };
-use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};
+use crate::variables::{Content, Fields, Value, Variables, no_field};
 
 /// The most notices that wait for the end of a statement, and the longest of them.
 const NOTICES_MAX: usize = 10_000;
@@ -190,9 +191,9 @@ impl Frame<'_> {
                 .map(|one| Ok((one.name.clone(), Value::of_column(one, &home)?)))
                 .collect();
         }
-        let query = Fragment::dotted(table).clause("SELECT * FROM {0} LIMIT 0").statement()?;
+        let query = Fragment::dotted(table).clause("SELECT * FROM {0} LIMIT 0").statement()?.into();
         let outcome = self.run_statement(&query, &Variables::default(), 0).await?;
-        let mut fields = outcome.rows.map(|rows| fields_of(&rows, 0)).unwrap_or_default();
+        let mut fields = outcome.row(0).unwrap_or_default();
         let domains = self.session.domains_of(&query, &[]).await?;
         let domains = domains.into_iter().map(|one| Some(one?.name()));
         fields.iter_mut().zip(domains).for_each(|((_, value), domain)| value.domain = domain);
@@ -244,7 +245,7 @@ impl Frame<'_> {
                 return Box::pin(self.repeat(label.as_ref(), repetition, body)).await;
             }
             Step::Leave { continues, label, condition } => {
-                if self.holds_if_given(condition.as_deref()).await? {
+                if self.holds_if_given(condition.as_ref()).await? {
                     return Ok(Flow::Leave { continues: *continues, label: label.clone() });
                 }
             }
@@ -255,7 +256,7 @@ impl Frame<'_> {
             Step::Return(Some(value)) if !self.returns_set && self.outputs.is_empty() => {
                 return self.emit(Some(value)).await.map(|()| Flow::Return(None));
             }
-            Step::ReturnNext(value) if self.returns_set => self.emit(value.as_deref()).await?,
+            Step::ReturnNext(value) if self.returns_set => self.emit(value.as_ref()).await?,
             Step::ReturnQuery(source) if self.returns_set => {
                 let outcome = self.run(source, u64::MAX).await?;
                 self.emit_rows(&outcome).await?;
@@ -284,7 +285,7 @@ impl Frame<'_> {
         Ok(Flow::Next)
     }
 
-    async fn holds_if_given(&self, condition: Option<&Expr>) -> Result<bool> {
+    async fn holds_if_given(&self, condition: Option<&Tree<Expr>>) -> Result<bool> {
         match condition {
             Some(condition) => self.holds(condition).await,
             None => Ok(true),
@@ -298,10 +299,10 @@ impl Frame<'_> {
         let mut is_write = false;
         if let (Source::Written(statement), Some(_)) = (source, outcome.count) {
             self.variables.set("found", Value::boolean(count > 0));
-            is_write = !matches!(**statement, Ok(sql::statement::Statement::Query(_)));
+            is_write = !matches!(statement.as_deref(), Ok(sql::statement::Statement::Query(_)));
         }
-        if let (Some(rows), Some(targets)) = (&outcome.rows, self.outputs_of_call(source)) {
-            return self.assign_row(&targets?, Some(fields_of(rows, 0))).await;
+        if let (Some(_), Some(targets)) = (&outcome.rows, self.outputs_of_call(source)) {
+            return self.assign_row(&targets?, outcome.row(0)).await;
         }
         match destination {
             Destination::Missing if outcome.rows.is_some() => {
@@ -324,7 +325,9 @@ impl Frame<'_> {
     /// Returns the variables that a CALL gives for the outputs of its procedure; `None` for any other statement.
     fn outputs_of_call(&self, source: &Source) -> Option<Result<Vec<Target>>> {
         let Source::Written(statement) = source else { return None };
-        let Ok(sql::statement::Statement::Routine(call)) = &**statement else { return None };
+        let Ok(sql::statement::Statement::Routine(call)) = statement.as_deref() else {
+            return None;
+        };
         let RoutineStatement::Call { name, query } = &**call else { return None };
         let ast::TableFactor::Table { args: Some(given), .. } =
             &query.body.as_select()?.from.first()?.relation
@@ -362,7 +365,7 @@ impl Frame<'_> {
         let (mut end, mut turns) = (None, 0);
         match repetition {
             Repetition::While(condition) => {
-                while end.is_none() && self.holds_if_given(condition.as_deref()).await? {
+                while end.is_none() && self.holds_if_given(condition.as_ref()).await? {
                     end = self.turn(label, body).await?;
                 }
                 return Ok(end.unwrap_or(Flow::Next));
@@ -414,7 +417,7 @@ impl Frame<'_> {
         })
     }
 
-    async fn bound(&self, bound: &Expr) -> Result<i32> {
+    async fn bound(&self, bound: &Tree<Expr>) -> Result<i32> {
         match self.value(bound, Some(&ast::DataType::Integer(None))).await?.scalar()? {
             ScalarValue::Int32(Some(number)) => Ok(number),
             _ => Err(Error::new(

@@ -14,8 +14,8 @@ use sql::ast::{cast_to, select_values};
 use sql::statement::routines::{Signature, is_polymorphic, read_type};
 use values::error::{Error, Result};
 
+use crate::compiled::Body;
 use crate::conditions::{DUPLICATE_FUNCTION, INVALID_FUNCTION_DEFINITION};
-use crate::invoke::Body;
 
 /// Returns the command that creates or replaces a function.
 pub async fn create(
@@ -51,7 +51,7 @@ pub async fn create(
             sql::statement::routines::check_default(&sql::written::read_expression(default)?)?;
         }
     }
-    Body::of(session, &new)?;
+    Body::parse(session, &new)?;
     check_types(session, &database, &new).await?;
     let old = database
         .routines

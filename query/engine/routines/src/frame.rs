@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::routines::TextRow;
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
@@ -18,16 +18,16 @@ use model::points::array_bytes;
 use model::routine::Volatility;
 use model::sqlstate;
 use session::Session;
-use session::write::returned::by_formulas;
-use sql::ast::{cast_to, select_values};
+use session::planning::constant_row;
 use sql::statement::Statement;
-use sql::statement::routines::RoutineStatement;
+use sql::tree::Tree;
 use values::error::{Error, Result};
 use writer::texts;
 
 use crate::control::no_rows;
+use crate::prepared::{Conversion, PreparedStep, length_of};
 use crate::program::{ROW_COUNT, Source, Target};
-use crate::variables::{Content, Fields, Value, Variables, fields_of, no_field};
+use crate::variables::{Content, Fields, Value, Variables, no_field, result_column};
 
 /// Runs a statement within the one that a session is running. The volatility is that of its function, if it has one.
 pub type Executor = for<'a> fn(
@@ -49,6 +49,8 @@ pub(crate) struct Outcome {
     pub rows: Option<RecordBatch>,
     /// `None` if it neither reads nor writes rows.
     pub count: Option<u64>,
+    /// The type and the values of each column, as variables hold them.
+    columns: Vec<(Option<ast::DataType>, ArrayRef)>,
     /// The domain of each column, if a NULL may need it.
     domains: Vec<Option<ast::ObjectName>>,
     _memory: MemoryReservation,
@@ -57,7 +59,13 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Returns a row, whose NULLs have their domains; `None` if the statement gives no rows.
     pub(crate) fn row(&self, at: usize) -> Option<Fields> {
-        let mut fields = fields_of(self.rows.as_ref()?, at);
+        let names =
+            self.rows.as_ref()?.schema_ref().fields().iter().map(|field| field.name().clone());
+        let values = self.columns.iter().map(|(ty, values)| match at < values.len() {
+            true => Value::new(values.slice(at, 1), ty.clone()),
+            false => Value::null(ty.clone()),
+        });
+        let mut fields: Fields = names.zip(values).collect();
         for ((_, value), domain) in fields.iter_mut().zip(&self.domains) {
             if value.is_null() && Some(at as u64) < self.count {
                 value.domain.clone_from(domain);
@@ -157,7 +165,10 @@ impl<'a> Frame<'a> {
             let found = self.session.domains_of(statement, params).await.unwrap_or_default();
             domains.extend(found.into_iter().map(|one| Some(one?.name())));
         }
-        Ok(Outcome { rows, count, domains, _memory: memory })
+        let columns = rows.iter().flat_map(|rows| {
+            (0..rows.num_columns()).map(|index| result_column(self.session, rows, index))
+        });
+        Ok(Outcome { columns: columns.collect(), rows, count, domains, _memory: memory })
     }
 
     /// Returns whether a variable or a column of the result has a domain.
@@ -176,27 +187,12 @@ impl<'a> Frame<'a> {
 
     pub(crate) async fn run_statement(
         &self,
-        statement: &Statement,
+        statement: &Tree<Statement>,
         variables: &Variables,
         rows_max: u64,
     ) -> Result<Outcome> {
-        let mut statement = statement.clone();
-        let params = match &mut statement {
-            Statement::Query(query) => match query.as_mut() {
-                DfStatement::Statement(query) => variables.bind(query.as_mut(), false)?,
-                _ => Vec::new(),
-            },
-            Statement::Insert(insert) => variables.bind(insert.as_mut(), true)?,
-            Statement::Compound(query) => variables.bind(query.as_mut(), true)?,
-            Statement::Update(update) => variables.bind(update.as_mut(), true)?,
-            Statement::Delete(delete) => variables.bind(delete.as_mut(), true)?,
-            Statement::Routine(own) => match own.as_mut() {
-                RoutineStatement::Call { query, .. } => variables.bind(query, false)?,
-                _ => Vec::new(),
-            },
-            _ => Vec::new(),
-        };
-        self.run_bound(&statement, &params, rows_max).await
+        let step = PreparedStep::from_statement(self.session, statement, variables)?;
+        self.run_bound(&step.statement, &step.parameters(variables)?, rows_max).await
     }
 
     pub(crate) async fn run(&self, source: &Source, rows_max: u64) -> Result<Outcome> {
@@ -233,11 +229,12 @@ impl<'a> Frame<'a> {
         let mut last = Outcome {
             rows: None,
             count: None,
+            columns: Vec::new(),
             domains: Vec::new(),
             _memory: self.rows_memory.new_empty(),
         };
         for statement in self.session.parse(&text)? {
-            last = self.run_statement(&statement, &given, rows_max).await?;
+            last = self.run_statement(&statement.into(), &given, rows_max).await?;
         }
         Ok(last)
     }
@@ -245,12 +242,12 @@ impl<'a> Frame<'a> {
     /// Computes an expression, as a value of a type if one is given.
     pub(crate) async fn value(
         &self,
-        expression: &Expr,
+        expression: &Tree<Expr>,
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        let mut bound = expression.clone();
-        let params = self.variables.bind(&mut bound, false)?;
-        let mut value = Box::pin(self.computed(bound, &params, ty)).await?;
+        let step = PreparedStep::from_expression(self.session, expression, ty, &self.variables)?;
+        let mut value =
+            self.compute(&step.statement, &step.parameters(&self.variables)?, ty).await?;
         if value.is_null()
             && let Some(variable) = self.variables.scalar(expression)
         {
@@ -264,12 +261,9 @@ impl<'a> Frame<'a> {
         value: Value,
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        if ty.is_none() || value.ty.as_ref() == ty {
-            return Ok(value);
-        }
-        let mut params = Vec::new();
-        let expression = value.bind(&mut params)?;
-        Box::pin(self.computed(expression, &params, ty)).await
+        let Some(to) = ty.filter(|_| value.ty.as_ref() != ty) else { return Ok(value) };
+        let conversion = Conversion::prepare(self.session, &value, to)?;
+        self.compute(&conversion.statement, value.parameter()?.as_slice(), ty).await
     }
 
     /// Converts a value for the place of another, and checks it against the domain of that place.
@@ -306,24 +300,24 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
-    async fn computed(
+    /// Runs the query of an expression.
+    async fn compute(
         &self,
-        expression: Expr,
+        query: &Statement,
         params: &[ScalarValue],
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        // A cast would cut a string that an assignment refuses.
-        let length_max = ty.and_then(length_of);
-        let cast = if length_max.is_some() { Some(ast::DataType::Text) } else { ty.cloned() };
-        let expression = cast.into_iter().fold(Expr::Nested(Box::new(expression)), cast_to);
-        let array = ty.and_then(|_| {
+        let row = {
             let _imposed = self.session.impose(Dialect::Postgresql);
-            by_formulas(self.session, &[], &[&expression], params, self.session.now_ns())?.pop()
-        });
-        let mut value = match array {
-            Some(array) => Value::new(array, None),
+            constant_row(self.session, query, params)
+                .filter(|row| (row.num_rows(), row.num_columns()) == (1, 1))
+        };
+        // Only a statement finds the domain of a NULL.
+        let row = row.filter(|row| row.column(0).logical_null_count() == 0 || !self.has_domain());
+        let mut value = match row.map(|row| result_column(self.session, &row, 0)) {
+            Some((ty, array)) => Value::new(array, ty),
             None => {
-                let outcome = self.run_bound(&select_values(&[expression]), params, 1).await?;
+                let outcome = Box::pin(self.run_bound(query, params, 1)).await?;
                 let only = outcome
                     .row(0)
                     .filter(|_| outcome.count <= Some(1))
@@ -335,7 +329,7 @@ impl<'a> Frame<'a> {
             }
         };
         value.ty = ty.cloned().or(value.ty);
-        if let Some(most) = length_max
+        if let Some(most) = ty.and_then(length_of)
             && self
                 .text_of(&value)?
                 .is_some_and(|text| text.trim_end_matches(' ').chars().count() as u64 > most)
@@ -348,12 +342,12 @@ impl<'a> Frame<'a> {
         Ok(value)
     }
 
-    pub(crate) async fn holds(&self, condition: &Expr) -> Result<bool> {
+    pub(crate) async fn holds(&self, condition: &Tree<Expr>) -> Result<bool> {
         Ok(self.value(condition, Some(&ast::DataType::Boolean)).await?.scalar()? == true.into())
     }
 
     /// Computes an expression, and writes it as a client would get it.
-    pub(crate) async fn text(&self, expression: &Expr) -> Result<Option<String>> {
+    pub(crate) async fn text(&self, expression: &Tree<Expr>) -> Result<Option<String>> {
         let ty = self.variables.record(expression).map(|_| ast::DataType::Text);
         let value = self.value(expression, ty.as_ref()).await?;
         match value.scalar()? {
@@ -372,26 +366,20 @@ impl<'a> Frame<'a> {
     }
 
     /// Computes a record; `None` if it is NULL.
-    pub(crate) async fn record(&self, expression: &Expr) -> Result<Option<Fields>> {
+    pub(crate) async fn record(&self, expression: &Tree<Expr>) -> Result<Option<Fields>> {
         if let Some((fields, is_null)) = self.variables.record(expression) {
             return Ok((!is_null).then(|| fields.clone()));
         }
-        let items: Vec<Expr> = match expression {
-            Expr::Value(value) if value.value == ast::Value::Null => return Ok(None),
-            Expr::Tuple(items) => items.clone(),
-            Expr::Function(call)
-                if let Some((name, items)) = sql::ast::call(call)
-                    && name == "row" =>
-            {
-                items.into_iter().cloned().collect()
-            }
-            _ => {
-                return Err(Error::unsupported("this expression as a record")
-                    .hint("use a variable, ROW(…) or SELECT … INTO"));
-            }
+        if matches!(expression.as_ref(), Expr::Value(value) if value.value == ast::Value::Null) {
+            return Ok(None);
+        }
+        let items = expression.derived(row_items);
+        let Some(items) = items.as_ref() else {
+            return Err(Error::unsupported("this expression as a record")
+                .hint("use a variable, ROW(…) or SELECT … INTO"));
         };
         let mut fields = Vec::new();
-        for item in &items {
+        for item in items {
             fields.push((format!("f{}", fields.len() + 1), self.value(item, None).await?));
         }
         Ok(Some(fields))
@@ -428,7 +416,7 @@ impl<'a> Frame<'a> {
         ))
     }
 
-    pub(crate) async fn assign(&mut self, target: &Target, expression: &Expr) -> Result<()> {
+    pub(crate) async fn assign(&mut self, target: &Target, expression: &Tree<Expr>) -> Result<()> {
         let row = match self.place(target)?.1.map(|old| old.ty.clone()) {
             Some(ty) => Some(vec![(String::new(), self.value(expression, ty.as_ref()).await?)]),
             None => {
@@ -498,7 +486,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Adds the value of an expression to the result, or else those of the output variables.
-    pub(crate) async fn emit(&mut self, expression: Option<&Expr>) -> Result<()> {
+    pub(crate) async fn emit(&mut self, expression: Option<&Tree<Expr>>) -> Result<()> {
         let row = match (expression, self.columns.as_slice()) {
             (Some(expression), [ty]) if self.variables.record(expression).is_none() => {
                 let base = self.null_of(ty)?.ty;
@@ -524,7 +512,7 @@ impl<'a> Frame<'a> {
                 }
                 Content::Record { .. } => {
                     self.value(
-                        &Expr::Identifier(sql::ast::quoted(&variable.name)),
+                        &Expr::Identifier(sql::ast::quoted(&variable.name)).into(),
                         Some(&ast::DataType::Text),
                     )
                     .await?
@@ -544,9 +532,8 @@ impl<'a> Frame<'a> {
     }
 
     /// Does [`Self::record`] where the number of fields is known, so that any expression will do.
-    async fn record_of(&self, expression: &Expr, count: usize) -> Result<Option<Fields>> {
-        let is_row = matches!(expression, Expr::Tuple(_))
-            || matches!(expression, Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("row"));
+    async fn record_of(&self, expression: &Tree<Expr>, count: usize) -> Result<Option<Fields>> {
+        let is_row = expression.derived(row_items).is_some();
         if count < 2 || is_row || self.variables.record(expression).is_some() {
             return self.record(expression).await;
         }
@@ -597,15 +584,14 @@ impl<'a> Frame<'a> {
     }
 }
 
-fn length_of(ty: &ast::DataType) -> Option<u64> {
-    use ast::DataType::{Char, Character, CharacterVarying, Varchar};
-    let (Char(length) | Character(length) | CharacterVarying(length) | Varchar(length)) = ty else {
-        return None;
+/// Returns the fields of `(a, b)` or `ROW(a, b)`.
+fn row_items(expression: &Expr) -> Option<Vec<Tree<Expr>>> {
+    let items = match expression {
+        Expr::Tuple(items) => items.iter().collect(),
+        Expr::Function(call) => sql::ast::call(call).filter(|(name, _)| name == "row")?.1,
+        _ => return None,
     };
-    match length {
-        Some(ast::CharacterLength::IntegerLength { length, .. }) => Some(*length),
-        _ => None,
-    }
+    Some(items.into_iter().cloned().map(Tree::from).collect())
 }
 
 fn fields_of_text(record: &str, count: usize) -> Result<Fields> {

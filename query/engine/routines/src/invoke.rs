@@ -1,6 +1,5 @@
 //! Runs a function for its calls, a trigger for a row, or a DO block.
 
-use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
 use catalog::routines::{Answer, Callee, Invocation, TextRow, row_bytes};
@@ -9,42 +8,24 @@ use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::future::{BoxFuture, poll_fn};
-use model::ordinary::OrdinaryColumn;
-use model::routine::{Language, Routine, VOID, Volatility};
+use model::routine::{Language, VOID, Volatility};
 use model::sqlstate;
 use session::Session;
-use sql::statement::Statement;
-use sql::statement::routines::read_type;
-use sql::written::read_expression;
+use sql::tree::Tree;
 use values::error::{Error, Result};
 use writer::Firing;
 
+use crate::compiled::{self, Body, named_type};
 use crate::conditions::NO_RETURN;
 use crate::control::Flow;
 use crate::environment::Environment;
 use crate::frame::{Executor, Frame};
 use crate::parser::{self, only_expression};
-use crate::program::Block;
 use crate::variables::{Content, Fields, Value};
 
 /// The stack that a nested statement may need, and how much is added if less is left.
 const STACK_BYTES_MIN: usize = 1 << 20;
 const STACK_STEP_BYTES: usize = 8 << 20;
-
-pub(crate) enum Body {
-    Sql(Vec<Statement>),
-    Plpgsql(Block),
-}
-
-impl Body {
-    pub(crate) fn of(session: &Session, routine: &Routine) -> Result<Self> {
-        match routine.language {
-            Language::Sql => session.parse(&routine.body).map(Self::Sql),
-            Language::Plpgsql => parser::parse(session, &routine.body).map(Self::Plpgsql),
-        }
-        .map_err(without_place)
-    }
-}
 
 /// Polls nested work with enough stack, however deep it is.
 pub fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
@@ -57,7 +38,7 @@ pub fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
 }
 
 /// A place in a body means nothing in the client's statement.
-fn without_place(mut error: Error) -> Error {
+pub(crate) fn without_place(mut error: Error) -> Error {
     (error.position, error.place) = (None, None);
     error
 }
@@ -115,17 +96,12 @@ async fn calls(
     arguments: &[ArrayRef],
 ) -> Result<Vec<Vec<TextRow>>> {
     let (routine, mut results) = (&callee.routine, Vec::new());
-    let body = Body::of(session, routine)?;
-    let types = routine
-        .arguments
-        .iter()
-        .map(|one| read_type(&one.type_name))
-        .collect::<Result<Vec<_>>>()?;
+    let compiled = compiled::routine(session, callee.database, routine, None)?;
     let columns = callee
         .columns
         .iter()
         .filter(|_| routine.returns != VOID)
-        .map(|(_, name)| read_type(name))
+        .map(|(_, name)| named_type(session, name))
         .collect::<Result<Vec<_>>>()?;
     let result_domains = domains(session, callee, &routine.returns)?;
     let memory =
@@ -142,7 +118,7 @@ async fn calls(
         frame.result_domains.clone_from(&result_domains);
         frame.variables.prefers_columns = routine.language == Language::Sql;
         let mut inputs = arguments[1..].iter();
-        for (argument, ty) in routine.arguments.iter().zip(&types) {
+        for (argument, ty) in routine.arguments.iter().zip(&compiled.argument_types) {
             let mut value = frame.null_of(ty)?;
             if argument.is_input()
                 && let Some(values) = inputs.next()
@@ -171,7 +147,7 @@ async fn calls(
             }
         }
         frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
-        Box::pin(run_body(&mut frame, &body)).await?;
+        Box::pin(run_body(&mut frame, &compiled.body)).await?;
         if routine.returns == VOID {
             let value = (routine.language != Language::Sql).then(String::new);
             frame.rows = Vec::from_iter((!routine.returns_set).then(|| vec![value]));
@@ -203,7 +179,8 @@ async fn row_argument(
 ) -> Result<Content> {
     let given = row.array.as_struct_opt().filter(|_| !row.is_null());
     let field = |(name, ty): &(String, String)| {
-        let (array, ty) = (given.and_then(|row| row.column_by_name(name)), Some(read_type(ty)?));
+        let (array, ty) =
+            (given.and_then(|row| row.column_by_name(name)), Some(named_type(frame.session, ty)?));
         let array = array.cloned().unwrap_or_else(|| Value::null(None).array);
         Ok((name.clone(), Value::new(array, ty)))
     };
@@ -233,9 +210,12 @@ async fn run_body(frame: &mut Frame<'_>, body: &Body) -> Result<()> {
         frame.run_statement(statement, &frame.variables, 0).await?;
     }
     let [last] = last else { return Ok(()) };
+    let only = last.derived(|last| {
+        sql::locking::tree(last).and_then(only_expression).cloned().map(Tree::from)
+    });
     if !frame.returns_set
         && frame.columns.len() == 1
-        && let Some(only) = sql::locking::tree(last).and_then(only_expression)
+        && let Some(only) = only.as_ref()
     {
         return frame.emit(Some(only)).await;
     }
@@ -256,8 +236,7 @@ async fn fire(
     firing: &Firing<'_>,
 ) -> Result<Option<Vec<ArrayRef>>> {
     let Firing { table, trigger, event, old, new } = firing;
-    let (catalog, columns) =
-        (session.catalog(), table.definition().map_or(&[][..], |table| &table.columns));
+    let catalog = session.catalog();
     let schema = catalog.database_by_id(table.database).map_or("", |one| &one.name);
     let missing = || {
         Error::new(
@@ -271,11 +250,11 @@ async fn fire(
     let (database, routine) =
         catalog.trigger_function(table.database, trigger).ok_or_else(missing)?;
     let mut frame = Frame::new(session, execute, Some(Volatility::Volatile));
-    let nulls = null_fields(columns)?;
-    frame.variables.add("old", record(nulls.clone(), old.as_ref()));
-    frame.variables.add("new", record(nulls, new.as_ref()));
-    if let Some(condition) = &trigger.condition
-        && !frame.holds(&read_expression(condition)?).await?
+    let compiled = compiled::trigger(session, firing)?;
+    frame.variables.add("old", record(compiled.null_row.clone(), old.as_ref()));
+    frame.variables.add("new", record(compiled.null_row.clone(), new.as_ref()));
+    if let Some(condition) = &compiled.condition
+        && !frame.holds(condition).await?
     {
         return Ok(new.as_ref().or(old.as_ref()).map(|row| row.columns().to_vec()));
     }
@@ -292,35 +271,22 @@ async fn fire(
     }
     let mut arguments = ListBuilder::new(StringBuilder::new());
     arguments.append_value(trigger.arguments.iter().map(Some));
-    frame
-        .variables
-        .add_value("tg_argv", Value::new(Arc::new(arguments.finish()), Some(read_type("text[]")?)));
+    frame.variables.add_value(
+        "tg_argv",
+        Value::new(Arc::new(arguments.finish()), Some(named_type(session, "text[]")?)),
+    );
     frame.variables.add_value(
         "tg_nargs",
         Value::integer(trigger.arguments.len().try_into().unwrap_or(i32::MAX)),
     );
     frame.volatility = Some(routine.volatility);
     let _environment = Environment::enter(session, database.id, routine)?;
-    let Flow::Return(row) = frame.block(&parser::parse(session, &routine.body)?).await? else {
+    let function = compiled::routine(session, database.id, routine, Some(table.id))?;
+    let Body::Plpgsql(block) = &function.body else { return Err(missing()) };
+    let Flow::Return(row) = frame.block(block).await? else {
         return Err(no_return());
     };
     Ok(row.map(|row| row.into_iter().map(|(_, value)| value.array).collect()))
-}
-
-/// Returns a row of NULLs. Each type is read once, because this runs for each row of a trigger.
-fn null_fields(columns: &[OrdinaryColumn]) -> Result<Fields> {
-    let mut nulls = HashMap::new();
-    let field = |column: &OrdinaryColumn| {
-        let null = match nulls.entry(column.type_sql()) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let ty = read_type(new.key())?;
-                new.insert(Value::null(Some(ty)))
-            }
-        };
-        Ok((column.name.clone(), null.clone()))
-    };
-    columns.iter().map(field).collect()
 }
 
 fn record(mut fields: Fields, row: Option<&RecordBatch>) -> Content {

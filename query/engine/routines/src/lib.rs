@@ -4,6 +4,8 @@
 //! |--------------|-------------------------------------------------------------|
 //! | `program`    | the syntax tree of PL/pgSQL                                 |
 //! | `parser`     | from a body to that tree                                    |
+//! | `compiled`   | the bodies, triggers and types that a session has parsed    |
+//! | `prepared`   | expressions and statements, bound at their first run        |
 //! | `variables`  | values, and how a statement gets them as parameters         |
 //! | `frame`      | one run of a body: its expressions, its SQL and its limits  |
 //! | `control`    | blocks, branches, loops and RAISE                           |
@@ -16,6 +18,7 @@
 //! Invariant: every expression and statement goes the way of a client's, so it means the same and
 //! needs the same privileges.
 
+mod compiled;
 mod conditions;
 mod control;
 mod cursors;
@@ -24,6 +27,7 @@ mod environment;
 mod frame;
 mod invoke;
 mod parser;
+mod prepared;
 mod program;
 mod variables;
 

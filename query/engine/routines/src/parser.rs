@@ -11,6 +11,7 @@ use sql::ast::quoted;
 use sql::dialect::Postgres;
 use sql::parser::{Grammar, fold, parse_tokens};
 use sql::statement::Statement;
+use sql::tree::Tree;
 use values::error::{Error, Result};
 
 use crate::conditions::{ASSERT_FAILURE, sqlstate_of};
@@ -113,7 +114,7 @@ fn statement(tokens: Tokens, grammar: Grammar) -> Result<Statement> {
 fn written(tokens: Tokens, grammar: Grammar) -> Result<Source> {
     match statement(tokens, grammar) {
         Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => Err(error),
-        other => Ok(Source::Written(Box::new(other))),
+        other => Ok(Source::Written(other.map(Tree::from))),
     }
 }
 
@@ -139,13 +140,13 @@ fn loop_of(label: Label, repetition: Repetition, body: Vec<Step>) -> Step {
 }
 
 /// Reads what could follow SELECT.
-fn expression(tokens: Tokens) -> Result<Box<Expr>> {
+fn expression(tokens: Tokens) -> Result<Tree<Expr>> {
     // Without parentheses, a leading `NEW.*` would be read as a select list.
     let statement = statement(between("SELECT (", tokens.clone(), ")"), Grammar::Cnosdb)
         .or_else(|_| statement(between("SELECT ", tokens, ""), Grammar::Cnosdb))?;
     let query =
         sql::locking::tree(&statement).ok_or_else(|| Error::syntax("an expression is expected"))?;
-    Ok(Box::new(
+    Ok(Tree::from(
         only_expression(query).cloned().unwrap_or_else(|| Expr::Subquery(Box::new(query.clone()))),
     ))
 }
@@ -237,19 +238,19 @@ impl Reader {
         }
     }
 
-    fn expression(&mut self, ends: &[&str]) -> Result<Box<Expr>> {
+    fn expression(&mut self, ends: &[&str]) -> Result<Tree<Expr>> {
         expression(self.until(ends))
     }
 
-    fn expression_after(&mut self, word: &str, ends: &[&str]) -> Result<Option<Box<Expr>>> {
+    fn expression_after(&mut self, word: &str, ends: &[&str]) -> Result<Option<Tree<Expr>>> {
         self.take(word).then(|| self.expression(ends)).transpose()
     }
 
-    fn expressions_after(&mut self, word: &str) -> Result<Vec<Expr>> {
+    fn expressions_after(&mut self, word: &str) -> Result<Vec<Tree<Expr>>> {
         if !self.take(word) {
             return Ok(Vec::new());
         }
-        self.list(",", |own| Ok(*own.expression(&[",", "into", "using", "loop"])?))
+        self.list(",", |own| own.expression(&[",", "into", "using", "loop"]))
     }
 
     fn label(&mut self) -> Result<Label> {
@@ -372,7 +373,7 @@ impl Reader {
             | "column_name") => format!("?{item}"),
             other => return Err(Error::unsupported(format!("the diagnostics item {other}"))),
         };
-        Ok(Step::Assign(target, Box::new(Expr::Identifier(quoted(&variable)))))
+        Ok(Step::Assign(target, Tree::from(Expr::Identifier(quoted(&variable)))))
     }
 
     fn step(&mut self) -> Result<Step> {
@@ -434,9 +435,8 @@ impl Reader {
     fn sql(&mut self) -> Result<Step> {
         let (before, into, after) = (self.until(&["into"]), self.destination()?, self.until(&[]));
         let source = written([before, after].concat(), self.grammar)?;
-        if let Source::Written(statement) = &source
-            && let Ok(statement) = &**statement
-        {
+        if let Source::Written(Ok(statement)) = &source {
+            let statement = statement.as_ref();
             self.may_end_transaction |=
                 matches!(statement, Statement::Commit | Statement::Rollback)
                     || matches!(statement, Statement::Routine(one) if one.tag() == "CALL");
@@ -486,8 +486,9 @@ impl Reader {
         } {
             let condition = match subject {
                 Some(_) => {
-                    let list = self.list(",", |own| Ok(*own.expression(&[",", "then"])?))?;
-                    Box::new(Expr::InList {
+                    let list =
+                        self.list(",", |own| Ok(own.expression(&[",", "then"])?.into_inner()))?;
+                    Tree::from(Expr::InList {
                         expr: Box::new(Expr::Identifier(quoted(SUBJECT))),
                         list,
                         negated: false,

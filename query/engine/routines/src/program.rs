@@ -1,7 +1,8 @@
-//! The syntax tree of PL/pgSQL.
+//! The syntax tree of PL/pgSQL. Each expression and statement keeps its prepared forms.
 
 use datafusion::sql::sqlparser::ast::{DataType, Expr};
 use sql::statement::Statement;
+use sql::tree::Tree;
 use values::error::Result;
 
 /// A variable, or a record and its field.
@@ -24,7 +25,7 @@ pub(crate) struct Declaration {
     pub declared: Declared,
     pub is_constant: bool,
     pub not_null: bool,
-    pub default: Option<Box<Expr>>,
+    pub default: Option<Tree<Expr>>,
 }
 
 pub(crate) enum Declared {
@@ -42,11 +43,11 @@ pub(crate) enum Declared {
 
 pub(crate) enum Step {
     Block(Block),
-    Assign(Target, Box<Expr>),
+    Assign(Target, Tree<Expr>),
     /// IF and CASE. Without `otherwise` a branch must be taken.
     Branch {
-        subject: Option<Box<Expr>>,
-        branches: Vec<(Box<Expr>, Vec<Step>)>,
+        subject: Option<Tree<Expr>>,
+        branches: Vec<(Tree<Expr>, Vec<Step>)>,
         otherwise: Option<Vec<Step>>,
     },
     Loop(Label, Repetition, Vec<Step>),
@@ -54,10 +55,10 @@ pub(crate) enum Step {
     Leave {
         continues: bool,
         label: Label,
-        condition: Option<Box<Expr>>,
+        condition: Option<Tree<Expr>>,
     },
-    Return(Option<Box<Expr>>),
-    ReturnNext(Option<Box<Expr>>),
+    Return(Option<Tree<Expr>>),
+    ReturnNext(Option<Tree<Expr>>),
     ReturnQuery(Source),
     Raise(Raise),
     /// RAISE alone, in a handler.
@@ -74,12 +75,12 @@ pub(crate) enum CursorAction {
 }
 
 pub(crate) enum Repetition {
-    While(Option<Box<Expr>>),
+    While(Option<Tree<Expr>>),
     Range {
         name: String,
-        first: Box<Expr>,
-        last: Box<Expr>,
-        by: Option<Box<Expr>>,
+        first: Tree<Expr>,
+        last: Tree<Expr>,
+        by: Option<Tree<Expr>>,
         is_reverse: bool,
     },
     Rows(Vec<Target>, Source),
@@ -88,11 +89,11 @@ pub(crate) enum Repetition {
 /// A statement of SQL.
 pub(crate) enum Source {
     /// One that is not supported fails only if it is reached.
-    Written(Box<Result<Statement>>),
+    Written(Result<Tree<Statement>>),
     /// EXECUTE, with the values of USING.
-    Computed(Box<Expr>, Vec<Expr>),
+    Computed(Tree<Expr>, Vec<Tree<Expr>>),
     /// The query of a cursor, which sees the variables that were declared before that.
-    OfCursor(usize, Box<Statement>),
+    OfCursor(usize, Tree<Statement>),
 }
 
 /// Where the rows of a statement go.
@@ -112,8 +113,8 @@ pub(crate) struct Raise {
     pub sqlstate: Option<&'static str>,
     /// The parts of the format, between which the arguments go.
     pub format: Vec<String>,
-    pub arguments: Vec<Expr>,
-    pub options: Vec<(String, Box<Expr>)>,
+    pub arguments: Vec<Tree<Expr>>,
+    pub options: Vec<(String, Tree<Expr>)>,
 }
 
 /// The variable that has the subject of a CASE.

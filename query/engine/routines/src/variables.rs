@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use model::ordinary::OrdinaryColumn;
 use model::{DatabaseId, sqlstate};
+use session::Session;
 use sql::ast::{cast_to, parts, quoted, template};
 use sql::fragment::Fragment;
 use sql::parser::fold;
@@ -71,6 +72,21 @@ pub(crate) struct Variables {
     pub prefers_columns: bool,
 }
 
+/// Where a value is among the variables.
+#[derive(Clone, Copy)]
+pub(crate) struct ValuePosition {
+    variable: usize,
+    /// It is 0 for a scalar.
+    field: usize,
+}
+
+/// A value that a bound statement reads, as it was then. Unless it is NULL, it is the next parameter.
+pub(crate) struct VariableInput {
+    pub position: ValuePosition,
+    pub ty: Option<ast::DataType>,
+    pub is_null: bool,
+}
+
 impl Value {
     pub(crate) fn new(array: ArrayRef, ty: Option<ast::DataType>) -> Self {
         Self { array, ty, domain: None }
@@ -117,16 +133,23 @@ impl Value {
         Ok(ScalarValue::try_from_array(&self.array, 0)?)
     }
 
-    /// Adds it to the parameters of a statement, and returns what stands for it there.
-    pub(crate) fn bind(&self, params: &mut Vec<ScalarValue>) -> Result<Expr> {
+    /// Returns it as the value of a parameter; `None` for NULL, which is written into the statement.
+    pub(crate) fn parameter(&self) -> Result<Option<ScalarValue>> {
+        if self.is_null() {
+            return Ok(None);
+        }
+        check_size(self.array.data_type(), 0, &mut 0)?;
+        self.scalar().map(Some)
+    }
+
+    /// Returns the expression that stands for it in a statement.
+    pub(crate) fn placeholder(&self, number: usize) -> Expr {
         let value = if self.is_null() {
             ast::Value::Null
         } else {
-            check_size(self.array.data_type(), 0, &mut 0)?;
-            params.push(self.scalar()?);
-            ast::Value::Placeholder(format!("${}", params.len()))
+            ast::Value::Placeholder(format!("${number}"))
         };
-        Ok(self.ty.iter().cloned().fold(Expr::value(value), cast_to))
+        self.ty.iter().cloned().fold(Expr::value(value), cast_to)
     }
 }
 
@@ -147,7 +170,7 @@ fn check_size(form: &DataType, depth: usize, fields_count: &mut usize) -> Result
     }
 }
 
-fn type_of(field: &Field) -> Option<ast::DataType> {
+fn type_of(session: &Session, field: &Field) -> Option<ast::DataType> {
     let ty = SqlType::of_field(field);
     match ty.base {
         typing::ENUM => {
@@ -169,30 +192,28 @@ fn type_of(field: &Field) -> Option<ast::DataType> {
             }
             _ => ast::DataType::Custom(vec![quoted("bpchar")].into(), Vec::new()),
         }),
-        _ => read_type(&ty.name()).ok(),
+        _ => crate::compiled::named_type(session, &ty.name()).ok(),
     }
 }
 
-/// Returns a row of a result; NULLs if there is no such row.
-pub(crate) fn fields_of(rows: &RecordBatch, row: usize) -> Fields {
-    let field = |(field, values): (&Arc<Field>, &ArrayRef)| {
-        let (ty, values) = match values
-            .as_struct_opt()
-            .filter(|_| is_named(field.data_type()) && reads_otherwise(type_oid(field)))
-        {
-            // A `regclass`, a `tid` or the like is kept as its text, which its type reads again.
-            Some(both) => (
-                type_of(&Field::clone(field).with_data_type(both.column(0).data_type().clone())),
-                both.column(1),
-            ),
-            None => (type_of(field), values),
-        };
-        (
-            field.name().clone(),
-            if row < values.len() { Value::new(values.slice(row, 1), ty) } else { Value::null(ty) },
-        )
-    };
-    rows.schema_ref().fields().iter().zip(rows.columns()).map(field).collect()
+/// Returns the type and the values of a column of a result.
+pub(crate) fn result_column(
+    session: &Session,
+    rows: &RecordBatch,
+    index: usize,
+) -> (Option<ast::DataType>, ArrayRef) {
+    let (field, values) = (rows.schema_ref().field(index), rows.column(index));
+    match values
+        .as_struct_opt()
+        .filter(|_| is_named(field.data_type()) && reads_otherwise(type_oid(field)))
+    {
+        // A `regclass`, a `tid` or the like is kept as its text, which its type reads again.
+        Some(both) => {
+            let field = field.clone().with_data_type(both.column(0).data_type().clone());
+            (type_of(session, &field), Arc::clone(both.column(1)))
+        }
+        None => (type_of(session, field), Arc::clone(values)),
+    }
 }
 
 pub(crate) fn no_field(record: &str, field: &str) -> Error {
@@ -255,21 +276,34 @@ impl Variables {
 
     /// Returns the fields of the record that an expression is, and whether it is NULL.
     pub(crate) fn record(&self, expression: &Expr) -> Option<(&Fields, bool)> {
-        match expression {
-            Expr::Nested(inner) => self.record(inner),
+        self.record_at(self.find_record(expression)?)
+    }
+
+    fn find_record(&self, expression: &Expr) -> Option<usize> {
+        let name = match expression {
+            Expr::Nested(inner) => return self.find_record(inner),
             Expr::Function(call) => {
                 let (_, arguments) = sql::ast::call(call).filter(|(name, _)| name == "coalesce")?;
-                let records = arguments
+                let records: Option<Vec<_>> =
+                    arguments.into_iter().map(|argument| self.find_record(argument)).collect();
+                return records?
                     .into_iter()
-                    .map(|one| self.record(one))
-                    .collect::<Option<Vec<_>>>()?;
-                records.into_iter().min_by_key(|(_, is_null)| *is_null)
+                    .min_by_key(|at| self.record_at(*at).map(|(_, is_null)| is_null));
             }
-            Expr::QualifiedWildcard(name, _) => self.record_named(&parts(name).ok()?),
+            Expr::QualifiedWildcard(name, _) => parts(name).ok()?,
             Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
-                self.record_named(std::slice::from_ref(name))
+                vec![name.clone()]
             }
-            other => self.record_named(&name_of(other)?),
+            other => name_of(other)?,
+        };
+        let (at, None) = self.find(&name)? else { return None };
+        self.record_at(at).map(|_| at)
+    }
+
+    pub(crate) fn value_at(&self, position: ValuePosition) -> Option<&Value> {
+        match &self.all.get(position.variable)?.content {
+            Content::Scalar(value) => Some(value),
+            Content::Record { fields, .. } => Some(&fields.get(position.field)?.1),
         }
     }
 
@@ -291,23 +325,28 @@ impl Variables {
 
     fn record_named(&self, name: &[String]) -> Option<(&Fields, bool)> {
         let (at, None) = self.find(name)? else { return None };
+        self.record_at(at)
+    }
+
+    fn record_at(&self, at: usize) -> Option<(&Fields, bool)> {
         let Content::Record { fields, is_null, .. } = &self.all[at].content else { return None };
         Some((fields, *is_null))
     }
 
-    /// Replaces the variables of a tree by parameters, and returns their values. `has_table` is true for a write.
+    /// Replaces the variables of a tree by parameters, and returns their sources. `has_table` is true for a write.
     pub(crate) fn bind(
         &self,
         tree: &mut impl SyntaxNode,
         has_table: bool,
-    ) -> Result<Vec<ScalarValue>> {
+    ) -> Result<Vec<VariableInput>> {
         let mut binding = Binding {
             variables: self,
-            params: Vec::new(),
+            inputs: Vec::new(),
+            parameters_count: 0,
             tables: vec![has_table],
             pending: Vec::new(),
         };
-        visit_mut(tree, &mut binding).break_value().map_or(Ok(binding.params), Err)
+        visit_mut(tree, &mut binding).break_value().map_or(Ok(binding.inputs), Err)
     }
 }
 
@@ -340,7 +379,8 @@ fn call(name: &str, arguments: Vec<Expr>) -> Expr {
 
 struct Binding<'a> {
     variables: &'a Variables,
-    params: Vec<ScalarValue>,
+    inputs: Vec<VariableInput>,
+    parameters_count: usize,
     /// For each query around the present place, whether it may have columns.
     tables: Vec<bool>,
     /// For each expression around it, what takes its place when the walk leaves it.
@@ -348,14 +388,36 @@ struct Binding<'a> {
 }
 
 impl Binding<'_> {
+    /// Notes that the statement reads a value, and returns the expression that stands for it.
+    fn read(&mut self, position: ValuePosition, value: &Value) -> Expr {
+        self.inputs.push(VariableInput {
+            position,
+            ty: value.ty.clone(),
+            is_null: value.is_null(),
+        });
+        self.parameters_count += usize::from(!value.is_null());
+        value.placeholder(self.parameters_count)
+    }
+
+    /// Reads each field of a record; `None` if the record is NULL.
+    fn read_record(&mut self, variable: usize) -> Option<Vec<(ast::Ident, Expr)>> {
+        let (fields, false) = self.variables.record_at(variable)? else { return None };
+        let fields = fields.iter().enumerate();
+        Some(
+            fields
+                .map(|(field, (name, value))| {
+                    (quoted(name), self.read(ValuePosition { variable, field }, value))
+                })
+                .collect(),
+        )
+    }
+
     fn replacement(&mut self, expression: &Expr) -> Result<Option<Expr>> {
         let variables = self.variables;
-        if let Some((fields, is_null)) = variables.record(expression) {
-            let values = fields.iter().map(|(_, value)| value.bind(&mut self.params));
-            return Ok(Some(if is_null {
-                Expr::value(ast::Value::Null)
-            } else {
-                call("row", values.collect::<Result<_>>()?)
+        if let Some(record) = variables.find_record(expression) {
+            return Ok(Some(match self.read_record(record) {
+                Some(fields) => call("row", fields.into_iter().map(|(_, value)| value).collect()),
+                None => Expr::value(ast::Value::Null),
             }));
         }
         let name = name_of(expression).unwrap_or_default();
@@ -377,18 +439,16 @@ impl Binding<'_> {
             _ => variables.find(&name),
         };
         let Some((at, field)) = found else { return Ok(None) };
-        let value = match (&variables.all[at].content, field) {
-            (Content::Scalar(value), _) => value,
+        let (field, value) = match (&variables.all[at].content, field) {
+            (Content::Scalar(value), _) => (0, value),
             (Content::Record { fields, .. }, Some(field)) => {
-                &fields
-                    .iter()
-                    .find(|(own, _)| own == field)
-                    .ok_or_else(|| no_field(&name[0], field))?
-                    .1
+                let index = fields.iter().position(|(own, _)| own == field);
+                let index = index.ok_or_else(|| no_field(&name[0], field))?;
+                (index, &fields[index].1)
             }
             (Content::Record { .. }, None) => return Ok(None),
         };
-        let value = value.bind(&mut self.params)?;
+        let value = self.read(ValuePosition { variable: at, field }, value);
         let may_be_column = self.tables.contains(&true)
             && name.first().is_some_and(|first| first != "new" && first != "old");
         let marker = if variables.prefers_columns { UNLESS_COLUMN } else { VARIABLE };
@@ -403,22 +463,17 @@ impl Binding<'_> {
         else {
             return Ok(None);
         };
-        let Some((fields, is_null)) = self.variables.record(only) else { return Ok(None) };
-        if is_null {
+        let Some(record) = self.variables.find_record(only) else { return Ok(None) };
+        let Some(fields) = self.read_record(record) else {
             return Ok(Some(cast_to(
                 Expr::value(ast::Value::Null),
                 if name == "to_jsonb" { ast::DataType::JSONB } else { ast::DataType::JSON },
             )));
-        }
+        };
         let mut row = template();
         if let ast::SetExpr::Select(select) = row.body.as_mut() {
-            let item = |(name, value): &(String, Value)| {
-                Ok(SelectItem::ExprWithAlias {
-                    expr: value.bind(&mut self.params)?,
-                    alias: quoted(name),
-                })
-            };
-            select.projection = fields.iter().map(item).collect::<Result<_>>()?;
+            let item = |(alias, expr)| SelectItem::ExprWithAlias { expr, alias };
+            select.projection = fields.into_iter().map(item).collect();
         }
         let mut query = Fragment::fill(
             "WITH {1} AS (SELECT 1) SELECT {0}({1}) FROM {1}",

@@ -414,7 +414,7 @@ mod tests {
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",
             Statement::Prepare(..) => "prepare",
-            Statement::Execute(..) | Statement::ExplainExecute(_) => "execute",
+            Statement::Execute(..) | Statement::Explain(_) => "execute",
             Statement::TrySource(_) => "try source",
             Statement::Deallocate(_) => "deallocate",
             Statement::Declare(..) => "declare",

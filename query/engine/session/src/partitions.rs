@@ -144,7 +144,7 @@ pub fn redirect(session: &Session, statement: &Statement) -> Result<Option<State
         return Ok(None);
     }
     named_after_only(statement).iter().try_for_each(|name| refuse_only(session, name))?;
-    let target = writer::target_name(statement)
+    let target = sql::ast::target_name(statement)
         .and_then(|name| session.relation_named(&sql::ast::parts(name).ok()?));
     let Some(partition) = target.filter(|one| one.is_partition()) else { return Ok(None) };
     let catalog = session.catalog();

@@ -63,12 +63,17 @@ use sql::statement::Statement;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
 use values::named::{NamedColumns, as_stored, is_stored_otherwise};
+use values::time_zone::Zone;
 use values::token::{CancelOnDrop, StatementToken};
 
+use crate::planning::plan_cache::PlanLookup;
 use crate::planning::relations::Relations;
 use crate::state::Session;
+use crate::state::context::StatementContext;
 use crate::state::notice::Notice;
+use catalog::pg_catalog::names::CatalogNames;
 use catalog::settings::{SHUFFLE_ROWS, STAGE_ROWS};
+use runtime::database::plans::Phase;
 use runtime::database::threads::{begin_here, caught, leave_connection_thread};
 
 /// Batches a query may be ahead of its client.
@@ -90,9 +95,57 @@ impl Drop for Imposed<'_> {
 /// A plan, and the names and types of its columns for clients.
 type Ready = (Arc<dyn ExecutionPlan>, SchemaRef);
 
+/// Turns the batches of a plan into those of its result, which also have the names of objects.
+struct ResultColumns {
+    schema: SchemaRef,
+    named: NamedColumns,
+    objects: Arc<CatalogNames>,
+    zone: Zone,
+}
+
+impl ResultColumns {
+    fn new(
+        session: &Session,
+        context: &StatementContext,
+        computed: &Schema,
+        columns: &SchemaRef,
+    ) -> Self {
+        let schema = labelled(computed, columns);
+        let named = NamedColumns::of(&schema);
+        Self {
+            schema: named.schema(&schema),
+            named,
+            objects: Arc::clone(&context.names),
+            zone: session.zone(),
+        }
+    }
+
+    fn apply(&self, batch: RecordBatch) -> datafusion::common::Result<RecordBatch> {
+        let (_, mut columns, rows_count) = batch.into_parts();
+        let options = RecordBatchOptions::new().with_row_count(Some(rows_count));
+        self.named.name(&mut columns, self.objects.as_ref(), &self.zone)?;
+        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
+    }
+}
+
+fn stream_of(batch: RecordBatch) -> SendableRecordBatchStream {
+    let schema = batch.schema();
+    Box::pin(RecordBatchStreamAdapter::new(
+        schema,
+        stream::iter((batch.num_rows() > 0).then_some(Ok(batch))),
+    ))
+}
+
 /// Returns the columns of some rows under the names and types that the analyzer has found.
-fn labelled(computed: &Schema, columns: &Schema) -> SchemaRef {
+fn labelled(computed: &Schema, columns: &SchemaRef) -> SchemaRef {
     let pairs = computed.fields().iter().zip(columns.fields());
+    if pairs.len() == columns.fields().len()
+        && pairs.clone().all(|(own, told)| {
+            own.data_type() == told.data_type() && own.is_nullable() == told.is_nullable()
+        })
+    {
+        return Arc::clone(columns);
+    }
     let fields = pairs.map(|(own, told)| {
         told.as_ref()
             .clone()
@@ -115,6 +168,17 @@ pub fn answer<'a>(
     Box::pin(
         async move { Ok(integers::narrowed_rows(padded_query(session, statement, params).await?)) },
     )
+}
+
+/// Computes a query without FROM on this thread. Returns `None` if it has no direct plan yet or
+/// fails, and must run as a statement.
+pub fn constant_row(
+    session: &Session,
+    query: &Statement,
+    params: &[ScalarValue],
+) -> Option<RecordBatch> {
+    let Statement::Query(query) = query else { return None };
+    PlanLookup::new(session, query, params)?.run_constant(session)
 }
 
 /// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
@@ -165,7 +229,9 @@ pub(crate) fn padded_query<'a>(
     if let Err(error) = checked::check_may_lock(session, query) {
         return Box::pin(std::future::ready(Err(error)));
     }
-    if let Some(skipping) = sql::locking::tree(query).filter(|query| skips_locked(query)) {
+    if sql::locking::locks_rows(query)
+        && let Some(skipping) = sql::locking::tree(query).filter(|query| skips_locked(query))
+    {
         return skip_locked::query(session, skipping, params);
     }
     if session.is_in_block() {
@@ -190,12 +256,32 @@ async fn run_query(
     let Statement::Query(query) = query else {
         return Err(Error::internal("a query was expected"));
     };
-    let (threads, is_brief) = (session.database().query_threads(), session.names_one_row(query));
+    let lookup = PlanLookup::new(session, query, params);
+    if let Some(lookup) = lookup.as_ref().filter(|lookup| lookup.is_brief())
+        && let Some(batch) = lookup.run_directly(session).await
+    {
+        return Ok(stream_of(batch));
+    }
+    Box::pin(run_on_query_threads(session, query, params, lookup)).await
+}
+
+/// Starts a query here, and goes on with it on the threads of queries once it waits or is planned.
+async fn run_on_query_threads(
+    session: &Arc<Session>,
+    query: &sql::tree::Tree<DfStatement>,
+    params: &[ScalarValue],
+    lookup: Option<PlanLookup>,
+) -> Result<SendableRecordBatchStream> {
+    let threads = session.database().query_threads();
+    let needs_planning = !lookup.as_ref().is_some_and(PlanLookup::has_plan);
     let (session, query, params) = (Arc::clone(session), query.clone(), params.to_vec());
     let token = StatementToken::of_part();
     let stopped_unread = CancelOnDrop(Arc::clone(&token));
     let run = async move {
-        let mut rows = unless_stopped(session.start_query(&query, params).await?);
+        if needs_planning {
+            leave_connection_thread().await;
+        }
+        let mut rows = unless_stopped(session.start_query(&query, params, lookup).await?);
         let (mut first, mut count, mut next) = (Vec::new(), 0, Some(rows.next().await));
         let ended = loop {
             let Some(ready) = next else { break false };
@@ -212,7 +298,7 @@ async fn run_query(
         Ok((first, rows, ended))
     };
     let run = Box::pin(token.scope(caught(run).boxed()));
-    let (first, rows, ended) = begin_here(threads, run, is_brief).await?;
+    let (first, rows, ended) = begin_here(threads, run, needs_planning).await?;
     let schema = rows.schema();
     let batches_ahead = if !ended && is_large(&first) { 1 } else { BATCHES_AHEAD + 1 };
     let first = stream::iter(first);
@@ -275,42 +361,25 @@ pub fn physical_plan<'a>(
 }
 
 impl Session {
-    /// Returns whether a query seems to fetch a row of an ordinary table by a unique key.
-    fn names_one_row(&self, query: &DfStatement) -> bool {
-        let has_key = || {
-            let (name, compared) = sql::point_query::compared_columns(query)?;
-            let relation = self.relation_named(&sql::ast::parts(name).ok()?)?;
-            let table = relation.ordinary().filter(|table| !table.is_partition)?;
-            let is_compared = |at: usize| {
-                compared.iter().any(|one| one.value.eq_ignore_ascii_case(&table.columns[at].name))
-            };
-            Some(table.unique_index_within(is_compared).is_some())
-        };
-        has_key() == Some(true)
-    }
-
     async fn start_query(
         self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
+        lookup: Option<PlanLookup>,
     ) -> Result<SendableRecordBatchStream> {
+        if let Some(lookup) = lookup.as_ref().filter(|lookup| !lookup.is_brief())
+            && let Some(batch) = lookup.run_directly(self).await
+        {
+            return Ok(stream_of(batch));
+        }
         let explained = explained::Planning::begin(self, query, &params);
-        let (mut rows, columns) = self.rows(query, params, explained.as_ref()).await?;
+        let (mut rows, columns) = self.rows(query, params, lookup, explained.as_ref()).await?;
         if let Some(explained) = explained {
             rows = explained.added_to(rows);
         }
-        let schema = labelled(&rows.schema(), &columns);
-        let named = NamedColumns::of(&schema);
-        let schema = named.schema(&schema);
-        let (objects, zone) = (self.names(), self.zone());
-        let relabel = Arc::clone(&schema);
-        let rows = rows.map(move |batch| {
-            let batch = batch?;
-            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-            let mut columns = batch.columns().to_vec();
-            named.name(&mut columns, objects.as_ref(), &zone)?;
-            Ok(RecordBatch::try_new_with_options(Arc::clone(&relabel), columns, &options)?)
-        });
+        let result = ResultColumns::new(self, &self.statement_context(), &rows.schema(), &columns);
+        let schema = Arc::clone(&result.schema);
+        let rows = rows.map(move |batch| result.apply(batch?));
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
     }
 
@@ -320,19 +389,15 @@ impl Session {
         self: &Arc<Self>,
         query: &DfStatement,
         params: Vec<ScalarValue>,
+        lookup: Option<PlanLookup>,
         mut explained: Option<&explained::Planning>,
     ) -> Result<(SendableRecordBatchStream, SchemaRef)> {
         let transaction = self.transaction_scans();
         let mut scans = self.scan_context(transaction.clone());
-        while let Some((plan, columns)) = self.kept_plan(query, &params, &scans).await {
-            if !scans.view.confirm().await.map_err(storage_error)? {
-                continue;
-            }
-            self.tell_of_scans(&scans);
-            if !::stored_views::reads_little(&plan) {
-                leave_connection_thread().await;
-            }
-            return Ok((execute_stream(for_local_run(plan)?, self.context_to_run())?, columns));
+        if let Some(lookup) = lookup
+            && let Some(started) = lookup.start(self, &scans).await?
+        {
+            return Ok(started);
         }
         let (mut state, mut may_shuffle) = (self.state_to_run(&BoundValues::default())?, true);
         // At most three attempts: with shuffles, with other stages, and with none.
@@ -482,6 +547,7 @@ impl Session {
         let Analyzed { plan, columns, .. } =
             self.analyze(state, query, self.dialect(), Parameters::Values(params)).await?;
         let columns = origins::with_modifiers(self, &plan, &columns);
+        self.database().plans().count(Phase::Optimize);
         let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
         if execution::apply::has_inner_queries(&physical) {
             ViewRows::pin_sealed(&plan, state).await?;
@@ -498,6 +564,7 @@ impl Session {
         parameters: Parameters<'_>,
     ) -> Result<Analyzed> {
         leave_connection_thread().await;
+        self.database().plans().count(Phase::Analyze);
         let opened = if files::reads_files(query) {
             Some(
                 Box::pin(self.open_files(
@@ -515,6 +582,8 @@ impl Session {
         let relations = Relations::new(self, state.catalog_list().as_ref());
         let mut analyzed = relations.analyze(state, query, dialect, parameters).await?;
         if let Some(warning) = analyzed.warning.take() {
+            // A cached plan would not warn other sessions.
+            analyzed.is_specific = true;
             self.warn_once(warning);
         }
         Ok(analyzed)

@@ -4,6 +4,7 @@ pub(crate) mod advisory;
 mod backend;
 mod confirmed_catalog;
 pub(crate) mod connect;
+pub mod context;
 pub mod cursor;
 mod dump;
 pub mod hidden_rows;
@@ -40,7 +41,6 @@ use values::error::{Error, Result};
 use values::named::{ObjectNames, SessionObjects};
 use values::time_zone::Zone;
 use writer::Compiled;
-use writer::formulas::Formulas;
 
 use crate::state::advisory::Actor;
 use crate::state::notice::Notice;
@@ -79,12 +79,12 @@ pub struct Session {
     pub transaction: Mutex<Transaction>,
     pub(crate) told: notice::ToldTopics,
     pub kept: PreparedStatements,
+    contexts: context::RecentContexts,
     /// What it agrees on with other sessions.
     pub actor: Actor,
     pub sequences: Arc<SessionSequences>,
     pub routines: routines::Routines,
     pub(crate) compiled: Compiled,
-    pub(crate) formulas: Formulas,
     /// What takes the place of the setting `cnosdb.dialect` for now: the last of these.
     pub(crate) imposed_dialects: Mutex<Vec<analyzer::Dialect>>,
 }
@@ -92,6 +92,14 @@ pub struct Session {
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Session").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Session {
+    /// The options of a cached plan may keep the session's catalog alive, but must not keep its rows.
+    fn drop(&mut self) {
+        self.temporary.clear();
+        self.system.prepared.remove(None);
     }
 }
 
@@ -136,9 +144,9 @@ impl Session {
             transaction: Mutex::default(),
             told: notice::ToldTopics::default(),
             kept: PreparedStatements::default(),
+            contexts: context::RecentContexts::default(),
             routines: routines::Routines::default(),
             compiled: Compiled::default(),
-            formulas: Formulas::default(),
             imposed_dialects: Mutex::default(),
             actor,
         })
@@ -489,14 +497,7 @@ impl Session {
                 .with_catalog_list(catalogs)
                 .build()
         };
-        let user = self.settings.lock().session_user().to_owned();
-        let names = SessionNames {
-            tenant: self.tenant.clone(),
-            schema: self.system.search_path().current().map(str::to_owned),
-            user,
-            settings: Arc::clone(&self.settings),
-        };
-        register_functions(&mut state, &names)?;
+        register_functions(&mut state, &self.own_names())?;
         advisory::register(&mut state, &self.actor)?;
         self.sequences.register(&mut state)?;
         metric_scans::register(&mut state, self.promql_scope(), zone);
@@ -520,6 +521,17 @@ impl Session {
                 .insert(StatementTime(own.unwrap_or(began_ns)));
         }
         Ok(state)
+    }
+
+    /// Returns the answers of `current_user` and its like.
+    fn own_names(&self) -> SessionNames {
+        let user = self.settings.lock().session_user().to_owned();
+        SessionNames {
+            tenant: self.tenant.clone(),
+            schema: self.system.search_path().current().map(str::to_owned),
+            user,
+            settings: Arc::clone(&self.settings),
+        }
     }
 
     /// Begins to tell how far the copy is that this session runs; `bytes_total` is 0 where nobody knows.

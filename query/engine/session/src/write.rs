@@ -3,6 +3,8 @@
 //! | module       | holds                                                                        |
 //! |--------------|------------------------------------------------------------------------------|
 //! | `dispatch`   | chooses how an INSERT, UPDATE or DELETE is kept apart from other writers     |
+//! | `bind`       | from the syntax of a write to the `BoundWrite` that the writer runs          |
+//! | `constraint_queries` | the statements behind the constraints of hypertables                 |
 //! | `insert`     | INSERT: literal rows without the planner, all others through it              |
 //! | `change`     | DELETE, UPDATE and TRUNCATE of series: their locks, and tombstones           |
 //! | `series`     | the rows of the writer to changes of series; unique keys                     |
@@ -21,19 +23,19 @@
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
-//! | `counters`   | their DO UPDATE, if it only adds and compares numbers                        |
 //! | `ordinary`   | writes that need a transaction, and the session as the writer sees it        |
 //! | `hypertable` | INSERT into a hypertable with a key                                          |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
 //! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
 
 pub mod aggregates;
+pub mod bind;
 pub(crate) mod bounds;
 pub mod change;
 pub mod commit;
 mod conflict;
+pub mod constraint_queries;
 pub mod copy;
-mod counters;
 pub mod defaults;
 mod dispatch;
 pub mod expired;
@@ -54,4 +56,4 @@ pub mod returned;
 pub mod rewrite;
 mod series;
 
-pub use dispatch::{run, table_of};
+pub use dispatch::{bind_statement, run, table_of};

@@ -281,6 +281,8 @@ fn of_nodes(statement: &NodeStatement) -> String {
         NodeStatement::TruncateShards(Some(of)) => {
             format!("TRUNCATE SHARDS OF DATABASE {}", name(of))
         }
+        NodeStatement::Grow(None) => "REPLICA GROW".to_owned(),
+        NodeStatement::Grow(Some(of)) => format!("REPLICA GROW OF DATABASE {}", name(of)),
         NodeStatement::DemoteCluster => "ALTER SYSTEM DEMOTE".to_owned(),
         NodeStatement::PromoteCluster(Promotion::Forced) => "ALTER SYSTEM PROMOTE FORCE".to_owned(),
         NodeStatement::PromoteCluster(_) => "ALTER SYSTEM PROMOTE".to_owned(),

@@ -18,6 +18,8 @@ use model::{DatabaseId, TableSchema};
 use runtime::access::{Need, Object};
 use session::state::prepared::Prepared;
 use session::state::transaction::compound::Compound;
+use session::write::bind::describe::describe_merge;
+use session::write::bind::{self, BoundStatement, with_parameter_types};
 use session::write::ordinary::{self, atomically};
 use session::write::returned::ChangedRows;
 use session::{Session, planning};
@@ -27,7 +29,6 @@ use sql::compound::{Part, Parts, is_change, tag, target, targets};
 use sql::statement::Statement;
 use table_definitions::define::undecided::{decision, lacks_time};
 use values::error::{Error, Result};
-use writer::{describe_merge, with_parameter_types};
 
 use crate::ddl::undecided::decide;
 use crate::output::{self, Output};
@@ -99,7 +100,7 @@ async fn collect(
 }
 
 /// Lets the name of a part stand for its rows, until what is returned is dropped.
-fn replace(
+pub(crate) fn replace(
     session: &Session,
     all: &mut Parts,
     at: usize,
@@ -122,19 +123,40 @@ async fn merge(
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let (name, table) = merge_target(session, query)?;
-    session.check(Need::Hold(
-        Object::table(table.database, table.id),
-        session::write::privileges::of_merge(statement)?,
-    ))?;
     if lacks_time(&table) {
+        session.check(Need::Hold(
+            Object::table(table.database, table.id),
+            session::write::privileges::of_merge(statement)?,
+        ))?;
         Box::pin(decide(session, &name, &table)).await?;
     }
+    let bound = bind_merge(session, query, statement, params).await?;
+    ordinary::merge(session, &bound, params).await
+}
+
+/// Checks the privileges of the MERGE that ends a statement, and binds it.
+pub(crate) async fn bind_merge(
+    session: &Arc<Session>,
+    query: &ast::Query,
+    statement: &ast::Merge,
+    params: &[ScalarValue],
+) -> Result<BoundStatement> {
     let (table, mut statement) = (merge_target(session, query)?.1, Box::new(statement.clone()));
     spell_shared_columns(&mut statement, |name| {
         table.column(name).is_some()
             || table.definition().is_some_and(|own| own.column(name).is_some())
     })?;
-    ordinary::merge(session, &table, &statement, params).await.map(ChangedRows::counted)
+    bind::bind_merge(session, table, &statement, params).await
+}
+
+/// Lets the session see an undecided table as a MERGE would make it, until the result is dropped.
+pub(crate) fn preview_merge_target<'a>(
+    session: &'a Session,
+    query: &ast::Query,
+) -> Result<Option<impl Send + use<'a>>> {
+    let (_, table) = merge_target(session, query)?;
+    let step = decision(&table).filter(|_| lacks_time(&table));
+    step.map(|step| session.preview(step.commands)).transpose()
 }
 
 fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, Arc<TableSchema>)> {
@@ -164,9 +186,7 @@ pub(crate) fn prepare<'a>(
                     Box::pin(prepare_statement(session, statement, &known)).await?
                 }
                 Part::Merge(statement) => {
-                    let (_, table) = merge_target(session, &query)?;
-                    let step = decision(&table).filter(|_| lacks_time(&table));
-                    let _preview = step.map(|step| session.preview(step.commands)).transpose()?;
+                    let _preview = preview_merge_target(session, &query)?;
                     let description = describe_merge(
                         &merge_target(session, &query)?.1,
                         &statement,

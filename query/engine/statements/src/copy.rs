@@ -77,7 +77,9 @@ pub(crate) async fn copy(
             (CopiedRows::columns(&table, &names)?, session.zone().calendar(session.now_ns(), 1));
         let decoder = options.decoder(session, columns, calendar)?;
         let mut copy = OrdinaryCopy::new(session, table, decoder)?;
-        copy.rows.load().filter.clone_from(filter);
+        if let Some(condition) = filter {
+            copy.set_filter(condition)?;
+        }
         return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy))))));
     }
     let (database, table) = session.user_table(&name)?;

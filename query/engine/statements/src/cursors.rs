@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &Arc<Session>, statement: &Statement) -> Result
 
 /// Ends the validity of the cursors whose rows a statement would change in PostgreSQL.
 pub(crate) fn note_write(session: &Session, statement: &Statement) {
-    let Some(name) = writer::target_name(statement) else { return };
+    let Some(name) = sql::ast::target_name(statement) else { return };
     for cursor in session.kept.cursors.lock().values_mut() {
         let tables = match &cursor.validity {
             Validity::UntilWriteOf(tables) => tables,

@@ -1,11 +1,11 @@
-//! Prepares an INSERT, UPDATE or DELETE: plans the queries that `writer::describe` asks for.
+//! Prepares an INSERT, UPDATE or DELETE: plans the queries that its `Description` asks for.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::utils::base_type;
 use session::planning::parameters::RowUse;
+use session::write::bind::describe::Description;
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use writer::Description;
 
 use crate::prepare;
 use session::Session;

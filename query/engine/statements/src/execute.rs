@@ -131,7 +131,7 @@ async fn execute_supervised(
     params: &[ScalarValue],
 ) -> Result<Output> {
     sql::time_bounds::check(statement, params)?;
-    let (kind, text) = running::text_of(statement);
+    let (kind, text) = running::text_of(session, statement);
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
     let work = async {
@@ -315,7 +315,7 @@ async fn run_by_kind(
         Statement::Routine(statement) => functions::run(session, statement, params).await,
         Statement::Backup(statement) => backups::run(session, statement).await,
         Statement::Compact(what) => show::compact(session, what).await,
-        Statement::ExplainExecute(asked) => Box::pin(explain::explain(session, asked)).await,
+        Statement::Explain(asked) => Box::pin(explain::explain(session, asked, params)).await,
         Statement::TrySource(trial) => Box::pin(crate::sources::trial::run(session, trial)).await,
         Statement::Lock(asked) => Box::pin(lock::lock(session, asked)).await,
         Statement::Maintain(tag, names) => lock::maintain(session, tag, names),
@@ -432,7 +432,7 @@ fn counted(statement: &Statement) -> Option<Counted> {
     match statement {
         Statement::Query(_)
         | Statement::Execute(..)
-        | Statement::ExplainExecute(_)
+        | Statement::Explain(_)
         | Statement::TrySource(_)
         | Statement::Declare(..)
         | Statement::CreateTemporary(_) => Some(Counted::Queries),

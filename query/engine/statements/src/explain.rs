@@ -1,5 +1,7 @@
 //! EXPLAIN in PostgreSQL's one column: of a prepared statement, by which sqlx checks a query, and of any query in
-//! PostgreSQL mode, where postgres_fdw reads the estimate.
+//! PostgreSQL mode, where postgres_fdw reads the estimate. `writes` explains the statements that change rows.
+
+pub(crate) mod writes;
 
 use std::sync::Arc;
 
@@ -13,8 +15,8 @@ use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
 use execution::plan_nodes::statistics;
 use futures::TryStreamExt;
-use sql::statement::{ExplainExecute, Statement};
-use values::error::{Error, Result};
+use sql::statement::{Explain, Statement};
+use values::error::Result;
 use values::pg_type::{JSON, TEXT, pg_field};
 
 use crate::output::Output;
@@ -29,7 +31,7 @@ const WIDTH_UNKNOWN: usize = 32;
 /// PostgreSQL's `cpu_tuple_cost`.
 const ROW_COST: f64 = 0.01;
 
-pub(super) fn schema(explain: &ExplainExecute) -> SchemaRef {
+pub(super) fn schema(explain: &Explain) -> SchemaRef {
     column(is_json(explain))
 }
 
@@ -99,9 +101,16 @@ fn estimate(plan: &Arc<dyn ExecutionPlan>) -> String {
     format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})")
 }
 
-pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) -> Result<Output> {
+pub(super) async fn explain(
+    session: &Arc<Session>,
+    explain: &Explain,
+    params: &[ScalarValue],
+) -> Result<Output> {
     session.check(Need::See)?;
-    let (statement, params) = to_execute(session, &explain.name, &explain.arguments).await?;
+    let Statement::Execute(name, arguments) = &explain.statement else {
+        return writes::explain(session, explain, &explain.statement, params).await;
+    };
+    let (statement, params) = to_execute(session, name, arguments).await?;
     let plans: Vec<ArrayRef> = match statement.as_ref() {
         Statement::Query(query) => {
             let mut options = explain.options.clone();
@@ -114,7 +123,7 @@ pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) ->
             let rows = planning::query(session, &Statement::Query(query.into()), &params).await?;
             rows.map_ok(|batch| Arc::clone(batch.column(1))).try_collect().await?
         }
-        // A write has no plan beyond itself.
+        // sqlx asks so with NULL for each parameter, also as a user who may not write.
         Statement::Insert(_)
         | Statement::Update(_)
         | Statement::Compound(_)
@@ -123,7 +132,7 @@ pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) ->
         {
             vec![Arc::new(StringArray::from(vec![r#"[{"Plan": {"Node Type": "ModifyTable"}}]"#]))]
         }
-        _ => return Err(Error::unsupported("EXPLAIN of a statement that is no query")),
+        write => return writes::explain(session, explain, write, &params).await,
     };
     let schema = schema(explain);
     let batches =
@@ -135,6 +144,6 @@ pub(super) async fn explain(session: &Arc<Session>, explain: &ExplainExecute) ->
     )?)))
 }
 
-fn is_json(explain: &ExplainExecute) -> bool {
+fn is_json(explain: &Explain) -> bool {
     explain.options.format == Some(ExplainFormat::PostgresJSON)
 }

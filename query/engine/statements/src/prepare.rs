@@ -1,5 +1,7 @@
 //! Finds out the parameters and columns of a statement before it runs.
 
+mod guessed_types;
+
 use std::sync::Arc;
 
 use crate::parsing::parse_one;
@@ -18,7 +20,6 @@ use sql::statement::routines::RoutineStatement;
 use values::error::Result;
 use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
-use writer::describe;
 
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
@@ -34,6 +35,7 @@ use session::Session;
 use session::planning::parameters::RowUse;
 use session::planning::{integers, plan_cache};
 use session::state::prepared::Prepared;
+use session::write::bind::describe::describe;
 use session::write::insert::parameter_columns;
 use session::write::{self, insert};
 
@@ -98,7 +100,8 @@ async fn prepare_text(
     };
     prepared.oids.resize(prepared.parameters.len(), None);
     for ((oid, form), place) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(places) {
-        *oid = place.described_oid(form).or(*oid);
+        let of_place = place.described_oid(form);
+        *oid = if place.is_guess { oid.or(of_place) } else { of_place.or(*oid) };
     }
     Ok(integers::described(prepared))
 }
@@ -121,9 +124,18 @@ pub(crate) async fn prepare_statement(
         return Ok(Prepared { statement: Some(Arc::new(statement)), columns: None, ..prepared });
     }
     let _preview = undecided::preview_decision(session, &statement)?;
+    Box::pin(guessed_types::prepare(session, statement, declared)).await
+}
+
+/// Describes a statement whose undeclared parameters get the types that their syntax suggests.
+async fn prepare_with_guesses(
+    session: &Session,
+    statement: Statement,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
     match statement {
         Statement::Query(query) => {
-            Box::pin(prepare_query(session, *query, declared, RowUse::Sent)).await
+            Box::pin(prepare_query(session, query.into_inner(), declared, RowUse::Sent)).await
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             let table = write::table_of(session, &statement)?;
@@ -137,6 +149,9 @@ pub(crate) async fn prepare_statement(
                 }
             };
             Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared })
+        }
+        Statement::Explain(asked) if !matches!(asked.statement, Statement::Execute(..)) => {
+            explain::writes::prepare(session, asked, declared).await
         }
         Statement::Routine(call) if matches!(*call, RoutineStatement::Call { .. }) => {
             Box::pin(crate::functions::prepare_call(session, *call, declared)).await
@@ -162,12 +177,22 @@ pub(crate) async fn prepare_query(
     row_use: RowUse,
 ) -> Result<Prepared> {
     let declared = declared_by_place(&query_places(&query, session.is_postgres_mode()), declared);
+    describe_query(session, query, declared, row_use).await
+}
+
+/// Lets the analyzer infer the types of all parameters but the declared ones.
+async fn describe_query(
+    session: &Session,
+    query: DfStatement,
+    declared: Vec<Option<DataType>>,
+    row_use: RowUse,
+) -> Result<Prepared> {
     let declared = &session.with_numerics(&query, declared, row_use).await;
-    let query = with_types(query, &without_decimals(declared));
+    let query = sql::tree::Tree::from(with_types(query, &without_decimals(declared)));
     let describe = session.describe(&query, declared);
     let Description { parameters, oids, columns } =
         plan_cache::description(session, &query, declared, describe).await?;
-    let query = Statement::Query(Box::new(query));
+    let query = Statement::Query(query);
     let columns = explain::in_postgres_mode(session, &query).map_or(columns, |(_, one)| one);
     Ok(Prepared {
         statement: Some(Arc::new(query)),
@@ -189,7 +214,7 @@ async fn prepare_series_insert(
     if insert.on.is_none() && insert.returning.is_none() {
         return Ok(Prepared { parameters, ..Prepared::default() });
     }
-    let clauses = Statement::Insert(Box::new(ast::Insert { source: None, ..insert.clone() }));
+    let clauses = Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
     let found = describe(table, &clauses, declared, session.is_postgres_mode())?;
     let found = complete(session, found).await?;
     parameters.resize(parameters.len().max(found.parameters.len()), DataType::Utf8);
@@ -295,7 +320,7 @@ fn fixed_columns(session: &Session, statement: &Statement) -> Result<Option<Sche
         }
         Statement::Backup(statement) => backups::columns(statement),
         Statement::Show(shown) => Some(show::schema(shown)),
-        Statement::ExplainExecute(asked) => Some(explain::schema(asked)),
+        Statement::Explain(asked) => Some(explain::schema(asked)),
         other if other.generates_token() => Some(show::text_schema(&api_tokens::CREATED)),
         other => session.kept.columns(other)?,
     })

@@ -1,5 +1,6 @@
 //! What is shown of running statements; SHOW QUERIES and KILL.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -11,14 +12,19 @@ use crate::output::Output;
 use crate::secrets::without_secrets;
 use runtime::access::Need;
 use runtime::database::messages::{kill_query, list_queries};
-use runtime::database::running::{COLUMNS, HIDDEN_TEXT, lines};
+use runtime::database::plans::Phase;
+use runtime::database::running::{COLUMNS, HIDDEN_TEXT, StatementText, lines};
 use session::Session;
 
 /// How long SHOW ALL QUERIES waits for a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns what people may see of a statement; never a definition, which may hold a password.
-pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
+pub(crate) fn text_of(session: &Session, statement: &Statement) -> (&'static str, StatementText) {
+    Arc::unwrap_or_clone(statement.derived(|| print(session, statement)))
+}
+
+fn print(session: &Session, statement: &Statement) -> (&'static str, StatementText) {
     let (kind, text) = match statement {
         Statement::Query(query) => ("SELECT", query.to_string()),
         Statement::Insert(insert) => ("INSERT", format!("INSERT INTO {} …", insert.table)),
@@ -37,7 +43,10 @@ pub(crate) fn text_of(statement: &Statement) -> (&'static str, String) {
         Statement::Definition(_) => ("DEFINITION", HIDDEN_TEXT.to_owned()),
         _ => ("OTHER", HIDDEN_TEXT.to_owned()),
     };
-    (kind, without_secrets(text))
+    if text != HIDDEN_TEXT && !matches!(statement, Statement::Execute(..)) {
+        session.database().plans().count(Phase::Print);
+    }
+    (kind, without_secrets(text).into())
 }
 
 /// Stops a statement of this node: it ends with 57014.

@@ -16,7 +16,7 @@ use model::points::batch_bytes;
 use model::sqlstate;
 use runtime::database::QueryRuntime;
 use runtime::database::quotas::Admission;
-use runtime::database::running::{Outcome, Running};
+use runtime::database::running::{Outcome, Running, StatementText};
 use runtime::database::threads::caught;
 use runtime::database::usage::{Counted, Counters};
 use session::Session;
@@ -24,8 +24,6 @@ use tokio::time::{Instant, timeout_at};
 use values::error::{Error, Result};
 use values::token::{self, StatementToken, timed_out};
 
-/// The longest text that is kept of a statement.
-const TEXT_BYTES_MAX: usize = 4_096;
 /// The least time for parsing or describing, so that a tiny `statement_timeout` can be reset.
 const PREPARATION_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
@@ -46,15 +44,15 @@ impl Drop for Supervision {
 
 impl Supervision {
     /// Lists a statement as running and starts its `statement_timeout`. Other users may see `text`.
-    pub fn begin(session: &Session, kind: &'static str, mut text: String) -> Result<Self> {
+    pub fn begin(
+        session: &Session,
+        kind: &'static str,
+        text: impl Into<StatementText>,
+    ) -> Result<Self> {
         session.routines.interpreter.get_or_init(|| crate::functions::interpret);
         let token = session.database().watchdog().token();
         session.cancel_handle().replace(Arc::downgrade(&token));
         session.check_not_terminated()?;
-        if text.len() > TEXT_BYTES_MAX {
-            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-            text.push('…');
-        }
         let all = session.database().running();
         let id = all.next.fetch_add(1, Ordering::Relaxed) + 1;
         let (since, timeout) = (Instant::now(), session.settings.lock().statement_timeout());
@@ -63,7 +61,7 @@ impl Supervision {
         let running = Arc::new(Running {
             id,
             pid: session.pid(),
-            text,
+            text: text.into(),
             kind,
             who: session.identity(),
             user: session.user_name().to_owned(),

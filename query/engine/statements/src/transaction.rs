@@ -335,6 +335,6 @@ fn changes_temporary_rows(session: &Session, statement: &Statement) -> bool {
             matches!(&copy.source, ast::CopySource::Table { table_name, .. } if is_temporary(table_name))
         }
         Statement::Compound(query) => sql::compound::targets(query).all(is_temporary),
-        other => writer::target_name(other).is_some_and(is_temporary),
+        other => sql::ast::target_name(other).is_some_and(is_temporary),
     }
 }

@@ -20,6 +20,7 @@ use sql::dialect_marks;
 use sql::early_views;
 use sql::fragment::Fragment;
 use sql::relations::each_source;
+use sql::simple_view::qualifiers::scope_queries;
 use sql::statement::ordinary::{Ddl, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use sql::written::written;
@@ -413,8 +414,8 @@ pub(crate) fn write_of_table(
     if let Some(write) = session::partitions::redirect(session, statement)? {
         return Ok(Some(write));
     }
-    let name =
-        writer::target_name(statement).filter(|_| session.dialect() == model::Dialect::Postgresql);
+    let name = sql::ast::target_name(statement)
+        .filter(|_| session.dialect() == model::Dialect::Postgresql);
     let view = name.and_then(|name| session.view_named(&sql::ast::parts(name).ok()?));
     let Some(view) = view.filter(|view| view.materialized.is_none()) else { return Ok(None) };
     let simple = catalog::views::simple(&session.catalog(), &view).ok_or_else(|| {
@@ -423,7 +424,34 @@ pub(crate) fn write_of_table(
             "only a view of the dialect postgresql that selects rows of one table takes writes";
         Error::new(model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(hint)
     })?;
-    simple.rewrite(&view.name, statement.clone()).map(Some)
+    match simple.rewrite(&view.name, statement.clone()) {
+        // Most writes need no analysis to tell which columns are the view's.
+        Err(error) if error.sqlstate == model::sqlstate::FEATURE_NOT_SUPPORTED => {
+            simple.rewrite(&view.name, qualify_columns(session, statement)?).map(Some)
+        }
+        rewritten => rewritten.map(Some),
+    }
+}
+
+/// Returns a write with the relation before each column that the analyzer resolves.
+fn qualify_columns(session: &Session, write: &Statement) -> Result<Statement> {
+    let mut qualified = write.clone();
+    for query in scope_queries(write).unwrap_or_default() {
+        let Statement::Query(query) = query else { continue };
+        match session::planning::uses::find_qualifiers(session, &query) {
+            Ok(qualifiers) => qualifiers.apply(&mut qualified),
+            // No privilege is checked yet, so the error must not suggest the names of columns.
+            Err(error)
+                if [model::sqlstate::AMBIGUOUS_COLUMN, model::sqlstate::UNDEFINED_COLUMN]
+                    .contains(&error.sqlstate) =>
+            {
+                return Err(Error { hint: None, ..error });
+            }
+            // The names stay as they are, and the rewrite refuses them.
+            Err(_) => {}
+        }
+    }
+    Ok(qualified)
 }
 
 /// Returns the columns of a query, which must have no parameters.

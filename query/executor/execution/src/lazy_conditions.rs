@@ -267,7 +267,8 @@ enum Risk {
     CastOrDivision,
 }
 
-fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
+/// Returns whether an expression may raise an error for some row.
+pub fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
     risk(expr, schema) > Risk::None
 }
 

@@ -1,10 +1,12 @@
 //! Plans in which slots stand for constants: how slots come in, what may be kept, how it is filled.
 //!
-//! Invariant: slots are in filters and scans alone, and no node of a kept plan has a state of its own that a
-//! filled one would share.
+//! Invariant: slots are only in filters, scans and the outermost projections, and no node of a kept plan has a
+//! state of its own that a filled one would share.
 
-mod few_rows;
+mod batch_step;
+pub mod direct;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Schema};
@@ -16,9 +18,13 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, Extension, Filter, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
 };
-use datafusion::physical_expr::expressions::{InListExpr, in_list, lit};
+use datafusion::physical_expr::async_scalar_function::AsyncFuncExpr;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CastExpr, InListExpr, Literal, in_list, lit,
+};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
@@ -31,14 +37,14 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
-use expressions::rules::walk::for_each_expression;
-use expressions::walk::{Walk, WalkPlan};
+use expressions::rules::walk::{for_each_expression, rewrite_expressions};
+use expressions::walk::Walk;
 use values::error::Error;
 use values::parameter::placeholder;
 
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
-use crate::plan_template::few_rows::FewRowsFilterExec;
+use crate::plan_template::batch_step::{BatchStep, BatchStepExec};
 use crate::range_join::RangeJoinExec;
 use crate::rules::false_orders::AnyOrderExec;
 use crate::run_aggregate::StretchAggregateExec;
@@ -88,51 +94,94 @@ pub fn is_immutable(plan: &LogicalPlan) -> Result<bool> {
     Ok(immutable)
 }
 
-/// Returns whether a filter has a condition on parameters alone. The optimizer may have moved that below an
-/// aggregation without groups, which gives a row even of none.
-fn tests_parameters_alone(plan: &LogicalPlan) -> Result<bool> {
-    let mut found = false;
-    plan.inspect_with_subqueries(&mut |node| {
-        let conditions = match node {
-            LogicalPlan::Filter(filter) => split_conjunction(&filter.predicate),
-            LogicalPlan::TableScan(scan) => scan.filters.iter().collect(),
-            _ => Vec::new(),
+/// Where the parameters of an optimized plan stand, by their numbers.
+#[derive(Debug, Default)]
+pub struct ParameterPlaces {
+    /// Those that shape the plan, such as the width of a time bucket. No slot can stand for them.
+    pub structural: BTreeSet<usize>,
+    /// Those from which the outermost projections compute.
+    pub projected: BTreeSet<usize>,
+    /// Those that a cast column is compared with. The optimizer moves such a cast only to a literal.
+    pub beside_casts: BTreeSet<usize>,
+}
+
+impl ParameterPlaces {
+    /// Looks at a plan and its subqueries.
+    pub fn find(plan: &LogicalPlan) -> Result<Self> {
+        let mut places = Self::default();
+        places.add_node(plan, true).map(|_| places)
+    }
+
+    fn add_node(&mut self, node: &LogicalPlan, is_outermost: bool) -> Result<TreeNodeRecursion> {
+        use LogicalPlan::{Filter, Limit, Projection, Sort, SubqueryAlias, TableScan};
+        node.apply_expressions(|expr| {
+            match node {
+                Filter(_) | TableScan(_) => {
+                    split_conjunction(expr)
+                        .into_iter()
+                        .try_for_each(|term| self.add_condition(term))?;
+                }
+                Projection(_) if is_outermost => self.projected.extend(parameters_in(expr)?),
+                _ => self.structural.extend(parameters_in(expr)?),
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        node.apply_subqueries(|subquery| self.add_node(subquery, false))?;
+        let is_outermost =
+            is_outermost && matches!(node, Projection(_) | Limit(_) | Sort(_) | SubqueryAlias(_));
+        node.apply_children(&mut |input| self.add_node(input, is_outermost))
+    }
+
+    fn add_condition(&mut self, term: &Expr) -> Result<()> {
+        // Rules turn searches of literal arrays into lists, which storage can look up.
+        let is_array = |part: &Expr| {
+            Ok(
+                matches!(part, Expr::Placeholder(Placeholder { field: Some(field), .. }) if matches!(field.data_type(), DataType::List(_))),
+            )
         };
-        for condition in conditions.into_iter().filter(|one| !one.any_column_refs()) {
-            found |= condition.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_))))?;
+        // The optimizer may have moved a condition without columns below an aggregation without
+        // groups, which gives a row even of none.
+        if !term.any_column_refs() || term.exists(is_array)? {
+            self.structural.extend(parameters_in(term)?);
+        } else if term.exists(|part| Ok(matches!(part, Expr::Cast(_)) && part.any_column_refs()))? {
+            self.beside_casts.extend(parameters_in(term)?);
+        }
+        Ok(())
+    }
+}
+
+fn parameters_in(expr: &Expr) -> Result<Vec<usize>> {
+    let mut numbers = Vec::new();
+    expr.apply(|part| {
+        if let Expr::Placeholder(parameter) = part {
+            numbers.extend(placeholder(&parameter.id));
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(found)
+    Ok(numbers)
 }
 
-/// Puts slots in the stead of an optimized plan's parameters; scans keep theirs. `None` where a parameter is
-/// anywhere but in a filter on columns.
+/// Replaces the parameters of an optimized plan by slots; scans keep theirs. Returns `None` if one
+/// of them shapes the plan.
 pub fn with_slots(plan: LogicalPlan) -> Result<Option<LogicalPlan>> {
-    let mut elsewhere = tests_parameters_alone(&plan)?;
+    // The parameters of its inner query are not in its expressions.
+    let is_apply = |node: &LogicalPlan| {
+        Ok(
+            matches!(node, LogicalPlan::Extension(Extension { node }) if node.as_any().is::<Apply>()),
+        )
+    };
+    if plan.exists(is_apply)? || !ParameterPlaces::find(&plan)?.structural.is_empty() {
+        return Ok(None);
+    }
     let plan = plan.transform_down(|node| match node {
-        LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
         LogicalPlan::Filter(filter) => {
             let predicate = filter.predicate.transform_up(slot).data()?;
             Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, filter.input)?)))
         }
-        // The parameters of its inner query are not in its expressions.
-        LogicalPlan::Extension(Extension { node: ref extension })
-            if extension.as_any().is::<Apply>() =>
-        {
-            elsewhere = true;
-            Ok(Transformed::no(node))
-        }
-        other => {
-            other.apply_expressions(|expr| {
-                elsewhere |= expr.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_))))?;
-                Ok(TreeNodeRecursion::Continue)
-            })?;
-            Ok(Transformed::no(other))
-        }
+        LogicalPlan::Projection(_) => rewrite_expressions(node, slot),
+        other => Ok(Transformed::no(other)),
     });
-    let plan = plan.data()?;
-    Ok((!elsewhere).then_some(plan))
+    plan.data().map(Some)
 }
 
 /// Makes a slot of a parameter.
@@ -162,7 +211,10 @@ pub fn layouts(
                 && (scan.has_cached_totals() || !scan.is_known())
                 && !scan.has_left_out();
             layouts.push(scan.layout());
-        } else if !node.is::<FilterExec>() {
+        } else if !(node.is::<FilterExec>()
+            || node.is::<ProjectionExec>()
+            || node.is::<AsyncFuncExec>())
+        {
             fits &= (is_plain(node) || is_reusable(node)) && !has_slots(node)?;
         }
         Ok(if fits { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
@@ -171,8 +223,7 @@ pub fn layouts(
 }
 
 fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
-    node.is::<ProjectionExec>()
-        || node.is::<AggregateExec>()
+    node.is::<AggregateExec>()
         || node.is::<SortExec>()
         || node.is::<SortPreservingMergeExec>()
         || node.is::<CoalescePartitionsExec>()
@@ -189,6 +240,7 @@ fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
         || node.is::<CrossJoinExec>()
         || node.is::<AnyOrderExec>()
         || node.is::<UnionExec>()
+        || node.is::<crate::append::AppendExec>()
         || node.is::<InterleaveExec>()
         || node.is::<BoundedWindowAggExec>()
         || node.is::<WindowAggExec>()
@@ -266,18 +318,67 @@ pub fn filled_by_size(
     }
     let children =
         plan.children().into_iter().map(|child| filled_by_size(child, scans, constants, is_small));
-    let mut children = children.collect::<Result<Vec<_>>>()?;
-    if let (Some(filter), Some(constants)) = (plan.downcast_ref::<FilterExec>(), constants) {
-        let predicate = with_constants(filter.predicate(), &filter.input().schema(), constants)?;
-        let input = children.pop().ok_or_else(|| Error::internal("a filter has an input"))?;
-        if is_small && filter.fetch().is_none() {
-            return Ok(Arc::new(FewRowsFilterExec::new(filter, input, predicate)));
-        }
-        let builder = FilterExecBuilder::from(filter).with_input(input).with_predicate(predicate);
-        return Ok(Arc::new(builder.build()?));
+    let children = children.collect::<Result<Vec<_>>>()?;
+    if let (Some(constants), [input]) = (constants, children.as_slice())
+        && let Some(filled) = fill_operator(plan, Arc::clone(input), constants, is_small)?
+    {
+        return Ok(filled);
     }
     let kept = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep);
     Arc::clone(plan).replace_children(children, kept)?.reset_state()
+}
+
+/// Returns an operator with another input and with constants in its slots; `None` if it can stay.
+fn fill_operator(
+    node: &Arc<dyn ExecutionPlan>,
+    input: Arc<dyn ExecutionPlan>,
+    constants: &[ScalarValue],
+    is_small: bool,
+) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    let schema = input.schema();
+    if node.is::<AsyncFuncExec>() {
+        let mut calls = Vec::new();
+        node.apply_expressions(&mut |expr| {
+            if let Some(call) = expr.downcast_ref::<AsyncFuncExpr>() {
+                let filled = with_constants(&call.func, &schema, constants)?;
+                calls.push(Arc::new(AsyncFuncExpr::try_new(call.name(), filled, &schema)?));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        return Ok(Some(Arc::new(AsyncFuncExec::try_new(calls, input)?)));
+    }
+    if let Some(filter) = node.downcast_ref::<FilterExec>()
+        && (!is_small || filter.fetch().is_some())
+    {
+        let predicate = with_constants(filter.predicate(), &schema, constants)?;
+        let builder = FilterExecBuilder::from(filter).with_input(input).with_predicate(predicate);
+        return Ok(Some(Arc::new(builder.build()?)));
+    }
+    if node.is::<ProjectionExec>() && !has_slots(node)? {
+        return Ok(None);
+    }
+    let Some(step) = BatchStep::from_operator(node) else { return Ok(None) };
+    let (step, properties) = (step.fill(&schema, constants)?, Arc::clone(node.properties()));
+    Ok(Some(Arc::new(BatchStepExec { input, step, properties })))
+}
+
+/// Computes an operation on literals, as the optimizer would have. One that fails is left to the
+/// rows that reach it.
+fn fold(expr: &Arc<dyn PhysicalExpr>) -> Option<ScalarValue> {
+    let is_pure = match expr.downcast_ref::<ScalarFunctionExpr>() {
+        Some(call) => call.fun().signature().volatility == Volatility::Immutable,
+        None => expr.is::<CastExpr>() || expr.is::<BinaryExpr>(),
+    };
+    if !is_pure || !expr.children().iter().all(|operand| operand.is::<Literal>()) {
+        return None;
+    }
+    match expr.evaluate(&direct::one_row().ok()?).ok()? {
+        ColumnarValue::Scalar(value) => Some(value),
+        ColumnarValue::Array(values) if values.len() == 1 => {
+            ScalarValue::try_from_array(&values, 0).ok()
+        }
+        ColumnarValue::Array(_) => None,
+    }
 }
 
 /// Fills the slots of an expression over these columns.
@@ -298,7 +399,7 @@ pub fn with_constants(
             let list = in_list(expr, among, &list.negated(), schema)?;
             return Ok(Transformed::yes(list));
         }
-        Ok(Transformed::no(expr))
+        Ok(fold(&expr).map_or(Transformed::no(expr), |value| Transformed::yes(lit(value))))
     };
     Arc::clone(expr).transform_up(put).data()
 }

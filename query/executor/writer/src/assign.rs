@@ -5,6 +5,7 @@
 pub(super) mod lenient;
 mod records;
 pub(super) mod series;
+pub(super) mod typed;
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -21,6 +22,7 @@ use datafusion::arrow::datatypes::{
     ArrowPrimitiveType, DataType, Field, Float64Type, Int16Type, Int32Type, Int64Type,
     IntervalMonthDayNanoType, Time64NanosecondType, TimeUnit, TimestampNanosecondType,
 };
+use datafusion::common::ScalarValue;
 use expressions::functions::text_input;
 use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -47,6 +49,14 @@ const DIGITS_MAX: usize = 38;
 pub struct Clock {
     pub zone: Zone,
     pub now_ns: i64,
+}
+
+impl Clock {
+    /// Returns `now()` in a zone, as fine as PostgreSQL's clock.
+    pub(crate) fn now_in(&self, zone: Arc<str>) -> ScalarValue {
+        let now_ns = self.zone.now_ns().unwrap_or(self.now_ns) / 1_000 * 1_000;
+        ScalarValue::TimestampNanosecond(Some(now_ns), Some(zone))
+    }
 }
 
 /// A number, rounded to some digits behind the point.
@@ -142,7 +152,7 @@ pub fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
 }
 
 /// Returns the name of a type without its length or digits.
-pub(super) fn bare_name(column_type: &ColumnType) -> String {
+pub fn bare_name(column_type: &ColumnType) -> String {
     match column_type {
         ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => "numeric".to_owned(),
         ColumnType::Varchar(_) => "character varying".to_owned(),
@@ -152,7 +162,8 @@ pub(super) fn bare_name(column_type: &ColumnType) -> String {
     }
 }
 
-pub(super) fn is_text(column_type: &ColumnType) -> bool {
+/// Returns whether a type is `text`, `varchar` or `char`.
+pub fn is_text(column_type: &ColumnType) -> bool {
     matches!(column_type, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
 }
 

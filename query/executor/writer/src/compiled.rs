@@ -11,7 +11,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::physical_plan::PhysicalExpr;
-use datafusion::sql::sqlparser::ast;
 use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
 use expressions::rules::simplify::simplified;
@@ -19,23 +18,38 @@ use expressions::walk::Walk;
 use model::Dialect;
 use model::ordinary::{Index, KeySettings};
 use parking_lot::Mutex;
-use sql::ast::quoted;
-use sql::dialect_marks::{read_marked, unmarked};
-use sql::fragment::Fragment;
+use sql::dialect_marks::unmarked;
+use table_definitions::define::RowsChange;
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 
-use crate::{Context, Relation, Table, batch_of, with_zone};
+use crate::bound::Subplan;
+use crate::expression::ExpressionCache;
+use crate::{Context, Table, batch_of, with_zone};
 
 /// The most expressions that a session keeps.
 const KEPT_MAX: usize = 256;
 /// Volatile functions that depend on neither the statement nor the session.
-const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
+pub(super) const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
 
 /// The expressions that a session keeps.
 #[derive(Debug, Default)]
-pub struct Compiled(Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>);
+pub struct Compiled {
+    of_tables: Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>,
+    pub of_statements: ExpressionCache,
+}
+
+/// An expression of a table's definition, which the session analyzes.
+#[derive(Clone, Copy)]
+pub enum TableExpression<'a> {
+    /// A stored text.
+    Stored(&'a str),
+    /// `to_jsonb` of a stored text.
+    AsJson(&'a str),
+    /// The USING at a position, of a change of types.
+    Conversion(&'a RowsChange, usize),
+}
 
 /// All that decides what an expression computes.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -78,11 +92,11 @@ pub(super) struct Planned {
 
 impl Compiled {
     fn get(&self, meaning: &Meaning) -> Option<Option<Arc<dyn PhysicalExpr>>> {
-        self.0.lock().get(meaning).cloned()
+        self.of_tables.lock().get(meaning).cloned()
     }
 
     fn keep(&self, meaning: Meaning, expression: Option<Arc<dyn PhysicalExpr>>) {
-        let mut kept = self.0.lock();
+        let mut kept = self.of_tables.lock();
         if kept.len() >= KEPT_MAX {
             kept.clear();
         }
@@ -133,7 +147,7 @@ impl Context<'_> {
         if let Some(Some(kept)) = self.compiled.get(&meaning) {
             return Ok(kept);
         }
-        let planned = self.plan_over(table, read_marked(text)?, styles).await?;
+        let planned = self.plan_over(table, TableExpression::Stored(text), styles).await?;
         if planned.is_reusable {
             self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
         }
@@ -150,11 +164,8 @@ impl Context<'_> {
         let condition = match self.compile(table, text, Styles::Session).await {
             // Only a query can call a user's function.
             Err(error) if error.sqlstate == model::sqlstate::FEATURE_NOT_SUPPORTED => {
-                let (relations, tree) =
-                    (vec![(quoted(table.name()), rows.clone())], read_marked(text)?);
-                return truth_values(
-                    &Box::pin(self.evaluate_in_order(relations, &[&tree], &[])).await?[0],
-                );
+                let condition = self.host.bind_check(table, text)?;
+                return Box::pin(self.test(&condition, std::slice::from_ref(rows), &[])).await;
             }
             compiled => compiled?,
         };
@@ -165,11 +176,11 @@ impl Context<'_> {
     pub(super) async fn plan_over(
         &self,
         table: &Table<'_>,
-        expression: ast::Expr,
+        expression: TableExpression<'_>,
         styles: Styles,
     ) -> Result<Planned> {
         let relation = (
-            quoted(table.name()),
+            table.name(),
             self.in_zone_of(&styles, &RecordBatch::new_empty(Arc::clone(&table.columns)))?,
         );
         let planned = self.plan(Some(relation), expression, styles).await?;
@@ -181,27 +192,27 @@ impl Context<'_> {
     }
 
     /// Evaluates an expression without columns for so many rows.
-    pub(super) async fn repeat(&self, text: &str, count: usize) -> Result<ArrayRef> {
+    pub(super) async fn repeat(
+        &self,
+        text: &str,
+        subplan: &dyn Subplan,
+        count: usize,
+    ) -> Result<ArrayRef> {
         let nothing = Arc::new(Schema::empty());
         let meaning = self.meaning(text, Arc::clone(&nothing), Styles::Session);
         let mut kept = self.compiled.get(&meaning);
         if kept.is_none() {
-            let planned = self.plan(None, read_marked(text)?, Styles::Session).await?;
+            let planned = self.plan(None, TableExpression::Stored(text), Styles::Session).await?;
             let reusable =
                 planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
             self.compiled.keep(meaning, reusable.clone());
             kept = Some(reusable);
         }
-        if let Some(Some(expression)) = kept {
-            return evaluated(&expression, &batch_of(nothing, Vec::new(), count)?);
+        let rows = batch_of(nothing, Vec::new(), count)?;
+        match kept.flatten() {
+            Some(expression) => evaluated(&expression, &rows),
+            None => Ok(Arc::clone(self.collect(subplan, &[rows], &[]).await?.column(0))),
         }
-        let count = Fragment::integer(count as u64);
-        let mut query = count.clause("SELECT 1 FROM generate_series(1, {0})").query()?;
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            select.projection = vec![ast::SelectItem::UnnamedExpr(read_marked(text)?)];
-        }
-        let query = sql::ast::of_query(query);
-        Ok(Arc::clone(self.collect(&query, &[]).await?.column(0)))
     }
 
     fn meaning(&self, text: &str, columns: SchemaRef, styles: Styles) -> Meaning {
@@ -219,8 +230,8 @@ impl Context<'_> {
     /// Returns `None` if only a query can compute the expression.
     pub(super) async fn plan(
         &self,
-        relation: Option<Relation>,
-        expression: ast::Expr,
+        relation: Option<(&str, RecordBatch)>,
+        expression: TableExpression<'_>,
         styles: Styles,
     ) -> Result<Option<Planned>> {
         let (state, plan) = self.host.plan(relation, expression, styles).await?;

@@ -6,34 +6,26 @@ use bytes::Bytes;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::ColumnId;
 use model::ordinary::Index;
 use ordinary_tables::row::RowId;
-use sql::ast::{cast_to, literal_text, quoted};
-use sql::parser::fold;
 use values::error::{Error, Result};
 
-use crate::arbiters::arbiters;
-use crate::change::Assignments;
-use crate::compiled::truth_values;
-use crate::describe::parameter;
+use crate::bound::{BoundAssignments, BoundConflict, BoundWrite, Projection};
 use crate::exclusion::Occupied;
-use crate::insert::{Insert, Unwritten};
+use crate::insert::Unwritten;
 use crate::rows::{Found, Keys, Writer};
-use crate::{Context, Host, Relation, Table, TableDefinition, stale, take_rows, true_rows};
+use crate::{Context, Table, stale, take_rows, true_rows};
 
-/// The name of the rows that an INSERT proposes.
-pub(super) const EXCLUDED: &str = "excluded";
-
-/// An ON CONFLICT whose names are resolved.
+/// A [`BoundConflict`] with its table and its indexes.
 pub(super) struct OnConflict<'a> {
     table: &'a Table<'a>,
     arbiters: Vec<&'a Index>,
     /// Without one, the own keys of partitions are arbiters too.
     has_target: bool,
-    /// What DO UPDATE assigns, and its WHERE; `None` for DO NOTHING.
-    pub(super) update: Option<(Assignments, Option<&'a Expr>)>,
+    /// What DO UPDATE assigns; `None` for DO NOTHING.
+    pub(super) update: Option<&'a BoundAssignments>,
+    condition: Option<&'a Projection>,
 }
 
 /// What an INSERT does with a row whose key is taken.
@@ -71,80 +63,34 @@ impl ConflictAction {
     /// their new values by itself, so a DO UPDATE of just these is none.
     ///
     /// # Errors
-    /// Columns and keys that the table does not have.
-    pub fn of(
-        table: &TableDefinition<'_>,
-        insert: &ast::Insert,
-        fields: &HashSet<ColumnId>,
-    ) -> Result<Self> {
-        let table = table.table();
-        let Some(on) = Insert::of(&table, insert, None)?.on_conflict else { return Ok(Self::None) };
-        let is_written = |(at, value): &(usize, Expr)| {
-            fields.contains(&table.definition.columns[*at].id) && is_excluded(&table, *at, value)
-        };
-        Ok(match &on.update {
-            Some((all, None)) if all.0.len() == fields.len() && all.0.iter().all(is_written) => {
-                Self::None
-            }
-            _ => on.action(),
-        })
+    /// A target that is no table.
+    pub fn of(write: &BoundWrite, fields: &HashSet<ColumnId>) -> Result<Self> {
+        let Some(conflict) = write.on_conflict() else { return Ok(Self::None) };
+        let table = write.target.table()?;
+        let copied = conflict.update.as_ref().filter(|_| conflict.copies_proposed);
+        if copied.is_some_and(|update| HashSet::from_iter(update.columns(&table)) == *fields) {
+            return Ok(Self::None);
+        }
+        Ok(OnConflict::new(&table, conflict).action())
     }
 }
 
-/// Returns whether a column is assigned its proposed value.
-fn is_excluded(table: &Table<'_>, at: usize, value: &Expr) -> bool {
-    matches!(value, Expr::CompoundIdentifier(names) if matches!(names.as_slice(),
-        [of, name] if fold(of) == EXCLUDED && fold(name) == table.definition.columns[at].name))
-}
-
 impl<'a> OnConflict<'a> {
-    pub(super) fn of(
-        table: &'a Table<'a>,
-        on: &'a ast::OnConflict,
-        host: Option<&dyn Host>,
-    ) -> Result<Self> {
-        let mut update = match &on.action {
-            ast::OnConflictAction::DoNothing => None,
-            ast::OnConflictAction::DoUpdate(update) => {
-                Some((Assignments::of(table, &update.assignments)?, update.selection.as_ref()))
-            }
-        };
-        let arbiters: Vec<_> = match &on.conflict_target {
-            None if update.is_some() && !table.schema.is_plain_series() => {
-                let message =
-                    "ON CONFLICT DO UPDATE requires inference specification or constraint name";
-                return Err(Error::syntax(message).hint("For example, ON CONFLICT (column_name)."));
-            }
-            None => table
-                .definition
-                .indexes
-                .iter()
-                .filter(|one| one.is_unique() || one.is_exclusion())
-                .collect(),
-            Some(target) => arbiters(table, target, update.is_some(), host)?,
-        };
-        if update.is_some() && arbiters.iter().any(|index| index.is_exclusion()) {
-            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
-            return Err(Error::new(model::sqlstate::WRONG_OBJECT_TYPE, message));
+    pub(super) fn new(table: &'a Table<'a>, conflict: &'a BoundConflict) -> Self {
+        Self {
+            table,
+            arbiters: conflict.arbiters.iter().map(|at| &table.definition.indexes[*at]).collect(),
+            has_target: conflict.has_target,
+            update: conflict.update.as_ref(),
+            condition: conflict.condition.as_ref(),
         }
-        if let Some((all, _)) = &mut update
-            && table.schema.is_series()
-            && table.definition.triggers.is_empty()
-        {
-            // Tools assign the key to itself, which moves no row.
-            let key: Vec<_> = arbiters.iter().flat_map(|key| key.leading_columns()).collect();
-            all.0.retain(|(at, value)| {
-                !(key.contains(&table.definition.columns[*at].id) && is_excluded(table, *at, value))
-            });
-        }
-        Ok(Self { table, arbiters, has_target: on.conflict_target.is_some(), update })
     }
 
     pub(super) fn action(&self) -> ConflictAction {
         match &self.update {
             _ if self.arbiters.is_empty() => ConflictAction::None,
             None => ConflictAction::Skip,
-            Some((all, _)) if all.0.iter().any(|(at, _)| self.table.is_in_key(*at)) => {
+            Some(all) if all.values.iter().any(|(at, _)| self.table.is_in_key(*at)) => {
                 ConflictAction::Move
             }
             Some(_) => ConflictAction::Update,
@@ -155,7 +101,7 @@ impl<'a> OnConflict<'a> {
     pub(super) async fn run(
         &self,
         ctx: &'a Context<'a>,
-        alias: &ast::Ident,
+
         proposed: &RecordBatch,
         params: &[ScalarValue],
     ) -> Result<Unwritten<'a>> {
@@ -174,7 +120,7 @@ impl<'a> OnConflict<'a> {
         let (mut positions, mut written, mut replaced) = (Vec::new(), Vec::new(), None);
         writer.arbiters = self.arbiters.iter().map(|index| index.id).collect();
         // For series, faults of the expressions are reported even without a conflict.
-        if let Some((assignments, _)) = &self.update
+        if let Some(assignments) = self.update
             && (!conflicting.is_empty() || ctx.series.may_repeat())
         {
             let (rows, met): (Vec<usize>, Vec<usize>) = conflicting.into_iter().unzip();
@@ -187,16 +133,13 @@ impl<'a> OnConflict<'a> {
             }
             let relations = |own: &Found, rows: &[usize]| {
                 let excluded = take_rows(proposed, rows.iter().copied())?;
-                Ok::<_, Error>(vec![
-                    (alias.clone(), own.rows.clone()),
-                    (quoted(EXCLUDED), excluded),
-                ])
+                Ok::<_, Error>([own.rows.clone(), excluded])
             };
             let chosen = self.chosen(ctx, &relations(&existing, &rows)?, &met, params).await?;
             positions.extend(chosen.iter().map(|at| rows[*at]));
             let old = existing.take(&chosen)?;
             let new =
-                ctx.updated(table, &assignments.0, relations(&old, &positions)?, params).await?;
+                ctx.updated(table, assignments, &relations(&old, &positions)?, &[], params).await?;
             if self.action() == ConflictAction::Move {
                 // These rows may take the keys that were free.
                 writer.arbiters.clear();
@@ -333,17 +276,13 @@ impl<'a> OnConflict<'a> {
     async fn chosen(
         &self,
         ctx: &Context<'_>,
-        relations: &[Relation],
+        relations: &[RecordBatch],
         owners: &[usize],
         params: &[ScalarValue],
     ) -> Result<Vec<usize>> {
         let mut chosen: Vec<usize> = (0..owners.len()).collect();
-        if let Some((_, Some(selection))) = &self.update {
-            let is_untyped = parameter(selection).is_some() || literal_text(selection).is_some();
-            let typed = is_untyped.then(|| cast_to(Expr::clone(selection), ast::DataType::Boolean));
-            let selection = typed.as_ref().unwrap_or(selection);
-            let values = ctx.evaluate_in_order(relations.to_vec(), &[selection], params).await?;
-            chosen = true_rows(&truth_values(&values[0])?);
+        if let Some(condition) = self.condition {
+            chosen = true_rows(&ctx.test(condition, relations, params).await?);
         }
         let last: HashMap<usize, usize> = owners.iter().copied().zip(0..).collect();
         if chosen.iter().any(|at| last[&owners[*at]] != *at) {

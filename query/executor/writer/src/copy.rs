@@ -6,7 +6,6 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
-use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
 use intake::decoder::Decoder;
 use intake::input::Input;
@@ -22,7 +21,7 @@ use values::time_zone::Zone;
 
 use crate::assign::assign;
 use crate::binary::binary_reader;
-use crate::compiled::truth_values;
+use crate::bound::Projection;
 use crate::rows::Writer;
 use crate::{Context, PART_ROWS, Table};
 
@@ -43,8 +42,8 @@ pub struct Load {
     parts: Vec<(Vec<Option<ArrayRef>>, usize)>,
     count: u64,
     memory: MemoryReservation,
-    /// The condition of the rows to store.
-    pub filter: Option<Expr>,
+    /// The condition of the rows to store, over the columns that are not generated.
+    pub filter: Option<Projection>,
     /// The partition that the rows must belong to.
     pub partition: Option<model::TableId>,
 }
@@ -168,9 +167,8 @@ impl Load {
             let columns = &table.definition.columns;
             let known: Vec<_> =
                 (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
-            let relation = (sql::ast::quoted(table.name()), rows.project(&known)?);
-            let holds = Box::pin(ctx.evaluate_in_order(vec![relation], &[filter], &[])).await?;
-            rows = filter_record_batch(&rows, &truth_values(&holds[0])?)?;
+            let holds = Box::pin(ctx.test(filter, &[rows.project(&known)?], &[])).await?;
+            rows = filter_record_batch(&rows, &holds)?;
         }
         ctx.generated(table, rows).await
     }

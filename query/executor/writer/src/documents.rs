@@ -3,16 +3,14 @@
 
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast;
 use model::Dialect;
 use model::ordinary::{ColumnType, Index, IndexKey};
-use sql::dialect_marks::{unmarked, with_dialect};
-use sql::written::read_expression;
+use sql::dialect_marks::unmarked;
 use values::error::{Error, Result};
 use values::json::{has_trailing_zeros, parse};
 
 use crate::compiled::evaluated;
-use crate::{Context, Styles, Table};
+use crate::{Context, Styles, Table, TableExpression};
 
 impl Context<'_> {
     /// Refuses the documents in all keys of new rows whose text is not the only one of their value.
@@ -64,8 +62,10 @@ impl Context<'_> {
             let Some(row) = first_padded(&keys.values[at]) else { continue };
             if let IndexKey::Expression(text) = key {
                 // Its form does not tell a document from a text, but `to_jsonb` quotes only the latter.
-                let document =
-                    self.plan_over(table, to_jsonb(text)?, Styles::Default).await?.expression;
+                let document = self
+                    .plan_over(table, TableExpression::AsJson(text), Styles::Default)
+                    .await?
+                    .expression;
                 if first_padded(&evaluated(&document, &self.in_zone(&rows.slice(row, 1))?)?)
                     .is_none()
                 {
@@ -94,17 +94,6 @@ fn first_padded(values: &ArrayRef) -> Option<usize> {
         text.contains('.') && parse(text).is_ok_and(|read| has_trailing_zeros(&read.value))
     };
     values.as_string_opt::<i32>()?.iter().position(|text| text.is_some_and(is_padded))
-}
-
-fn to_jsonb(stored: &str) -> Result<ast::Expr> {
-    let value = read_expression(stored)?;
-    let mut call = read_expression("to_jsonb()")?;
-    if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
-        &mut call
-    {
-        list.args.push(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)));
-    }
-    Ok(with_dialect(call, Some(unmarked(stored).0)))
 }
 
 fn refusal(key: &str) -> Error {

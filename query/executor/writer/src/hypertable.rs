@@ -15,22 +15,16 @@ use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use foldhash::HashSet;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
+use model::TableSchema;
 use model::hypertable::{Hypertable, UPSERT};
 use model::ordinary::{Action, ForeignKey, OrdinaryColumn, SpaceId};
-use model::{ColumnId, Dialect, TableSchema, sqlstate};
 use ordinary_tables::key::{index_prefixes, key_bytes};
 use ordinary_tables::row::RowId;
-use sql::dialect_marks::unmarked;
-use sql::fragment::Fragment;
-use sql::statement::Statement;
-use sql::written::read_expression;
-use values::error::{Error, Result};
+use values::error::Result;
 use values::time_zone::Zone;
 
 use crate::assign::assign;
@@ -38,13 +32,23 @@ use crate::redefine::pause::Pause;
 use crate::redefine::{all_rows, next_rows};
 use crate::references::taken;
 use crate::rows::Writer;
-use crate::violations::{self};
 use crate::{Context, Table, TableDefinition};
 
 /// The space of marks among the keys of a parent. No definition hands it out.
 const MARKS: SpaceId = SpaceId(u32::MAX);
 /// How many keys one query looks for among the children.
-const KEYS_AT_ONCE: usize = 1_000;
+pub const KEYS_AT_ONCE: usize = 1_000;
+
+/// What a foreign key does to the rows of a hypertable whose parents gave up their keys.
+pub struct ChildAction<'a> {
+    pub child: &'a TableSchema,
+    pub foreign_key: &'a ForeignKey,
+    pub action: Action,
+    /// The keys that rows refer to, by column.
+    pub old_keys: Vec<ArrayRef>,
+    /// What those have become; `None` if the parents are deleted.
+    pub new_keys: Option<Vec<ArrayRef>>,
+}
 
 /// Converts values of any type to the type of a column.
 ///
@@ -146,80 +150,7 @@ pub async fn paused_rows(
     Ok(Some(rows.boxed()))
 }
 
-/// A query that finds the rows which a new constraint of a hypertable refuses.
-pub struct Violation {
-    /// It has no rows if the constraint holds.
-    pub query: Statement,
-    /// The dialect in which it is read.
-    pub dialect: Dialect,
-    /// What is reported otherwise.
-    pub error: Error,
-}
-
-/// Returns the queries for the NOT NULL, CHECK and unique constraints that a new definition adds. The `filled` columns
-/// have a value in every row.
-///
-/// # Errors
-/// A relation that is no table.
-pub fn violations_of(
-    name: &Fragment,
-    (old, new): (&TableSchema, &TableSchema),
-    filled: &[ColumnId],
-) -> Result<Vec<Violation>> {
-    let (old, new) = (TableDefinition::of(old)?, TableDefinition::of(new)?);
-    let (old, new, mut all) = (old.table().definition, new.table(), Vec::new());
-    for column in
-        new.definition.columns.iter().filter(|one| one.not_null && !filled.contains(&one.id))
-    {
-        if old.position(column.id).is_none_or(|at| !old.columns[at].not_null) {
-            let parts = [name, &Fragment::name(&column.name)];
-            let query = Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts);
-            all.push(Violation {
-                query: query.statement()?,
-                dialect: Dialect::Cnosdb,
-                error: violations::existing_null(&new, column),
-            });
-        }
-    }
-    for check in
-        new.definition.checks.iter().filter(|check| new.definition.validates(old, check.id))
-    {
-        let mut query = name.clause("SELECT 1 FROM {0} LIMIT 1").query()?;
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            let condition = ast::Expr::Nested(Box::new(read_expression(&check.condition)?));
-            select.selection = Some(ast::Expr::IsFalse(Box::new(condition)));
-        }
-        all.push(Violation {
-            query: sql::ast::of_query(query),
-            dialect: unmarked(&check.condition).0,
-            error: violations::existing_check(&new, check),
-        });
-    }
-    for index in new.unique_indexes().filter(|new| old.indexes.iter().all(|old| old.id != new.id)) {
-        let key = new.names(&index.leading_columns().collect::<Vec<_>>())?;
-        let complete =
-            Fragment::join(" AND ", key.iter().map(|column| column.clause("{0} IS NOT NULL")));
-        let query = Fragment::fill(
-            "SELECT 1 FROM {0} WHERE {1} GROUP BY {2} HAVING count(*) > 1 LIMIT 1",
-            &[name, &complete, &Fragment::join(", ", key)],
-        );
-        let message = format!("could not create unique index \"{}\"", index.name);
-        let error = Error::new(sqlstate::UNIQUE_VIOLATION, message).detail("A key is duplicated.");
-        all.push(Violation { query: query.statement()?, dialect: Dialect::Cnosdb, error });
-    }
-    Ok(all)
-}
-
-/// Returns the query of the distinct keys that the rows of a hypertable refer to.
-///
-/// # Errors
-/// A relation that is no table.
-pub fn keys_query(name: &Fragment, table: &TableSchema, key: &ForeignKey) -> Result<Statement> {
-    let columns = Fragment::join(", ", Table::of(table)?.names(&key.columns)?);
-    Fragment::fill("SELECT DISTINCT {0} FROM {1}", &[&columns, name]).statement()
-}
-
-/// Checks that rows of [`keys_query`] have parents.
+/// Checks that the keys which a hypertable refers to have parents.
 ///
 /// # Errors
 /// 23503 for a key without one.
@@ -246,7 +177,8 @@ impl Context<'_> {
             values.map(|values| assign(values, column, &self.clock.zone)).transpose()
         });
         let given = given.collect::<Result<Vec<_>>>()?;
-        let rows = self.completed(table, given, rows.num_rows()).await?;
+        let rows = self.with_defaults(table, given, rows.num_rows()).await?;
+        let rows = self.generated(table, rows).await?;
         Writer::of(self, table).await?.insert(table, &rows).await
     }
 
@@ -281,53 +213,9 @@ impl Context<'_> {
     }
 }
 
-impl Table<'_> {
-    fn names(&self, ids: &[ColumnId]) -> Result<Vec<Fragment>> {
-        let name =
-            |id: &ColumnId| Ok(Fragment::name(&self.definition.columns[self.position(*id)?].name));
-        ids.iter().map(name).collect()
-    }
-}
-
 fn marks(foreign_key: &ForeignKey, keys: &[ArrayRef]) -> Result<Vec<Bytes>> {
     let prefixes = index_prefixes(foreign_key.parent, MARKS, keys)?.into_iter();
     Ok(prefixes.map(|prefix| prefix.bytes).collect())
-}
-
-/// Returns one UPDATE for keys that take each other's place: one after the other, they would move a row twice.
-fn exchange(
-    child: &Table<'_>,
-    name: &Fragment,
-    columns: &[Fragment],
-    (old, new): (&[ArrayRef], &[ArrayRef]),
-) -> Result<(Statement, Vec<ScalarValue>)> {
-    let count = old.first().map_or(0, Array::len);
-    if count > KEYS_AT_ONCE {
-        let message = format!(
-            "more than {KEYS_AT_ONCE} keys that \"{}\" refers to would take each other's place",
-            child.name()
-        );
-        return Err(Error::new("54000", message).hint("change them to unused values first"));
-    }
-    let values = old.iter().chain(new);
-    let params =
-        values.flat_map(|part| (0..count).map(|row| ScalarValue::try_from_array(part, row)));
-    let params = params.collect::<std::result::Result<_, _>>()?;
-    let value = |part: usize, row: usize| Fragment::parameter(part * count + row + 1);
-    let case = |then: &dyn Fn(usize) -> Fragment| {
-        let branch = |row: usize| {
-            let equal = |(part, column)| Fragment::fill("{0} = {1}", &[column, &value(part, row)]);
-            let condition = Fragment::join(" AND ", columns.iter().enumerate().map(equal));
-            Fragment::fill("WHEN {0} THEN {1}", &[&condition, &then(row)])
-        };
-        Fragment::join(" ", (0..count).map(branch)).clause("CASE {0} END")
-    };
-    let assignment = |(part, column): (usize, &Fragment)| {
-        Fragment::fill("{0} = {1}", &[column, &case(&|row| value(columns.len() + part, row))])
-    };
-    let assignments = Fragment::join(", ", columns.iter().enumerate().map(assignment));
-    let parts = [name, &assignments, &case(&|_| Fragment::sql("true"))];
-    Ok((Fragment::fill("UPDATE {0} SET {1} WHERE {2}", &parts).statement()?, params))
 }
 
 impl Writer<'_> {
@@ -345,18 +233,13 @@ impl Writer<'_> {
     ) -> Result<Vec<usize>> {
         self.access.get(&marks(foreign_key, keys)?).await?;
         let _open = self.ctx.host.open(child.schema);
-        let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
         let (count, mut found) = (keys.first().map_or(0, Array::len), HashSet::default());
         for start in (0..count).step_by(KEYS_AT_ONCE) {
-            let rows = start..count.min(start + KEYS_AT_ONCE);
-            let list = Fragment::join(", ", (1..=rows.len()).map(Fragment::parameter));
-            let query = Fragment::fill(
-                "SELECT DISTINCT {0} FROM {1} WHERE {2} IN ({3})",
-                &[&Fragment::join(", ", columns.clone()), &name, &columns[0], &list],
-            );
-            let params = rows.map(|row| ScalarValue::try_from_array(&keys[0], row));
-            let params = params.collect::<std::result::Result<Vec<_>, _>>()?;
-            let rows = self.ctx.collect(&query.statement()?, &params).await?;
+            let firsts = keys[0].slice(start, KEYS_AT_ONCE.min(count - start));
+            let rows = self
+                .ctx
+                .gather(self.ctx.host.child_keys(child.schema, foreign_key, firsts).await?)
+                .await?;
             found.extend(key_bytes(rows.columns())?.iter().flatten().map(<[u8]>::to_vec));
         }
         let keys = key_bytes(keys)?;
@@ -377,52 +260,17 @@ impl Writer<'_> {
     ) -> Result<()> {
         let used = self.keys_in_use(child, foreign_key, keys).await?;
         let _open = self.ctx.host.open(child.schema);
-        let (name, columns) = (self.name_of(child)?, child.names(&foreign_key.columns)?);
-        let pairs = |value: &dyn Fn(usize) -> Fragment| {
-            let pair = |(at, column)| Fragment::fill("{0} = {1}", &[column, &value(at)]);
-            columns.iter().enumerate().map(pair).collect::<Vec<_>>()
-        };
-        let condition = Fragment::join(" AND ", pairs(&|at| Fragment::parameter(at + 1)));
-        let is_delete = new_keys.is_none();
-        let new_keys = new_keys.filter(|_| action == Action::Cascade);
-        if let Some(new_keys) = new_keys {
-            let (old, new) = (taken(keys, &used)?, taken(new_keys, &used)?);
-            let left = key_bytes(&old)?;
-            let left: HashSet<_> = left.iter().collect();
-            if key_bytes(&new)?.iter().any(|key| left.contains(&key)) {
-                let (update, params) = exchange(child, &name, &columns, (&old, &new))?;
-                return self.ctx.host.change_series(&update, &params).await;
-            }
-        }
-        let assignments = pairs(&|at| match action {
-            Action::SetDefault => Fragment::sql("DEFAULT"),
-            Action::Cascade => Fragment::parameter(columns.len() + at + 1),
-            _ => Fragment::sql("NULL"),
-        });
-        let assignments: Vec<_> =
-            foreign_key.assigned(is_delete).map(|at| assignments[at].clone()).collect();
-        let change = match (action, new_keys) {
-            (Action::Cascade, None) => {
-                Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &condition])
-            }
-            _ => Fragment::fill(
-                "UPDATE {0} SET {1} WHERE {2}",
-                &[&name, &Fragment::join(", ", assignments), &condition],
-            ),
-        };
-        let change = change.statement()?;
-        for row in used {
-            let values = keys.iter().chain(new_keys.unwrap_or_default());
-            let params = values.map(|values| ScalarValue::try_from_array(values, row));
-            let params = params.collect::<std::result::Result<Vec<_>, _>>()?;
-            self.ctx.host.change_series(&change, &params).await?;
-        }
-        Ok(())
-    }
-
-    fn name_of(&self, table: &Table<'_>) -> Result<Fragment> {
-        let database =
-            self.ctx.catalog.database_by_id(table.schema.database).ok_or_else(super::stale)?;
-        Ok(Fragment::dotted([database.name.as_str(), table.name()]))
+        let old_keys = taken(keys, &used)?;
+        let new_keys = new_keys.map(|keys| taken(keys, &used)).transpose()?;
+        self.ctx
+            .host
+            .change_children(ChildAction {
+                child: child.schema,
+                foreign_key,
+                action,
+                old_keys,
+                new_keys,
+            })
+            .await
     }
 }

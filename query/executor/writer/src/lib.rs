@@ -1,12 +1,16 @@
 //! The writer: the rows that a statement gives a table of any kind, with its defaults, triggers
-//! and constraints. They go into the ordered map, or into a [`SeriesStore`].
+//! and constraints. They go into the ordered map, or into a [`SeriesStore`]. It runs a
+//! [`BoundWrite`], and sees no syntax tree.
 //!
 //! | module       | holds                                                                  |
 //! |--------------|------------------------------------------------------------------------|
+//! | `bound`      | a write as the session has bound it; `explain` describes it            |
+//! | `expression` | its typed expressions                                                  |
+//! | `projection` | their values over rows: SET, conditions, RETURNING                     |
+//! | `cells`      | columns of literals and parameters                                     |
+//! | `defaults`   | defaults and generated columns                                         |
 //! | `table`      | the one definition of a table, whatever its kind                       |
 //! | `assign`     | values of any type to the type of a column                             |
-//! | `given`      | what a statement gives a column: literals, parameters, defaults        |
-//! | `formulas`   | the expressions of a statement, computed without a plan                |
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
 //! | `rows`       | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
 //! | `series`     | the same for rows of series, which have no ids                         |
@@ -16,41 +20,38 @@
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
 //! | `triggers`   | when row triggers run, and for which rows                              |
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
-//! | `insert`     | INSERT; `conflict` and `arbiters` have its ON CONFLICT                 |
+//! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
 //! | `change`     | UPDATE and DELETE                                                      |
 //! | `merge`      | MERGE                                                                  |
 //! | `unfinished` | what the parts of a statement with several changes leave to its end    |
-//! | `by_key`     | the one row that an UPDATE or DELETE names by a unique key             |
-//! | `returning`  | RETURNING                                                              |
-//! | `describe`   | the parameters and columns of these statements                         |
 //! | `copy`       | COPY FROM; `binary` has its binary values                              |
 //! | `hypertable` | the foreign keys of hypertables, and copies into them                  |
 //! | `redefine`   | the rows' side of a change of definition, and of REFRESH               |
 //!
 //! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
 
-mod arbiters;
 mod assign;
 mod binary;
-mod by_key;
+pub mod bound;
+mod cells;
 mod change;
 mod compiled;
 mod conflict;
 mod copy;
-mod describe;
+mod defaults;
 mod documents;
 mod exclusion;
-pub mod formulas;
-mod given;
+mod explain;
+pub mod expression;
 pub mod hypertable;
 mod insert;
 mod merge;
 pub mod partition_rules;
 pub mod partitions;
 mod postponed;
+mod projection;
 mod redefine;
 mod references;
-mod returning;
 mod rows;
 pub mod series;
 mod statement_triggers;
@@ -71,109 +72,82 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Catalog;
+use model::ordinary::{ForeignKey, OrdinaryColumn};
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{DatabaseId, TableId, TableSchema};
 use ordinary_tables::access::LOCKED_KEYS_MAX;
 use ordinary_tables::changes::Changes;
 use ordinary_tables::temporary::TemporaryRows;
-use sql::statement::Statement;
 use values::error::{Error, Result};
 
+pub use assign::lenient::{counts_time, lenient_parameter};
 pub use assign::series::{in_column, series_cast};
-pub use assign::{Clock, texts};
+pub use assign::typed::TypedArray;
+pub use assign::{Clock, bare_name, is_text, texts};
 pub use binary::series_binary_reader;
-pub use change::series::Matching;
-pub use change::with_parameter_types;
-pub use compiled::{Compiled, Styles};
+use bound::{BoundAction, BoundDefault, BoundWrite, Projection, Subplan};
+use change::ChangeRun;
+pub use compiled::{Compiled, Styles, TableExpression};
 pub use conflict::ConflictAction;
 pub use copy::{CopiedRows, Load, ObjectRows};
-pub use describe::{Description, describe, describe_merge};
+pub use explain::Explanation;
+use hypertable::ChildAction;
+use insert::InsertRun;
 pub use insert::{insert_rows, propose};
-pub use merge::merge;
+use merge::MergeRun;
+pub use merge::merge_sources;
 pub use postponed::{
     Postponed, PostponedPosition, check_postponed, has_constraint_trigger, set_constraints,
 };
+pub use projection::check_returned_bytes;
 pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
 use series::SeriesStore;
 pub use statement_triggers::Announced;
-use table::Table;
-pub use table::TableDefinition;
+pub use table::{BoundTable, LazySchema, Table, TableDefinition};
 pub use triggers::Firing;
 pub use unfinished::Unfinished;
+pub use violations::{existing_check, existing_null, generated_always};
 
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
 const PART_ROWS: usize = 8_192;
 /// For programs that take each table for a series table.
 const SERIES_HINT: &str = "this is an ordinary table, which has only the columns that were declared; for a series table, create it with PRIMARY KEY (time, …), TAGS(…) or USING series";
 
-/// Rows under the name that expressions call them by.
-pub type Relation = (ast::Ident, RecordBatch);
-
 /// What writing needs from a session, which this crate cannot name.
 pub trait Host: Send + Sync {
-    /// Runs a query.
-    fn query<'a>(
-        &'a self,
-        query: &'a Statement,
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>>;
+    /// Binds the default of a column.
+    fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault>;
 
-    /// Refuses aggregate and window functions outside of subqueries.
-    fn refuse_aggregates(&self, expressions: &[&ast::Expr], clause: &str) -> Result<()>;
-
-    /// Evaluates expressions over relations whose rows stand side by side. The rows may come in any order.
-    fn evaluate<'a>(
-        &'a self,
-        relations: Vec<Relation>,
-        items: &'a [ast::SelectItem],
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<RecordBatch>>;
-
-    /// Computes expressions over such relations, or once over none, without a query. `None` if they need one, or fail.
-    fn compute(
-        &self,
-        relations: &[Relation],
-        expressions: &[&ast::Expr],
-        params: &[ScalarValue],
-        now_ns: i64,
-    ) -> Option<Vec<ArrayRef>>;
+    /// Binds the stored condition of a check that only a query can compute.
+    fn bind_check(&self, table: &Table<'_>, condition: &str) -> Result<Projection>;
 
     /// Returns whether the user may read a table, and no commit depends on rows that were not found.
     fn may_skip_query(&self, table: &TableSchema) -> bool;
 
-    /// Returns the one spelling of an expression over a table, with all implicit casts, if it is known.
-    fn canonical(&self, table: &TableSchema, expression: &ast::Expr) -> Option<ast::Expr>;
-
-    /// Plans one expression over the columns of a relation, or over none.
-    fn plan(
-        &self,
-        relation: Option<Relation>,
-        expression: ast::Expr,
+    /// Plans one expression over the columns of a named relation, or over none.
+    fn plan<'a>(
+        &'a self,
+        relation: Option<(&'a str, RecordBatch)>,
+        expression: TableExpression<'a>,
         styles: Styles,
-    ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>>;
+    ) -> BoxFuture<'a, Result<(SessionState, LogicalPlan)>>;
+
+    /// Reads the distinct keys that a hypertable refers to, of those that begin with one of `firsts`.
+    fn child_keys<'a>(
+        &'a self,
+        child: &'a TableSchema,
+        foreign_key: &'a ForeignKey,
+        firsts: ArrayRef,
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>>;
 
     /// Runs the UPDATE or DELETE that a foreign key of a hypertable asks for.
-    fn change_series<'a>(
-        &'a self,
-        statement: &'a Statement,
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<()>>;
-
-    /// Makes a table of rows. Returns its name, and what keeps it.
-    ///
-    /// # Errors
-    /// 53200.
-    fn hold(&self, rows: RecordBatch) -> Result<(ast::ObjectName, Box<dyn Send>)>;
-
-    /// Returns whether expressions call a volatile function that may read a table, and have no subquery.
-    fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool;
+    fn change_children<'a>(&'a self, action: ChildAction<'a>) -> BoxFuture<'a, Result<()>>;
 
     /// Returns whether the functions of some triggers may read or change their table.
     fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool;
@@ -272,43 +246,32 @@ impl ChangedRows {
     }
 }
 
-/// Runs an INSERT, UPDATE or DELETE of a table.
+/// Runs a write. The parameters must have the types that it was bound with.
 ///
 /// # Errors
 /// What PostgreSQL reports; a statement can run again after the reasons `StaleRow` and `OutdatedDefinition`.
 pub fn run<'a>(
     ctx: &'a Context<'a>,
-    table: &'a TableDefinition<'a>,
-    statement: &'a Statement,
+    write: &'a BoundWrite,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
-        let table = table.table();
-        let outcome = match statement {
-            Statement::Insert(insert) => {
-                Box::pin(insert::insert(ctx, &table, insert, params)).await
+        let table = &write.target.table()?;
+        let outcome = match &write.action {
+            BoundAction::Insert(_) => {
+                Box::pin(InsertRun::new(table, write, write.on_conflict())?.run(ctx, params))
+                    .await?
             }
-            other => Box::pin(change::change(ctx, &table, other, params)).await,
-        }?;
+            BoundAction::Change(change) => {
+                let returning = write.returning.as_ref();
+                Box::pin(ChangeRun { ctx, table, change, returning, params }.run()).await?
+            }
+            BoundAction::Merge(merge) => {
+                ChangedRows::counted(Box::pin(MergeRun { table, merge }.run(ctx, params)).await?)
+            }
+        };
         ctx.end_statement().await.map(|()| outcome)
     })
-}
-
-/// Returns the name of the table that an INSERT, UPDATE or DELETE changes.
-pub fn target_name(statement: &Statement) -> Option<&ast::ObjectName> {
-    let relation = match statement {
-        Statement::Insert(insert) => match &insert.table {
-            ast::TableObject::TableName(name) => return Some(name),
-            _ => return None,
-        },
-        Statement::Update(update) => &update.table,
-        Statement::Delete(delete) => change::deleted_from(delete).first()?,
-        _ => return None,
-    };
-    match &relation.relation {
-        ast::TableFactor::Table { name, .. } => Some(name),
-        _ => None,
-    }
 }
 
 /// Returns the error of rows that changed between a statement's query and its writes. It can run again.
@@ -326,8 +289,16 @@ impl<'a> Context<'a> {
     }
 
     /// Reads all rows of a query.
-    async fn collect(&self, query: &Statement, params: &[ScalarValue]) -> Result<RecordBatch> {
-        let mut stream = self.host.query(query, params).await?;
+    async fn collect(
+        &self,
+        query: &dyn Subplan,
+        inputs: &[RecordBatch],
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        self.gather(query.open(inputs, params).await?).await
+    }
+
+    async fn gather(&self, mut stream: SendableRecordBatchStream) -> Result<RecordBatch> {
         let (schema, mut batches) = (stream.schema(), Vec::new());
         while let Some(batch) = stream.try_next().await? {
             self.memory.try_grow(batch.columns().iter().map(array_bytes).sum())?;
@@ -354,14 +325,6 @@ impl<'a> Context<'a> {
         }
         self.host.lock(keys, mode, self.is_alone).await
     }
-}
-
-/// Returns the types that parameters are cast to, as they were when the statement was prepared. A text may stand for any.
-fn parameter_types(params: &[ScalarValue]) -> Vec<Option<DataType>> {
-    params
-        .iter()
-        .map(|param| Some(param.data_type()).filter(|found| *found != DataType::Utf8))
-        .collect()
 }
 
 /// Returns rows whose instants are in a zone, which is named as Arrow reads it.

@@ -18,7 +18,6 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
-use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::Formats;
@@ -30,7 +29,6 @@ use model::sqlstate;
 use ordinary_tables::access::{Access, Cursor};
 use ordinary_tables::key::{sequence_key, space_prefix};
 use ordinary_tables::row::{RowId, StoredRow, cell_of};
-use sql::dialect_marks::read_marked;
 use values::error::{Error, Result};
 
 use crate::assign::{assign, texts};
@@ -38,7 +36,7 @@ use crate::compiled::evaluated;
 use crate::redefine::pause::Pause;
 use crate::rows::{Found, Writer, first_false, first_null, further_entry};
 use crate::violations::{self, Shown};
-use crate::{Context, Styles, Table};
+use crate::{Context, Styles, Table, TableExpression};
 use table_definitions::define::{RowsChange, Step, define_as, follow_reservation};
 
 /// The most bytes of a default that the catalog keeps for older rows.
@@ -92,7 +90,7 @@ pub fn redefine<'a>(ctx: &'a Context<'a>, step: &'a mut Step) -> BoxFuture<'a, R
         };
         writer.redefined = Some(new.clone());
         let mut work = Work::between(old, new, !using.is_empty());
-        work.plan(ctx, using.clone()).await?;
+        work.plan(ctx, rows).await?;
         let (id, next_space) = (either.id, work.new.definition.next_space);
         if next_space > work.old.definition.next_space
             && let Some(pause) = Pause::if_large(ctx, &work.old).await?
@@ -144,7 +142,7 @@ impl Context<'_> {
     /// Returns the cell that the default of a column gives all rows of this statement, if it is the same for them.
     async fn default_cell(&self, column: &OrdinaryColumn) -> Result<Option<Vec<u8>>> {
         let Some(ColumnDefault::Expression(text)) = &column.default else { return Ok(None) };
-        let planned = self.plan(None, read_marked(text)?, Styles::Session).await?;
+        let planned = self.plan(None, TableExpression::Stored(text), Styles::Session).await?;
         if planned.is_none_or(|planned| is_volatile(&planned.expression)) {
             return Ok(None);
         }
@@ -189,10 +187,12 @@ impl<'a> Work<'a> {
         }
     }
 
-    async fn plan(&mut self, ctx: &Context<'_>, using: Vec<(ColumnId, ast::Expr)>) -> Result<()> {
-        for (column, expression) in using {
+    async fn plan(&mut self, ctx: &Context<'_>, change: &RowsChange) -> Result<()> {
+        let RowsChange::Keep(using) = change else { return Ok(()) };
+        for (position, (column, _)) in using.iter().enumerate() {
+            let expression = TableExpression::Conversion(change, position);
             let planned = ctx.plan_over(&self.old, expression, Styles::Session).await?;
-            self.using.push((column, planned.expression));
+            self.using.push((*column, planned.expression));
         }
         Ok(())
     }

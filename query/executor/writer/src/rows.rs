@@ -231,7 +231,8 @@ impl<'a> Table<'a> {
         Ok(Found { ids, rows: decode_rows(self.definition, stored)? })
     }
 
-    pub(super) fn unique_indexes(&self) -> impl Iterator<Item = &'a Index> + use<'a> {
+    /// Returns its primary key and its other unique indexes.
+    pub fn unique_indexes(&self) -> impl Iterator<Item = &'a Index> + use<'a> {
         self.definition.indexes.iter().filter(|index| index.is_unique())
     }
 }

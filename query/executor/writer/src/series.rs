@@ -9,7 +9,6 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::utils::collect_columns;
-use datafusion::sql::sqlparser::ast::Expr;
 use futures::future::BoxFuture;
 use model::ordinary::Index;
 use model::points::array_bytes;
@@ -18,6 +17,7 @@ use ordinary_tables::key::space_prefix;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
+use crate::bound::BoundValue;
 use crate::rows::Writer;
 use crate::violations::{self, Shown};
 use crate::{Context, LOCKED_KEYS_MAX, Styles, Table, TableDefinition, stale, take_rows};
@@ -215,7 +215,7 @@ impl Table<'_> {
     }
 
     /// Returns whether a column is the time, a tag, or in a unique key.
-    pub(super) fn is_in_key(&self, at: usize) -> bool {
+    pub fn is_in_key(&self, at: usize) -> bool {
         let column = &self.definition.columns[at];
         self.schema.column(&column.name).is_some_and(is_key)
             || self.unique_indexes().flat_map(Index::leading_columns).any(|id| id == column.id)
@@ -228,7 +228,7 @@ impl Context<'_> {
         &self,
         table: &Table<'_>,
         rows: RecordBatch,
-        assigned: &[(usize, Expr)],
+        assigned: &[(usize, BoundValue)],
     ) -> Result<RecordBatch> {
         let is_special = |column: &&Column| column.codec.is_lossy() || column.shape.is_some();
         let is_assigned = |column: &&Column| {

@@ -8,7 +8,7 @@ use model::{ColumnId, TableId};
 use parking_lot::Mutex;
 use values::error::Result;
 
-use crate::change::Assignments;
+use crate::bound::BoundAssignments;
 use crate::{Context, Firing, Table};
 
 /// The changes of a statement whose AFTER triggers are still to run, with the columns that they set.
@@ -55,7 +55,7 @@ impl Context<'_> {
     pub(super) async fn announce_change(
         &self,
         table: &Table<'_>,
-        assignments: Option<&Assignments>,
+        assignments: Option<&BoundAssignments>,
     ) -> Result<()> {
         match assignments {
             Some(all) => self.announce(table, Event::Update, &all.columns(table)).await,

@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast;
 use model::ordinary::{ColumnType, Index, IndexKey, IndexKind, OrdinaryTable};
 use model::{Column, ColumnId, ColumnKind, TableSchema, ValueType};
 use values::column_types;
@@ -23,22 +22,31 @@ use crate::{SERIES_HINT, batch_of};
 pub struct TableDefinition<'a> {
     schema: &'a TableSchema,
     definition: Cow<'a, OrdinaryTable>,
+}
+
+/// The target of a bound write. What is derived from it is computed once, and only if it is needed,
+/// because a blind append needs none of it.
+pub struct BoundTable {
+    schema: Arc<TableSchema>,
+    fires_triggers: bool,
     may_orphan: bool,
+    /// The definition, if it differs from the stored one, and the schema of the rows.
+    derived: OnceLock<(Option<OrdinaryTable>, SchemaRef)>,
 }
 
 /// A definition with the Arrow schema of its rows.
 #[derive(Clone)]
-pub(super) struct Table<'a> {
-    pub(super) schema: &'a TableSchema,
-    pub(super) definition: &'a OrdinaryTable,
-    pub(super) columns: LazySchema<'a>,
+pub struct Table<'a> {
+    pub schema: &'a TableSchema,
+    pub definition: &'a OrdinaryTable,
+    pub columns: LazySchema<'a>,
     /// Whether it is a hypertable whose statement may remove keys that foreign keys refer to.
-    pub(super) may_orphan: bool,
+    pub may_orphan: bool,
 }
 
 /// An Arrow schema that is made when it is first used. Foreign keys need none of their other tables.
 #[derive(Clone)]
-pub(super) struct LazySchema<'a>(&'a OrdinaryTable, OnceLock<SchemaRef>);
+pub struct LazySchema<'a>(&'a OrdinaryTable, OnceLock<SchemaRef>);
 
 impl Deref for LazySchema<'_> {
     type Target = SchemaRef;
@@ -59,7 +67,7 @@ impl<'a> TableDefinition<'a> {
         if schema.is_plain_series() {
             add_storage(definition.to_mut(), schema);
         }
-        Ok(Self { schema, definition, may_orphan: false })
+        Ok(Self { schema, definition })
     }
 
     /// Returns it for a write that fires no triggers.
@@ -71,14 +79,67 @@ impl<'a> TableDefinition<'a> {
         self
     }
 
-    /// Returns it for a write that may remove keys, so that the children of a hypertable are looked for.
-    #[must_use]
-    pub fn with_children(self, catalog: &meta::Catalog) -> Self {
-        Self { may_orphan: catalog.is_referenced_hypertable(self.schema), ..self }
+    /// Returns it with the Arrow schema of its rows.
+    pub fn table(&self) -> Table<'_> {
+        Table::new(self.schema, &self.definition)
+    }
+}
+
+impl BoundTable {
+    /// Makes the target of a write that fires triggers, and looks for the children of removed keys.
+    pub fn with_triggers(schema: Arc<TableSchema>, catalog: &meta::Catalog) -> Self {
+        let may_orphan = schema.is_series() && catalog.is_referenced_hypertable(&schema);
+        Self { schema, fires_triggers: true, may_orphan, derived: OnceLock::new() }
     }
 
-    pub(super) fn table(&self) -> Table<'_> {
-        Table { may_orphan: self.may_orphan, ..Table::new(self.schema, &self.definition) }
+    /// Makes the target of a write that fires no triggers.
+    pub fn without_triggers(schema: Arc<TableSchema>) -> Self {
+        Self { schema, fires_triggers: false, may_orphan: false, derived: OnceLock::new() }
+    }
+
+    /// Returns it with a definition of only some columns.
+    #[must_use]
+    pub fn narrowed(self, definition: OrdinaryTable) -> Self {
+        let columns = column_types::schema(&definition);
+        Self { derived: OnceLock::from((Some(definition), columns)), ..self }
+    }
+
+    /// Returns the table as the catalog had it.
+    pub fn schema(&self) -> &Arc<TableSchema> {
+        &self.schema
+    }
+
+    /// Returns whether the write fires triggers.
+    pub fn fires_triggers(&self) -> bool {
+        self.fires_triggers
+    }
+
+    /// Returns its definition.
+    ///
+    /// # Errors
+    /// As [`TableDefinition::of`].
+    pub fn table(&self) -> Result<Table<'_>> {
+        let (derived, columns) = match self.derived.get() {
+            Some(derived) => derived,
+            None => self.derive().map(|derived| self.derived.get_or_init(|| derived))?,
+        };
+        let schema = &*self.schema;
+        let definition =
+            derived.as_ref().or(schema.definition()).ok_or_else(|| is_sequence(schema))?;
+        let columns = LazySchema(definition, OnceLock::from(Arc::clone(columns)));
+        Ok(Table { schema, definition, columns, may_orphan: self.may_orphan })
+    }
+
+    fn derive(&self) -> Result<(Option<OrdinaryTable>, SchemaRef)> {
+        let mut table = TableDefinition::of(&self.schema)?;
+        if !self.fires_triggers {
+            table = table.without_triggers();
+        }
+        let columns = column_types::schema(&table.definition);
+        Ok(match table.definition {
+            Cow::Owned(definition) => (Some(definition), columns),
+            Cow::Borrowed(_) => (None, columns),
+        })
     }
 }
 
@@ -119,27 +180,28 @@ impl<'a> Table<'a> {
     }
 
     /// Returns an ordinary table or a hypertable.
-    pub(super) fn of(schema: &'a TableSchema) -> Result<Self> {
+    pub fn of(schema: &'a TableSchema) -> Result<Self> {
         Ok(Self::new(schema, schema.definition().ok_or_else(|| is_sequence(schema))?))
     }
 
     /// Returns whether it takes some statements that PostgreSQL refuses.
-    pub(super) fn is_lenient(&self) -> bool {
+    pub fn is_lenient(&self) -> bool {
         self.schema.is_series() || self.definition.is_lenient()
     }
 
     /// Returns a column of a series table, if it takes whatever a cast takes.
-    pub(super) fn cast_column(&self, at: usize) -> Option<&'a Column> {
+    pub fn cast_column(&self, at: usize) -> Option<&'a Column> {
         let name = self.schema.is_plain_series().then(|| &self.definition.columns[at].name)?;
         self.schema.column(name).filter(|column| column.exact_type.is_none())
     }
 
-    pub(super) fn name(&self) -> &'a str {
+    /// Returns its name, without the database.
+    pub fn name(&self) -> &'a str {
         &self.schema.name
     }
 
     /// Returns the position of a column.
-    pub(super) fn column(&self, name: &str) -> Result<usize> {
+    pub fn column(&self, name: &str) -> Result<usize> {
         self.definition.column(name).map(|(at, _)| at).ok_or_else(|| {
             let message =
                 format!("column \"{name}\" of relation \"{}\" does not exist", self.name());
@@ -154,14 +216,8 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// Returns the name of a column that is assigned to. A lenient table ignores what qualifies it.
-    pub(super) fn column_name(&self, written: &ast::ObjectName) -> Result<String> {
-        let mut parts = sql::ast::parts(written)?;
-        Ok(if self.is_lenient() { parts.pop().unwrap_or_default() } else { parts.join(".") })
-    }
-
     /// Returns the positions of the columns that a list names; of all if it is empty.
-    pub(super) fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
+    pub fn listed(&self, names: &[String]) -> Result<Vec<usize>> {
         if names.is_empty() {
             return Ok((0..self.definition.columns.len()).collect());
         }
@@ -179,7 +235,8 @@ impl<'a> Table<'a> {
         Ok(positions)
     }
 
-    pub(super) fn position(&self, id: ColumnId) -> Result<usize> {
+    /// Returns the position of the column with an id.
+    pub fn position(&self, id: ColumnId) -> Result<usize> {
         let position = self.definition.position(id);
         position.ok_or_else(|| Error::internal("a constraint names a dropped column"))
     }

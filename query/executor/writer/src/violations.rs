@@ -52,7 +52,8 @@ pub(super) fn null(table: &Table<'_>, column: &OrdinaryColumn, row: Shown<'_>) -
     Error::new("23502", message).detail(row.failing_row()).of_column(schema, column)
 }
 
-pub(super) fn existing_null(table: &Table<'_>, column: &OrdinaryColumn) -> Error {
+/// Returns the error of a new NOT NULL that a stored row violates.
+pub fn existing_null(table: &Table<'_>, column: &OrdinaryColumn) -> Error {
     let (schema, table, column) = (table.schema, table.name(), &column.name);
     let message = format!("column \"{column}\" of relation \"{table}\" contains null values");
     Error::new("23502", message).of_column(schema, column)
@@ -69,7 +70,8 @@ pub(super) fn check(table: &Table<'_>, check: &Check, row: Shown<'_>) -> Error {
     Error::new("23514", message).detail(row.failing_row()).of_constraint(schema, name)
 }
 
-pub(super) fn existing_check(table: &Table<'_>, check: &Check) -> Error {
+/// Returns the error of a new CHECK that a stored row violates.
+pub fn existing_check(table: &Table<'_>, check: &Check) -> Error {
     let (schema, table, name) = (table.schema, table.name(), &check.name);
     let message =
         format!("check constraint \"{name}\" of relation \"{table}\" is violated by some row");
@@ -132,7 +134,7 @@ pub(super) fn still_referenced(
 }
 
 /// Returns the error of a value for a column that is GENERATED ALWAYS.
-pub(super) fn generated_always(column: &OrdinaryColumn, message: String) -> Error {
+pub fn generated_always(column: &OrdinaryColumn, message: String) -> Error {
     let kind = if column.generated().is_some() {
         "a generated column"
     } else {

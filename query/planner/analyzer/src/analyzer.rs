@@ -1,6 +1,6 @@
 //! The state of one analysis, and its limits.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, Volatility};
 use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
@@ -96,6 +96,10 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) repeated_terms: usize,
     /// Whether the plan would be another for other values of the parameters, or after a change of an enum type.
     pub(crate) is_specific: bool,
+    /// Whether the result of a stable function, such as `now()`, may have become a part of the plan.
+    pub(crate) has_folded_stable: Cell<bool>,
+    /// Whether a call has the name of a user's function.
+    pub(crate) names_routines: bool,
     /// The aliases of shared WITH queries that a write has copied, by their names.
     pub(crate) copies: HashMap<String, String>,
     /// The names of the WITH queries that are read and whose copies may differ, and of those that are read again.
@@ -123,6 +127,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) composites: RefCell<Vec<(UserType, SqlType)>>,
     /// The fields of the rows of tables, each with the OID that clients are told.
     pub(crate) row_types: RefCell<Vec<(Arc<[SqlType]>, i32)>>,
+    /// The fields of the records that stand for several columns of SET.
+    pub(crate) assigned_rows: Vec<Arc<[SqlType]>>,
     pub(crate) declared_fields: RefCell<crate::expr::declared_fields::DeclaredFields>,
     pub(crate) readings: Vec<crate::Reading>,
     /// The forms of the calls of `time_bucket_gapfill` that fill nothing.
@@ -204,6 +210,8 @@ impl<'a> Analyzer<'a> {
             relations: 0,
             repeated_terms: 0,
             is_specific: false,
+            has_folded_stable: Cell::new(false),
+            names_routines: false,
             copies: HashMap::new(),
             read_queries: HashSet::new(),
             queries_read_again: HashSet::new(),
@@ -218,6 +226,7 @@ impl<'a> Analyzer<'a> {
             stored_records: Default::default(),
             composites: Default::default(),
             row_types: Default::default(),
+            assigned_rows: Vec::new(),
             declared_fields: Default::default(),
             readings: Vec::new(),
             unfilled_forms: HashSet::new(),
@@ -344,6 +353,20 @@ impl<'a> Analyzer<'a> {
 
     /// Computes an expression; `None` if it needs rows or parameters.
     pub(crate) fn constant(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
+        let value = self.peek(expr)?;
+        let is_stable = |part: &Expr| {
+            Ok(
+                matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
+            )
+        };
+        if value.is_some() && expr.exists(is_stable)? {
+            self.has_folded_stable.set(true);
+        }
+        Ok(value)
+    }
+
+    /// Does [`Self::constant`] for a caller that only chooses a physical type by the value.
+    pub(crate) fn peek(&self, expr: &Expr) -> Result<Option<ScalarValue>> {
         if let Expr::Literal(value, _) = expr {
             return Ok(Some(value.clone()));
         }

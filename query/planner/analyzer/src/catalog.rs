@@ -52,6 +52,11 @@ pub trait Catalog {
         None
     }
 
+    /// Undoes [`Self::row_type_oid`].
+    fn table_of_row_type(&self, _oid: i32) -> Option<Vec<String>> {
+        None
+    }
+
     /// Returns whether the tenant is in PostgreSQL mode.
     fn is_postgres_mode(&self) -> bool {
         false
@@ -100,6 +105,8 @@ pub enum Resolved<'a> {
     Table { path: &'a [String], qualifier: &'a str },
     /// A column of the plan, with its name in the query.
     Column { column: &'a Column, name: &'a str, mention: Mention },
+    /// A column without a qualifier, and the name of the item of FROM that has it.
+    BareColumn { name: &'a ast::Ident, relation: &'a str },
     /// A call of a user's function, with the implicit cast of each argument.
     Call {
         routine: &'a model::routine::Routine,

@@ -3,6 +3,7 @@
 mod addresses;
 mod arithmetic;
 mod arrays;
+mod assigned_rows;
 mod bits;
 pub(crate) mod casts;
 mod characters;
@@ -38,6 +39,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::checkpoint;
 use expressions::rules::levels::{LEVELS_MAX, is_replaced_call, levels};
+use sql::assignments::ASSIGNED_ROW;
 use sql::dialect_marks::split_dialect;
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
@@ -200,6 +202,9 @@ impl Analyzer<'_> {
             ast::Expr::CompoundIdentifier(names) => self.column(names),
             ast::Expr::Prefixed { prefix, value } if prefix.value == WITH_PART => {
                 self.with_part(value)
+            }
+            ast::Expr::Prefixed { prefix, value } if prefix.value == ASSIGNED_ROW => {
+                self.assigned_row(value)
             }
             ast::Expr::QualifiedWildcard(name, _token) => self.whole_row_named(name),
             ast::Expr::CompoundFieldAccess { root, access_chain } => {

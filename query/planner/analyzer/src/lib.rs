@@ -36,6 +36,6 @@ pub use calls::routines::yields_to_users;
 pub use calls::sets::returns_set;
 pub use catalog::{Callable, Catalog, Mention, PlannedView, Relation, Resolved, TimeSteps, View};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
-pub use parameters::{Parameter, Parameters, SlotCheck};
+pub use parameters::{Input, Parameter, Parameters, SlotCheck};
 pub use typing::Dialect;
 pub use typing::is_built_in;

@@ -37,6 +37,8 @@ pub struct Analyzed {
     pub parameters: Vec<Parameter>,
     /// Whether the plan serves only these values of the parameters, or the enum types as they are now.
     pub is_specific: bool,
+    /// Whether it depends on the users' functions as they are now.
+    pub names_routines: bool,
     /// Kept only in the dialect `postgresql`.
     pub readings: Vec<Reading>,
     /// What is probably a mistake in it, but was accepted by a released version.
@@ -82,7 +84,8 @@ pub fn analyze(
         plan,
         columns,
         parameters: analyzer.parameters.types,
-        is_specific: analyzer.is_specific,
+        is_specific: analyzer.is_specific || analyzer.has_folded_stable.get(),
+        names_routines: analyzer.names_routines,
         readings: analyzer.readings,
         warning: analyzer.warning,
     })
@@ -127,7 +130,8 @@ impl Analyzer<'_> {
         let ast::Statement::Query(query) = query else {
             return Err(Error::unsupported("EXPLAIN of a statement that is no query"));
         };
-        let mut rows = self.query(query)?;
+        let rows = self.query(query)?;
+        let mut rows = self.spread_assigned_rows(rows)?;
         // Released versions tell only of stored types in VALUES and in a query within parentheses.
         if !begins_with_select(&query.body) {
             let written = rows.columns.iter_mut().filter(|column| column.ty.reach < Reach::Stored);

@@ -1,8 +1,9 @@
 //! `$1`: its value, or the type that its place gives it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
@@ -14,11 +15,15 @@ use values::named::is_reg;
 use values::parameter::placeholder;
 use values::pg_type as pg;
 use values::time_zone::Zone;
+use values::types::with_element_type;
 
 use crate::analyzer::Analyzer;
 use crate::catalog::Catalog;
 use crate::scope::Clause;
 use crate::typed::{Origin, Typed};
+
+/// The functions whose implementation is chosen by the value of a string.
+const WITH_OPTIONS: &str = "date_trunc date_part extract date_bin time_bucket timezone to_char tz";
 
 /// What is known of the parameters of a statement. One that is a text is read as the type of its place, as a quoted
 /// literal is.
@@ -30,6 +35,19 @@ pub enum Parameters<'a> {
     Types(&'a [Option<DataType>]),
     /// The same, for a plan that shows where values lose their domains: it keeps casts that change nothing else.
     TypesWithCasts(&'a [Option<DataType>]),
+    /// They are the inputs of a cached plan.
+    Inputs(&'a [Input]),
+}
+
+/// All that a cached plan knows of one parameter.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Input {
+    /// Its physical type; `None` if its place decides.
+    pub form: Option<DataType>,
+    /// Its value, if the plan serves only this one.
+    pub value: Option<ScalarValue>,
+    /// The numbers of further parameters that hold the elements of this array. Some may repeat.
+    pub elements: Range<usize>,
 }
 
 /// The type of a parameter that stayed a placeholder.
@@ -41,6 +59,8 @@ pub struct Parameter {
     pub told: Option<Field>,
     /// Whether its type cannot matter to the rest of the statement: it stands once, in WHERE or LIMIT.
     pub is_local: Option<bool>,
+    /// Whether its value decides how the statement is analyzed, as the unit of `date_trunc` does.
+    pub needs_value: bool,
     /// The types that a text in its places is read as.
     read_as: Vec<SqlType>,
 }
@@ -82,6 +102,7 @@ impl Parameter {
 /// The parameters, as far as the analysis has found them.
 pub(crate) struct Found<'a> {
     values: Option<&'a [ScalarValue]>,
+    inputs: &'a [Input],
     pub(crate) types: Vec<Parameter>,
     pub(crate) keeps_casts: bool,
 }
@@ -89,17 +110,20 @@ pub(crate) struct Found<'a> {
 impl<'a> From<Parameters<'a>> for Found<'a> {
     fn from(parameters: Parameters<'a>) -> Self {
         let keeps_casts = matches!(parameters, Parameters::TypesWithCasts(_));
+        let mut found = Self { values: None, inputs: &[], types: Vec::new(), keeps_casts };
+        let of_form =
+            |form: &Option<DataType>| Parameter { form: form.clone(), ..Parameter::default() };
         match parameters {
-            Parameters::Values(values) => {
-                Self { values: Some(values), types: Vec::new(), keeps_casts }
-            }
+            Parameters::Values(values) => found.values = Some(values),
             Parameters::Types(types) | Parameters::TypesWithCasts(types) => {
-                let types = types
-                    .iter()
-                    .map(|form| Parameter { form: form.clone(), ..Parameter::default() });
-                Self { values: None, types: types.collect(), keeps_casts }
+                found.types = types.iter().map(of_form).collect();
+            }
+            Parameters::Inputs(inputs) => {
+                found.inputs = inputs;
+                found.types = inputs.iter().map(|input| of_form(&input.form)).collect();
             }
         }
+        found
     }
 }
 
@@ -129,6 +153,9 @@ impl Analyzer<'_> {
             let value = values.get(number - 1).ok_or_else(missing)?;
             return Ok(typed(number, Expr::Literal(value.clone(), None), value.data_type()));
         }
+        if let Some(Input { value: Some(value), .. }) = self.parameters.inputs.get(number - 1) {
+            return Ok(typed(number, Expr::Literal(value.clone(), None), value.data_type()));
+        }
         let types = &mut self.parameters.types;
         types.resize(types.len().max(number), Parameter::default());
         let only_chooses = self
@@ -138,6 +165,56 @@ impl Analyzer<'_> {
             .is_some_and(|level| matches!(level.clause, Clause::Where | Clause::Limit));
         types[number - 1].is_local = Some(only_chooses && types[number - 1].is_local.is_none());
         Ok(slot(number, types[number - 1].form.clone().unwrap_or(DataType::Utf8)))
+    }
+
+    /// Notes that the plan depends on the value of an operand, if that is a parameter.
+    pub(crate) fn need_value(&mut self, operand: &Typed) {
+        if let Origin::Parameter(number) = operand.origin
+            && let Some(parameter) = self.parameters.types.get_mut(number - 1)
+            && operand.is_slot()
+        {
+            (parameter.needs_value, self.is_specific) = (true, true);
+        }
+    }
+
+    /// Does [`Self::need_value`] for the arguments that tell a function its unit, zone or format.
+    pub(crate) fn need_options(&mut self, function: &str, arguments: &[Typed]) {
+        // The scale of the result is a part of its physical type.
+        if let ("round" | "trunc", [number, scale]) = (function, arguments)
+            && number.ty.form.is_decimal()
+        {
+            self.need_value(scale);
+        }
+        if let ("encode" | "decode" | "to_timestamp" | "make_timestamptz", [_, .., format])
+        | ("regexp_match" | "regexp_like" | "regexp_split_to_array", [_, _, format]) =
+            (function, arguments)
+            && format.ty.form.is_string()
+        {
+            self.need_value(format);
+        }
+        if WITH_OPTIONS.split(' ').any(|name| name == function) {
+            let strings = arguments.iter().filter(|argument| argument.ty.form.is_string());
+            strings.for_each(|option| self.need_value(option));
+        }
+    }
+
+    /// Returns a slot for each element of an array parameter that is compared with values of a type.
+    pub(crate) fn element_slots(&self, array: &Typed, beside: &SqlType) -> Option<Vec<Typed>> {
+        let Expr::Placeholder(parameter) = &array.expr else { return None };
+        let numbers = self.parameters.inputs.get(placeholder(&parameter.id)? - 1)?.elements.clone();
+        let element = array.ty.item()?;
+        let is_comparable =
+            element.form == beside.form || (element.form.is_integer() && beside.form.is_integer());
+        let element_slot = |number| {
+            let slot = slot(number, element.form.clone());
+            // The texts of a parameter are read as the type of their place.
+            if element.base == pg::TEXT && array.is_parameter() {
+                slot
+            } else {
+                slot.with_type(element.clone())
+            }
+        };
+        (is_comparable && !numbers.is_empty()).then(|| numbers.map(element_slot).collect())
     }
 
     /// Keeps this place from giving a parameter its type. Released versions ask for a text there, and a driver that
@@ -201,6 +278,16 @@ impl Analyzer<'_> {
                 true => DataType::Utf8,
                 false if is_postgresql && is_reg(wanted.base) => {
                     DataType::new_list(DataType::Utf8, true)
+                }
+                // Beside a `timestamp(0)`, a parameter keeps its fraction of a second.
+                false
+                    if let DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) =
+                        wanted.element().form =>
+                {
+                    with_element_type(
+                        &wanted.form,
+                        DataType::Timestamp(TimeUnit::Microsecond, zone),
+                    )
                 }
                 false => wanted.form.clone(),
             });

@@ -99,6 +99,11 @@ impl Typed {
         matches!(self.origin, Origin::Quoted(_))
     }
 
+    /// Returns whether it is a parameter whose value is not known.
+    pub(crate) fn is_slot(&self) -> bool {
+        self.is_parameter() && self.expr.as_literal().is_none()
+    }
+
     pub(crate) fn is_parameter(&self) -> bool {
         matches!(self.origin, Origin::Parameter(_))
     }

@@ -6,6 +6,12 @@ use values::error::{Error, Result};
 use crate::ast::{plain, quoted, template};
 use crate::parser::elements::{WITH_PART, whole_columns};
 
+/// The prefix of the subquery of `SET (a, b) = (SELECT …)`. As an item of a select list, it runs once
+/// for all its columns, and gives one column for each.
+pub const ASSIGNED_ROW: &str = "?assigned row?";
+/// What [`pairs`] gives the further columns of such a row.
+const REST_OF_ROW: &str = "?rest of row?";
+
 /// Returns each assigned column with its value.
 ///
 /// # Errors
@@ -16,7 +22,16 @@ pub fn pairs(assignments: &[ast::Assignment]) -> Result<Vec<(ast::ObjectName, Ex
         match target {
             ast::AssignmentTarget::ColumnName(name) => all.push((name, value)),
             ast::AssignmentTarget::Tuple(names) => {
-                let values = row_values(&value, names.len())?;
+                let mut values = row_values(&value, names.len())?;
+                // The value for a field of a record becomes a part of another expression.
+                if let Expr::Subquery(query) = &value
+                    && names.len() > 1
+                    && names.iter().all(|name| name.0.len() == 1)
+                {
+                    let nothing = Box::new(Expr::value(ast::Value::Null));
+                    values.fill(Expr::Prefixed { prefix: quoted(REST_OF_ROW), value: nothing });
+                    values[0] = assigned_row(query, names.len());
+                }
                 all.extend(names.into_iter().zip(values));
             }
         }
@@ -38,6 +53,17 @@ pub(crate) fn with_part(whole: Expr, access_chain: Vec<ast::AccessExpr>, value: 
 pub fn is_default(value: &Expr) -> bool {
     matches!(value, Expr::Identifier(name)
         if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// Returns whether a value of [`pairs`] is a further column of the [`ASSIGNED_ROW`] before it.
+pub fn continues_row(value: &Expr) -> bool {
+    matches!(value, Expr::Prefixed { prefix, .. } if prefix.value == REST_OF_ROW)
+}
+
+fn assigned_row(query: &ast::Query, count: usize) -> Expr {
+    let items = (0..count).map(|at| SelectItem::UnnamedExpr(Expr::Identifier(numbered_column(at))));
+    let row = Expr::Subquery(Box::new(select_of(query, count, items.collect())));
+    Expr::Prefixed { prefix: quoted(ASSIGNED_ROW), value: Box::new(row) }
 }
 
 /// Returns the values of `SET (a, b) = …`.

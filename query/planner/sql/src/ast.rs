@@ -29,7 +29,7 @@ pub const HELD_SCHEMA: &str = "?held?";
 /// Returns a query as a statement.
 pub fn of_query(query: Box<ast::Query>) -> Statement {
     let query = ast::Statement::Query(query);
-    Statement::Query(Box::new(DfStatement::Statement(Box::new(query))))
+    Statement::Query(DfStatement::Statement(Box::new(query)).into())
 }
 
 /// Returns the query of some expressions over the rows of a table.
@@ -251,4 +251,28 @@ pub fn quoted(name: &str) -> ast::Ident {
 /// Returns an alias without names of columns.
 pub fn alias_of(name: &str) -> ast::TableAlias {
     ast::TableAlias { explicit: true, name: quoted(name), columns: Vec::new(), at: None }
+}
+
+/// Returns the name of the table that an INSERT, UPDATE or DELETE changes.
+pub fn target_name(statement: &Statement) -> Option<&ast::ObjectName> {
+    let relation = match statement {
+        Statement::Insert(insert) => match &insert.table {
+            ast::TableObject::TableName(name) => return Some(name),
+            _ => return None,
+        },
+        Statement::Update(update) => &update.table,
+        Statement::Delete(delete) => deleted_from(delete).first()?,
+        _ => return None,
+    };
+    match &relation.relation {
+        ast::TableFactor::Table { name, .. } => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns the items of the FROM of a DELETE.
+pub fn deleted_from(delete: &ast::Delete) -> &[ast::TableWithJoins] {
+    let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
+        &delete.from;
+    from
 }

@@ -148,7 +148,7 @@ impl Fragment {
     /// As [`Self::statement`].
     pub fn query(&self) -> Result<Box<ast::Query>> {
         if let Statement::Query(statement) = self.statement()?
-            && let DfStatement::Statement(statement) = *statement
+            && let DfStatement::Statement(statement) = statement.into_inner()
             && let ast::Statement::Query(query) = *statement
         {
             return Ok(query);

@@ -11,7 +11,7 @@
 //! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
-//! | `point_query`  | queries that only fetch rows by equal values                              |
+//! | `tree`         | a shared syntax tree, with the values that are derived from it            |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
 //! | `assignments`  | the list of SET                                                           |
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
@@ -50,7 +50,6 @@ pub mod only;
 pub mod parameters;
 pub mod parser;
 pub mod partitions;
-pub mod point_query;
 pub mod position;
 pub mod relations;
 pub mod simple_view;
@@ -59,6 +58,7 @@ pub mod stored_expressions;
 pub mod time_bounds;
 pub mod timescale_functions;
 pub mod traversal;
+pub mod tree;
 pub mod view_sources;
 pub mod visit;
 pub mod windowed;

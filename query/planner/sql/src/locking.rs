@@ -30,7 +30,9 @@ pub fn update_lock(query: &Statement) -> Option<Waiting> {
 
 /// Returns whether a query or one of its subqueries has a locking clause.
 pub fn locks_rows(query: &Statement) -> bool {
-    tree(query).is_some_and(|query| visit(query, &mut FindLock).is_break())
+    struct LocksRows(bool);
+    let find = || tree(query).is_some_and(|query| visit(query, &mut FindLock).is_break());
+    query.derived(|| LocksRows(find())).0
 }
 
 /// Returns the names of the relations that the locking clauses of a query and its subqueries apply to.

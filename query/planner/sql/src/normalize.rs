@@ -13,7 +13,6 @@ use values::moment::Moment;
 use values::parameter::{PARAMETERS_MAX, placeholder};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
-use crate::ast::cast_to;
 use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// Texts that are another time whenever they are read.
@@ -26,8 +25,6 @@ pub enum Constant {
     Number(String),
     /// A text.
     Text(String),
-    /// The time at which the statement began.
-    Now,
 }
 
 impl Constant {
@@ -60,9 +57,6 @@ impl Constant {
                 if zone.is_strict() =>
             {
                 Moment::parse(text, data_type, zone, now_ns).ok()?.scalar(data_type).ok()
-            }
-            (Self::Now, DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
-                Some(instant(now_ns, of))
             }
             _ => None,
         }
@@ -171,23 +165,14 @@ impl Taking {
         }
     }
 
-    /// Takes what a column is compared with, where that is a constant, or the time now, more or less.
+    /// Takes what a column is compared with, where that is a constant.
     fn compared(&mut self, expr: &mut ast::Expr) {
-        use ast::BinaryOperator::{Minus, Plus};
         match expr {
             ast::Expr::Nested(inner) => self.compared(inner),
-            ast::Expr::BinaryOp { left, op: Plus | Minus, .. } if is_now(left) => {
-                self.compared(left)
-            }
             ast::Expr::Cast { expr: inner, data_type, .. } if is_instant(data_type) => {
                 if let Some(constant @ Constant::Text(_)) = constant(inner) {
                     **inner = self.put(constant);
                 }
-            }
-            _ if is_now(expr) => {
-                let placed = self.put(Constant::Now);
-                let with_zone = ast::TimezoneInfo::WithTimeZone;
-                *expr = cast_to(placed, ast::DataType::Timestamp(None, with_zone));
             }
             _ => {
                 if let Some(constant) = constant(expr) {
@@ -205,27 +190,13 @@ impl Taking {
 }
 
 fn is_column(expr: &ast::Expr) -> bool {
-    crate::point_query::column(expr).is_some()
+    matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
 }
 
 /// Returns whether a type is `timestamptz` without a precision.
 pub fn is_instant(data_type: &ast::DataType) -> bool {
     use ast::TimezoneInfo::{Tz, WithTimeZone};
     matches!(data_type, ast::DataType::Timestamp(None, Tz | WithTimeZone))
-}
-
-fn is_now(expr: &ast::Expr) -> bool {
-    let ast::Expr::Function(function) = expr else { return false };
-    let [ast::ObjectNamePart::Identifier(name)] = function.name.0.as_slice() else { return false };
-    let has_no_arguments = match &function.args {
-        ast::FunctionArguments::None => true,
-        ast::FunctionArguments::List(list) => list.args.is_empty() && list.clauses.is_empty(),
-        ast::FunctionArguments::Subquery(_) => false,
-    };
-    let is_named = |known| name.value.eq_ignore_ascii_case(known);
-    has_no_arguments
-        && function.over.is_none()
-        && ["now", "current_timestamp"].into_iter().any(is_named)
 }
 
 /// Returns the number or the string that an expression is.
@@ -290,12 +261,12 @@ mod tests {
         assert_eq!(
             text,
             "SELECT usage + 1, 'x' FROM cpu WHERE host IN ($1, $2) AND time >= $3 AND \
-             (time < CAST($4 AS TIMESTAMP WITH TIME ZONE) - INTERVAL '1 hour' OR usage > $5) \
+             (time < now() - INTERVAL '1 hour' OR usage > $4) \
              AND 1 = 1 LIMIT 5"
         );
         let text = |text: &str| Constant::Text(text.to_owned());
         let number = Constant::Number("-90.5".to_owned());
-        let expected = [text("a"), text("b"), text("2016-01-01"), Constant::Now, number];
+        let expected = [text("a"), text("b"), text("2016-01-01"), number];
         assert_eq!(constants, expected);
     }
 
@@ -318,7 +289,6 @@ mod tests {
         assert_eq!(of(Constant::Text("5.5".to_owned()), DataType::Int64), None);
         let instant = DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into()));
         let now = ScalarValue::TimestampNanosecond(Some(7), Some("+00:00".into()));
-        assert_eq!(of(Constant::Now, instant.clone()), Some(now.clone()));
         assert_eq!(of(Constant::Text("now".to_owned()), instant), Some(now));
     }
 }

@@ -25,10 +25,12 @@ pub fn without_rows(statement: &Statement, names: &[Vec<String>]) -> Result<Stat
     let walked = match &mut statement {
         Statement::Insert(insert) => visit_mut(insert, &mut emptied),
         Statement::Update(update) => {
+            let update = update.as_mut();
             emptied.spare(&mut update.table.relation, &mut update.selection);
             visit_mut(update, &mut emptied)
         }
         Statement::Delete(delete) => {
+            let delete = delete.as_mut();
             let (WithFromKeyword(from) | WithoutKeyword(from)) = &mut delete.from;
             if let Some(target) = from.first_mut() {
                 emptied.spare(&mut target.relation, &mut delete.selection);

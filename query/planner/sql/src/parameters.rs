@@ -1,4 +1,7 @@
-//! The types of parameters: by where they stand, and written into the text as casts.
+//! The types that casts give to parameters, and those that released versions guess from syntax.
+//!
+//! The analyzer infers the types of parameters. A guess only keeps a released description, or a
+//! statement that the analyzer finds ambiguous.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -18,8 +21,14 @@ use crate::ast::{element_type, plain};
 use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// The OID of the type that the place of a parameter tells.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place(Option<i32>);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    oid: Option<i32>,
+    /// Whether PostgreSQL may infer another type, from a place whose type syntax does not show.
+    pub is_guess: bool,
+    /// Whether the parameter also stands in an earlier place.
+    pub has_earlier_place: bool,
+}
 
 /// A parameter in arithmetic with an integer, outside of a select list. Clients are told `int4`, as by PostgreSQL, but it
 /// is read in 64 bits: existing programs send times as in `$1 / 1000`.
@@ -94,17 +103,17 @@ pub const COUNTING: [&str; 13] = [
 impl Place {
     /// Returns the OID that clients are told for a parameter here, which is read as `form`.
     pub fn described_oid(self, form: &DataType) -> Option<i32> {
-        let oid = self.0?.abs();
+        let oid = self.oid?.abs();
         let ty = WireType::built_in(oid)?;
         let is_hidden_by_form = WireType::of_form(&ty.declared_form()?).oid != oid
             || ty.element().oid == pg::NUMERIC
-            || (oid == pg::INT4 && *form == DataType::Int64);
+            || (oid == pg::INT4 && !self.is_guess && *form == DataType::Int64);
         Some(if is_hidden_by_form { oid } else { WireType::of_form(form).oid })
     }
 
     /// Returns what a parameter of the type is read as.
     pub fn arrow(self) -> Option<DataType> {
-        match self.0? {
+        match self.oid? {
             WIDE_INT4 => Some(DataType::Int64),
             oid => WireType::built_in(oid)?.declared_form(),
         }
@@ -118,18 +127,29 @@ pub fn places(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<Place> {
     let walked = visit(node, &mut found);
     debug_assert!(walked.is_continue());
     let count = found.types.keys().next_back().copied().unwrap_or(0);
-    (1..=count).map(|number| Place(found.types.get(&number).copied().flatten())).collect()
+    (1..=count).map(|number| found.types.get(&number).copied().unwrap_or_default()).collect()
 }
 
 struct Places {
-    types: BTreeMap<usize, Option<i32>>,
+    types: BTreeMap<usize, Place>,
     is_postgres_mode: bool,
 }
 
 impl Places {
-    fn note(&mut self, expression: Option<&ast::Expr>, type_oid: Option<i32>) {
+    /// Notes a guess. One for a string stands, because the analyzer would let a later place decide.
+    fn note(&mut self, expression: Option<&ast::Expr>, oid: Option<i32>) {
+        let is_guess = oid.is_some_and(|oid| oid != pg::TEXT);
+        self.add(expression, Place { oid, is_guess, ..Place::default() });
+    }
+
+    /// Notes the type of a cast or of LIMIT.
+    fn note_written(&mut self, expression: Option<&ast::Expr>, oid: Option<i32>) {
+        self.add(expression, Place { oid, ..Place::default() });
+    }
+
+    fn add(&mut self, expression: Option<&ast::Expr>, mut place: Place) {
         let number = match expression {
-            Some(ast::Expr::Nested(inner)) => return self.note(Some(inner), type_oid),
+            Some(ast::Expr::Nested(inner)) => return self.add(Some(inner), place),
             Some(ast::Expr::Value(value)) => match &value.value {
                 ast::Value::Placeholder(name) => placeholder(name),
                 _ => None,
@@ -137,8 +157,13 @@ impl Places {
             _ => None,
         };
         if let Some(number) = number {
+            place.has_earlier_place = self.types.contains_key(&number);
+            place.is_guess |= place.has_earlier_place
+                && matches!(place.oid, Some(pg::INT2 | pg::INT4 | pg::INT8));
             let known = self.types.entry(number).or_default();
-            *known = known.or(type_oid);
+            if known.oid.is_none() {
+                *known = place;
+            }
         }
     }
 
@@ -156,7 +181,9 @@ impl Places {
                 && let Some(number) = placeholder(name)
                 && is_int4(other)
             {
-                self.types.entry(number).or_insert(Some(type_oid));
+                self.types
+                    .entry(number)
+                    .or_insert(Place { oid: Some(type_oid), ..Place::default() });
             }
         }
     }
@@ -207,10 +234,13 @@ impl ast::Visitor for Places {
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
         if let Some(ast::LimitClause::LimitOffset { limit, offset, .. }) = &query.limit_clause {
-            self.note(limit.as_ref(), Some(pg::INT8));
-            self.note(offset.as_ref().map(|offset| &offset.value), Some(pg::INT8));
+            self.note_written(limit.as_ref(), Some(pg::INT8));
+            self.note_written(offset.as_ref().map(|offset| &offset.value), Some(pg::INT8));
         }
-        self.note(query.fetch.as_ref().and_then(|fetch| fetch.quantity.as_ref()), Some(pg::INT8));
+        self.note_written(
+            query.fetch.as_ref().and_then(|fetch| fetch.quantity.as_ref()),
+            Some(pg::INT8),
+        );
         ControlFlow::Continue(())
     }
 
@@ -235,7 +265,7 @@ impl ast::Visitor for Places {
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
         match expr {
             ast::Expr::Cast { expr, data_type, array: false, .. } => {
-                self.note(Some(expr), type_oid(data_type))
+                self.note_written(Some(expr), type_oid(data_type))
             }
             ast::Expr::Function(function) => self.arguments(function),
             ast::Expr::Like { expr, pattern, .. }
@@ -338,7 +368,7 @@ fn type_oid(data_type: &ast::DataType) -> Option<i32> {
         ast::DataType::Array(element) => array_of(short(element_type(element)?)?)?,
         scalar => short(scalar)?,
     };
-    Place(Some(oid)).arrow().map(|_| oid)
+    WireType::built_in(oid)?.declared_form().map(|_| oid)
 }
 
 /// Declares parameters by where they stand, where the client does not say.
@@ -468,9 +498,9 @@ mod tests {
         ];
         for (text, expected) in cases {
             let Some(Statement::Query(query)) = parse_one(text).unwrap() else { panic!("{text}") };
-            let DfStatement::Statement(query) = *query else { panic!("{text}") };
+            let DfStatement::Statement(query) = query.into_inner() else { panic!("{text}") };
             let found = places(query.as_ref(), false);
-            let found: Vec<i32> = found.iter().map(|place| place.0.unwrap_or_default()).collect();
+            let found: Vec<i32> = found.iter().map(|place| place.oid.unwrap_or_default()).collect();
             assert_eq!(found, expected, "{text}");
         }
     }

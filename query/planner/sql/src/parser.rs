@@ -386,8 +386,8 @@ fn set_constraints(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 fn query(statement: DfStatement) -> Parsed<Statement> {
-    if let Some(explain) = prepared::explained(&statement) {
-        return Ok(Statement::ExplainExecute(Box::new(explain)));
+    if let Some(explain) = prepared::explained(&statement)? {
+        return Ok(Statement::Explain(Box::new(explain)));
     }
     let inner = match &statement {
         DfStatement::Explain(explain) => explain.statement.as_ref(),
@@ -396,15 +396,15 @@ fn query(statement: DfStatement) -> Parsed<Statement> {
     match inner {
         DfStatement::Statement(sql) => match sql.as_ref() {
             ast::Statement::Query(query) => match with_change::change(query)? {
-                Some(_) if matches!(statement, DfStatement::Explain(_)) => {
-                    Err(Error::unsupported("EXPLAIN of a statement that is no query").into())
-                }
                 Some(change) => Ok(change),
                 None => tables::into_table(statement),
             },
-            _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
+            _ => {
+                Err(Error::unsupported("EXPLAIN of a statement that is no query and no write")
+                    .into())
+            }
         },
-        _ => Err(Error::unsupported("EXPLAIN of a statement that is no query").into()),
+        _ => Err(Error::unsupported("EXPLAIN of a statement that is no query and no write").into()),
     }
 }
 
@@ -415,8 +415,8 @@ fn standard(statement: ast::Statement) -> Parsed<Statement> {
             with_change::change(&query)?.unwrap_or_else(|| crate::ast::of_query(query))
         }
         Sql::Insert(insert) => Statement::Insert(inserted_parts::with_whole_columns(insert)?),
-        Sql::Delete(delete) => Statement::Delete(Box::new(delete)),
-        Sql::Update(update) => Statement::Update(Box::new(update)),
+        Sql::Delete(delete) => Statement::Delete(delete.into()),
+        Sql::Update(update) => Statement::Update(update.into()),
         Sql::Call(call) => routines::call(call)?,
         Sql::Merge(_) => merge::statement(statement),
         Sql::Truncate(truncate) => Statement::Truncate(Box::new(truncate)),

@@ -56,10 +56,14 @@ impl BoundedRows<'_> {
                 insert.table = ast::TableObject::TableName(table);
                 return Ok(statement);
             }
-            Statement::Update(update) => (Some(&mut update.table), &mut update.selection),
+            Statement::Update(update) => {
+                let update = update.as_mut();
+                (Some(&mut update.table), &mut update.selection)
+            }
             Statement::Delete(delete) => {
-                let (WithFromKeyword(from) | WithoutKeyword(from)) = &mut delete.from;
-                (from.first_mut(), &mut delete.selection)
+                let ast::Delete { from, selection, .. } = delete.as_mut();
+                let (WithFromKeyword(from) | WithoutKeyword(from)) = from;
+                (from.first_mut(), selection)
             }
             _ => return Err(Error::internal("a write was expected")),
         };
@@ -155,6 +159,10 @@ pub fn follows_only(name: &ast::Ident) -> bool {
 
 /// Returns the tables that a query or a change of rows names after ONLY.
 pub fn named_after_only(statement: &Statement) -> Vec<Vec<String>> {
+    statement.derived(|| find_names_after_only(statement)).0.clone()
+}
+
+fn find_names_after_only(statement: &Statement) -> NamesAfterOnly {
     let mut found = NamesAfterOnly(Vec::new());
     let ControlFlow::Continue(()) = match statement {
         Statement::Insert(insert) => visit(&**insert, &mut found),
@@ -167,7 +175,7 @@ pub fn named_after_only(statement: &Statement) -> Vec<Vec<String>> {
         other => crate::locking::tree(other)
             .map_or(ControlFlow::Continue(()), |query| visit(query, &mut found)),
     };
-    found.0
+    found
 }
 
 struct NamesAfterOnly(Vec<Vec<String>>);

@@ -133,7 +133,7 @@ pub fn tables_of(definition: &str) -> Vec<Vec<String>> {
     else {
         return Vec::new();
     };
-    let datafusion::sql::parser::Statement::Statement(mut query) = *query else {
+    let datafusion::sql::parser::Statement::Statement(mut query) = query.into_inner() else {
         return Vec::new();
     };
     let mut read = Vec::new();

@@ -4,6 +4,7 @@
 //! its table. `references` puts those in the place of the view's columns, and `writes` does so in
 //! each clause of a statement.
 
+pub mod qualifiers;
 mod references;
 mod writes;
 

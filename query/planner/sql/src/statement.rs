@@ -11,8 +11,12 @@ pub mod sources;
 pub mod timescale;
 
 use datafusion::common::format::ExplainStatementOptions;
+use std::sync::Arc;
+
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
+
+use crate::tree::Tree;
 
 pub use definition::{
     AlterDatabaseOption, Definition, GrantStatement, GrantedOn, Membership, NewExternal, TableLike,
@@ -49,13 +53,13 @@ pub enum Statement {
     /// DO, or a change of functions or extensions.
     Routine(Box<routines::RoutineStatement>),
     /// Gives rows: SELECT, VALUES, EXPLAIN.
-    Query(Box<DfStatement>),
+    Query(Tree<DfStatement>),
     /// Adds rows.
-    Insert(Box<ast::Insert>),
+    Insert(Tree<ast::Insert>),
     /// Deletes rows.
-    Delete(Box<ast::Delete>),
+    Delete(Tree<ast::Delete>),
     /// Changes rows.
-    Update(Box<ast::Update>),
+    Update(Tree<ast::Update>),
     /// Makes several changes at once: MERGE, or a statement with changes within its WITH.
     Compound(Box<ast::Query>),
     /// Deletes all rows of tables.
@@ -105,13 +109,13 @@ pub enum Statement {
     /// SAVEPOINT, RELEASE SAVEPOINT, ROLLBACK TO SAVEPOINT.
     Savepoint(Savepoint),
     /// Keeps a statement: its name, the types of its parameters, what it is, and the text that it came in.
-    Prepare(String, Vec<ast::DataType>, Box<Statement>, std::sync::Arc<str>),
+    Prepare(String, Vec<ast::DataType>, Box<Statement>, Arc<str>),
     /// Runs a kept statement with arguments.
     Execute(String, Vec<ast::Expr>),
     /// Forgets a kept statement, or all.
     Deallocate(Option<String>),
     /// Opens a cursor.
-    Declare(String, CursorOptions, Box<Statement>, std::sync::Arc<str>),
+    Declare(String, CursorOptions, Box<Statement>, Arc<str>),
     /// Takes rows of a cursor.
     Fetch(String, FetchCount),
     /// Passes over rows of a cursor.
@@ -120,8 +124,8 @@ pub enum Statement {
     Close(Option<String>),
     /// DISCARD ALL.
     DiscardAll,
-    /// EXPLAIN of a prepared statement.
-    ExplainExecute(Box<ExplainExecute>),
+    /// EXPLAIN of a prepared statement or of a write.
+    Explain(Box<Explain>),
     /// TRY SOURCE.
     TrySource(Box<sources::SourceTrial>),
     /// LOCK TABLE.
@@ -200,6 +204,29 @@ impl std::fmt::Display for Copy {
 }
 
 impl Statement {
+    /// Does [`Tree::derived`] for a query or a write. For other statements it computes each time.
+    pub fn derived<D: Send + Sync + 'static>(&self, derive: impl FnOnce() -> D) -> Arc<D> {
+        match self {
+            Self::Query(tree) => tree.derived(|_| derive()),
+            Self::Insert(tree) => tree.derived(|_| derive()),
+            Self::Update(tree) => tree.derived(|_| derive()),
+            Self::Delete(tree) => tree.derived(|_| derive()),
+            _ => Arc::new(derive()),
+        }
+    }
+
+    /// Returns a copy with a syntax tree of its own.
+    #[must_use]
+    pub fn unshared(&self) -> Self {
+        match self {
+            Self::Query(tree) => Self::Query(tree.as_ref().clone().into()),
+            Self::Insert(tree) => Self::Insert(tree.as_ref().clone().into()),
+            Self::Update(tree) => Self::Update(tree.as_ref().clone().into()),
+            Self::Delete(tree) => Self::Delete(tree.as_ref().clone().into()),
+            other => other.clone(),
+        }
+    }
+
     /// Returns whether it is a CREATE TOKEN that returns a secret.
     pub fn generates_token(&self) -> bool {
         let Self::Definition(definition) = self else { return false };
@@ -209,6 +236,7 @@ impl Statement {
     /// Returns whether it shows the plan of a query.
     pub fn is_explain(&self) -> bool {
         matches!(self, Self::Query(query) if matches!(**query, DfStatement::Explain(_)))
+            || matches!(self, Self::Explain(explain) if !matches!(explain.statement, Self::Execute(..)))
     }
 }
 
@@ -420,6 +448,8 @@ pub enum NodeStatement {
     Repair(u32),
     /// TRUNCATE SHARDS: the buckets of now and later end, those of a database or all.
     TruncateShards(Option<String>),
+    /// REPLICA GROW: the replica sets of a database, or of all, get the replicas that they lack.
+    Grow(Option<String>),
     /// ALTER SYSTEM CONFIRM CLOCK: what the nodes' clocks show is right.
     ConfirmClock,
     /// ALTER SYSTEM DEMOTE.
@@ -558,10 +588,10 @@ pub const ISOLATION: &str = "transaction_isolation";
 /// The setting with the isolation level of later transactions.
 pub const ISOLATION_DEFAULT: &str = "default_transaction_isolation";
 
-/// `EXPLAIN (options) EXECUTE name (arguments)`.
+/// `EXPLAIN (options)` of anything but a query.
 #[derive(Clone, Debug)]
-pub struct ExplainExecute {
+pub struct Explain {
     pub options: ExplainStatementOptions,
-    pub name: String,
-    pub arguments: Vec<ast::Expr>,
+    /// An EXECUTE or a write.
+    pub statement: Statement,
 }

@@ -95,7 +95,7 @@ pub fn with_column_names(text: &str, names: &BTreeMap<String, String>) -> String
 /// Reads what [`written`] wrote.
 pub fn read(text: &str) -> Option<ast::Query> {
     let Ok(Some(Statement::Query(read))) = parse_one(text) else { return None };
-    let DfStatement::Statement(read) = *read else { return None };
+    let DfStatement::Statement(read) = read.into_inner() else { return None };
     let ast::Statement::Query(read) = *read else { return None };
     Some(*read)
 }

@@ -26,7 +26,7 @@ pub(crate) async fn passing(
     let relation = (quoted(table), with_column(rows, ROW, numbers)?);
     let is_true = Expr::IsTrue(Box::new(Expr::Nested(Box::new(filter.clone()))));
     let items = Vec::from([Expr::Identifier(quoted(ROW)), is_true].map(SelectItem::UnnamedExpr));
-    let results = Box::pin(session.returned(vec![relation], &items, &[])).await?;
+    let results = Box::pin(session.returned(vec![relation], &[], &items, &[])).await?;
     let (numbers, mut passes) =
         (results.column(0).as_primitive::<Int64Type>(), vec![false; rows.num_rows()]);
     for (row, result) in numbers.values().iter().zip(results.column(1).as_boolean().values()) {

@@ -138,7 +138,7 @@ fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
             ("query_start", began.clone().into()),
             ("state_change", began.into()),
             ("state", "active".into()),
-            ("query", (&one.text).into()),
+            ("query", (&*one.text.shown).into()),
             ("backend_type", "client backend".into()),
         ]);
     }

@@ -26,7 +26,7 @@ pub(crate) struct CurrentRole {
 }
 
 /// The privileges that a part of a statement borrows in PostgreSQL mode. No rollback brings them back.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loan {
     /// The owner of the SECURITY DEFINER function that runs.
     pub definer: Option<UserId>,

@@ -38,7 +38,7 @@ pub fn query_of(form: &TextForm, text: &str) -> Result<ast::Query> {
         _ => Some(select_values(&[read_marked(text)?])),
     };
     if let Some(Statement::Query(read)) = read
-        && let DfStatement::Statement(read) = *read
+        && let DfStatement::Statement(read) = read.into_inner()
         && let ast::Statement::Query(query) = *read
     {
         return Ok(*query);

@@ -2,6 +2,7 @@
 
 use model::sqlstate::INVALID_CURSOR_NAME;
 use sql::statement::Statement;
+use sql::tree::Tree;
 use values::error::{Error, Result};
 
 use super::{Reader, statement};
@@ -16,7 +17,7 @@ const DIRECTIONS: [&str; 7] =
 pub(super) struct Known {
     name: String,
     number: usize,
-    query: Option<Box<Statement>>,
+    query: Option<Tree<Statement>>,
 }
 
 impl Reader {
@@ -29,7 +30,7 @@ impl Reader {
             if !self.take("for") && !self.take("is") {
                 return Err(Error::unsupported("a cursor with arguments").hint("use variables"));
             }
-            Some(Box::new(statement(self.until(&[]), self.grammar)?))
+            Some(Tree::from(statement(self.until(&[]), self.grammar)?))
         } else if self.take("refcursor") {
             None
         } else {

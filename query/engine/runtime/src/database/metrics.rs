@@ -380,14 +380,19 @@ impl QueryRuntime {
             ("series", series.keys as f64, series.hits as f64, series.misses as f64),
             ("plans", plans.kinds as f64, plans.hits as f64, plans.misses as f64),
         ];
-        caches.into_iter().flat_map(|(cache, keys, hits, misses)| {
+        let phases = plans.phases.map(|(phase, count)| {
+            Metric::counter("statement_phases", "Steps of preparing statements", count as f64)
+                .with("phase", phase)
+        });
+        let caches = caches.into_iter().flat_map(|(cache, keys, hits, misses)| {
             [
                 Metric::gauge("cache_keys", "What a cache holds", keys),
                 Metric::counter("cache_hits", "Questions a cache answered", hits),
                 Metric::counter("cache_misses", "Questions it did not", misses),
             ]
             .map(|measure| measure.with("cache", cache))
-        })
+        });
+        caches.chain(phases)
     }
 
     async fn group_measures(&self) -> Vec<Metric> {

@@ -1,16 +1,19 @@
 //! What is kept of queries that were planned; `planning/plan_cache` fills it and asks it.
 
+pub mod generic;
+
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use execution::plan_template::{self, leaves, with_leaves};
 use execution::rules::cached_totals;
 use execution::scan::{ScanLayout, TskvScanExec};
 use execution::statistics_aggregate;
-use model::TableSchema;
 use model::generations::Generations;
 use ordinary_tables::read::RowScanExec;
 use ordinary_tables::read::join_keys::NarrowedPlan;
@@ -18,6 +21,7 @@ use parking_lot::Mutex;
 use stored_views::ViewScanExec;
 use window_functions::{RankFilterExec, SortedWindowExec, with_rank_filters};
 
+use self::generic::QueryPlans;
 use crate::access::Identity;
 
 /// Estimates of what a plan takes for each operator, for each of its columns, and for each byte of its query.
@@ -43,8 +47,20 @@ pub struct Description {
     pub columns: SchemaRef,
 }
 
+/// A step of preparing a statement, which a repeated Execute leaves out.
+#[derive(Clone, Copy, Debug)]
+pub enum Phase {
+    Parse,
+    Print,
+    Analyze,
+    Optimize,
+}
+
+/// The label of each [`Phase`] in the metrics.
+const PHASES: [&str; 4] = ["parse", "print", "analyze", "optimize"];
+
 /// An entry, with a clone of the cache's counter.
-type CountedEntry = (CacheEntry, Arc<()>);
+type CountedEntry = (Arc<QueryPlans>, Arc<()>);
 
 /// The plans of a node's sessions.
 #[derive(Debug)]
@@ -56,6 +72,7 @@ pub struct PlanCache {
     entry_bytes_max: usize,
     pub hits: AtomicU64,
     pub misses: AtomicU64,
+    phases: [AtomicU64; PHASES.len()],
 }
 
 impl PlanCache {
@@ -65,40 +82,49 @@ impl PlanCache {
             kinds: Arc::strong_count(&self.counter) - 1,
             hits: self.hits.load(Ordering::Relaxed),
             misses: self.misses.load(Ordering::Relaxed),
+            phases: std::array::from_fn(|index| {
+                (PHASES[index], self.phases[index].load(Ordering::Relaxed))
+            }),
         }
     }
 
     pub(super) fn new(bytes_max: usize) -> Self {
-        let (counter, hits, misses) = Default::default();
+        let (counter, hits, misses, phases) = Default::default();
         let kinds = Mutex::new(Generations::new(bytes_max / 2));
-        Self { kinds, counter, entry_bytes_max: bytes_max / 2, hits, misses }
+        Self { kinds, counter, entry_bytes_max: bytes_max / 2, hits, misses, phases }
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.kinds.lock().cost()
     }
 
-    /// Returns what is known of a kind of query.
-    pub fn get(&self, kind: &QueryKind) -> Option<CacheEntry> {
-        self.kinds.lock().get(kind).map(|(known, _)| known)
+    /// Counts a step of preparing a statement.
+    pub fn count(&self, phase: Phase) {
+        self.phases[phase as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Caches an entry, or notes its new size.
-    pub fn put(&self, kind: &Arc<QueryKind>, mut known: CacheEntry) {
-        let key_bytes = OPERATOR_BYTES + kind.text.len();
-        let mut bytes = key_bytes;
-        if let CacheEntry::Cached(query) = &known {
-            let plans = query.plans.lock();
-            let all = plans.iter().flat_map(|one| one.subqueries.iter().chain([one.as_ref()]));
-            let all = all.flat_map(|one| one.key_queries.iter().chain([&one.plan]));
-            bytes +=
-                all.map(plan_bytes).sum::<usize>() + plans.len() * TEXT_FACTOR * kind.text.len();
+    /// Returns the entry of a kind of query, and marks it as recently used.
+    pub fn get(&self, kind: &QueryKind) -> Option<Arc<QueryPlans>> {
+        self.kinds.lock().get(kind).map(|(plans, _)| plans)
+    }
+
+    /// Does [`Self::get`], and adds an entry without plans if there is none.
+    pub fn get_or_insert(&self, kind: QueryKind) -> Arc<QueryPlans> {
+        self.get(&kind).unwrap_or_else(|| {
+            let plans = Arc::new(QueryPlans::new(kind));
+            self.put(&plans);
+            plans
+        })
+    }
+
+    /// Caches an entry, or notes its new size. One that is too large loses its plans.
+    pub fn put(&self, plans: &Arc<QueryPlans>) {
+        if plans.size_bytes() > self.entry_bytes_max {
+            plans.give_up();
         }
-        if bytes > self.entry_bytes_max {
-            (known, bytes) = (CacheEntry::Seen(u32::MAX), key_bytes);
-        }
+        let (bytes, entry) = (plans.size_bytes(), (Arc::clone(plans), Arc::clone(&self.counter)));
         if bytes <= self.entry_bytes_max {
-            self.kinds.lock().put(Arc::clone(kind), (known, Arc::clone(&self.counter)), bytes);
+            self.kinds.lock().put(Arc::clone(&plans.kind), entry, bytes);
         }
     }
 }
@@ -117,11 +143,22 @@ pub(crate) struct PlanTotals {
     pub hits: u64,
     /// Queries that were planned.
     pub misses: u64,
+    pub phases: [(&'static str, u64); PHASES.len()],
 }
 
 /// What queries with one plan have in common.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QueryKind {
+    pub scope: Arc<PlanScope>,
+    /// The query without its constants.
+    pub text: Arc<str>,
+    /// How many of those it then has are its own parameters.
+    pub parameters: usize,
+}
+
+/// The properties that sessions must have in common to share plans.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct PlanScope {
     pub identity: Identity,
     /// What it is called, which `current_user` tells.
     pub user: String,
@@ -139,35 +176,30 @@ pub struct QueryKind {
     pub dialect: &'static str,
     /// Whether rows must stay in the order of their source.
     pub keeps_order: bool,
-    /// The query without its constants.
-    pub text: String,
-    /// How many of those it then has are its own parameters.
-    pub parameters: usize,
+    /// Whether times are read strictly. The session's own dialect decides that, also in a routine.
+    pub is_strict: bool,
+    /// The session, if it has temporary objects or uncommitted definitions.
+    pub private_to: Option<i32>,
 }
 
-/// What is known of a kind of query.
-#[derive(Clone, Debug)]
-pub enum CacheEntry {
-    /// It came so often.
-    Seen(u32),
-    Cached(Arc<CachedQuery>),
-}
-
+/// The physical plans of one logical plan, for different layouts of its scans.
 #[derive(Debug)]
-pub struct CachedQuery {
-    pub tables: Vec<NamedTable>,
-    /// If it reads views, the only catalog under which it holds.
-    pub catalog: Option<Weak<meta::Catalog>>,
-    /// The type of each parameter and constant.
-    pub types: Vec<analyzer::Parameter>,
-    /// The names and types of the columns of its rows, for clients.
-    pub columns: SchemaRef,
-    /// What a client that asks is told.
-    pub described: OnceLock<Description>,
-    pub plans: Mutex<Vec<Arc<CachedPlan>>>,
+pub struct LayoutPlans {
+    plans: Mutex<Vec<Arc<CachedPlan>>>,
 }
 
-impl CachedQuery {
+impl LayoutPlans {
+    pub fn new(first: CachedPlan) -> Self {
+        Self { plans: Mutex::new(vec![Arc::new(first)]) }
+    }
+
+    fn size_bytes(&self, text: &str) -> usize {
+        let plans = self.plans.lock();
+        let all = plans.iter().flat_map(|one| one.subqueries.iter().chain([one.as_ref()]));
+        let all = all.flat_map(|one| one.key_queries.iter().chain([&one.plan]));
+        all.map(plan_bytes).sum::<usize>() + plans.len() * TEXT_FACTOR * text.len()
+    }
+
     pub fn plan_for(&self, scans: &PlanScans) -> Option<Arc<CachedPlan>> {
         self.plans.lock().iter().find(|kept| kept.fits(scans)).map(Arc::clone)
     }
@@ -199,13 +231,6 @@ impl CachedQuery {
     }
 }
 
-/// A table as a query found it.
-#[derive(Debug)]
-pub struct NamedTable {
-    pub database: Arc<meta::Database>,
-    pub table: Arc<TableSchema>,
-}
-
 #[derive(Debug)]
 pub struct CachedPlan {
     pub plan: Arc<dyn ExecutionPlan>,
@@ -220,15 +245,21 @@ pub struct CachedPlan {
 
 impl CachedPlan {
     /// Returns a plan with slots without the rows that it has pinned; `None` if it cannot be kept.
-    pub fn of(NarrowedPlan { plan, key_queries }: &NarrowedPlan) -> Option<Self> {
+    /// If the query `reads_tables`, a leaf without a table stands for their present statistics.
+    pub fn of(
+        NarrowedPlan { plan, key_queries }: &NarrowedPlan,
+        reads_tables: bool,
+    ) -> Option<Self> {
         let scans = PlanScans::of(plan);
         let is_wide = |scan: &TskvScanExec| scan.schema().fields().len() > COLUMNS_MAX;
         if scans.count() > SCANS_MAX || scans.series.iter().any(is_wide) || scans.need_own_plan() {
             return None;
         }
-        let (plan, layouts) = emptied(plan)?;
-        let key_queries =
-            key_queries.iter().map(|query| Some(emptied(query)?.0)).collect::<Option<_>>()?;
+        let (plan, layouts) = emptied(plan, reads_tables)?;
+        let key_queries = key_queries
+            .iter()
+            .map(|query| Some(emptied(query, reads_tables)?.0))
+            .collect::<Option<_>>()?;
         let is_small = layouts.iter().all(|layout| layout.is_small) && scans.others_read_little();
         Some(Self {
             plan,
@@ -254,12 +285,16 @@ impl CachedPlan {
     }
 }
 
-fn emptied(plan: &Arc<dyn ExecutionPlan>) -> Option<(Arc<dyn ExecutionPlan>, Vec<ScanLayout>)> {
+fn emptied(
+    plan: &Arc<dyn ExecutionPlan>,
+    reads_tables: bool,
+) -> Option<(Arc<dyn ExecutionPlan>, Vec<ScanLayout>)> {
     let is_reusable = |node: &Arc<dyn ExecutionPlan>| {
         node.is::<RowScanExec>()
             || node.is::<ViewScanExec>()
             || node.is::<SortedWindowExec>()
             || node.is::<RankFilterExec>()
+            || (!reads_tables && (node.is::<PlaceholderRowExec>() || node.is::<EmptyExec>()))
     };
     let layouts = plan_template::layouts(plan, is_reusable).ok()??;
     let PlanScans { series, rows, views } = PlanScans::of(plan);

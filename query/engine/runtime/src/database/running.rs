@@ -21,6 +21,8 @@ use crate::database::statistics::normalize::{Language, normalize};
 
 /// Stands for the text of a statement that is not shown.
 pub const HIDDEN_TEXT: &str = "…";
+/// The longest text that is kept of a statement.
+const TEXT_BYTES_MAX: usize = 4_096;
 /// The upper bounds of the buckets in which durations are counted.
 pub(crate) const BUCKET_SECONDS: [f64; 11] =
     [0.001, 0.004, 0.016, 0.064, 0.25, 1.0, 4.0, 16.0, 64.0, 256.0, f64::INFINITY];
@@ -31,7 +33,7 @@ pub struct Running {
     pub id: u64,
     /// The number that clients know its connection by.
     pub pid: i32,
-    pub text: String,
+    pub text: StatementText,
     pub kind: &'static str,
     pub who: Identity,
     pub user: String,
@@ -54,6 +56,24 @@ pub struct Running {
     pub statistics: Option<Arc<TenantStatistics>>,
     pub outcome: Outcome,
     pub all: Weak<AllRunning>,
+}
+
+/// The text that is shown of a statement. All runs of a prepared statement share it.
+#[derive(Clone, Debug)]
+pub struct StatementText {
+    pub shown: Arc<str>,
+    /// The text without its constants, once a run has been recorded.
+    normalized: Arc<OnceLock<String>>,
+}
+
+impl From<String> for StatementText {
+    fn from(mut text: String) -> Self {
+        if text.len() > TEXT_BYTES_MAX {
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+            text.push('…');
+        }
+        Self { shown: text.into(), normalized: Arc::default() }
+    }
 }
 
 /// What a statement has done so far.
@@ -265,15 +285,16 @@ impl Running {
         if !is_slow && self.statistics.is_none() {
             return;
         }
-        if let Some(tag) = self.outcome.tag.get().filter(|_| self.text == HIDDEN_TEXT) {
-            (*tag).clone_into(&mut self.text);
+        if let Some(tag) = self.outcome.tag.get().filter(|_| &*self.text.shown == HIDDEN_TEXT) {
+            self.text = (*tag).to_owned().into();
         }
-        let normalized = normalize(&self.text, Language::of_kind(self.kind));
+        let StatementText { shown, normalized } = &self.text;
+        let normalized = normalized.get_or_init(|| normalize(shown, Language::of_kind(self.kind)));
         if let Some(statistics) = &self.statistics {
-            statistics.statements.record(self, &normalized, duration);
+            statistics.statements.record(self, normalized, duration);
         }
         if is_slow {
-            slow.record(self, normalized, duration);
+            slow.record(self, normalized.clone(), duration);
         }
     }
 
@@ -282,7 +303,7 @@ impl Running {
         vec![
             self.id.to_string(),
             self.kind.to_owned(),
-            self.text.clone(),
+            self.text.shown.to_string(),
             self.user.clone(),
             self.tenant.clone(),
             self.database.clone(),

@@ -13,6 +13,7 @@ use datafusion::sql::parser::{ExplainStatement, Statement};
 use futures::StreamExt;
 use tokio::time::Instant;
 
+use crate::planning::plan_cache::PlanLookup;
 use crate::state::Session;
 
 pub(super) struct Planning {
@@ -33,7 +34,8 @@ impl Planning {
         };
         (options.analyze && matches!(options.format, None | Some(ExplainFormat::Indent))).then(
             || Self {
-                is_cached: session.has_kept_plan(statement, params),
+                is_cached: PlanLookup::new(session, &statement.as_ref().clone().into(), params)
+                    .is_some_and(|lookup| lookup.has_plan()),
                 began: Instant::now(),
                 took: OnceLock::new(),
             },

@@ -7,7 +7,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use execution::table::BoundValues;
 use futures::future::BoxFuture;
 use model::Dialect;
-use runtime::database::plans::Description;
+use runtime::database::plans::{Description, Phase};
 use runtime::database::threads::leave_connection_thread;
 use sql::parameters::{with_types, without_decimals};
 use values::date_style::DateOrder;
@@ -78,6 +78,7 @@ impl Session {
         if zone.is_utc() && zone.date_order() == DateOrder::MonthFirst && !files::reads_files(query)
         {
             leave_connection_thread().await;
+            self.database().plans().count(Phase::Analyze);
             let catalogs = self.catalogs(&BoundValues::default());
             let relations = Relations::new(self, &catalogs);
             if let Ok(analyzed) =

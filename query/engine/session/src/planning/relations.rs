@@ -347,7 +347,18 @@ impl Catalog for Relations<'_> {
         Ok(self.callable(database, routine, is_in_from))
     }
 
+    fn table_of_row_type(&self, oid: i32) -> Option<Vec<String>> {
+        let catalog = self.session.catalog();
+        let table = catalog.table_by_id(catalog::pg_catalog::objects::relation_id(oid))?;
+        Some(vec![catalog.database_by_id(table.database)?.name.clone(), table.name.clone()])
+    }
+
     fn row_type_oid(&self, path: &[String]) -> Option<i32> {
+        if let [.., schema, name] = path
+            && schema == sql::ast::HELD_SCHEMA
+        {
+            return self.session.held_row_type(name);
+        }
         let table =
             self.session.relation_named(path).filter(|_| self.session.is_postgres_mode())?;
         Some(catalog::pg_catalog::objects::row_type_oid(table.id))

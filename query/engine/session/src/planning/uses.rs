@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use runtime::database::threads::leave_connection_thread;
 use sql::dialect_marks::unmarked;
 use sql::object_names::{CallCasts, cast_arguments};
+use sql::simple_view::qualifiers::Qualifiers;
 use sql::view_sources::later_columns::{is_hidden, passes_by_name};
 use values::error::Result;
 
@@ -34,6 +35,7 @@ pub(super) struct Report {
     /// The columns of any relation that are mentioned by name.
     names: HashSet<String>,
     calls: Vec<(Routine, CallCasts)>,
+    qualifiers: Qualifiers,
 }
 
 impl Report {
@@ -51,6 +53,7 @@ impl Report {
                     self.columns.insert((table.clone(), column.name.clone(), mention));
                 }
             }
+            Resolved::BareColumn { name, relation } => self.qualifiers.add(name, relation),
             Resolved::Call { routine, name, arguments, casts } => {
                 let (name, arguments) = (name.clone(), arguments.to_vec());
                 self.calls.push((
@@ -60,6 +63,18 @@ impl Report {
             }
         }
     }
+}
+
+/// Finds the relation of each column that a query names without one.
+///
+/// # Errors
+/// What is wrong with the query.
+pub fn find_qualifiers(session: &Session, query: &Statement) -> Result<Qualifiers> {
+    let state = Box::new(session.state()?);
+    let mut relations = Relations::new(session, state.catalog_list().as_ref());
+    relations.report = Some(Mutex::default());
+    analyzer::analyze(query, (&state, &relations), session.dialect(), Parameters::Types(&[]))?;
+    Ok(relations.report.unwrap_or_default().into_inner().qualifiers)
 }
 
 /// Returns whether all nodes read records of uses. A single server turns them on here.

@@ -34,6 +34,7 @@ impl Session {
 
     /// Splits a text into tokens.
     pub fn tokens(&self, text: &str) -> Result<Vec<TokenWithSpan>> {
+        self.database.plans().count(runtime::database::plans::Phase::Parse);
         let mut tokens = sql::parser::tokens(text)?;
         if self.dialect() != Dialect::Postgresql {
             return Ok(tokens);

@@ -17,6 +17,11 @@ use values::error::{Error, Result, nearest};
 use crate::state::Session;
 
 impl Session {
+    /// Returns the row type of rows that the statement holds under a name, if they are those of a table.
+    pub(crate) fn held_row_type(&self, name: &str) -> Option<i32> {
+        self.held_rows.row_type(name)
+    }
+
     /// Returns the database of what has no search path, such as PromQL and SHOW TABLES.
     pub fn database_name(&self) -> String {
         let current = match self.system.search_path() {

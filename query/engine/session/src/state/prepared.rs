@@ -251,7 +251,10 @@ impl Prepared {
     /// Returns about how much memory it takes.
     pub fn size_bytes(&self) -> usize {
         // A copy has no spare capacity, of which the original may have as much again.
-        let (_, tree_bytes) = heap::measure(|| self.statement.as_deref().cloned().map(Box::new));
+        struct TreeBytes(usize);
+        let tree_bytes = self.statement.as_ref().map_or(0, |statement| {
+            statement.derived(|| TreeBytes(heap::measure(|| Box::new(statement.unshared())).1)).0
+        });
         let columns_bytes = self.columns.as_ref().map_or(0, |schema| schema.fields().size());
         let parameters_bytes = self.parameters.len() * PARAMETER_BYTES;
         ENTRY_BYTES + tree_bytes + tree_bytes / 2 + columns_bytes + parameters_bytes

@@ -1,5 +1,7 @@
 //! Lets a statement run the users' functions that its plans call. The interpreter is in a higher crate.
 
+use std::any::{Any, TypeId};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,10 +11,12 @@ use datafusion::sql::sqlparser::ast::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{Privileges, Securable};
+use model::generations::Generations;
 use model::routine::{Routine, Volatility};
 use model::{DatabaseId, TableId};
 use parking_lot::Mutex;
 use runtime::access::Need;
+use runtime::database::session_memory::Lease;
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -31,6 +35,60 @@ pub struct Routines {
     /// How many transactions procedures and DO blocks have ended. After one, their statement must not start again.
     pub ends_count: AtomicUsize,
     nesting: Mutex<Nesting>,
+    pub compiled: CompiledCode,
+}
+
+/// The most bodies, triggers and conversions that a session keeps compiled.
+const COMPILED_MAX: usize = 512;
+
+/// A cache of the interpreter, whose types this crate does not know.
+pub struct CompiledCode(Mutex<Generations<u64, CompiledEntry>>);
+
+#[derive(Clone)]
+struct CompiledEntry {
+    code: Arc<dyn Any + Send + Sync>,
+    _memory: Arc<Lease>,
+}
+
+impl Default for CompiledCode {
+    fn default() -> Self {
+        Self(Mutex::new(Generations::new(COMPILED_MAX / 2)))
+    }
+}
+
+impl CompiledCode {
+    /// Returns cached code, or compiles it. The key only finds a candidate, and `is_current` must
+    /// compare all that it was compiled from.
+    pub fn get_or_compile<T: Any + Send + Sync>(
+        &self,
+        session: &Session,
+        key: impl Hash,
+        is_current: impl FnOnce(&T) -> bool,
+        compile: impl FnOnce() -> Result<T>,
+    ) -> Result<Arc<T>> {
+        let mut hasher = DefaultHasher::new();
+        (TypeId::of::<T>(), key).hash(&mut hasher);
+        let cached =
+            self.0.lock().get(&hasher.finish()).and_then(|entry| entry.code.downcast().ok());
+        if let Some(code) = cached.filter(|code: &Arc<T>| is_current(code)) {
+            return Ok(code);
+        }
+        let (code, memory) = with_lease(session, || compile().map(Arc::new))?;
+        if let Some(memory) = memory {
+            let entry = CompiledEntry { code: Arc::clone(&code) as _, _memory: Arc::new(memory) };
+            self.0.lock().put(hasher.finish(), entry, 1);
+        }
+        Ok(code)
+    }
+}
+
+/// Makes a value, and reserves its size if the session has memory to spare.
+pub fn with_lease<T>(
+    session: &Session,
+    make: impl FnOnce() -> Result<T>,
+) -> Result<(T, Option<Lease>)> {
+    let (value, bytes) = heap::measure(make);
+    Ok((value?, session.system.memory.lease_spare(bytes)))
 }
 
 /// What the running statements allow to the routines within them.

@@ -11,14 +11,25 @@ use model::TableSchema;
 use sql::statement::Statement;
 
 use crate::state::Session;
+use crate::state::context::ContextCell;
 use crate::state::notice::{Notice, Topic};
 use crate::write::aggregates::views_over;
+
+/// Marks the context in which the names of a query were last looked at.
+#[derive(Default)]
+struct CheckedNames(ContextCell<()>);
 
 /// In PostgreSQL mode, gives the notice for each such view that a query names, or reads through others.
 pub fn tell(session: &Session, statement: &Statement) {
     let Some(query) = sql::locking::tree(statement).filter(|_| session.is_postgres_mode()) else {
         return;
     };
+    let (checked, context) =
+        (statement.derived(CheckedNames::default), session.statement_context());
+    if checked.0.get(&context).is_some() {
+        return;
+    }
+    checked.0.set(&context, ());
     let catalog = session.catalog();
     let is_aggregate = |id| catalog.view_by_id(id).is_some_and(|view| expects_timescale(view));
     sql::relations::each_name(query, &mut |name| {

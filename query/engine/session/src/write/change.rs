@@ -28,12 +28,12 @@ use runtime::database::row_changes::points_of;
 use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use writer::{Matching, TableDefinition};
 
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, deletes};
+use crate::write::bind::{BoundStatement, SeriesQueries, Triggers, bind_checked};
 use crate::write::change::downsampled::History;
 use crate::write::dispatch::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
@@ -59,10 +59,10 @@ pub(super) struct Computed {
 /// An UPDATE or DELETE of a table that the user may write.
 struct Change<'a> {
     session: &'a Arc<Session>,
-    statement: &'a Statement,
+    bound: Arc<BoundStatement>,
     params: &'a [ScalarValue],
     target: Target,
-    matching: Matching,
+    matching: Arc<SeriesQueries>,
 }
 
 /// Runs a TRUNCATE, or a DELETE or UPDATE that fires no triggers.
@@ -94,7 +94,7 @@ pub(super) fn attempt<'a>(
         let change = match statement {
             Statement::Truncate(truncate) => return session.truncate(truncate).await,
             _ if session.held().is_some() => return hold().await,
-            _ => Change::of(session, statement, params)?,
+            _ => Change::of(session, statement, params).await?,
         };
         let is_checked =
             matches!(statement, Statement::Update(_)) && has_row_constraints(&change.target.table);
@@ -136,7 +136,7 @@ pub(super) fn compute_unlocked<'a>(
     first: Option<&'a Check>,
 ) -> BoxFuture<'a, Result<Computed>> {
     Box::pin(async move {
-        let change = Change::of(session, statement, params)?;
+        let change = Change::of(session, statement, params).await?;
         let table = &change.target.table;
         if let Some(history) = History::of(&change).await? {
             return history.compute(&change).await;
@@ -162,16 +162,19 @@ pub(super) fn compute_unlocked<'a>(
 }
 
 impl<'a> Change<'a> {
-    fn of(
+    async fn of(
         session: &'a Arc<Session>,
         statement: &'a Statement,
         params: &'a [ScalarValue],
     ) -> Result<Self> {
         let (database, table) = session.user_table(&name_of(statement)?)?;
         let target = Target::whole(database, table);
-        session.check(Need::Hold(target.object(), super::privileges::of_statement(statement)))?;
-        let matching = Matching::of(&TableDefinition::of(&target.table)?, statement)?;
-        Ok(Self { session, statement, params, target, matching })
+        let bound = bind_checked(session, &target.table, Triggers::Skip, statement, params).await?;
+        let matching = bound
+            .series_queries
+            .clone()
+            .ok_or_else(|| Error::internal("a change of series was expected"))?;
+        Ok(Self { session, bound, params, target, matching })
     }
 
     async fn run_locked(&self, attempt: usize) -> Result<ChangedRows> {
@@ -185,7 +188,7 @@ impl<'a> Change<'a> {
         drop(plan);
         // Cold rows are read into the cache first, so that no writer waits behind the lock for the store.
         if is_cold {
-            let Matching { times, rows, .. } = &self.matching;
+            let SeriesQueries { times, rows, .. } = &*self.matching;
             self.count_of(if tombstone.is_some() { times } else { rows }).await?;
         }
         let history = History::of(self).await?;
@@ -227,9 +230,8 @@ impl<'a> Change<'a> {
     async fn compute(&self) -> Result<Computed> {
         let (store, writing) =
             (Buffer::new(self.session, &self.target, None), Writing::of(self.session));
-        let table = TableDefinition::of(&self.target.table)?.without_triggers();
         let ctx = writing.context_over(&store);
-        Ok(store.finish(writer::run(&ctx, &table, self.statement, self.params).await?))
+        Ok(store.finish(writer::run(&ctx, &self.bound.write, self.params).await?))
     }
 
     async fn plan(&self) -> Result<Arc<dyn ExecutionPlan>> {

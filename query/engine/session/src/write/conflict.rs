@@ -19,13 +19,13 @@ use runtime::database::row_changes::points_of;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::series::{SeriesStore, is_key};
-use writer::{ChangedRows, ConflictAction, TableDefinition, insert_rows};
+use writer::{ChangedRows, ConflictAction, insert_rows};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, shrunk};
+use crate::write::bind::BoundStatement;
 use crate::write::change::Computed;
-use crate::write::counters::Counters;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::{Target, size, times_of};
 use crate::write::returned::rows_of;
@@ -33,6 +33,8 @@ use crate::write::series::{Buffer, stored_key};
 
 /// An INSERT whose rows are made.
 pub(super) struct Proposal<'a> {
+    pub(super) bound: &'a BoundStatement,
+    /// COMMIT binds it again if it has to repeat the statement.
     pub(super) insert: &'a ast::Insert,
     pub(super) params: &'a [ScalarValue],
     pub(super) target: &'a Target,
@@ -40,27 +42,20 @@ pub(super) struct Proposal<'a> {
     pub(super) points: Vec<Points>,
 }
 
-/// Reads the ON CONFLICT of a series table.
-pub(super) fn action_of(
-    insert: &ast::Insert,
-    target: &Target,
-    params: &[ScalarValue],
-) -> Result<ConflictAction> {
-    if insert.on.is_none() {
+/// Returns what the ON CONFLICT of a series table has to do.
+pub(super) fn action_of(bound: &BoundStatement, target: &Target) -> Result<ConflictAction> {
+    if bound.write.on_conflict().is_none() {
         return Ok(ConflictAction::None);
     }
-    if Counters::of(insert, &target.table, params).is_some_and(|all| all.computes()) {
-        return Ok(ConflictAction::Update);
-    }
     let fields = target.stored().filter(|column| !is_key(column)).map(|column| column.id);
-    ConflictAction::of(&TableDefinition::of(&target.table)?, insert, &fields.collect())
+    ConflictAction::of(&bound.write, &fields.collect())
 }
 
 impl<'a> Proposal<'a> {
     /// Returns whether it computes nothing for rows whose keys are free.
     pub(super) fn is_plain(&self) -> bool {
         matches!(self.action, ConflictAction::None | ConflictAction::Skip)
-            && self.insert.returning.is_none()
+            && self.bound.write.returning.is_none()
     }
 
     /// Stores its rows, once those with their keys are read.
@@ -110,8 +105,8 @@ impl<'a> Proposal<'a> {
     /// Rows that move need a transaction, because the times to lock are known only afterwards.
     async fn insert_moving(&self, session: &Arc<Session>) -> Result<ChangedRows> {
         let (table, writing) = (&self.target.table, Writing::of(session));
-        let (definition, rows) = (TableDefinition::of(table)?, rows_of(table, &self.points)?);
-        insert_rows(&writing.context()?, &definition, self.insert, &rows, self.params).await
+        let (write, rows) = (&self.bound.write, rows_of(table, &self.points)?);
+        insert_rows(&writing.context()?, write, write.on_conflict(), &rows, self.params).await
     }
 
     /// Computes what it stores and returns. It reads the rows of its keys unless they are `present`.
@@ -121,20 +116,17 @@ impl<'a> Proposal<'a> {
         present: Option<&'a [Points]>,
     ) -> BoxFuture<'a, Result<Computed>> {
         Box::pin(async move {
-            let (Self { insert, params, target, .. }, table) = (self, &self.target.table);
+            let (Self { params, target, .. }, table) = (self, &self.target.table);
             let present = present.map(|points| rows_of(table, points)).transpose()?;
             let (store, writing) = (Buffer::new(session, target, present), Writing::of(session));
-            let (ctx, definition) =
-                (writing.context_over(&store), TableDefinition::of(table)?.without_triggers());
+            let (ctx, write) = (writing.context_over(&store), &self.bound.write);
             let rows = rows_of(table, &self.points)?;
             if self.action != ConflictAction::None {
-                return Ok(
-                    store.finish(insert_rows(&ctx, &definition, insert, &rows, params).await?)
-                );
+                return Ok(store
+                    .finish(insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?));
             }
             let rows = merged(target, &rows, &store.find(table, &stored_key(table), &rows).await?)?;
-            let plain = ast::Insert { on: None, source: None, ..ast::Insert::clone(insert) };
-            Ok(store.finish(insert_rows(&ctx, &definition, &plain, &rows, params).await?))
+            Ok(store.finish(insert_rows(&ctx, write, None, &rows, params).await?))
         })
     }
 }

@@ -224,7 +224,7 @@ fn evaluated(expression: &Arc<dyn PhysicalExpr>, rows: usize) -> Result<ArrayRef
 }
 
 /// Returns whether an expression is `now()`.
-fn is_now(expression: &ast::Expr) -> bool {
+pub(super) fn is_now(expression: &ast::Expr) -> bool {
     let ast::Expr::Function(function) = expression else { return false };
     let name = function.name.to_string().to_ascii_lowercase();
     ["now", "current_timestamp", "transaction_timestamp"].contains(&name.as_str())

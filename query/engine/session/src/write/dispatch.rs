@@ -5,12 +5,13 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
 use model::TableSchema;
-use sql::ast::parts;
+use sql::ast::{parts, target_name};
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use writer::{ChangedRows, target_name};
+use writer::ChangedRows;
 
 use crate::state::Session;
+use crate::write::bind::{BoundStatement, bind_checked};
 use crate::write::{change, insert, ordinary};
 
 /// Runs an INSERT, UPDATE or DELETE of any kind of table.
@@ -33,7 +34,7 @@ pub fn run<'a>(
                 }
             }
             let changed = match statement {
-                Statement::Insert(rows) => insert::insert(session, rows, params).await,
+                Statement::Insert(rows) => insert::insert(session, statement, rows, params).await,
                 _ => change::attempt(session, statement, params, attempt).await,
             };
             match changed {
@@ -41,6 +42,24 @@ pub fn run<'a>(
                 done => return done,
             }
         }
+    })
+}
+
+/// Binds an INSERT, UPDATE or DELETE as [`run`] would, and checks its privileges.
+pub fn bind_statement<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<Arc<BoundStatement>>> {
+    Box::pin(async move {
+        let table = table_of(session, statement)?;
+        let triggers = ordinary::triggers_of(&session.catalog(), &table, statement);
+        let bound = bind_checked(session, &table, triggers, statement, params).await?;
+        if let (Statement::Insert(rows), true) = (statement, table.is_plain_series()) {
+            // The columns of points are found apart from the bound write.
+            insert::target(session, rows)?;
+        }
+        Ok(bound)
     })
 }
 

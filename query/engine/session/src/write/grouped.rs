@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cluster::Consistency;
-use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::RateGroup;
@@ -15,7 +14,6 @@ use model::Points;
 use runtime::access::Need;
 use runtime::database::commit_groups::{self, Outcome};
 use runtime::database::row_changes::points_of;
-use sql::visit::visit_expressions;
 use values::error::Result;
 
 use crate::state::Session;
@@ -23,12 +21,11 @@ use crate::state::transaction::held::writes;
 use crate::write::change::{Computed, keys};
 use crate::write::commit::with_hint;
 use crate::write::conflict::Proposal;
-use crate::write::counters::Counters;
-use crate::write::defaults::is_subquery;
-use crate::write::expired::stamped;
 use crate::write::points::{Target, size};
-use crate::write::returned::{ChangedRows, ROWS_FEW};
+use crate::write::returned::ChangedRows;
 
+/// The most rows of a member.
+pub(super) const ROWS_MAX: usize = 64;
 /// The most bytes of a member's rows.
 const BYTES_MAX: u64 = 64 << 10;
 
@@ -40,17 +37,18 @@ pub(super) fn insert<'a>(
     is_ready: bool,
 ) -> BoxFuture<'a, Result<Option<ChangedRows>>> {
     Box::pin(async move {
-        let Proposal { insert, params, target, points, .. } = proposal;
+        let Proposal { bound, target, points, .. } = proposal;
         let [proposed] = points.as_slice() else { return Ok(None) };
-        let counters = Counters::of(insert, &target.table, params);
-        if !may_join(session, target, proposed) || (counters.is_none() && has_subquery(insert)) {
+        // A subquery would not see the rows of earlier members.
+        if !may_join(session, target, proposed) || bound.has_subquery {
             return Ok(None);
         }
         let (runtime, database) = (session.database(), target.database.id);
         runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
         let joined = commit_groups::join(runtime, &target.table, proposed, session.lock_timeout());
         let Some((present, turn)) = joined.await? else { return Ok(None) };
-        let needs_free_keys = insert.on.is_none() && target.table.hypertable().is_some();
+        let needs_free_keys =
+            bound.write.on_conflict().is_none() && target.table.hypertable().is_some();
         let are_free =
             present.is_empty() && keys(proposed).collect::<HashSet<_>>().len() == proposed.rows();
         if needs_free_keys && !are_free {
@@ -58,12 +56,6 @@ pub(super) fn insert<'a>(
         }
         let (changes, rows) = if is_ready && are_free {
             (writes(database, points.clone()), ChangedRows::counted(proposed.rows() as u64))
-        } else if let Some(written) = counters
-            .filter(|_| may_count(session, target, proposed))
-            .and_then(|counters| counters.apply(proposed, &present))
-        {
-            let changes = writes(database, stamped(session, target, written));
-            (changes, ChangedRows::counted(proposed.rows() as u64))
         } else {
             match proposal.resolve(session, Some(&present)).await {
                 Ok(Computed { changes, rows, .. }) if has_no_checks(session) => (changes, rows),
@@ -95,27 +87,12 @@ fn may_join(session: &Session, target: &Target, proposed: &Points) -> bool {
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
         && !session.routines.calls.are_planned()
-        && proposed.rows() <= ROWS_FEW
+        && proposed.rows() <= ROWS_MAX
         && size(proposed).1 <= BYTES_MAX
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)
         && (session.is_postgres_mode() || session.check(Need::Read(target.object())).is_ok())
-}
-
-/// A subquery would not see the rows of earlier members.
-fn has_subquery(insert: &ast::Insert) -> bool {
-    visit_expressions(&insert.on, is_subquery).is_break()
-        || visit_expressions(&insert.returning, is_subquery).is_break()
-}
-
-/// Returns whether [`Counters`] may stand in for the writer, which warns of changes of sealed rows.
-fn may_count(session: &Session, target: &Target, proposed: &Points) -> bool {
-    let catalog = session.catalog();
-    let database = catalog.database_by_id(target.database.id);
-    let sealed = database.and_then(|one| one.expired.sealed_ahead(target.table.id));
-    sealed.is_none_or(|times| times.intersect(&proposed.time_range()).is_empty())
-        && session.settings.lock().optimizes()
 }
 
 /// Returns whether the statement's transaction leaves nothing to its own COMMIT.

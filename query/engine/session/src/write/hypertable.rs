@@ -11,13 +11,13 @@ use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::Result;
 use writer::hypertable::check_parents;
-use writer::{ChangedRows, ConflictAction, Context, TableDefinition, insert_rows, propose};
+use writer::{ChangedRows, ConflictAction, Context, insert_rows, propose};
 
 use crate::state::Session;
+use crate::write::bind::BoundStatement;
 use crate::write::conflict::Proposal;
 use crate::write::expired::{first_hidden_time, note_late_rows};
 use crate::write::grouped;
-use crate::write::returned::ROWS_FEW;
 use crate::write::series::{new_points, whole_target};
 
 /// Returns whether [`insert`] is for a statement that fires no triggers.
@@ -31,19 +31,20 @@ pub(super) fn reads_stored_key(table: &TableSchema, insert: &ast::Insert, is_alo
 pub(super) async fn insert(
     session: &Arc<Session>,
     ctx: &Context<'_>,
-    table: &TableSchema,
+    bound: &BoundStatement,
     insert: &ast::Insert,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
-    let definition = TableDefinition::of(table)?.without_triggers();
-    let (rows, action) = propose(ctx, &definition, insert, params).await?;
+    let (write, table) = (&bound.write, bound.write.target.schema());
+    let (rows, action) = propose(ctx, write, params).await?;
     let target = &whole_target(session, table)?;
-    let may_join =
-        ctx.is_alone && rows.num_rows() <= ROWS_FEW && first_hidden_time(target, &rows)?.is_none();
+    let may_join = ctx.is_alone
+        && rows.num_rows() <= grouped::ROWS_MAX
+        && first_hidden_time(target, &rows)?.is_none();
     let resolves = matches!(action, ConflictAction::Skip | ConflictAction::Update);
     if rows.num_rows() > 0 && (resolves || (may_join && action == ConflictAction::None)) {
         let points = new_points(session, target, &rows).await?;
-        let proposal = Proposal { insert, params, target, action, points };
+        let proposal = Proposal { bound, insert, params, target, action, points };
         if may_join {
             let has_no_parents = table.definition().is_some_and(|own| own.foreign_keys.is_empty());
             let is_ready = proposal.is_plain()
@@ -58,7 +59,7 @@ pub(super) async fn insert(
             return proposal.insert(session).await;
         }
     }
-    insert_rows(ctx, &definition, insert, &rows, params).await
+    insert_rows(ctx, write, write.on_conflict(), &rows, params).await
 }
 
 /// Returns whether a table is a hypertable whose rows must pass the writer whole.

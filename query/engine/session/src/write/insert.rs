@@ -1,5 +1,4 @@
-//! INSERT: literal rows go straight to columns, one row of expressions through formulas, and all
-//! else through the planner.
+//! INSERT into a series table: rows of constants go straight to columns, and all others are bound.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,7 +16,8 @@ use model::Column;
 use model::ordinary::ColumnType;
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
-use sql::ast::{cast_to, quoted};
+use sql::ast::cast_to;
+use sql::statement::Statement;
 use values::declared;
 use values::error::{Error, Result};
 use values::numeric::arrays as numerics;
@@ -26,20 +26,20 @@ pub(crate) use writer::in_column;
 use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
 use writer::{Clock, ConflictAction, series_cast};
 
-use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::held::LOAD_BYTES_MAX;
+use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked, with_rounded_half};
 use crate::write::commit::commit;
 use crate::write::conflict::{Proposal, action_of};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
 use crate::write::grouped;
 use crate::write::new_buckets::make_buckets;
-use crate::write::ordinary::{check_points, table_named};
+use crate::write::ordinary::{Writing, check_points, table_named};
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
-use crate::write::returned::{ChangedRows, by_formulas, rows_of};
-use crate::write::series::whole_target;
+use crate::write::returned::{ChangedRows, rows_of};
+use crate::write::series::{InTransaction, whole_target};
 use model::time::DAY_NS;
 use runtime::access::Need;
 
@@ -57,15 +57,17 @@ struct NewRows {
 /// Runs an INSERT into a series table.
 pub(super) async fn insert(
     session: &Arc<Session>,
+    statement: &Statement,
     insert: &ast::Insert,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
     let target = writable_target(session, insert).await?;
-    let action = action_of(insert, &target, params)?;
+    let bound = &*bind_checked(session, &target.table, Triggers::Skip, statement, params).await?;
+    let action = action_of(bound, &target)?;
     let is_unchecked = target.table.checks().is_empty();
     let is_whole = target.table.keyless || target.stored().count() == target.table.columns.len();
     let is_blind = action == ConflictAction::None && (is_whole || is_unchecked);
-    let mut rows = session.new_rows(insert, &target, params).await?;
+    let mut rows = session.new_rows(bound, insert, &target, params).await?;
     if rows.rest.is_some() {
         if insert.returning.is_none() && is_blind && can_load(session).await {
             return Box::pin(load(session, target, rows)).await;
@@ -86,7 +88,7 @@ pub(super) async fn insert(
     let returning = insert.returning.as_deref();
     let are_told = is_whole || returning.is_none_or(|items| tells_all(&target, items));
     if count > 0 && !(are_told && is_blind) {
-        let proposal = Proposal { insert, params, target: &target, action, points };
+        let proposal = Proposal { bound, insert, params, target: &target, action, points };
         let is_ready = is_unchecked && proposal.is_plain();
         if target.intake.holder.is_none()
             && action != ConflictAction::Move
@@ -97,14 +99,14 @@ pub(super) async fn insert(
         return proposal.insert(session).await;
     }
     check_points(session, &target.table, &points).await?;
-    let returned = match returning {
-        None => None,
-        Some(items) => {
-            let (name, rows) = (name_of(insert, &target), rows_of(&target.table, &points)?);
-            Some(session.returned(vec![(name, rows)], items, params).await?)
-        }
-    };
-    // A formula may have taken the error of a stop for a NULL.
+    let mut returned = None;
+    if let Some(returning) = &bound.write.returning {
+        let (writing, series, rows) =
+            (Writing::of(session), InTransaction(session), [rows_of(&target.table, &points)?]);
+        returned = Box::pin(writing.context_over(&series).returned(Some(returning), &rows, params))
+            .await?;
+    }
+    // An expression may have taken the error of a stop for a NULL.
     values::token::check()?;
     store(session.database(), &target, points).await?;
     Ok(ChangedRows { count, returned })
@@ -182,19 +184,6 @@ fn points_of(
     target.new_points(&arrays.collect::<Result<Vec<_>>>()?, now_ns)
 }
 
-/// Returns the expressions of VALUES with one row. Those of several rows get common types.
-fn only_row(source: &ast::Query) -> Option<Vec<&ast::Expr>> {
-    let ast::SetExpr::Values(values) = source.body.as_ref() else { return None };
-    let [row] = values.rows.as_slice() else { return None };
-    (is_plain(source) && !row.content.is_empty()).then(|| row.content.iter().collect())
-}
-
-/// Returns what the statement calls the table.
-fn name_of(insert: &ast::Insert, target: &Target) -> ast::Ident {
-    let alias = insert.table_alias.as_ref().map(|alias| alias.alias.clone());
-    alias.unwrap_or_else(|| quoted(&target.table.name))
-}
-
 /// Returns whether all that RETURNING asks for is inserted, so that it matters to no row whether another had its key.
 fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
     let is_stored = |name: &ast::Ident| {
@@ -245,6 +234,7 @@ impl Session {
     /// Returns the rows of an INSERT, or the first of a large one.
     async fn new_rows(
         self: &Arc<Self>,
+        bound: &BoundStatement,
         insert: &ast::Insert,
         target: &Target,
         params: &[ScalarValue],
@@ -266,7 +256,7 @@ impl Session {
         };
         match literal {
             Some(found) => Ok(NewRows::all(found)),
-            None => self.selected_rows(target, source, params).await,
+            None => self.selected_rows(bound, target, source, params).await,
         }
     }
 
@@ -329,22 +319,28 @@ impl Session {
 
     async fn selected_rows(
         self: &Arc<Self>,
+        bound: &BoundStatement,
         target: &Target,
         source: &ast::Query,
         params: &[ScalarValue],
     ) -> Result<NewRows> {
-        let mut source = source.clone();
-        without_defaults(&mut source, target)?;
-        with_types(&mut source, target);
-        let now_ns = target.intake.now_ns;
-        if let Some(row) =
-            only_row(&source).and_then(|row| by_formulas(self, &[], &row, params, now_ns))
-        {
+        let projection = match bound.series_rows.get() {
+            Some(projection) => projection,
+            None => {
+                let mut source = source.clone();
+                without_defaults(&mut source, target)?;
+                warn_of_respelled_tag(self, &source, target);
+                with_types(&mut source, target);
+                bound.series_rows.get_or_init(|| Binder::new(self, params).bind_series_rows(source))
+            }
+        };
+        let clock = Clock { zone: target.intake.zone.clone(), now_ns: target.intake.now_ns };
+        if let Some(row) = projection.evaluate(&[], params, &clock) {
             check_width(row.len(), target)?;
-            return Ok(NewRows::all((1, points_of(target, &row, 1, now_ns)?)));
+            let row: Vec<_> = row.into_iter().map(|cell| cell.values).collect();
+            return Ok(NewRows::all((1, points_of(target, &row, 1, clock.now_ns)?)));
         }
-        let query = sql::ast::of_query(Box::new(source));
-        let stream = planning::query(self, &query, params).await?;
+        let stream = projection.subplan.open(&[], params).await?;
         check_width(stream.schema().fields().len(), target)?;
         let mut rows =
             NewRows { count: 0, points: Vec::new(), rest: Some(coalesce_batches(stream).boxed()) };
@@ -373,6 +369,25 @@ fn without_defaults(source: &mut ast::Query, target: &Target) -> Result<()> {
     Ok(())
 }
 
+/// Warns of a number such as 007 for a tag. Among constants it keeps its digits, but here it names
+/// the series 7. Both stay, because programs have written their series so.
+fn warn_of_respelled_tag(session: &Session, source: &ast::Query, target: &Target) {
+    let ast::SetExpr::Values(values) = source.body.as_ref() else { return };
+    let cells = values.rows.iter().flat_map(|row| row.content.iter().zip(&target.columns));
+    for (value, column) in cells {
+        if column.kind == model::ColumnKind::Tag
+            && column.declared.is_none()
+            && column.exact_type.is_none()
+            && let Ok(Some(Literal::Number(digits))) = literal(value, &[])
+            && let Ok(number) = digits.parse::<i64>()
+            && number.to_string() != digits
+        {
+            let tag = &column.name;
+            return session.warn_once(format!("beside a computed value, {digits} gives the tag \"{tag}\" the value '{number}': write '{digits}' to keep its digits"));
+        }
+    }
+}
+
 /// Reads texts as what their columns hold: the planner wants one type for all rows. Those of a column of times are read
 /// here only where others of it are computed.
 fn with_types(source: &mut ast::Query, target: &Target) {
@@ -387,6 +402,11 @@ fn with_types(source: &mut ast::Query, target: &Target) {
         if column.exact_type.is_some() {
             cells.iter_mut().for_each(|cell| **cell = exactly(cell, column));
             continue;
+        }
+        for cell in &mut cells {
+            if let Some(rounded) = with_rounded_half(cell, column) {
+                **cell = rounded;
+            }
         }
         if cells.iter().all(|cell| is_text(cell)) {
             continue;

@@ -3,7 +3,6 @@
 //! A statement that finds its rows or its tables changed starts again within its transaction. One that commits by
 //! itself also starts again if its commit fails, at last while all other writers of the database wait.
 
-mod lenient;
 pub mod load;
 
 use std::sync::Arc;
@@ -26,33 +25,36 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, TryStreamExt};
 use meta::Catalog;
-use model::ordinary::{ForeignKey, KeySettings};
+use model::ordinary::{ForeignKey, KeySettings, OrdinaryColumn};
 use model::routine::Event;
 use model::{Backoff, Column, DatabaseId, Points, Reason, TableId, TableSchema};
 use ordinary_tables::changes::Changes;
+use sql::written::read_expression;
 use table_definitions::define::{RowsChange, Step};
+use writer::bound::{BoundDefault, Projection};
+use writer::hypertable::ChildAction;
 use writer::series::{SeriesStore, check_rows};
 
-use sql::ast::{parts, select_from_all, table_as};
-use sql::dialect_marks::split_dialect;
+use sql::ast::{parts, quoted, select_from_all, table_as, target_name};
+use sql::dialect_marks::{read_marked, split_dialect, unmarked, with_dialect};
 use sql::statement::Statement;
 use values::bytes::ByteaOutput;
 use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
-use writer::{Clock, Context, Firing, Host, Relation, Styles, TableDefinition, target_name};
+use writer::{Clock, Context, Firing, Host, Styles, Table, TableDefinition, TableExpression};
 
-use crate::planning;
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
+use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked};
 use crate::write::commit::commit;
 use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
-use crate::write::returned::{ChangedRows, by_formulas, rows_of};
+use crate::write::returned::{ChangedRows, rows_of};
 use crate::write::series::InTransaction;
-use crate::write::{hypertable, privileges};
+use crate::write::{constraint_queries, hypertable, privileges};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -93,9 +95,20 @@ impl Drop for ImposedSettings<'_> {
 pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
     let table = table_named(session, &parts(target_name(statement)?).ok()?)?;
     let is_insert = matches!(statement, Statement::Insert(_));
-    let may_orphan = || hypertable::may_orphan(&session.catalog(), &table, statement);
-    (!table.is_series() || is_insert || may_fire(&table, statement) || may_orphan())
+    (is_insert || triggers_of(&session.catalog(), &table, statement) == Triggers::Fire)
         .then_some(table)
+}
+
+/// Decides whether a write must look for triggers, and for the children of the keys that it removes.
+pub(super) fn triggers_of(
+    catalog: &Catalog,
+    table: &TableSchema,
+    statement: &Statement,
+) -> Triggers {
+    let has_effects = !table.is_series()
+        || may_fire(table, statement)
+        || hypertable::may_orphan(catalog, table, statement);
+    if has_effects { Triggers::Fire } else { Triggers::Skip }
 }
 
 /// Returns whether a table has a trigger for the kind of a statement.
@@ -181,27 +194,15 @@ pub fn change<'a>(
     let work = move || -> BoxFuture<'a, _> {
         Box::pin(async move {
             let (writing, table) = (Writing { is_alone, ..Writing::of(session) }, table()?);
-            session.check(Need::Hold(
-                Object::table(table.database, table.id),
-                privileges::of_statement(statement),
-            ))?;
+            let triggers = triggers_of(&writing.catalog, &table, statement);
+            let bound = bind_checked(session, &table, triggers, statement, params).await?;
             let ctx = writing.context()?;
-            let cast = lenient::with_casts(&table, statement);
-            let statement = cast.as_deref().unwrap_or(statement);
-            let mut definition = TableDefinition::of(&table)?;
-            if may_fire(&table, statement) || hypertable::may_orphan(ctx.catalog, &table, statement)
+            if let (Statement::Insert(insert), Triggers::Skip) = (statement, triggers)
+                && hypertable::reads_stored_key(&table, insert, is_alone)
             {
-                definition = definition.with_children(ctx.catalog);
-            } else if table.is_series() {
-                if let Statement::Insert(insert) = statement
-                    && hypertable::reads_stored_key(&table, insert, is_alone)
-                {
-                    return Box::pin(hypertable::insert(session, &ctx, &table, insert, params))
-                        .await;
-                }
-                definition = definition.without_triggers();
+                return Box::pin(hypertable::insert(session, &ctx, &bound, insert, params)).await;
             }
-            writer::run(&ctx, &definition, statement, params).await
+            writer::run(&ctx, &bound.write, params).await
         })
     };
     Box::pin(async move { atomically(session, table()?.database, work).await })
@@ -216,21 +217,20 @@ pub async fn delete_without_triggers(
     if table.is_series() {
         return super::change::change(session, delete, &[]).await.map(drop);
     }
-    let (writing, definition) =
-        (Writing::of(session), TableDefinition::of(table)?.without_triggers());
-    writer::run(&writing.context()?, &definition, delete, &[]).await.map(drop)
+    let (binder, table) = (Binder::new(session, &[]), Arc::new(table.clone()));
+    let bound = binder.bind(&table, Triggers::Skip, delete).await?;
+    writer::run(&Writing::of(session).context()?, &bound.write, &[]).await.map(drop)
 }
 
-/// Runs a MERGE as a part of a statement. Returns its count.
+/// Runs a bound MERGE as a part of a statement.
 pub fn merge<'a>(
     session: &'a Arc<Session>,
-    table: &'a TableSchema,
-    statement: &'a ast::Merge,
+    bound: &'a BoundStatement,
     params: &'a [ScalarValue],
-) -> BoxFuture<'a, Result<u64>> {
-    Box::pin(async move {
-        writer::merge(&Writing::of(session).context()?, table, statement, params).await
-    })
+) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(
+        async move { writer::run(&Writing::of(session).context()?, &bound.write, params).await },
+    )
 }
 
 /// Checks the foreign keys of all parts of a statement, and runs their AFTER triggers.
@@ -480,42 +480,13 @@ impl<'a> Writing<'a> {
 }
 
 impl Host for Writing<'_> {
-    fn query<'a>(
-        &'a self,
-        query: &'a Statement,
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
-        Box::pin(async move {
-            self.session.transaction.lock().keeps_order = true;
-            let rows = planning::query(self.session, query, params).await;
-            self.session.transaction.lock().keeps_order = false;
-            rows
-        })
+    fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {
+        Binder::new(self.session, &[]).bind_default(column)
     }
 
-    fn refuse_aggregates(&self, expressions: &[&ast::Expr], clause: &str) -> Result<()> {
-        expressions
-            .iter()
-            .try_for_each(|expression| self.session.refuse_aggregates(*expression, clause))
-    }
-
-    fn evaluate<'a>(
-        &'a self,
-        relations: Vec<Relation>,
-        items: &'a [ast::SelectItem],
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<RecordBatch>> {
-        Box::pin(self.session.returned(relations, items, params))
-    }
-
-    fn compute(
-        &self,
-        relations: &[Relation],
-        expressions: &[&ast::Expr],
-        params: &[ScalarValue],
-        now_ns: i64,
-    ) -> Option<Vec<ArrayRef>> {
-        by_formulas(self.session, relations, expressions, params, now_ns)
+    fn bind_check(&self, table: &Table<'_>, condition: &str) -> Result<Projection> {
+        let rows = (quoted(table.name()), Arc::clone(&table.columns));
+        Ok(Binder::new(self.session, &[]).bind_projection(&[rows], &[&read_marked(condition)?]))
     }
 
     fn may_skip_query(&self, table: &TableSchema) -> bool {
@@ -525,24 +496,21 @@ impl Host for Writing<'_> {
             && self.session.check(Need::Read(Object::table(table.database, table.id))).is_ok()
     }
 
-    fn canonical(&self, table: &TableSchema, expression: &ast::Expr) -> Option<ast::Expr> {
-        self.session.names().canonical(table.id, expression)
-    }
-
-    fn plan(
-        &self,
-        relation: Option<Relation>,
-        expression: ast::Expr,
+    fn plan<'a>(
+        &'a self,
+        relation: Option<(&'a str, RecordBatch)>,
+        expression: TableExpression<'a>,
         styles: Styles,
-    ) -> BoxFuture<'_, Result<(SessionState, LogicalPlan)>> {
+    ) -> BoxFuture<'a, Result<(SessionState, LogicalPlan)>> {
         Box::pin(async move {
+            let expression = read_table_expression(expression)?;
             // The keys of an index and the meaning of a constraint must not depend on who writes.
             let dialect = split_dialect(&expression).0.unwrap_or(Dialect::Cnosdb);
             let (session, mut from) = (self.session, Vec::new());
             let held = relation.as_ref().map(|(_, rows)| session.hold(rows.clone())).transpose()?;
             if let Some(((alias, _), held)) = relation.zip(held.as_ref()) {
                 from.push(ast::TableWithJoins {
-                    relation: table_as(held.name(), alias),
+                    relation: table_as(held.name(), quoted(alias)),
                     joins: Vec::new(),
                 });
             }
@@ -568,21 +536,17 @@ impl Host for Writing<'_> {
         })
     }
 
-    fn change_series<'a>(
+    fn child_keys<'a>(
         &'a self,
-        statement: &'a Statement,
-        params: &'a [ScalarValue],
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { super::run(self.session, statement, params).await.map(drop) })
+        child: &'a TableSchema,
+        foreign_key: &'a ForeignKey,
+        firsts: ArrayRef,
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+        Box::pin(constraint_queries::child_keys(self.session, child, foreign_key, firsts))
     }
 
-    fn hold(&self, rows: RecordBatch) -> Result<(ast::ObjectName, Box<dyn Send>)> {
-        let held = self.session.hold(rows)?;
-        Ok((held.name(), Box::new(held)))
-    }
-
-    fn calls_reader_of(&self, table: &TableSchema, expressions: &[&ast::Expr]) -> bool {
-        self.session.calls_reader_of(&table.name, expressions)
+    fn change_children<'a>(&'a self, action: ChildAction<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(constraint_queries::change_children(self.session, action))
     }
 
     fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool {
@@ -694,4 +658,28 @@ impl Host for Writing<'_> {
             self.session.running_now().upgrade().map_or(Ok(()), |running| running.check())
         })
     }
+}
+
+fn read_table_expression(expression: TableExpression<'_>) -> Result<ast::Expr> {
+    match expression {
+        TableExpression::Stored(text) => read_marked(text),
+        TableExpression::AsJson(text) => to_jsonb(text),
+        TableExpression::Conversion(RowsChange::Keep(using), position) => {
+            Ok(using[position].1.clone())
+        }
+        TableExpression::Conversion(RowsChange::Truncate, _) => {
+            Err(Error::internal("TRUNCATE converts no rows"))
+        }
+    }
+}
+
+fn to_jsonb(stored: &str) -> Result<ast::Expr> {
+    let value = read_expression(stored)?;
+    let mut call = read_expression("to_jsonb()")?;
+    if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
+        &mut call
+    {
+        list.args.push(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)));
+    }
+    Ok(with_dialect(call, Some(unmarked(stored).0)))
 }

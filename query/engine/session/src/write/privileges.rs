@@ -62,7 +62,7 @@ pub fn permit<'a>(
     written: &Statement,
     of_table: &Statement,
 ) -> Result<Permit<'a>> {
-    let is_change = session.is_postgres_mode() && writer::target_name(written).is_some();
+    let is_change = session.is_postgres_mode() && sql::ast::target_name(written).is_some();
     let Some(table) = is_change.then(|| session.relation_named(&name_of(of_table).ok()?)).flatten()
     else {
         return Ok(Permit::default());

@@ -20,22 +20,18 @@ use futures::StreamExt;
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{Column, ColumnId, ColumnKind, Points, TableSchema, series_key};
-use runtime::database::threads::beside_the_network;
 use sql::ast::{ROW_NUMBER, joined, quoted, select_from_all};
-use sql::visit::{SyntaxNode, visit, visit_expressions};
+use sql::visit::{SyntaxNode, visit};
 use values::error::{Error, Result};
 pub use writer::ChangedRows;
-use writer::Relation;
-use writer::formulas::Scope;
+use writer::check_returned_bytes;
 
 use crate::planning;
 use crate::state::Session;
 use catalog::held_rows::HeldTable;
 
-/// The most bytes that RETURNING gives. All of them are in memory before the first row is changed.
-const RETURNED_BYTES_MAX: usize = 256 << 20;
-/// Formulas over so many rows are done sooner than another thread takes over the connections.
-pub(super) const ROWS_FEW: usize = 64;
+/// Rows under the name that expressions call them by.
+pub type Relation = (ast::Ident, RecordBatch);
 
 impl Session {
     /// Makes a table of rows whose names may repeat. Its columns are called by their positions.
@@ -71,10 +67,12 @@ impl Session {
             .map_or(Ok(()), Err)
     }
 
-    /// Evaluates expressions over rows. Those of several relations stand side by side.
+    /// Evaluates expressions over rows. Those of several relations stand side by side. `row_types` has
+    /// the OID of the whole row of each, where clients are told one.
     pub async fn returned(
         self: &Arc<Self>,
         relations: Vec<Relation>,
+        row_types: &[Option<i32>],
         items: &[ast::SelectItem],
         params: &[ScalarValue],
     ) -> Result<RecordBatch> {
@@ -86,6 +84,7 @@ impl Session {
         for (name, rows) in relations {
             let rows = in_zone(self, &rows)?;
             let table = self.hold(if is_alone { rows } else { numbered(&rows)? })?;
+            table.set_row_type(row_types.get(held.len()).copied().flatten());
             from.push((table.name(), name));
             held.push(table);
         }
@@ -96,57 +95,12 @@ impl Session {
         while let Some(batch) = stream.next().await {
             let batch = batch?;
             let bytes: usize = batch.columns().iter().map(array_bytes).sum();
-            if memory.size() + bytes > RETURNED_BYTES_MAX {
-                let message = "RETURNING or ON CONFLICT computes more than 256 MiB of values";
-                return Err(Error::new("54000", message).hint("change fewer rows at once"));
-            }
+            check_returned_bytes(memory.size() + bytes)?;
             memory.try_grow(bytes)?;
             batches.push(batch);
         }
         Ok(concat_batches(&schema, &batches)?)
     }
-}
-
-/// Computes expressions over rows in the session's zone, or over none. `None` if that takes a query.
-pub fn by_formulas(
-    session: &Session,
-    relations: &[Relation],
-    expressions: &[&ast::Expr],
-    params: &[ScalarValue],
-    now_ns: i64,
-) -> Option<Vec<ArrayRef>> {
-    // A formula knows no user's function, and would take a built-in one of its name.
-    if expressions.iter().any(|one| calls_routine(session, one)) {
-        return None;
-    }
-    let zone = session.zone();
-    let scope = Scope {
-        relations,
-        params,
-        now_ns: zone.now_ns().unwrap_or(now_ns),
-        zone,
-        dialect: session.dialect(),
-        template: session.database().template(),
-        memory: session.database().formula_memory(),
-        state: &|| session.state().ok(),
-    };
-    let compute = || session.formulas.compute(expressions, &scope);
-    if scope.rows_count() <= ROWS_FEW { compute() } else { beside_the_network(compute) }
-}
-
-fn calls_routine(session: &Session, expression: &ast::Expr) -> bool {
-    let is_routine = |name: Vec<String>| {
-        name.last().is_some_and(|own| {
-            name.len() > 1 || !planning::binding::is_hidden_function(session, own)
-        }) && !session.routines_named(&name).is_empty()
-    };
-    let found = visit_expressions(expression, |part| match part {
-        ast::Expr::Function(call) if sql::ast::parts(&call.name).is_ok_and(is_routine) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
 }
 
 /// Returns rows whose instants are in the session's zone.

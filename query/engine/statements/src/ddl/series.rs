@@ -21,6 +21,7 @@ use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::chunks::schedule_retention;
 use session::write::aggregates::aggregates_of;
 use session::write::change;
+use session::write::constraint_queries::{keys_query, violations_of};
 use session::write::defaults::check_default;
 use session::write::fill::{self, fill_of};
 use session::write::ordinary::check_foreign_key;
@@ -29,7 +30,6 @@ use sql::fragment::Fragment;
 use table_definitions::define::indexed_tag;
 use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
-use writer::hypertable::{keys_query, violations_of};
 
 use super::replacement::{self, EXPIRED_ROWS_COUNT, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};

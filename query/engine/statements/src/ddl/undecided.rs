@@ -48,7 +48,7 @@ pub(crate) fn undecided_target(
     };
     let by_ctid = condition.is_some_and(names_ctid);
     let name = match by_ctid {
-        true => sql::ast::parts(writer::target_name(statement)?).ok()?,
+        true => sql::ast::parts(sql::ast::target_name(statement)?).ok()?,
         false => undecided::written_without_time(statement)?,
     };
     let table = session.relation_named(&name).filter(|table| undecided::lacks_time(table))?;

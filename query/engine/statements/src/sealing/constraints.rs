@@ -11,12 +11,12 @@ use meta::{AlterTable, Catalog, Command};
 use model::{DatabaseId, Dialect, TableSchema, TimeRange, sqlstate};
 use session::state::hidden_rows::{ReadingExpired, hidden_times, relations_with_needed_rows};
 use session::state::notice::Notice;
+use session::write::constraint_queries::{Violation, keys_query, violations_of};
 use session::write::ordinary::{atomically, check_foreign_key};
 use session::write::rewrite::rows_within;
 use session::{Session, planning};
 use sql::fragment::Fragment;
 use values::error::{Details, Error, Result};
-use writer::hypertable::{Violation, keys_query, violations_of};
 
 /// Checks the hidden rows of a database that some commands show, or make its views need. Adds the
 /// commands that make constraints NOT VALID.

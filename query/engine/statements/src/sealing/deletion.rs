@@ -33,8 +33,8 @@ impl<'a> ViewDelete<'a> {
     pub(crate) fn try_from(session: &Session, statement: &'a Statement) -> Result<Option<Self>> {
         let Statement::Delete(delete) = statement else { return Ok(None) };
         let catalog = session.catalog();
-        let view =
-            writer::target_name(statement).and_then(|name| session.view_named(&parts(name).ok()?));
+        let view = sql::ast::target_name(statement)
+            .and_then(|name| session.view_named(&parts(name).ok()?));
         let view =
             view.filter(|view| catalog.sealed_of(view).or(catalog.history_of(view)).is_some());
         let Some(view) = view else { return Ok(None) };
@@ -100,7 +100,7 @@ impl<'a> ViewDelete<'a> {
         let relation = table_as(vec![quoted(&database.name), quoted(&history.name)].into(), alias);
         let from =
             FromTable::WithFromKeyword(vec![ast::TableWithJoins { relation, joins: Vec::new() }]);
-        let delete = Statement::Delete(Box::new(ast::Delete { from, ..self.delete.clone() }));
+        let delete = Statement::Delete(ast::Delete { from, ..self.delete.clone() }.into());
         Ok(session::write::run(session, &delete, params).await?.count)
     }
 }

@@ -133,7 +133,7 @@ impl SourceQuery {
             let _dialect = session.impose(Dialect::Postgresql);
             let (input, ordinals) = self.input(session, messages, times_ns)?;
             let input = session.hold(input)?;
-            let query = Statement::Query(Box::new(self.over(&input)?));
+            let query = Statement::Query(self.over(&input)?.into());
             let mut stream = planning::answer(session, &query, &[]).await?;
             let pool = Arc::clone(&session.runtime().memory_pool);
             let bytes_max = match pool.memory_limit() {

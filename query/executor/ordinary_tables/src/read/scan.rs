@@ -262,6 +262,20 @@ impl RowScanExec {
         self.rows_read().is_some_and(|rows| rows <= ROWS_FEW)
     }
 
+    /// Returns whether its filters name whole unique keys, if their parameters have these values.
+    pub fn is_key_lookup(&self, values: &[ScalarValue]) -> bool {
+        let Request { table, filters, .. } = self.request.as_ref();
+        with_parameters(filters, values).is_ok_and(|filters| table.worth(&filters) == usize::MAX)
+    }
+
+    /// Returns its rows, if all are read and make one batch.
+    pub fn only_batch(&self) -> Option<RecordBatch> {
+        let Rows::Opened(Opened { first, rest, .. }) = &self.rows else { return None };
+        (first.len() <= 1 && rest.is_empty()).then(|| {
+            first.first().cloned().unwrap_or_else(|| RecordBatch::new_empty(self.schema()))
+        })
+    }
+
     /// Returns the scan without its rows and its snapshot, to be kept.
     #[must_use]
     pub fn emptied(&self) -> Self {

@@ -7,11 +7,8 @@ use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray, new_null_a
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use expressions::functions::text_input;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use sql::ast::{alias_of, of_query, select_from};
-use sql::statement::Statement;
 use values::array::parse_nested;
 use values::column_types::{NUMERIC_DIGITS, arrow_type};
 use values::error::Result;
@@ -21,44 +18,14 @@ use values::time_zone::Zone;
 use super::{DIGITS_MAX, convert, exact_times, integers, is_text, out_of_range};
 
 /// Returns whether a column takes a `bigint` or a float for seconds, and other numbers for nanoseconds.
-fn counts_time(column: &OrdinaryColumn) -> bool {
+pub fn counts_time(column: &OrdinaryColumn) -> bool {
     column.is_lenient && matches!(arrow_type(&column.column_type), DataType::Timestamp(..))
 }
 
 /// Returns a parameter that stands alone for a column. Even a `bigint` counts nanoseconds there.
-pub(crate) fn parameter(value: &ScalarValue, column: &OrdinaryColumn) -> Option<ScalarValue> {
+pub fn lenient_parameter(value: &ScalarValue, column: &OrdinaryColumn) -> Option<ScalarValue> {
     let ScalarValue::Int64(ns) = value else { return None };
     counts_time(column).then(|| ScalarValue::Decimal128(ns.map(i128::from), DIGITS_MAX as u8, 0))
-}
-
-/// Returns the query of an INSERT into some columns, and its parameters. For timestamps it becomes a
-/// subquery, whose literals have 32 bits.
-pub(crate) fn source(
-    query: &ast::Query,
-    columns: &[&OrdinaryColumn],
-    params: &[ScalarValue],
-) -> (Statement, Vec<ScalarValue>) {
-    let (mut subquery, mut params) = (Box::new(query.clone()), params.to_vec());
-    if !columns.iter().copied().any(counts_time) || !query.locks.is_empty() {
-        return (of_query(subquery), params);
-    }
-    if let ast::SetExpr::Select(select) = subquery.body.as_mut() {
-        for (item, column) in select.projection.iter_mut().zip(columns) {
-            let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item
-            else {
-                break;
-            };
-            let given = crate::describe::parameter(expr).and_then(|at| params.get(at));
-            if let Some(ns) = given.and_then(|value| parameter(value, column)) {
-                params.push(ns);
-                *expr = Expr::value(ast::Value::Placeholder(format!("${}", params.len())));
-            }
-        }
-    }
-    let alias = Some(alias_of("incoming"));
-    let relation = ast::TableFactor::Derived { lateral: false, subquery, alias, sample: None };
-    let from = ast::TableWithJoins { relation, joins: Vec::new() };
-    (select_from(from, None, vec![SelectItem::Wildcard(Default::default())]), params)
 }
 
 /// Converts as a cast does: it keeps nanoseconds, rounds numerics, and takes numbers for times.

@@ -45,7 +45,7 @@ impl Analyzer<'_> {
     ) -> Result<Option<Typed>> {
         Ok(Some(match (name, arguments) {
             ("digest", [data, algorithm]) => {
-                self.is_specific |= algorithm.is_parameter();
+                self.need_value(algorithm);
                 if !algorithm.text().is_some_and(|text| text.eq_ignore_ascii_case("sha1")) {
                     return Ok(None);
                 }

@@ -43,6 +43,7 @@ impl Analyzer<'_> {
             }
             _ => {}
         }
+        self.need_options(name, &arguments);
         if let Some(value) = self.derived_extension_call(name, &arguments, clauses)? {
             return Ok(value);
         }

@@ -243,7 +243,7 @@ impl Analyzer<'_> {
         list: &[ast::FunctionArg],
         is_call: bool,
     ) -> Result<Fit> {
-        self.is_specific = true;
+        self.names_routines = true;
         let mut given = Vec::new();
         for argument in list {
             let (name, tree) = name_and_value(argument)?;
@@ -309,6 +309,7 @@ impl Analyzer<'_> {
     /// neither tables nor that query's columns.
     fn default_argument(&mut self, text: &str) -> Result<Typed> {
         let tree = read_expression(text)?;
+        self.is_specific |= !sql::normalize::is_still(&tree);
         if !self.catalog.is_postgres_mode() {
             return self.expr(&tree);
         }

@@ -161,6 +161,19 @@ impl Analyzer<'_> {
         ))
     }
 
+    /// In PostgreSQL mode, gives the parameters of a series of `integer` that type.
+    pub(crate) fn infer_integer_bounds(&mut self, name: &str, arguments: Vec<Typed>) -> Vec<Typed> {
+        let types: Vec<i32> = arguments.iter().map(|argument| argument.ty.oid()).collect();
+        let is_integer = |resolved: typing::Resolved| resolved.returns == pg::INT4;
+        if !self.catalog.is_postgres_mode()
+            || !typing::resolve_function(name, &types).is_ok_and(is_integer)
+        {
+            return arguments;
+        }
+        let integer = self.usual(pg::INT4);
+        arguments.into_iter().map(|argument| self.infer(argument, &integer)).collect()
+    }
+
     /// Gives the bounds of a series their common type, and its step the type that goes with it.
     pub(crate) fn series_arguments(
         &mut self,

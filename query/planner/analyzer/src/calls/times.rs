@@ -147,6 +147,7 @@ impl Analyzer<'_> {
         let double = self.usual(pg::FLOAT8);
         let Some(text) = unit.text() else {
             if unit.is_constant() {
+                self.need_value(unit);
                 return Typed::null_of(double);
             }
             return Err(Error::new(
@@ -183,7 +184,6 @@ impl Analyzer<'_> {
         let value = Typed::of_form(value.expr, value.ty.form);
         if unit.is_parameter() {
             // Its type must be known before the unit is.
-            self.is_specific = true;
             return self.convert(value, &double);
         }
         if name == "extract" && self.is_postgresql() && value.ty.form.is_floating() {

@@ -112,7 +112,7 @@ impl Analyzer<'_> {
             }
             _ => return Ok(None),
         };
-        let known = self.constant(&time.expr).ok().flatten().as_ref().and_then(Moment::of_scalar);
+        let known = self.peek(&time.expr).ok().flatten().as_ref().and_then(Moment::of_scalar);
         Ok(known
             .and_then(|known| known.count(&narrow_form(&time.ty.form)))
             .is_none()
@@ -127,7 +127,6 @@ impl Analyzer<'_> {
         if !self.is_postgresql() && known != Unit::Epoch {
             return Ok(None);
         }
-        self.is_specific |= unit.is_parameter();
         let is_double = name == "date_part" || !self.is_postgresql();
         let from = if is_double { common_wide_form([time]) } else { time.ty.form.clone() };
         let form = match known.scale(&from)? {

@@ -444,7 +444,10 @@ impl Analyzer<'_> {
         value: &Typed,
         array: Typed,
     ) -> Result<std::result::Result<Vec<Typed>, Typed>> {
-        self.is_specific |= array.is_parameter();
+        if let Some(slots) = self.element_slots(&array, &value.ty) {
+            return Ok(Ok(slots));
+        }
+        self.need_value(&array);
         let element = if value.ty.is_unknown() {
             self.usual(pg::TEXT)
         } else {
@@ -526,7 +529,9 @@ impl Analyzer<'_> {
     ) -> Result<Typed> {
         let element = array.ty.element();
         let missing = no_operator(Some(&value.ty), symbol, &element);
-        if value.ty.is_unknown() {
+        let is_time_parameter =
+            array.is_parameter() && element.form.is_temporal() && element.base == value.ty.oid();
+        if value.ty.is_unknown() || is_time_parameter {
             value = self.convert(value, &element)?;
         }
         while array.ty.dimensions() > 1 && !value.ty.is_array() {

@@ -305,6 +305,9 @@ impl Analyzer<'_> {
             }
             _ => {}
         }
+        if matches!(target.modifier, Modifier::Interval(..)) && value.ty.form.is_string() {
+            self.need_value(&value);
+        }
         if let (Modifier::Interval(fields, digits), Some(text)) = (target.modifier, value.text()) {
             return self.interval_with_fields(text, fields, digits);
         }

@@ -10,7 +10,7 @@ use sql::parser::fold;
 use values::error::{Error, Result, nearest};
 
 use crate::analyzer::Analyzer;
-use crate::catalog::Mention;
+use crate::catalog::{Mention, Resolved};
 use crate::errors::AMBIGUOUS_ALIAS;
 use crate::scope::{Entry, Level, Named, means};
 use crate::typed::Typed;
@@ -152,6 +152,11 @@ impl Analyzer<'_> {
             }
             let hidden = level.scope.entries.iter().flat_map(|entry| &entry.ctid);
             if let Some(named) = called(level.scope.columns.iter().chain(hidden), name)? {
+                if let Some((Some(entry), _)) = level.scope.find(&named.column)
+                    && let Some(relation) = entry.path.last()
+                {
+                    self.report(&Resolved::BareColumn { name, relation });
+                }
                 return Ok(Some(self.reference(self.mention(named, Mention::Name), up)));
             }
             if let Some(alias) = own_alias().filter(|_| !self.is_postgresql()) {

@@ -156,6 +156,7 @@ impl Analyzer<'_> {
         if is_equality && values.iter().any(is_computed_enum) {
             self.leave_unreadable(&mut values);
         }
+        super::wide_times::refine_coarse_times(&mut values);
         let mut beside = self.type_beside(&values);
         if let Some(exact) = values.iter().find(|value| {
             matches!(value.ty.form, DataType::Decimal128(..)) && beside.base == pg::NUMERIC

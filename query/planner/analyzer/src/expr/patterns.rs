@@ -123,6 +123,7 @@ impl Analyzer<'_> {
     ) -> Result<Typed> {
         let operator = for_value(operator, &value);
         if matches!(operator.1, Pattern::Regex | Pattern::IRegex) {
+            self.need_value(&pattern);
             pattern = self.in_dialect(pattern)?;
             pattern = match pattern.text().and_then(|text| translated(text, "").ok()) {
                 Some(text) => Typed::quoted(&text),

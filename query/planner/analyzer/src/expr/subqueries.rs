@@ -39,7 +39,7 @@ fn exists_where(rows: &LogicalPlan, condition: Expr) -> Result<Expr> {
 }
 
 impl Analyzer<'_> {
-    fn inner_query(&mut self, query: &ast::Query) -> Result<Rows> {
+    pub(super) fn inner_query(&mut self, query: &ast::Query) -> Result<Rows> {
         let level = self.level()?;
         let may_repeat = level.clause.allows_aggregates() || level.clause == Clause::GroupBy;
         // Analyzed again it would have other qualifiers, and be another expression.

@@ -18,6 +18,7 @@ use typing::SqlType;
 use values::column_types::{self, composite_of};
 use values::error::{Error, Result};
 use values::pg_type::TIMESTAMPTZ;
+use values::wire_type::row_type;
 
 use super::balanced;
 use super::conversions::with_elements;
@@ -158,8 +159,14 @@ impl Analyzer<'_> {
 
     /// Prepares [`Self::stored_record`] for a column of a table, if its type is composite.
     pub(crate) fn note_stored_record(&mut self, field: &Field, named: &Named) -> Result<()> {
-        if let Some(own) = composite_of(field) {
-            let ty = self.of_user_type(&own)?;
+        let ty = match composite_of(field) {
+            Some(own) => Some(self.of_user_type(&own)?),
+            // The rows that a write within WITH has returned.
+            None => row_type(field)
+                .and_then(|oid| self.catalog.table_of_row_type(oid))
+                .and_then(|path| self.row_type(&path)),
+        };
+        if let Some(ty) = ty {
             let mut record =
                 self.each_element(named.value(), &|own, text| own.record_input(text, &ty, &[]))?;
             record.ty = SqlType { form: with_elements(&named.ty, &ty.form), ..ty };

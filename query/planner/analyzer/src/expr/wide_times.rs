@@ -5,8 +5,10 @@
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::{Expr, Operator, cast, lit};
 use expressions::functions::maybe_null::is_scalar_value;
+use expressions::rules::opaque_casts::hidden;
 use expressions::walk::Walk;
 use expressions::wide_times::Kernel;
 use model::time::DAY_NS;
@@ -58,6 +60,51 @@ fn is_long(span: &ScalarValue) -> bool {
         >= LONG_DAYS
 }
 
+/// Gives microseconds to timestamps in seconds or milliseconds that meet a finer operand. DataFusion
+/// would cut that one to the coarser unit.
+pub(super) fn refine_coarse_times(values: &mut [Typed]) {
+    let digits = |value: &Typed| match &value.ty.form {
+        DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _)
+            if let Some(time) = value.expr.as_literal().and_then(Moment::of_scalar) =>
+        {
+            if time == time.rounded(0) {
+                0
+            } else if time == time.rounded(3) {
+                3
+            } else {
+                6
+            }
+        }
+        DataType::Timestamp(TimeUnit::Millisecond, _) => 3,
+        // Beside nanoseconds with a zone, all operands get that form anyway.
+        DataType::Timestamp(TimeUnit::Second, _)
+        | DataType::Timestamp(TimeUnit::Nanosecond, Some(_)) => 0,
+        DataType::Timestamp(..) => 6,
+        _ if value.ty.is_unknown() && value.is_parameter() => 6,
+        _ => value
+            .text()
+            .and_then(|text| text.rsplit_once('.'))
+            .map_or(0, |(_, fraction)| fraction.bytes().take_while(u8::is_ascii_digit).count()),
+    };
+    let is_coarse = |value: &Typed| {
+        matches!(value.ty.form, DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, _))
+    };
+    if !values.iter().any(is_coarse) {
+        return;
+    }
+    let finest = values.iter().map(digits).max().unwrap_or(0);
+    for value in values {
+        if let DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) = &value.ty.form
+            && digits(value) < finest
+        {
+            let form = DataType::Timestamp(TimeUnit::Microsecond, zone.clone());
+            // The optimizer would move a plain cast to a literal, and cut that.
+            let cast = Cast::new(Box::new(value.expr.clone()), form.clone());
+            *value = Typed::of_form(hidden(cast), form);
+        }
+    }
+}
+
 /// Returns the wide form that some dates and timestamps have in common.
 pub(crate) fn common_wide_form<'t>(values: impl IntoIterator<Item = &'t Typed>) -> DataType {
     let zoned = values
@@ -88,7 +135,7 @@ impl Analyzer<'_> {
             DataType::Timestamp(..) => {
                 value.expr.as_literal().and_then(Moment::of_scalar).is_some_and(is_far)
             }
-            DataType::Date32 => self.constant(&value.expr).ok().flatten().is_none_or(|day| {
+            DataType::Date32 => self.peek(&value.expr).ok().flatten().is_none_or(|day| {
                 value.ty.is_array() || Moment::of_scalar(&day).is_some_and(is_far)
             }),
             DataType::Utf8 => {
@@ -191,7 +238,7 @@ impl Analyzer<'_> {
         let as_form = |value: &Typed, form: &DataType| plain_cast(value.clone(), form);
         let leads_far = || {
             self.is_postgresql()
-                && self.constant(&right.expr).ok().flatten().is_some_and(|span| is_long(&span))
+                && self.peek(&right.expr).ok().flatten().is_some_and(|span| is_long(&span))
         };
         let (kernel, arguments, form) = match (op, &right.ty.form) {
             (_, days) if days.is_integer() && is_far_date(left) => {

@@ -445,6 +445,7 @@ impl Analyzer<'_> {
     }
 
     fn series(&mut self, name: &str, written: Vec<Typed>, is_numbered: bool) -> Result<Rows> {
+        let written = self.infer_integer_bounds(name, written);
         if let Some(array) = Self::numeric_series(&written).filter(|_| name != "range") {
             let value = self.rows_of(array, name)?;
             return self.without_table(vec![(name.to_owned(), value)]);

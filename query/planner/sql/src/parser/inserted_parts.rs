@@ -48,7 +48,9 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan], grammar: Grammar) {
 }
 
 /// Makes one column and one value of all parts of a column.
-pub(super) fn with_whole_columns(mut insert: ast::Insert) -> Result<Box<ast::Insert>> {
+pub(super) fn with_whole_columns(
+    mut insert: ast::Insert,
+) -> Result<crate::tree::Tree<ast::Insert>> {
     let names = || insert.columns.iter().filter_map(|name| name.0.last()?.as_ident());
     let count = names().filter(|name| name.quote_style == Some(MARK_QUOTE)).count();
     let (1.., ast::TableObject::TableName(table), Some(source)) =

@@ -117,6 +117,7 @@ pub(super) fn vnode(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 /// Reads `REPLICA ADD | REMOVE | PROMOTE REPLICA_ID r NODE_ID n` and `REPLICA DESTROY | REPAIR REPLICA_ID r`.
+/// Also `REPLICA GROW [OF DATABASE d]`.
 pub(super) fn replica(p: &mut Parser<'_>) -> Parsed<Statement> {
     p.advance_token();
     let word = name(p)?;
@@ -125,10 +126,15 @@ pub(super) fn replica(p: &mut Parser<'_>) -> Parsed<Statement> {
         "remove" => NodeStatement::RemoveReplica,
         "promote" => NodeStatement::Promote,
         "destroy" | "destory" => return whole_set(p, NodeStatement::Destroy),
+        "grow" => {
+            let database = take_all(p, &["OF", "DATABASE"]).then(|| name(p)).transpose()?;
+            return Ok(Statement::Nodes(NodeStatement::Grow(database)));
+        }
         "repair" => return whole_set(p, NodeStatement::Repair),
         other => {
-            let message =
-                format!("REPLICA knows ADD, REMOVE, PROMOTE, REPAIR and DESTROY, not {other}");
+            let message = format!(
+                "REPLICA knows ADD, REMOVE, PROMOTE, GROW, REPAIR and DESTROY, not {other}"
+            );
             return Err(Error::syntax(message).into());
         }
     };

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
 use crate::parser::{Parsed, expect, fold, name, standard, take, take_all, word};
-use crate::statement::{CursorOptions, ExplainExecute, FetchCount, Statement};
+use crate::statement::{CursorOptions, Explain, FetchCount, Statement};
 
 pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
@@ -44,19 +44,23 @@ pub(super) fn execute(p: &mut Parser<'_>) -> Parsed<Statement> {
     Ok(Statement::Execute(name, arguments))
 }
 
-/// Recognizes `EXPLAIN … EXECUTE`.
-pub(super) fn explained(statement: &DfStatement) -> Option<ExplainExecute> {
-    let DfStatement::Explain(explain) = statement else { return None };
-    let DfStatement::Statement(inner) = explain.statement.as_ref() else { return None };
-    let ast::Statement::Execute { name: Some(name), parameters, .. } = inner.as_ref() else {
-        return None;
+/// Recognizes EXPLAIN of an EXECUTE or of a write.
+pub(super) fn explained(statement: &DfStatement) -> Parsed<Option<Explain>> {
+    use ast::Statement::{Delete, Execute, Insert, Merge, Query, Update};
+    let DfStatement::Explain(explain) = statement else { return Ok(None) };
+    let DfStatement::Statement(inner) = explain.statement.as_ref() else { return Ok(None) };
+    let statement = match inner.as_ref() {
+        Execute { name: Some(name), parameters, .. } => match name.0.as_slice() {
+            [ast::ObjectNamePart::Identifier(name)] => {
+                Some(Statement::Execute(fold(name), parameters.clone()))
+            }
+            _ => None,
+        },
+        Query(query) => super::with_change::change(query)?,
+        write @ (Insert(_) | Update(_) | Delete(_) | Merge(_)) => Some(standard(write.clone())?),
+        _ => None,
     };
-    let [name] = name.0.as_slice() else { return None };
-    Some(ExplainExecute {
-        options: explain.options.clone(),
-        name: fold(name.as_ident()?),
-        arguments: parameters.clone(),
-    })
+    Ok(statement.map(|statement| Explain { options: explain.options.clone(), statement }))
 }
 
 /// Reads `ALL` or a name.
@@ -91,7 +95,7 @@ pub(super) fn declare(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
     expect(p, "FOR")?;
     let query = ast::Statement::Query(super::tables::query(p)?);
-    let query = Statement::Query(Box::new(DfStatement::Statement(Box::new(query))));
+    let query = Statement::Query(DfStatement::Statement(Box::new(query)).into());
     Ok(Statement::Declare(
         name,
         CursorOptions { is_held: hold, scrolls },

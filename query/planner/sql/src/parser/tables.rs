@@ -159,7 +159,7 @@ pub(super) fn into_table(mut statement: DfStatement) -> Parsed<Statement> {
         },
         _ => None,
     };
-    let Some((into, query)) = found else { return Ok(Statement::Query(Box::new(statement))) };
+    let Some((into, query)) = found else { return Ok(Statement::Query(statement.into())) };
     let (name, if_not_exists) = (parts(&into.name).unwrap_or_default(), false);
     let (tags, columns, kind) = Default::default();
     let table = TableAs { name, if_not_exists, tags, kind, columns, query, with_data: true };

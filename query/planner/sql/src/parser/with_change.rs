@@ -40,9 +40,9 @@ pub(super) fn change(query: &ast::Query) -> Result<Option<Statement>> {
 pub(crate) fn bare_change(query: &ast::Query) -> Option<Statement> {
     use ast::{SetExpr, Statement as Sql};
     Some(match query.body.as_ref() {
-        SetExpr::Insert(Sql::Insert(insert)) => Statement::Insert(Box::new(insert.clone())),
-        SetExpr::Update(Sql::Update(update)) => Statement::Update(Box::new(update.clone())),
-        SetExpr::Delete(Sql::Delete(delete)) => Statement::Delete(Box::new(delete.clone())),
+        SetExpr::Insert(Sql::Insert(insert)) => Statement::Insert(insert.clone().into()),
+        SetExpr::Update(Sql::Update(update)) => Statement::Update(update.clone().into()),
+        SetExpr::Delete(Sql::Delete(delete)) => Statement::Delete(delete.clone().into()),
         _ => return None,
     })
 }
@@ -51,7 +51,7 @@ pub(crate) fn bare_change(query: &ast::Query) -> Option<Statement> {
 pub(crate) fn within(with: &ast::With, statement: Statement) -> Result<Statement> {
     Ok(match statement {
         Statement::Insert(insert) => {
-            let mut insert = super::inserted_parts::with_whole_columns(*insert)?;
+            let mut insert = super::inserted_parts::with_whole_columns(insert.into_inner())?;
             insert.on = inlined(insert.on.take(), with)?;
             insert.returning = inlined(insert.returning.take(), with)?;
             insert.source = insert.source.take().map(|source| under(with, source));
@@ -59,11 +59,11 @@ pub(crate) fn within(with: &ast::With, statement: Statement) -> Result<Statement
         }
         Statement::Update(update) => {
             let table = update.table.clone();
-            Statement::Update(Box::new(ast::Update { table, ..inlined(*update, with)? }))
+            Statement::Update(ast::Update { table, ..inlined(update.into_inner(), with)? }.into())
         }
         Statement::Delete(delete) => {
             let from = delete.from.clone();
-            Statement::Delete(Box::new(ast::Delete { from, ..inlined(*delete, with)? }))
+            Statement::Delete(ast::Delete { from, ..inlined(delete.into_inner(), with)? }.into())
         }
         other => other,
     })

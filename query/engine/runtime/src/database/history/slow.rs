@@ -77,7 +77,7 @@ impl SlowStatements {
     }
 
     pub(crate) fn record(&self, run: &Running, normalized: String, duration: Duration) {
-        let lower = run.text.to_ascii_lowercase();
+        let lower = run.text.shown.to_ascii_lowercase();
         let may_have_secret = SECRET_WORDS.iter().any(|word| lower.contains(word));
         let state = match (run.token.is_cancelled(), run.outcome.has_failed()) {
             (true, _) => "canceled",
@@ -98,7 +98,7 @@ impl SlowStatements {
             seconds: duration.as_secs_f64(),
             rows: run.outcome.rows(),
             normalized,
-            original: (!may_have_secret).then(|| run.text.clone()),
+            original: (!may_have_secret).then(|| run.text.shown.to_string()),
         });
         let mut statements = self.statements.lock();
         statements.push_back(statement);

@@ -14,12 +14,14 @@ use execution::table::key_filter::JoinKeys;
 use execution::table::{BoundValues, ReadOptions};
 use futures::future::BoxFuture;
 use ordinary_tables::read::{RowScanExec, RowScans, compared_subqueries, join_keys};
-use runtime::database::plans::{CacheEntry, CachedPlan, CachedQuery, PlanScans, QueryKind};
+use runtime::database::plans::generic::{Dependencies, GenericPlan, PlanInputs};
+use runtime::database::plans::{CachedPlan, LayoutPlans, Phase, PlanScans, QueryKind};
 use runtime::database::threads::leave_connection_thread;
 use stored_views::{ChangedWindows, Reading, ViewScanExec, WindowPlans, reads_little};
 use values::error::Result;
 
-use super::{Planned, Sources, template_of};
+use super::build::physical_template;
+use super::{PlanLookup, store};
 use crate::state::Session;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -27,7 +29,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// One query that runs by cached plans. Its methods return `None` if it must be planned after all.
 pub(super) struct Reuse<'a> {
     session: &'a Session,
-    kind: &'a QueryKind,
+    lookup: &'a PlanLookup,
     values: &'a [ScalarValue],
     context: &'a Arc<ScanContext>,
     options: ReadOptions,
@@ -37,7 +39,7 @@ pub(super) struct Reuse<'a> {
 impl<'a> Reuse<'a> {
     pub(super) fn new(
         session: &'a Session,
-        kind: &'a QueryKind,
+        lookup: &'a PlanLookup,
         values: &'a [ScalarValue],
         context: &'a Arc<ScanContext>,
     ) -> Option<Self> {
@@ -48,11 +50,11 @@ impl<'a> Reuse<'a> {
             partitions_wanted: session.database().template().config().target_partitions(),
             stage_rows_min,
         };
-        Some(Self { session, kind, values, context, options, row_scans: OnceLock::new() })
+        Some(Self { session, lookup, values, context, options, row_scans: OnceLock::new() })
     }
 
     /// Fills the plan whose scans have the layout that these constants give them.
-    pub(super) async fn fill(&self, kept: &CachedQuery) -> Option<Plan> {
+    pub(super) async fn fill(&self, kept: &LayoutPlans) -> Option<Plan> {
         let any = kept.any_plan()?;
         if !any.is_small {
             leave_connection_thread().await;
@@ -66,7 +68,7 @@ impl<'a> Reuse<'a> {
     }
 
     /// Runs the subqueries first, under the conditions of [`compared_subqueries::find`].
-    async fn fill_after_subqueries(&self, kept: &CachedQuery, any: &CachedPlan) -> Option<Plan> {
+    async fn fill_after_subqueries(&self, kept: &LayoutPlans, any: &CachedPlan) -> Option<Plan> {
         self.row_scans().filter(|_| !self.context.view.is_repeated())?;
         let mut values = self.values.to_vec();
         for subquery in &any.subqueries {
@@ -75,7 +77,8 @@ impl<'a> Reuse<'a> {
             if !reads_little(&plan) {
                 leave_connection_thread().await;
             }
-            let value = compared_subqueries::read_value(plan, self.session.context_to_run()).await;
+            let value =
+                compared_subqueries::read_value(plan, self.lookup.context.task(self.session)).await;
             values.push(value.ok()?.filter(|value| !value.is_null())?);
         }
         let (options, row_scans) = (self.options.clone(), self.row_scans.clone());
@@ -92,7 +95,7 @@ impl<'a> Reuse<'a> {
             if !reads_little(&query) {
                 leave_connection_thread().await;
             }
-            let context = self.session.context_to_run();
+            let context = self.lookup.context.task(self.session);
             keys.push(join_keys::read_keys(&query, Some(self.values), context).await.ok()?);
         }
         let rows = self.open_rows(&any.plan, &keys).await?;
@@ -142,7 +145,10 @@ impl<'a> Reuse<'a> {
     }
 
     /// The view is analyzed again, because its tables must know the constants of this query.
-    async fn plan_windows(&self, changed: ChangedWindows<'_>) -> Result<Option<Planned>> {
+    async fn plan_windows(
+        &self,
+        changed: ChangedWindows<'_>,
+    ) -> Result<Option<(GenericPlan, Plan)>> {
         let Some(row_scans) = self.row_scans() else { return Ok(None) };
         let bound = BoundValues::default();
         let mut state = self.session.state_to_run(&bound)?;
@@ -153,31 +159,49 @@ impl<'a> Reuse<'a> {
         };
         bound.set(self.values.to_vec());
         let Some(query) = changed.query(rows, &state).await? else { return Ok(None) };
-        // Its name belongs to the plan around it, so it holds as long as that does.
-        let (sources, columns) = (Sources::default(), Arc::clone(query.schema().inner()));
-        template_of(&query, &state, sources, (Vec::new(), &bound), columns).await
+        self.session.database().plans().count(Phase::Optimize);
+        let template = physical_template(state.optimize(&query)?, &state, &bound).await?;
+        let Some((cached, filled)) = template else { return Ok(None) };
+        // Its name belongs to the plan around it, whose inputs and dependencies it shares.
+        let generic = GenericPlan {
+            inputs: PlanInputs::default(),
+            dependencies: Dependencies::default(),
+            columns: filled.schema(),
+            description: OnceLock::new(),
+            layouts: LayoutPlans::new(cached),
+            direct: None,
+            calls_routines: false,
+        };
+        Ok(Some((generic, filled)))
     }
 }
 
 impl WindowPlans for Reuse<'_> {
     fn plan<'a>(&'a self, changed: ChangedWindows<'a>) -> BoxFuture<'a, Option<Plan>> {
         Box::pin(async move {
-            let kind = Arc::new(QueryKind { text: changed.name(), ..self.kind.clone() });
-            let known = self.session.known(&kind);
-            if let Some(CacheEntry::Cached(kept)) = &known
-                && let Some(plan) = self.fill(kept).await
+            let kind = QueryKind {
+                text: changed.name().into(),
+                ..QueryKind::clone(&self.lookup.plans.kind)
+            };
+            let plans = self.session.database().plans().get_or_insert(kind);
+            let found = plans.newest();
+            if let Some(found) = &found
+                && let Some(plan) = self.fill(&found.layouts).await
             {
                 return Some(plan);
             }
             leave_connection_thread().await;
-            let planning = Box::pin(self.plan_windows(changed));
-            let was_cached = matches!(known, Some(CacheEntry::Cached(_)));
-            let planned = self.session.plan_newly(&kind, known, planning).await;
-            if was_cached && planned.is_none() {
-                // The windows have outgrown their plans, so further attempts become rare.
-                self.session.database().plans().put(&kind, CacheEntry::Seen(1));
+            if found.as_ref().map_or_else(|| plans.count_miss(), |found| found.layouts.has_room())
+                && let Ok(Some((new, filled))) = Box::pin(self.plan_windows(changed)).await
+            {
+                store(self.session, &plans, found, new);
+                return Some(filled);
             }
-            Some(planned?.0)
+            if found.is_some() {
+                // The windows have outgrown their plans, so further attempts become rare.
+                plans.clear();
+            }
+            None
         })
     }
 }

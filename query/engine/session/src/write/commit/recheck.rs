@@ -26,6 +26,7 @@ use crate::state::notice::Notice;
 use crate::state::transaction::TransactionState;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading};
 use crate::state::transaction::digest::Digest;
+use crate::write::bind::{Binder, Triggers};
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::conflict::Proposal;
 use crate::write::insert;
@@ -212,8 +213,10 @@ impl Session {
                     return Ok(None);
                 }
                 let (target, action, points) = (&target, *action, proposed.clone());
-                let new =
-                    Proposal { insert, params, target, action, points }.resolve(self, None).await?;
+                let binder = Binder::new(self, params);
+                let bound = &binder.bind(&target.table, Triggers::Skip, statement).await?;
+                let proposal = Proposal { bound, insert, params, target, action, points };
+                let new = proposal.resolve(self, None).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 (new.rows.count == *count).then_some(new.changes)
             }

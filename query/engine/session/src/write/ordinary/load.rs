@@ -8,6 +8,7 @@ use std::sync::Arc;
 use blob_store::Location;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::decoder::Decoder;
@@ -22,6 +23,7 @@ use writer::{CopiedRows, Load, ObjectRows};
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
+use crate::write::bind::Binder;
 use crate::write::commit::commit;
 use crate::write::import::batches::with_folders;
 use crate::write::import::open::{InputFile, OpenFile};
@@ -58,6 +60,21 @@ impl OrdinaryCopy {
         let rows = CopiedRows::new(session.load(table)?, decoder)?;
         let progress = session.begin_copy(("COPY FROM", "PIPE"), 0);
         Ok(Self { loader: Loader::new(session), rows, progress, running: None })
+    }
+
+    /// Stores only the rows that meet a condition, which cannot read generated columns.
+    pub fn set_filter(&mut self, condition: &ast::Expr) -> Result<()> {
+        let load = self.rows.load();
+        let rows = {
+            let table = writer::Table::of(load.table())?;
+            let columns = &table.definition.columns;
+            let given: Vec<_> =
+                (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
+            (sql::ast::quoted(table.name()), Arc::new(table.columns.project(&given)?))
+        };
+        load.filter =
+            Some(Binder::new(&self.loader.session, &[]).bind_projection(&[rows], &[condition]));
+        Ok(())
     }
 
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {

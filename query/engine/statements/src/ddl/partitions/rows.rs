@@ -12,6 +12,7 @@ use model::{TableSchema, sqlstate};
 use session::state::notice::Notice;
 use session::timescale::drops::ChunkDrop;
 use session::write::change::published::is_published;
+use session::write::constraint_queries::keys_query;
 use session::write::ordinary::{
     check_foreign_key, copy_rows, delete_without_triggers, pause_writers,
 };
@@ -19,7 +20,6 @@ use session::{Session, partitions, planning};
 use sql::fragment::Fragment;
 use sql::statement::ordinary::Ddl;
 use values::error::{Error, Result};
-use writer::hypertable::keys_query;
 
 use super::{apply_directly, current, definition, make_hypertable, path, redefine, rules};
 use crate::ddl::undecided::{checked_rows, count_checked};

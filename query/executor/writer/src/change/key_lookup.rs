@@ -8,19 +8,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr};
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use ordinary_tables::key::{index_prefixes, key_bytes};
 use ordinary_tables::row::{RowId, StoredRow};
 use values::error::Result;
 
 use crate::assign::assign;
-use crate::given::Given;
-use crate::returning::plain_column;
+use crate::bound::{BoundValue, KeyLookup};
+use crate::cells::Cell;
 use crate::rows::{Found, Writer};
 use crate::{Context, Table, stale};
 
-/// A WHERE that only says which values some columns have, those of a unique index among them.
+/// A [`KeyLookup`] with the values of one run.
 pub(super) struct KeyCondition {
     /// The value of each of these columns, by position.
     values: BTreeMap<usize, ArrayRef>,
@@ -28,33 +27,27 @@ pub(super) struct KeyCondition {
     entry: Bytes,
 }
 
+impl KeyLookup {
+    /// Returns whether equal values of a type are known to have equal keys.
+    pub fn compares(column_type: &ColumnType) -> bool {
+        use ColumnType::{I16, I32, I64, Inet, Macaddr, Text, Uuid, Varchar};
+        matches!(column_type, I16 | I32 | I64 | Inet | Macaddr | Text | Uuid | Varchar(_))
+    }
+}
+
 impl KeyCondition {
-    /// Returns `None` for any other condition.
-    pub(super) fn of(
+    /// Returns `None` if a value is NULL, or is not exactly one of its column.
+    pub(super) fn new(
         ctx: &Context<'_>,
         table: &Table<'_>,
-        alias: &ast::Ident,
-        selection: &Expr,
+        lookup: &KeyLookup,
         params: &[ScalarValue],
     ) -> Option<Self> {
-        let (mut values, mut rest) = (BTreeMap::new(), vec![selection]);
-        while let Some(condition) = rest.pop() {
-            match condition {
-                Expr::Nested(inner) => rest.push(inner),
-                Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
-                    rest.extend([&**left, &**right])
-                }
-                Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => {
-                    let at = plain_column(table, alias, left, false)?;
-                    let value = compared(ctx, &table.definition.columns[at], right, params)?;
-                    if values.insert(at, value).is_some() {
-                        return None;
-                    }
-                }
-                _ => return None,
-            }
+        let mut values = BTreeMap::new();
+        for (at, value) in &lookup.values {
+            values.insert(*at, compared(ctx, &table.definition.columns[*at], value, params)?);
         }
-        let index = table.definition.unique_index_within(|at| values.contains_key(&at))?;
+        let index = &table.definition.indexes[lookup.index];
         let value = |id| values.get(&table.definition.position(id)?).map(Arc::clone);
         let key = index.leading_columns().map(value).collect::<Option<Vec<_>>>()?;
         let entry = index_prefixes(table.schema.id, index.space, &key).ok()?.pop()?.bytes;
@@ -105,21 +98,21 @@ impl KeyCondition {
 fn compared(
     ctx: &Context<'_>,
     column: &OrdinaryColumn,
-    value: &Expr,
+    value: &BoundValue,
     params: &[ScalarValue],
 ) -> Option<ArrayRef> {
     use ColumnType::{I16, I32, I64, Inet, Macaddr, Text, Uuid, Varchar};
     let string = |text: &str| ScalarValue::from(text).to_array().ok();
     let assigned = |value: ArrayRef| assign(&value, column, &ctx.clock.zone).ok();
-    let value = match (&column.column_type, ctx.given(value, column, params).ok()?) {
-        (I16 | I32 | I64, Given::Number(digits) | Given::Text(digits)) => {
+    let value = match (&column.column_type, ctx.cell(value, column, &[], params).ok()?) {
+        (I16 | I32 | I64, Cell::Number(digits) | Cell::Text(digits)) => {
             assigned(ScalarValue::from(digits.parse::<i64>().ok()?).to_array().ok()?)?
         }
-        (I16 | I32 | I64, Given::Typed(value)) if value.data_type().is_signed_integer() => {
+        (I16 | I32 | I64, Cell::Typed(value)) if value.data_type().is_signed_integer() => {
             assigned(value)?
         }
-        (Text | Varchar(_), Given::Text(text)) => string(&text)?,
-        (Uuid | Inet | Macaddr, Given::Text(text)) => assigned(string(&text)?)?,
+        (Text | Varchar(_), Cell::Text(text)) => string(text)?,
+        (Uuid | Inet | Macaddr, Cell::Text(text)) => assigned(string(text)?)?,
         _ => return None,
     };
     key_bytes(std::slice::from_ref(&value)).is_ok().then_some(value)

@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableSchema;
 use model::ordinary::ColumnType;
 use sql::assignments::is_default;
-use sql::ast::{of_query, quoted, select_from_all, table_as};
+use sql::ast::{of_query, quoted, select_from_all, table_as, target_name};
 use sql::parameters::{declared_by_place, places};
 use sql::statement::Statement;
 use sql::visit::{SyntaxNode, visit_expressions};
@@ -21,13 +21,15 @@ use values::parameter::placeholder;
 use values::pg_type as pg;
 use values::sql_type::SqlType;
 use values::types::{NUMERIC, is_declared_numeric};
+use writer::{Table, TableDefinition};
 
-use crate::change::{Assignments, Change};
-use crate::conflict::EXCLUDED;
-use crate::insert::Insert;
-use crate::merge::{Action, Merge};
-use crate::returning::{PlainColumns, numbered_items};
-use crate::{Table, TableDefinition, target_name};
+use super::assignments::Assignments;
+use super::change::Change;
+use super::conflict::EXCLUDED;
+use super::insert::Insert;
+use super::merge::{Action, Merge};
+use super::projection::numbered_items;
+use super::returning::PlainColumns;
 
 /// What is known of a statement, and the queries that tell the rest.
 #[derive(Debug, Default)]
@@ -114,7 +116,7 @@ pub fn describe_merge(
         alone: Vec::new(),
         is_planned: false,
     };
-    describer.description.readings.push(merge.reading(merge.joined()));
+    describer.description.readings.push(merge.join.query());
     for clause in &merge.clauses {
         let computed = match &clause.action {
             Action::Update(all) | Action::Insert(all) => {
@@ -123,7 +125,7 @@ pub fn describe_merge(
             Action::Delete | Action::Nothing => Vec::new(),
         };
         let items = numbered_items(computed.into_iter().chain([&Expr::value(ast::Value::Null)]));
-        let from = if clause.is_matched { merge.joined() } else { merge.source.clone() };
+        let from = if clause.is_matched { merge.join.tables() } else { merge.join.source.clone() };
         describer.description.readings.push(select_from_all(
             vec![from],
             clause.condition.cloned(),
@@ -332,7 +334,8 @@ pub(super) fn parameter(expression: &Expr) -> Option<usize> {
     placeholder(name).map(|number| number - 1)
 }
 
-fn mentioned(node: &impl SyntaxNode) -> Vec<usize> {
+/// Returns the positions of the parameters within a node.
+pub(super) fn mentioned(node: &impl SyntaxNode) -> Vec<usize> {
     let mut found = Vec::new();
     let ControlFlow::<Infallible>::Continue(()) = visit_expressions(node, |expression| {
         found.extend(parameter(expression));

@@ -8,16 +8,18 @@ use sql::parser::insert::inference;
 use sql::visit::change_expressions;
 use sql::written::read_expression;
 use values::error::{Error, Result};
+use writer::Table;
+use writer::series::is_key;
 
-use crate::series::is_key;
-use crate::{Host, Table};
+use super::assignments::column_name;
+use crate::state::Session;
 
-/// Returns the indexes of a target. A statement that is only described has no host, and may get none.
+/// Returns the indexes of a target. A statement that is only described has no session, and may get none.
 pub(super) fn arbiters<'a>(
     table: &Table<'a>,
     target: &ast::ConflictTarget,
     updates: bool,
-    host: Option<&dyn Host>,
+    session: Option<&Session>,
 ) -> Result<Vec<&'a Index>> {
     let (keys, predicate) = match target {
         ast::ConflictTarget::Columns(names) => {
@@ -28,7 +30,7 @@ pub(super) fn arbiters<'a>(
         }
         ast::ConflictTarget::OnConstraint(name) => match inference(name)? {
             Some(inferred) => inferred,
-            None => return Ok(vec![constraint(table, &table.column_name(name)?)?]),
+            None => return Ok(vec![constraint(table, &column_name(table, name)?)?]),
         },
     };
     let (wanted, all) = ((keys.as_slice(), predicate.as_ref()), table.unique_indexes().collect());
@@ -41,9 +43,14 @@ pub(super) fn arbiters<'a>(
     others.retain(|index| found.is_empty() || (!updates && is_computed(index)));
     if !others.is_empty() && matches!(target, ast::ConflictTarget::OnConstraint(_)) {
         // An index from a dump has the implicit casts written out.
-        let Some(host) = host else { return Ok(found) };
+        let Some(session) = session else { return Ok(found) };
         let spell = |one: Expr| {
-            normalized(host.canonical(table.schema, &unqualified(one.clone())).unwrap_or(one))
+            normalized(
+                session
+                    .names()
+                    .canonical(table.schema.id, &unqualified(one.clone()))
+                    .unwrap_or(one),
+            )
         };
         found.extend(partition(table, others, wanted, &spell)?.0);
     }

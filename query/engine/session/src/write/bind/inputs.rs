@@ -1,4 +1,4 @@
-//! Takes the parameters and constants out of an expression, so that statements share its formula.
+//! Takes the parameters and constants out of an expression, so that statements share its code.
 //!
 //! A literal is typed by its digits and its neighbours, and arithmetic on literals is exact. So one
 //! is taken only from places where a parameter gives the same value. The others stay in the text.
@@ -9,67 +9,58 @@ use analyzer::Dialect;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, VisitorMut};
-use sql::normalize::{Constant, constant, is_instant};
+use sql::normalize::{Constant, constant, is_instant, is_still};
 use sql::parser::fold;
 use sql::visit::{visit_expressions, visit_mut};
 use values::parameter::placeholder;
+use writer::expression::Input;
 
-use crate::formulas::Scope;
-use crate::formulas::formula::Relations;
+use super::projection::Scope;
 
 /// The most nodes of an expression. It is compiled on the thread of its connection.
 const NODES_MAX: usize = 64;
 
 /// An expression whose `$1`, `$2`, … are its inputs.
-pub(crate) struct Parameterized {
-    pub(crate) tree: Expr,
-    pub(crate) inputs: Vec<ScalarValue>,
+pub(super) struct Parameterized {
+    pub(super) tree: Expr,
+    pub(super) inputs: Vec<Input>,
+    pub(super) input_types: Vec<Option<DataType>>,
 }
 
 struct Extraction<'a> {
     scope: &'a Scope<'a>,
-    inputs: Vec<ScalarValue>,
+    inputs: Vec<Input>,
+    input_types: Vec<Option<DataType>>,
 }
 
 impl Parameterized {
     /// Returns `None` if the expression is large, or has a subquery or a missing parameter.
-    pub(crate) fn of(expression: &Expr, scope: &Scope<'_>) -> Option<Self> {
-        let mut count = 0;
-        let is_small = all_nodes(expression, |node| {
-            count += 1;
-            count <= NODES_MAX
-                && !matches!(
-                    node,
-                    Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. }
-                )
-        });
-        let mut tree = is_small.then(|| expression.clone())?;
-        let mut extraction = Extraction { scope, inputs: Vec::new() };
+    pub(super) fn of(expression: &Expr, scope: &Scope<'_>) -> Option<Self> {
+        let mut tree = is_small(expression).then(|| expression.clone())?;
+        let mut extraction = Extraction { scope, inputs: Vec::new(), input_types: Vec::new() };
         visit_mut(&mut tree, &mut extraction).continue_value()?;
         extraction.take(&mut tree, |constant| string(constant).or_else(|| number(constant, scope)));
-        Some(Self { tree, inputs: extraction.inputs })
+        Some(Self { tree, inputs: extraction.inputs, input_types: extraction.input_types })
     }
 
-    /// Returns the value of an expression that is not worth a formula. Arithmetic on literals would
-    /// need a new one in each statement.
-    pub(crate) fn value(&self, scope: &Scope<'_>) -> Option<ScalarValue> {
+    /// Returns the input that the whole expression is. Arithmetic on literals is computed here,
+    /// because each statement would need other code for it.
+    pub(super) fn as_input(&self, scope: &Scope<'_>) -> Option<Input> {
         match &self.tree {
             Expr::Value(_) => self.inputs.first().cloned(),
             Expr::Function(call) if is_named(call, "now") && sql::ast::call(call)?.1.is_empty() => {
-                Some(ScalarValue::TimestampNanosecond(
-                    Some(scope.now_ns / 1_000 * 1_000),
-                    Some(scope.zone.arrow().into()),
-                ))
+                Some(Input::Now(scope.zone.arrow().into()))
             }
             tree if self.inputs.is_empty() && self.is_arithmetic() => {
-                analyzer::literal_value(tree, (scope.template, &Relations(&[])), scope.dialect)
+                let state = scope.session.database().template();
+                analyzer::literal_value(tree, (state, scope), scope.dialect).map(Input::Constant)
             }
             _ => None,
         }
     }
 
     /// Returns whether it has only numbers and operators, on which no setting has an effect.
-    pub(crate) fn is_arithmetic(&self) -> bool {
+    pub(super) fn is_arithmetic(&self) -> bool {
         all_nodes(&self.tree, |node| match node {
             Expr::Value(value) => matches!(value.value, ast::Value::Number(..)),
             other => {
@@ -84,17 +75,19 @@ impl VisitorMut for Extraction<'_> {
 
     fn post_visit_expr(&mut self, node: &mut Expr) -> ControlFlow<()> {
         if let Some(value) = self.timestamp(node) {
-            *node = self.input(value);
+            *node = self.input(value.data_type(), Input::Constant(value));
             return ControlFlow::Continue(());
         }
         match node {
             Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
-                let param = placeholder(name).and_then(|number| self.scope.params.get(number - 1));
+                let position = placeholder(name).map(|number| number - 1);
+                let form = position.and_then(|position| self.scope.parameter_types.get(position));
                 // The analyzer writes out the elements of arrays.
-                let Some(param) = param.filter(|param| !param.data_type().is_nested()) else {
+                let Some((position, form)) = position.zip(form.filter(|form| !form.is_nested()))
+                else {
                     return ControlFlow::Break(());
                 };
-                *node = self.input(param.clone());
+                *node = self.input(form.clone(), Input::Parameter(position));
             }
             Expr::BinaryOp { left, op, right } => {
                 self.take_operand(right, op, left);
@@ -118,8 +111,9 @@ impl VisitorMut for Extraction<'_> {
 }
 
 impl Extraction<'_> {
-    fn input(&mut self, value: ScalarValue) -> Expr {
-        self.inputs.push(value);
+    fn input(&mut self, form: DataType, input: Input) -> Expr {
+        self.inputs.push(input);
+        self.input_types.push(Some(form));
         Expr::value(ast::Value::Placeholder(format!("${}", self.inputs.len())))
     }
 
@@ -129,7 +123,7 @@ impl Extraction<'_> {
             return self.take(inner, read);
         }
         if let Some(value) = constant(node).as_ref().and_then(read) {
-            *node = self.input(value);
+            *node = self.input(value.data_type(), Input::Constant(value));
         }
     }
 
@@ -159,8 +153,11 @@ impl Extraction<'_> {
             }
             _ => return None,
         };
-        let mut columns =
-            self.scope.relations.iter().filter_map(|(_, rows)| rows.column_by_name(&name));
+        let mut columns = self
+            .scope
+            .relations
+            .iter()
+            .filter_map(|(_, schema)| Some(schema.column_with_name(&name)?.1));
         let found = columns.next()?.data_type();
         columns.all(|other| other.data_type() == found).then(|| found.clone())
     }
@@ -168,14 +165,24 @@ impl Extraction<'_> {
     /// Reads `'…'::timestamptz`, as drivers write their timestamps.
     fn timestamp(&self, node: &Expr) -> Option<ScalarValue> {
         let Expr::Cast { expr, data_type, format: None, .. } = node else { return None };
-        let Scope { zone, now_ns, .. } = self.scope;
-        let text = is_instant(data_type).then(|| constant(expr))??;
+        let Scope { zone, session, .. } = self.scope;
+        let text = (is_instant(data_type) && is_still(expr)).then(|| constant(expr))??;
         text.value(
             &DataType::Timestamp(TimeUnit::Nanosecond, Some(zone.arrow().into())),
             zone,
-            *now_ns,
+            session.now_ns(),
         )
     }
+}
+
+/// Returns whether an expression has few nodes, and no subquery.
+pub(super) fn is_small(expression: &Expr) -> bool {
+    let mut count = 0;
+    all_nodes(expression, |node| {
+        count += 1;
+        count <= NODES_MAX
+            && !matches!(node, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
+    })
 }
 
 fn all_nodes(tree: &Expr, mut test: impl FnMut(&Expr) -> bool) -> bool {

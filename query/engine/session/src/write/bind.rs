@@ -1,0 +1,254 @@
+//! Binds an INSERT, UPDATE, DELETE or MERGE: from its syntax tree to the [`BoundWrite`] that the
+//! writer runs. The analyzer types its expressions and its queries.
+//!
+//! `insert`, `change` and `merge` resolve the names of their statements, which `describe` reads
+//! too. `assignments`, `constants`, `projection` and `returning` bind their values, and `subplans`
+//! has the queries that remain.
+//!
+//! Invariant: binding sees the types of the parameters, but not their values.
+
+mod arbiters;
+mod assignments;
+mod change;
+mod conflict;
+mod constants;
+pub mod describe;
+mod inputs;
+mod insert;
+mod lenient;
+mod merge;
+mod projection;
+mod returning;
+mod subplans;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
+use futures::future::BoxFuture;
+use model::TableSchema;
+use runtime::access::{Need, Object};
+use runtime::database::plans::Phase;
+use runtime::database::session_memory::Lease;
+use sql::parameters::with_types;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+use writer::BoundTable;
+use writer::bound::{BoundWrite, Projection};
+
+pub(super) use self::assignments::with_rounded_half;
+pub(super) use self::change::SeriesQueries;
+use crate::state::Session;
+use crate::state::context::ContextCell;
+use crate::write::privileges;
+
+/// About what a bound statement takes of memory: itself, and for each column of its table.
+const STATEMENT_BYTES: usize = 8 << 10;
+const BYTES_FOR_COLUMN: usize = 512;
+/// Its subplans and expressions take about so many times the memory of its syntax tree.
+const TREE_COPIES: usize = 3;
+
+/// A bound write, with what the session needs to keep it apart from other writers.
+pub struct BoundStatement {
+    pub write: BoundWrite,
+    /// The query that finds or makes its rows.
+    pub source: Option<Statement>,
+    /// Present for an UPDATE or DELETE of series.
+    pub(super) series_queries: Option<Arc<SeriesQueries>>,
+    /// The rows of an INSERT into a series table. They are bound when a run finds more than constants.
+    pub(super) series_rows: OnceLock<Projection>,
+    /// Whether ON CONFLICT or RETURNING has a subquery.
+    pub(super) has_subquery: bool,
+}
+
+/// Whether a write fires the triggers of its table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Triggers {
+    Fire,
+    Skip,
+}
+
+/// Binds the parts of one statement.
+pub(super) struct Binder<'a> {
+    session: &'a Arc<Session>,
+    parameter_types: Vec<DataType>,
+    /// Whether the result will be cached, so that every expression is worth compiling.
+    is_cached: bool,
+}
+
+/// What a syntax tree keeps between its runs.
+#[derive(Default)]
+struct WriteCache {
+    /// Most trees run only once, so the second run fills the cache.
+    has_run: AtomicBool,
+    entry: ContextCell<Arc<CachedWrite>>,
+}
+
+struct CachedWrite {
+    bound: Arc<BoundStatement>,
+    /// The session in which its subplans run.
+    session: Weak<Session>,
+    parameter_types: Vec<DataType>,
+    _memory: Lease,
+}
+
+/// Checks the privileges of a write, and returns its bound form. A statement that is run repeatedly
+/// is bound again only if its context, its table or the types of its parameters have changed.
+pub(super) async fn bind_checked(
+    session: &Arc<Session>,
+    table: &Arc<TableSchema>,
+    triggers: Triggers,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Arc<BoundStatement>> {
+    let cache = match statement {
+        Statement::Insert(tree) => tree.derived(|_| WriteCache::default()),
+        Statement::Update(tree) => tree.derived(|_| WriteCache::default()),
+        Statement::Delete(tree) => tree.derived(|_| WriteCache::default()),
+        _ => return Err(Error::internal("a write was expected")),
+    };
+    let object = Object::table(table.database, table.id);
+    let context = cache.has_run.swap(true, Ordering::Relaxed).then(|| session.statement_context());
+    let cached = context.as_ref().and_then(|context| cache.entry.get(context));
+    if let Some(cached) = cached.filter(|cached| cached.fits(session, table, triggers, params)) {
+        session.check(Need::Hold(object, cached.bound.write.privileges))?;
+        return Ok(Arc::clone(&cached.bound));
+    }
+    // First, so that no error tells a user without privileges about the table.
+    session.check(Need::Hold(object, privileges::of_statement(statement)))?;
+    let memory = context
+        .as_ref()
+        .and_then(|_| session.system.memory.lease_spare(estimate_bytes(table, statement)));
+    let binder = Binder { is_cached: memory.is_some(), ..Binder::new(session, params) };
+    let bound = Arc::new(binder.bind(table, triggers, statement).await?);
+    if let Some((context, memory)) = context.zip(memory) {
+        let cached = CachedWrite {
+            bound: Arc::clone(&bound),
+            session: Arc::downgrade(session),
+            parameter_types: binder.parameter_types,
+            _memory: memory,
+        };
+        cache.entry.set(&context, Arc::new(cached));
+    }
+    Ok(bound)
+}
+
+/// Checks the privileges of a MERGE, and binds it.
+pub fn bind_merge<'a>(
+    session: &'a Arc<Session>,
+    table: Arc<TableSchema>,
+    statement: &'a ast::Merge,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<BoundStatement>> {
+    Box::pin(async move {
+        session.check(Need::Hold(
+            Object::table(table.database, table.id),
+            privileges::of_merge(statement)?,
+        ))?;
+        Box::pin(Binder::new(session, params).bind_merge(table, statement)).await
+    })
+}
+
+/// Casts the parameters of a query to the types of their values.
+pub fn with_parameter_types(query: Statement, params: &[ScalarValue]) -> Statement {
+    with_casts(query, &cast_types(params.iter().map(ScalarValue::data_type)))
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn new(session: &'a Arc<Session>, params: &[ScalarValue]) -> Self {
+        Self {
+            session,
+            parameter_types: params.iter().map(ScalarValue::data_type).collect(),
+            is_cached: false,
+        }
+    }
+
+    /// Binds an INSERT, UPDATE or DELETE. The caller checks privileges.
+    pub(super) fn bind(
+        &'a self,
+        table: &'a Arc<TableSchema>,
+        triggers: Triggers,
+        statement: &'a Statement,
+    ) -> BoxFuture<'a, Result<BoundStatement>> {
+        Box::pin(async move {
+            self.session.database().plans().count(Phase::Analyze);
+            let target = match triggers {
+                Triggers::Fire => {
+                    BoundTable::with_triggers(Arc::clone(table), &self.session.catalog())
+                }
+                Triggers::Skip => BoundTable::without_triggers(Arc::clone(table)),
+            };
+            let cast = lenient::with_casts(table, statement);
+            match cast.as_deref().unwrap_or(statement) {
+                Statement::Insert(insert) => {
+                    self.bind_insert(target, insert, privileges::of_statement(statement)).await
+                }
+                change => self.bind_change(target, change).await,
+            }
+        })
+    }
+
+    fn cast_types(&self) -> Vec<Option<DataType>> {
+        cast_types(self.parameter_types.iter().cloned())
+    }
+}
+
+impl BoundStatement {
+    fn new(write: BoundWrite, source: Option<Statement>) -> Self {
+        Self {
+            write,
+            source,
+            series_queries: None,
+            series_rows: OnceLock::new(),
+            has_subquery: false,
+        }
+    }
+}
+
+impl CachedWrite {
+    fn fits(
+        &self,
+        session: &Arc<Session>,
+        table: &Arc<TableSchema>,
+        triggers: Triggers,
+        params: &[ScalarValue],
+    ) -> bool {
+        let target = &self.bound.write.target;
+        std::ptr::eq(self.session.as_ptr(), Arc::as_ptr(session))
+            && Arc::ptr_eq(target.schema(), table)
+            && target.fires_triggers() == (triggers == Triggers::Fire)
+            && params.len() == self.parameter_types.len()
+            && params
+                .iter()
+                .zip(&self.parameter_types)
+                .all(|(value, form)| value.data_type() == *form)
+    }
+}
+
+fn estimate_bytes(table: &TableSchema, statement: &Statement) -> usize {
+    let tree_bytes = match statement {
+        Statement::Insert(tree) => heap::measure(|| tree.as_ref().clone()).1,
+        Statement::Update(tree) => heap::measure(|| tree.as_ref().clone()).1,
+        Statement::Delete(tree) => heap::measure(|| tree.as_ref().clone()).1,
+        _ => 0,
+    };
+    let columns_count = table.definition().map_or(table.columns.len(), |table| table.columns.len());
+    STATEMENT_BYTES + TREE_COPIES * tree_bytes + BYTES_FOR_COLUMN * columns_count
+}
+
+/// Returns the types that parameters are cast to, as they were when the statement was prepared. A
+/// string may stand for any type.
+fn cast_types(forms: impl Iterator<Item = DataType>) -> Vec<Option<DataType>> {
+    forms.map(|form| Some(form).filter(|form| *form != DataType::Utf8)).collect()
+}
+
+fn with_casts(query: Statement, types: &[Option<DataType>]) -> Statement {
+    match query {
+        Statement::Query(query) if types.iter().any(Option::is_some) => {
+            Statement::Query(with_types(query.as_ref().clone(), types).into())
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,168 @@
+//! Binds the values that go into a column without a computation: literals, parameters, `now()` and
+//! most defaults.
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use catalog::pg_catalog::objects::relation_id;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use model::TableId;
+use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
+use model::sqlstate::UNDEFINED_PARAMETER;
+use sql::assignments::is_default;
+use sql::ast::{element_type, literal_text, parts};
+use sql::visit::visit_expressions;
+use sql::written::read_expression;
+use values::column_types::arrow_type;
+use values::error::{Error, Result};
+use values::named::ObjectNames;
+use values::parameter::placeholder;
+use values::pg_type::REGCLASS;
+use values::types::short_name;
+use writer::bound::{BoundDefault, BoundValue, SequenceUse};
+use writer::{bare_name, is_text};
+
+use super::Binder;
+use super::subplans::DefaultQuery;
+use crate::write::defaults::is_now;
+
+/// The functions that return what a sequence has given last.
+const SEQUENCE_READERS: [&str; 2] = ["currval", "lastval"];
+
+impl Binder<'_> {
+    /// Binds a value for a column. Returns `None` if it has to be computed.
+    pub(super) fn bind_constant(
+        &self,
+        expression: &Expr,
+        column: &OrdinaryColumn,
+    ) -> Result<Option<BoundValue>> {
+        if let Some(text) = literal_text(expression) {
+            return Ok(Some(BoundValue::Text(text.to_owned())));
+        }
+        let takes_digits = !column.is_lenient || {
+            let form = arrow_type(&column.column_type);
+            form.is_numeric() || values::numeric::arrays::is_free(&form)
+        };
+        Ok(match expression {
+            Expr::Nested(inner) => self.bind_constant(inner, column)?,
+            Expr::Value(value) => match &value.value {
+                ast::Value::Null => Some(BoundValue::Null),
+                ast::Value::Boolean(value) => Some(BoundValue::Boolean(*value)),
+                ast::Value::Number(digits, _) if takes_digits => {
+                    Some(BoundValue::Number(digits.clone()))
+                }
+                ast::Value::Placeholder(name) => {
+                    let number =
+                        placeholder(name).filter(|number| *number <= self.parameter_types.len());
+                    let missing =
+                        || Error::new(UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
+                    Some(BoundValue::Parameter(number.ok_or_else(missing)? - 1))
+                }
+                _ => None,
+            },
+            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } if takes_digits => match expr
+                .as_ref()
+            {
+                Expr::Value(ast::ValueWithSpan {
+                    value: ast::Value::Number(digits, _), ..
+                }) => Some(BoundValue::Number(format!("-{digits}"))),
+                _ => None,
+            },
+            Expr::Cast { expr, data_type, .. } if is_own_type(data_type, &column.column_type) => {
+                self.bind_constant(expr, column)?
+                    .filter(|value| self.has_assignment_cast(value, &column.column_type))
+            }
+            _ if is_default(expression) => Some(BoundValue::Default),
+            _ => is_now(expression).then_some(BoundValue::Now),
+        })
+    }
+
+    /// Binds the default of a column of an ordinary table or a hypertable.
+    pub(crate) fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {
+        let text = match &column.default {
+            None | Some(ColumnDefault::Generated(_)) => return Ok(BoundDefault::NULL),
+            Some(ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. }) => {
+                return Ok(BoundDefault::Sequence(*sequence));
+            }
+            Some(ColumnDefault::Expression(text)) => text,
+        };
+        let expression = read_expression(text)?;
+        Ok(match self.bind_constant(&expression, column)? {
+            None | Some(BoundValue::Default | BoundValue::Parameter(_)) => {
+                BoundDefault::Expression {
+                    text: text.clone(),
+                    subplan: Arc::new(DefaultQuery { session: self.link(), text: text.clone() }),
+                    sequences: self.find_sequence_use(&[&expression]),
+                }
+            }
+            Some(constant) => BoundDefault::Value(constant),
+        })
+    }
+
+    /// Finds the calls of sequence functions, also the reads within users' volatile functions.
+    pub(super) fn find_sequence_use(&self, expressions: &[&Expr]) -> SequenceUse {
+        let (mut sequences, mut functions) = (SequenceUse::default(), Vec::new());
+        for expression in expressions {
+            let ControlFlow::<Infallible>::Continue(()) = visit_expressions(*expression, |part| {
+                if let Expr::Function(call) = part {
+                    match parts(&call.name).unwrap_or_default().pop() {
+                        Some(name) if name == "nextval" => {
+                            sequences.advanced.push(self.find_sequence(call))
+                        }
+                        name => functions.extend(name),
+                    }
+                }
+                ControlFlow::Continue(())
+            });
+        }
+        let is_called = |reader: &str| {
+            functions.iter().any(|name| name == reader) || self.session.may_read(&functions, reader)
+        };
+        sequences.reads_current = SEQUENCE_READERS.into_iter().any(is_called);
+        sequences
+    }
+
+    /// Returns the sequence that a call names by a literal.
+    fn find_sequence(&self, call: &ast::Function) -> Option<TableId> {
+        let mut argument = *sql::ast::call(call)?.1.first()?;
+        while let Expr::Cast { expr, .. } = argument {
+            argument = expr;
+        }
+        self.session.names().oid(REGCLASS, literal_text(argument)?).ok()?.map(relation_id)
+    }
+
+    /// Returns whether a cast of a value to a column's type does what its assignment does.
+    fn has_assignment_cast(&self, value: &BoundValue, to: &ColumnType) -> bool {
+        match value {
+            BoundValue::Null | BoundValue::Text(_) => true,
+            BoundValue::Number(_) => *to != ColumnType::Bool,
+            BoundValue::Boolean(_) => *to == ColumnType::Bool,
+            BoundValue::Now => *to == ColumnType::TimestampTz,
+            BoundValue::Parameter(position) => {
+                match (&self.parameter_types[*position], arrow_type(to)) {
+                    (DataType::Null | DataType::Utf8, _) => true,
+                    (given, wanted) => {
+                        *given == wanted || (given.is_numeric() && wanted.is_numeric())
+                    }
+                }
+            }
+            BoundValue::Default | BoundValue::Column { .. } | BoundValue::Computed(_) => false,
+        }
+    }
+}
+
+/// Returns whether a cast does nothing that the assignment to a column would not do.
+pub(super) fn is_own_type(cast: &ast::DataType, column_type: &ColumnType) -> bool {
+    if let (ast::DataType::Array(cast), ColumnType::Array(element)) = (cast, column_type) {
+        return element_type(cast).is_some_and(|cast| is_own_type(cast, element));
+    }
+    let written = cast.to_string().to_lowercase();
+    match short_name(&written) {
+        "text" | "varchar" => is_text(column_type),
+        // Without a length it is character(1).
+        "bpchar" => false,
+        cast => cast == short_name(&bare_name(column_type)),
+    }
+}

@@ -1,0 +1,367 @@
+//! Binds an INSERT: its source, the defaults that it needs, ON CONFLICT and RETURNING.
+
+use std::sync::Arc;
+
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use meta::Privileges;
+use model::ordinary::OrdinaryColumn;
+use sql::ast::{element_type, literal_text, of_query, quoted, template};
+use sql::parser::insert::{self as parsed, overriding};
+use sql::statement::Statement;
+use sql::visit::visit_expressions;
+use values::array::parse_array;
+use values::error::{Error, Result};
+use writer::bound::{
+    BoundAction, BoundDefault, BoundInsert, BoundValue, BoundValues, BoundWrite, InsertSource,
+    InsertTargets, Overriding, Projection, Returning,
+};
+use writer::{BoundTable, Table};
+
+use super::assignments::{advances_sequence, column_name, has_set};
+use super::conflict::OnConflict;
+use super::constants::is_own_type;
+use super::projection::numbered_items;
+use super::{Binder, BoundStatement};
+use crate::state::Session;
+use crate::write::defaults::is_subquery;
+
+/// How many expressions of VALUES one query computes.
+const COMPUTED_AT_ONCE: usize = 200;
+
+/// An INSERT whose names are resolved.
+pub(super) struct Insert<'a> {
+    table: &'a Table<'a>,
+    statement: &'a ast::Insert,
+    /// The columns that its values are for.
+    pub(super) targets: Vec<usize>,
+    pub(super) alias: ast::Ident,
+    pub(super) on_conflict: Option<OnConflict<'a>>,
+}
+
+/// The values of an INSERT, before the computed ones are bound.
+#[derive(Default)]
+struct ValueLists<'a> {
+    /// For each target, its value in each row.
+    columns: Vec<Vec<BoundValue>>,
+    rows_count: usize,
+    computed: Vec<&'a Expr>,
+}
+
+impl Binder<'_> {
+    pub(super) async fn bind_insert(
+        &self,
+        target: BoundTable,
+        statement: &ast::Insert,
+        privileges: Privileges,
+    ) -> Result<BoundStatement> {
+        let mut bound =
+            BoundInsert { source: InsertSource::Points, defaults: Vec::new(), on_conflict: None };
+        // A blind append needs nothing of the writer, not even the definition of its table.
+        let is_append = target.schema().is_plain_series()
+            && statement.on.is_none()
+            && statement.returning.is_none();
+        let returning = match is_append {
+            true => None,
+            false => self.bind_clauses(&target.table()?, statement, &mut bound).await?,
+        };
+        let is_query = |source: &&ast::Query| {
+            !matches!(bound.source, InsertSource::Values(_))
+                && !matches!(*source.body, ast::SetExpr::Values(_))
+        };
+        let source = statement
+            .source
+            .as_deref()
+            .filter(is_query)
+            .map(|source| of_query(Box::new(source.clone())));
+        let has_subquery = visit_expressions(&statement.on, is_subquery).is_break()
+            || visit_expressions(&statement.returning, is_subquery).is_break();
+        let write =
+            BoundWrite { target, privileges, action: BoundAction::Insert(bound), returning };
+        Ok(BoundStatement { has_subquery, ..BoundStatement::new(write, source) })
+    }
+
+    /// Fills in `bound`, and returns RETURNING.
+    async fn bind_clauses(
+        &self,
+        table: &Table<'_>,
+        statement: &ast::Insert,
+        bound: &mut BoundInsert,
+    ) -> Result<Option<Returning>> {
+        let insert = Insert::of(table, statement, Some(self.session))?;
+        if !table.schema.is_plain_series() {
+            (bound.source, bound.defaults) = self.bind_source(&insert)?;
+        }
+        if let Some(conflict) = &insert.on_conflict {
+            bound.on_conflict = Some(self.bind_conflict(conflict, &insert.alias)?);
+        }
+        let Some(items) = &statement.returning else { return Ok(None) };
+        let schema = match table.schema.is_plain_series() {
+            true => values::declared::schema(table.schema),
+            false => Arc::clone(&table.columns),
+        };
+        Ok(Some(self.bind_returning(table, (insert.alias.clone(), schema), &[], items).await))
+    }
+
+    fn bind_source(&self, insert: &Insert<'_>) -> Result<(InsertSource, Vec<BoundDefault>)> {
+        let Insert { table, statement, .. } = *insert;
+        let targets = InsertTargets {
+            columns: insert.targets.clone(),
+            are_listed: !statement.columns.is_empty(),
+            overriding: overriding(statement).map(bind_overriding),
+        };
+        let lists = match (statement.source.as_deref(), insert.values()) {
+            (None, _) => ValueLists { rows_count: 1, ..ValueLists::default() },
+            (_, Some(values)) => self.bind_lists(table, &targets, values)?,
+            (Some(source), None) => match insert.unnested(source) {
+                Some(columns) => {
+                    ValueLists { rows_count: columns[0].len(), columns, computed: Vec::new() }
+                }
+                None => {
+                    let is_streamed = table.schema.is_series()
+                        && table.unique_indexes().next().is_none()
+                        && table.definition.triggers.is_empty()
+                        && statement.returning.is_none();
+                    let columns: Vec<_> =
+                        targets.columns.iter().map(|at| &table.definition.columns[*at]).collect();
+                    let subplan = self.bind_inserted_query(source, &columns);
+                    return Ok((
+                        InsertSource::Query { subplan, targets, is_streamed },
+                        self.bind_defaults(table, &[])?,
+                    ));
+                }
+            },
+        };
+        let mut values = BoundValues {
+            columns: Vec::new(),
+            rows_count: lists.rows_count,
+            computed: Vec::new(),
+            row_order: None,
+        };
+        for (cells, at) in lists.columns.into_iter().zip(&targets.columns) {
+            if !cells.iter().all(is_default) && targets.takes_values(table, *at)? {
+                values.columns.push((*at, cells));
+            }
+        }
+        let defaults = self.bind_defaults(table, &values.columns)?;
+        let has_with = statement.source.as_ref().is_some_and(|source| source.with.is_some());
+        // Its WITH queries must not run again for each value.
+        if !has_with {
+            values.row_order =
+                self.choose_row_order(&targets, lists.rows_count, &lists.computed, &defaults);
+        }
+        for part in
+            lists.computed.chunks(if values.row_order.is_some() { 1 } else { COMPUTED_AT_ONCE })
+        {
+            let expressions = if has_with { None } else { self.compile(&[], part) };
+            if expressions.is_none() {
+                part.iter()
+                    .try_for_each(|value| self.session.refuse_aggregates(*value, "VALUES"))?;
+            }
+            values.computed.push(Projection {
+                expressions,
+                subplan: self.source_query(insert.computing(part)),
+            });
+        }
+        Ok((InsertSource::Values(values), defaults))
+    }
+
+    fn bind_lists<'v>(
+        &self,
+        table: &Table<'_>,
+        targets: &InsertTargets,
+        values: &'v ast::Values,
+    ) -> Result<ValueLists<'v>> {
+        let width = values.rows.first().map_or(0, |row| row.content.len());
+        if values.rows.iter().any(|row| row.content.len() != width) {
+            return Err(Error::syntax("VALUES lists must all be the same length"));
+        }
+        targets.check_width(table, width)?;
+        let rows_count = if width == 0 { 0 } else { values.rows.len() };
+        let mut columns: Vec<_> = (0..width).map(|_| Vec::with_capacity(rows_count)).collect();
+        let mut computed = Vec::new();
+        for row in &values.rows {
+            for ((expression, at), cells) in
+                row.content.iter().zip(&targets.columns).zip(&mut columns)
+            {
+                let constant = self.bind_constant(expression, &table.definition.columns[*at])?;
+                cells.push(constant.unwrap_or_else(|| {
+                    computed.push(expression);
+                    BoundValue::Computed(computed.len() - 1)
+                }));
+            }
+        }
+        Ok(ValueLists { columns, rows_count, computed })
+    }
+
+    /// Binds the default of each column, unless `given` has a value for it in every row.
+    fn bind_defaults(
+        &self,
+        table: &Table<'_>,
+        given: &[(usize, Vec<BoundValue>)],
+    ) -> Result<Vec<BoundDefault>> {
+        let is_given = |at: usize| {
+            given.iter().any(|(column, cells)| *column == at && !cells.iter().any(is_default))
+        };
+        let bind = |(at, column): (usize, &OrdinaryColumn)| match column.default.is_none()
+            || is_given(at)
+        {
+            true => Ok(BoundDefault::NULL),
+            false => self.bind_default(column),
+        };
+        table.definition.columns.iter().enumerate().map(bind).collect()
+    }
+
+    /// Returns [`BoundValues::row_order`].
+    ///
+    /// PostgreSQL computes a single row in the order of the table, and each of several rows in the
+    /// order of its list, before the other defaults. Outside of its mode, `VALUES (lastval())` keeps
+    /// reading the number from before the statement, on which released programs may rely.
+    fn choose_row_order(
+        &self,
+        targets: &InsertTargets,
+        rows_count: usize,
+        computed: &[&Expr],
+        defaults: &[BoundDefault],
+    ) -> Option<Vec<usize>> {
+        let is_postgres_mode = self.session.is_postgres_mode();
+        let reads_default = is_postgres_mode
+            && defaults.iter().any(advances_sequence)
+            && self.find_sequence_use(computed).reads_current;
+        let shows_order =
+            reads_default || (rows_count > 1 && BoundDefault::depend_on_order(defaults));
+        if !shows_order || computed.iter().copied().any(has_set) {
+            return None;
+        }
+        let first = if rows_count == 1 { &[][..] } else { &targets.columns[..] };
+        Some(
+            first
+                .iter()
+                .copied()
+                .chain((0..defaults.len()).filter(|at| !first.contains(at)))
+                .collect(),
+        )
+    }
+}
+
+impl<'a> Insert<'a> {
+    pub(super) fn of(
+        table: &'a Table<'a>,
+        statement: &'a ast::Insert,
+        session: Option<&Session>,
+    ) -> Result<Self> {
+        let name = |name: &ast::ObjectName| column_name(table, name);
+        let targets =
+            table.listed(&statement.columns.iter().map(name).collect::<Result<Vec<_>>>()?)?;
+        let alias = statement.table_alias.as_ref().map(|alias| alias.alias.clone());
+        let alias = alias.unwrap_or_else(|| quoted(table.name()));
+        let is_standard = table.schema.is_plain_series()
+            || (statement.or.is_none() && !statement.ignore && !statement.overwrite);
+        let on_conflict = match &statement.on {
+            None if is_standard => None,
+            Some(ast::OnInsert::OnConflict(on)) if is_standard => {
+                Some(OnConflict::of(table, on, session)?)
+            }
+            _ => return Err(Error::unsupported("this form of INSERT").hint("use ON CONFLICT")),
+        };
+        Ok(Self { table, statement, targets, alias, on_conflict })
+    }
+
+    /// Returns the rows of VALUES, if they are the source as they stand.
+    pub(super) fn values(&self) -> Option<&'a ast::Values> {
+        match self.statement.source.as_deref().filter(|source| is_plain(source))?.body.as_ref() {
+            ast::SetExpr::Values(values) => Some(values),
+            _ => None,
+        }
+    }
+
+    /// Returns the query of some expressions of VALUES.
+    pub(super) fn computing(&self, expressions: &[&Expr]) -> Statement {
+        let with = self.statement.source.as_ref().and_then(|source| source.with.clone());
+        let mut query = ast::Query { with, ..template() };
+        if let ast::SetExpr::Select(select) = query.body.as_mut() {
+            select.projection = numbered_items(expressions.iter().copied());
+        }
+        of_query(Box::new(query))
+    }
+
+    /// Reads `SELECT * FROM UNNEST('{…}'::type[], …)`, Django's bulk insert, which the planner is slow to read.
+    fn unnested(&self, source: &ast::Query) -> Option<Vec<Vec<BoundValue>>> {
+        let ast::SetExpr::Select(select) = source.body.as_ref() else { return None };
+        let ([ast::SelectItem::Wildcard(_)], [from]) =
+            (select.projection.as_slice(), select.from.as_slice())
+        else {
+            return None;
+        };
+        let ast::TableFactor::UNNEST {
+            array_exprs,
+            with_ordinality: false,
+            with_offset: false,
+            ..
+        } = &from.relation
+        else {
+            return None;
+        };
+        let is_ungrouped =
+            matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
+        let is_whole = select.selection.is_none()
+            && select.top.is_none()
+            && select.distinct.is_none()
+            && select.having.is_none();
+        if !(is_plain(source)
+            && is_ungrouped
+            && is_whole
+            && from.joins.is_empty()
+            && array_exprs.len() == self.targets.len())
+        {
+            return None;
+        }
+        let arrays = array_exprs.iter().zip(&self.targets);
+        let arrays = arrays.map(|(array, at)| elements(array, &self.table.definition.columns[*at]));
+        let mut columns = arrays.collect::<Option<Vec<_>>>()?;
+        let count = columns.iter().map(Vec::len).max()?;
+        columns.iter_mut().for_each(|column| column.resize(count, BoundValue::Null));
+        Some(columns)
+    }
+}
+
+/// Returns whether a query has all rows of its body, as they come.
+pub(super) fn is_plain(query: &ast::Query) -> bool {
+    query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
+}
+
+/// Returns the elements of an array literal that is cast to the type of a column, perhaps by way of integers.
+fn elements(array: &Expr, column: &OrdinaryColumn) -> Option<Vec<BoundValue>> {
+    let Expr::Cast { expr, data_type: ast::DataType::Array(element), .. } = array else {
+        return None;
+    };
+    if !is_own_type(element_type(element)?, &column.column_type) {
+        return None;
+    }
+    let mut literal = expr.as_ref();
+    loop {
+        literal = match literal {
+            Expr::Nested(inner) => inner,
+            Expr::Cast { expr, data_type: ast::DataType::Array(inner), .. } => {
+                let inner = element_type(inner)?;
+                let name = inner.to_string().to_lowercase();
+                let is_integer =
+                    matches!(values::types::short_name(&name), "int2" | "int4" | "int8");
+                (is_integer || is_own_type(inner, &column.column_type)).then_some(expr)?
+            }
+            _ => break,
+        };
+    }
+    let element = |text: Option<String>| text.map_or(BoundValue::Null, BoundValue::Text);
+    Some(parse_array(literal_text(literal)?)?.into_iter().map(element).collect())
+}
+
+pub(super) fn bind_overriding(written: parsed::Overriding) -> Overriding {
+    match written {
+        parsed::Overriding::SystemValue => Overriding::SystemValue,
+        parsed::Overriding::UserValue => Overriding::UserValue,
+    }
+}
+
+fn is_default(value: &BoundValue) -> bool {
+    matches!(value, BoundValue::Default)
+}

@@ -1,0 +1,136 @@
+//! Completes new rows with defaults and generated columns.
+//!
+//! Defaults are computed column by column, unless a client could tell that from PostgreSQL's order,
+//! which is row by row.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, Int64Array, new_null_array};
+use datafusion::arrow::record_batch::RecordBatch;
+use model::ordinary::OrdinaryColumn;
+use values::column_types::arrow_type;
+use values::error::Result;
+
+use crate::assign::assign;
+use crate::bound::{BoundDefault, BoundValue};
+use crate::compiled::evaluated;
+use crate::projection::join_rows;
+use crate::{Context, Table, stale};
+
+impl BoundDefault {
+    /// The default of a column that has none, or needs none.
+    pub const NULL: Self = Self::Value(BoundValue::Null);
+
+    /// Returns whether the order of some defaults shows: one reads a sequence, or two advance the same.
+    pub fn depend_on_order<'a>(defaults: impl IntoIterator<Item = &'a Self>) -> bool {
+        let mut advanced = HashSet::new();
+        defaults.into_iter().any(|default| match default {
+            Self::Value(_) => false,
+            Self::Sequence(id) => !advanced.insert(*id),
+            Self::Expression { sequences, .. } => {
+                sequences.reads_current
+                    || sequences.advanced.iter().flatten().any(|id| !advanced.insert(*id))
+            }
+        })
+    }
+}
+
+impl Context<'_> {
+    /// Binds the default of a column, and returns it for so many rows.
+    pub(super) async fn defaults(&self, column: &OrdinaryColumn, count: usize) -> Result<ArrayRef> {
+        self.default_values(&self.host.bind_default(column)?, column, count).await
+    }
+
+    /// Returns a default for so many rows.
+    pub(super) async fn default_values(
+        &self,
+        default: &BoundDefault,
+        column: &OrdinaryColumn,
+        count: usize,
+    ) -> Result<ArrayRef> {
+        let nulls = || Ok(new_null_array(&arrow_type(&column.column_type), count));
+        let values: ArrayRef = match default {
+            _ if count == 0 => return nulls(),
+            BoundDefault::Value(BoundValue::Null) => return nulls(),
+            BoundDefault::Value(value) => return self.repeat_value(value, column, count, &[]),
+            BoundDefault::Sequence(id) => {
+                let sequence = self.catalog.table_by_id(*id).ok_or_else(stale)?;
+                Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?))
+            }
+            BoundDefault::Expression { text, subplan, .. } => {
+                Box::pin(self.repeat(text, &**subplan, count)).await?
+            }
+        };
+        assign(&values, column, &self.clock.zone)
+    }
+
+    /// Does [`Self::with_bound_defaults`] for a write that has not bound them.
+    pub(super) async fn with_defaults(
+        &self,
+        table: &Table<'_>,
+        given: Vec<Option<ArrayRef>>,
+        count: usize,
+    ) -> Result<RecordBatch> {
+        let bind = |(values, column): (&Option<ArrayRef>, &OrdinaryColumn)| match values {
+            Some(_) => Ok(BoundDefault::NULL),
+            None => self.host.bind_default(column),
+        };
+        let defaults =
+            given.iter().zip(&table.definition.columns).map(bind).collect::<Result<Vec<_>>>()?;
+        self.with_bound_defaults(table, &defaults, given, count).await
+    }
+
+    /// Makes rows of the columns that are given, and the defaults of the others. Generated columns are NULL.
+    pub(super) async fn with_bound_defaults(
+        &self,
+        table: &Table<'_>,
+        defaults: &[BoundDefault],
+        mut given: Vec<Option<ArrayRef>>,
+        count: usize,
+    ) -> Result<RecordBatch> {
+        let columns = &table.definition.columns;
+        let is_computed =
+            |at: &usize| given[*at].is_none() && !matches!(defaults[*at], BoundDefault::Value(_));
+        let computed: Vec<usize> = (0..columns.len()).filter(is_computed).collect();
+        if count > 1
+            && computed.len() > 1
+            && BoundDefault::depend_on_order(computed.iter().map(|at| &defaults[*at]))
+        {
+            let mut rows = vec![Vec::new(); count];
+            for row in &mut rows {
+                self.host.pause().await?;
+                for at in &computed {
+                    row.push(Some(self.default_values(&defaults[*at], &columns[*at], 1).await?));
+                }
+            }
+            computed.iter().zip(join_rows(&rows)?).for_each(|(at, values)| given[*at] = values);
+        }
+        let mut arrays = Vec::with_capacity(columns.len());
+        for (at, values) in given.into_iter().enumerate() {
+            arrays.push(match values {
+                Some(values) => values,
+                None => self.default_values(&defaults[at], &columns[at], count).await?,
+            });
+        }
+        table.batch(arrays, count)
+    }
+
+    /// Computes the generated columns of rows.
+    pub(super) async fn generated(
+        &self,
+        table: &Table<'_>,
+        rows: RecordBatch,
+    ) -> Result<RecordBatch> {
+        let mut columns = None;
+        for (at, column) in table.definition.columns.iter().enumerate() {
+            let Some(text) = column.generated() else { continue };
+            let values =
+                evaluated(&Box::pin(self.expression(table, text)).await?, &self.in_zone(&rows)?)?;
+            columns.get_or_insert_with(|| rows.columns().to_vec())[at] =
+                assign(&values, column, &self.clock.zone)?;
+        }
+        let count = rows.num_rows();
+        columns.map_or(Ok(rows), |columns| table.batch(columns, count))
+    }
+}

@@ -1,0 +1,245 @@
+"""Bound writes: their values beside PostgreSQL, their reuse, and EXPLAIN.
+
+    bound_writes.py CNOSDB_BINARY [CLASS]…
+
+CNOSDB_WRITE_NODES sets the number of nodes.
+"""
+
+import contextlib
+import os
+import re
+import sys
+import unittest
+
+import psycopg
+import requests
+import servers
+from clusters import Cluster
+from node import refusal
+from pods import main
+
+TIME = "time timestamptz NOT NULL DEFAULT '2026-01-01Z'"
+HEAP, HYPERTABLE, SERIES = "USING heap", "WITH (tsdb.hypertable)", "USING series"
+NODES, URLS = [], {}
+
+
+def setUpModule():
+    stack = contextlib.ExitStack()
+    unittest.addModuleCleanup(stack.close)
+    cluster = stack.enter_context(Cluster(sys.argv[1]))
+    NODES.extend(cluster.add() for _ in range(int(os.environ.get("CNOSDB_WRITE_NODES", "1"))))
+    URLS["judge"] = stack.enter_context(servers.postgres())
+    with NODES[0].connect() as db:
+        db.execute("CREATE TENANT app WITH mode = 'postgresql'")
+
+
+def outcome(db, statement):
+    """Returns the SQLSTATE, or the sorted rows as text."""
+    result = db.pgconn.exec_(statement.encode())
+    rows = ([result.get_value(row, at) for at in range(result.nfields)] for row in range(result.ntuples))
+    return result.error_field(ord("C")) or sorted(rows, key=repr)
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.judge = self.enterContext(psycopg.connect(URLS["judge"], autocommit=True))
+        self.mode = self.enterContext(NODES[-1].connect(dbname="app"))
+        self.dialect = self.enterContext(NODES[-1].connect(options="-c cnosdb.dialect=postgresql"))
+        self.default = self.enterContext(NODES[-1].connect())
+
+    def compare(self, sessions, setup, statements, cleanup):
+        """Compares the answers and the table `t` after each statement. `sessions` have the storage of that table."""
+
+        def run(db, storage):
+            for statement in setup:
+                db.execute(statement.replace("STORAGE", storage))
+            answers = [(outcome(db, statement), outcome(db, "SELECT * FROM t")) for statement in statements]
+            db.execute(cleanup)
+            return answers
+
+        self.judge.execute("SET TIME ZONE 'UTC'")
+        wanted = run(self.judge, "")
+        for db, storage in sessions:
+            with self.subTest(database=db.info.dbname, options=db.info.options, storage=storage):
+                for statement, right, got in zip(statements, wanted, run(db, storage), strict=True):
+                    self.assertEqual(got, right, statement)
+
+
+class Values(Case):
+    maxDiff = None
+
+    def test_the_subquery_of_several_columns_runs_once(self):
+        table = f"CREATE TABLE t ({TIME}, k text, a bigint, b text, PRIMARY KEY (time, k)) STORAGE"
+        row = "SET (a, b) = (SELECT n, 'INV-' || n FROM nextval('s') n)"
+        statements = [
+            f"UPDATE t {row} WHERE k = 'x'",
+            f"UPDATE t {row}",
+            f"INSERT INTO t (k) VALUES ('x') ON CONFLICT (time, k) DO UPDATE {row}",
+            f"MERGE INTO t USING (SELECT 'y' AS j) u ON k = j WHEN MATCHED THEN UPDATE {row}",
+            "UPDATE t SET (a, b) = (SELECT n, t.k || n FROM (SELECT nextval('s') + t.a AS n) q) WHERE k = 'y'",
+            "UPDATE t SET (b, a) = (SELECT 'x'::char(3), 2), k = k || '!'",
+            "UPDATE t SET (a, b) = (SELECT count(*), max(o.k) FROM t o WHERE o.k < t.k)",
+            "UPDATE t SET (a, b) = (SELECT count(*), 'none' FROM t o WHERE o.k = t.b)",
+            "UPDATE t SET (a, b) = (SELECT 1, 'found' FROM t o WHERE o.a = t.a + 1)",
+            "UPDATE t SET (a, b) = (SELECT 1, k FROM t)",
+            "UPDATE t SET (a, b) = (SELECT 7, NULL)",
+            "UPDATE t SET (a, b) = (SELECT 1, 'x' WHERE false)",
+        ]
+        sessions = (self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES)
+        self.compare(sessions, ["CREATE SEQUENCE s", table, "INSERT INTO t (k) VALUES ('x'), ('y')"], statements, "DROP TABLE t; DROP SEQUENCE s")
+
+    def test_currval_reads_the_number_of_its_own_row(self):
+        table = f"CREATE TABLE t ({TIME}, id serial, code text DEFAULT 'A' || currval('t_id_seq'), v int) STORAGE"
+        statements = [
+            "INSERT INTO t (v) VALUES (1), (2), (1 + 2)",
+            "INSERT INTO t (v) SELECT generate_series(4, 6)",
+            "INSERT INTO t (id, code) VALUES (DEFAULT, DEFAULT), (nextval('t_id_seq'), DEFAULT), (DEFAULT, 'own')",
+            "MERGE INTO t USING generate_series(1, 2) g ON false WHEN NOT MATCHED THEN INSERT (v) VALUES (0)",
+            "UPDATE t SET code = 'B' || currval('t_id_seq'), id = DEFAULT WHERE v = 0",
+            "UPDATE t SET id = nextval('t_id_seq'), code = 'C' || currval('t_id_seq') WHERE v = 0",
+            "UPDATE t SET id = DEFAULT, code = DEFAULT WHERE v = 0",
+        ]
+        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], [table], statements, "DROP TABLE t")
+        statements += ["INSERT INTO t (code) VALUES ('D' || currval('t_id_seq'))", "INSERT INTO t (id, v) VALUES (DEFAULT, lastval()), (DEFAULT, lastval())"]
+        self.compare([(self.mode, HEAP)], [table], statements, "DROP TABLE t")
+
+    def test_copy_computes_defaults_of_one_sequence_row_by_row(self):
+        db = self.mode
+        db.execute("CREATE SEQUENCE c; CREATE TABLE copied (v int, a int DEFAULT nextval('c'), b text DEFAULT 'B' || nextval('c'))")
+        with db.cursor().copy("COPY copied (v) FROM STDIN WHERE v > 0") as copy:
+            copy.write("1\n2\n0\n")
+        self.assertEqual(db.execute("SELECT * FROM copied ORDER BY v").fetchall(), [(1, 1, "B2"), (2, 3, "B4")])
+
+    def test_an_assignment_casts_by_the_sql_type(self):
+        columns = "ip inet, ips inet[], at time, span tstzrange, s text, v varchar(40), ss text[], net cidr, i interval"
+        setup = [
+            "SET TIME ZONE 'Asia/Tokyo'",
+            f"CREATE TABLE t ({TIME}, k int, {columns}, PRIMARY KEY (time, k)) STORAGE",
+            "INSERT INTO t (k, ip, ips, at, span) VALUES (1, '10.0.0.1', '{::1,NULL}', '01:02:03.5', '[2026-01-01,2026-01-02)')",
+        ]
+        statements = [
+            "UPDATE t SET s = ip, ss = ips, i = at, net = set_masklen(ip, 8) WHERE k = 1",
+            "UPDATE t SET s = span, v = (SELECT ip)",
+            "INSERT INTO t (k, s, v, i) SELECT 2, ip, net, at FROM t",
+            "INSERT INTO t (k, s, i) VALUES (3, (SELECT ip FROM t WHERE k = 1), time '04:05')",
+            "INSERT INTO t (k, ip) VALUES (3, '::2') ON CONFLICT (time, k) DO UPDATE SET s = excluded.ip",
+            "MERGE INTO t USING t u ON t.k = u.k + 2 WHEN MATCHED THEN UPDATE SET (s, v) = (SELECT u.ip, u.ip + 1)",
+        ]
+        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], setup, statements, "DROP TABLE t")
+        statements += ["INSERT INTO t (k, s) VALUES (4, '10.0.0.4'::inet)"]
+        self.compare([(self.mode, HEAP)], setup, statements, "DROP TABLE t")
+
+    def test_a_view_with_renamed_columns_takes_writes_beside_other_tables(self):
+        setup = [
+            f"CREATE TABLE t ({TIME}, id int, val int, m int, PRIMARY KEY (time, id)) STORAGE",
+            "CREATE TABLE u (k int PRIMARY KEY, m int); INSERT INTO u VALUES (1, 10), (2, 20)",
+            "INSERT INTO t (id, val, m) VALUES (1, 1, 0), (2, 2, 0), (3, 3, 0)",
+            "CREATE VIEW v AS SELECT time, id AS device, val AS reading, val * 2 AS twice FROM t WHERE id <> 2",
+        ]
+        statements = [
+            "UPDATE v SET reading = m FROM u WHERE device = k",
+            "UPDATE v SET reading = twice + m FROM u WHERE device = k RETURNING device, twice, m",
+            "UPDATE v SET reading = (SELECT max(m) + reading FROM u WHERE k <= device)",
+            "INSERT INTO v (device) VALUES (1) ON CONFLICT (time, device) DO UPDATE SET reading = (SELECT min(m) FROM u) RETURNING (SELECT twice)",
+            "UPDATE v SET reading = val FROM u",
+            "UPDATE v SET reading = 0 FROM (SELECT 1 AS device) o WHERE device = 1",
+            "DELETE FROM v USING u WHERE device = k RETURNING reading",
+        ]
+        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], setup, statements, "DROP VIEW v; DROP TABLE t; DROP TABLE u")
+
+    def test_a_returned_row_has_the_type_of_its_table(self):
+        statements = [
+            "WITH x AS (INSERT INTO t (k, s) VALUES (1, 'a \"b\"'), (2, NULL) RETURNING t) SELECT (t).k, (t).s FROM x",
+            "WITH x AS (UPDATE t SET s = s || ',' RETURNING t AS r) SELECT to_jsonb(r), r FROM x",
+            "WITH x AS (DELETE FROM t USING t o WHERE o.k < t.k RETURNING o) SELECT row_to_json(o) FROM x",
+        ]
+        self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], [f"CREATE TABLE t ({TIME}, k int, s text) STORAGE"], statements, "DROP TABLE t")
+        self.mode.execute("CREATE TABLE whole (k int, s text); INSERT INTO whole VALUES (1, 'a')")
+        for binary in False, True:
+            selected, returned = (self.mode.execute(text, binary=binary) for text in ("SELECT whole FROM whole", "UPDATE whole SET k = 1 RETURNING whole"))
+            self.assertEqual((returned.description[0].type_code, returned.fetchall()), (selected.description[0].type_code, selected.fetchall()))
+
+    def test_a_literal_for_a_series_table_is_rounded_alike_beside_an_expression(self):
+        db, warnings = self.default, []
+        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        db.execute("CREATE TABLE halves (n bigint, m bigint, TAGS(k))")
+        db.execute("INSERT INTO halves (time, k, n, m) VALUES ('2026-01-01', 007, 2.5, 2)")
+        self.assertEqual(warnings, [])
+        db.execute("INSERT INTO halves (time, k, n, m) VALUES ('2026-01-01', 007, 2.5, 1 + 1)")
+        db.execute("UPDATE halves SET m = -0.5")
+        self.assertEqual(db.execute("SELECT k, n, m FROM halves ORDER BY k").fetchall(), [("007", 3, -1), ("7", 3, -1)])
+        self.assertIn("write '007'", warnings[0])
+
+
+class Reuse(Case):
+    def test_a_prepared_write_is_not_bound_again(self):
+        def analyses():
+            return re.search(r'statement_phases\w*\{phase="analyze"\} (\S+)', requests.get(f"{NODES[-1].http}/metrics").text)[1]
+
+        db = self.mode
+        db.execute("CREATE TABLE o (id int PRIMARY KEY, n int CHECK (n > 0), at timestamptz DEFAULT now())")
+        db.execute(f"CREATE TABLE h ({TIME}, id int, n int, PRIMARY KEY (time, id)) {HYPERTABLE}")
+        statements = [
+            "INSERT INTO o VALUES (%s + 0, 1) RETURNING id * 2",
+            "UPDATE o SET n = n + 1, at = now() + interval '1 day' WHERE id = %s RETURNING n",
+            "INSERT INTO h (id, n) VALUES (1, %s) ON CONFLICT (time, id) DO UPDATE SET n = h.n + excluded.n RETURNING n",
+            "DELETE FROM o WHERE id = %s RETURNING at",
+        ]
+        counts, answers = [], []
+        for run in range(1, 9):
+            answers.append([db.execute(statement, [run], prepare=True).fetchone()[0] for statement in statements])
+            counts.append(analyses())
+        self.assertEqual(answers[-1][:3], [16, 2, 36])
+        self.assertEqual(len({answer[3] for answer in answers}), 8)
+        # Background work may change the catalog between two rounds.
+        self.assertLessEqual(len(set(counts)), 5, counts)
+
+    def test_a_prepared_write_follows_definitions_settings_and_privileges(self):
+        db, other = self.mode, self.enterContext(NODES[0].connect(dbname="app"))
+        other.execute("CREATE TABLE f (gone int, s text, n int DEFAULT 1); CREATE ROLE clerk; GRANT ALL ON f TO clerk")
+        db.execute("SET ROLE clerk; PREPARE add AS INSERT INTO f (s) VALUES ('2026-01-01Z'::timestamptz::text) RETURNING right(s, 3), n")
+        for session, change, wanted in (
+            (db, "SET TIME ZONE 'UTC'", [[b"+00", b"1"]]),
+            (db, "SET TIME ZONE 'Asia/Tokyo'", [[b"+09", b"1"]]),
+            (other, "ALTER TABLE f DROP gone, ALTER n SET DEFAULT 2", [[b"+09", b"2"]]),
+            (other, "ALTER TABLE f ADD CHECK (n < 2) NOT VALID", b"23514"),
+            (other, "REVOKE INSERT ON f FROM clerk", b"42501"),
+            (db, "CREATE TEMPORARY TABLE f (n int DEFAULT 3, s text)", [[b"+09", b"3"]]),
+        ):
+            session.execute(change)
+            self.assertEqual([outcome(db, "EXECUTE add") for _ in range(3)], [wanted] * 3, change)
+
+
+class Explain(Case):
+    def test_explain_shows_every_write_and_changes_nothing(self):
+        shown = {
+            "UPDATE e SET n = n + 1 WHERE n > 0 RETURNING n": "Update on e.*Set: n = .*Checks: e_n_check.*Returning: .*Source:.*Scan",
+            "DELETE FROM e": "Delete on e.*Source:",
+            "INSERT INTO e (k) VALUES ('a') ON CONFLICT (time, k) DO UPDATE SET n = excluded.n": "Insert on e.*Indexes: e_pkey.*Set: n = excluded.n",
+            "INSERT INTO e SELECT * FROM e": "Insert on e.*Source:",
+            "MERGE INTO e USING (SELECT 'a' AS j) u ON k = j WHEN MATCHED AND n > 0 THEN DELETE": "Merge on e.*When Matched: DELETE if e.n > ",
+            "WITH x AS (DELETE FROM e RETURNING n) SELECT sum(n) FROM x": "Delete on e.*Result",
+        }
+        for db, storage in (self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES):
+            db.execute(f"CREATE TABLE e ({TIME}, k text, n bigint CHECK (n < 9), PRIMARY KEY (time, k)) {storage}")
+            db.execute("INSERT INTO e (k, n) VALUES ('a', 1)")
+            for statement, pattern in shown.items():
+                self.assertRegex(" ".join(line for (line,) in db.execute(f"EXPLAIN {statement}")), pattern)
+            self.assertEqual(refusal(db, "EXPLAIN INSERT INTO e (missing) VALUES (1)"), "42703")
+            ((plan,),) = db.execute("EXPLAIN (ANALYZE, FORMAT JSON) UPDATE e SET n = n + %s", [2]).fetchone()
+            self.assertEqual((plan["Plan"]["Operation"], plan["Plan"]["Actual Rows"]), ("Update", 1))
+            self.assertEqual(db.execute("SELECT n FROM e; DROP TABLE e").fetchall(), [(3,)])
+
+    def test_explain_needs_what_its_write_needs(self):
+        db = self.mode
+        db.execute("CREATE TABLE guarded (id int PRIMARY KEY); CREATE ROLE reader; GRANT SELECT ON guarded TO reader")
+        db.execute("PREPARE remove AS DELETE FROM guarded WHERE id = $1")
+        self.assertIn(("  Key Lookup: guarded_pkey (id = $1)",), db.execute("EXPLAIN EXECUTE remove(1)").fetchall())
+        self.assertEqual(refusal(db, "BEGIN READ ONLY; EXPLAIN ANALYZE DELETE FROM guarded"), "25006")
+        db.execute("ROLLBACK; SET ROLE reader")
+        for statement in "DELETE FROM guarded", "MERGE INTO guarded USING (SELECT 1) u ON true WHEN MATCHED THEN DELETE":
+            self.assertEqual(refusal(db, f"EXPLAIN {statement}"), "42501")
+
+
+if __name__ == "__main__":
+    main()
