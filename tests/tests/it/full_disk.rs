@@ -150,3 +150,9 @@ async fn a_server_starts_on_a_disk_that_another_program_has_filled() {
 fn a_disk_that_one_bucket_has_filled_is_relieved() {
     crate::guarantees::run_script("space.py", &["FullDisk"]);
 }
+
+#[test]
+#[ignore = "mounts a tmpfs, which needs root"]
+fn a_cluster_writes_on_while_the_disk_of_its_leader_is_full() {
+    crate::clients::unittest("health/sick_nodes.py", &["FullDisk"]);
+}

@@ -33,6 +33,7 @@ mod full_disk;
 mod grpc;
 mod guarantees;
 mod guards;
+mod health;
 mod hostile;
 mod http;
 mod influxql;

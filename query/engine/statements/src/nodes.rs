@@ -75,6 +75,7 @@ pub(crate) async fn change(session: &Session, statement: &NodeStatement) -> Resu
         Node::Checksum(set) => checksum_group(session, ReplicaSetId(*set)).await,
         Node::Repair(set) => repair_replicas(session, ReplicaSetId(*set)).await,
         Node::TruncateShards(database) => truncate_shards(session, database.as_deref()).await,
+        Node::Grow(database) => grow_replica_sets(session, database.as_deref()).await,
         Node::KillJob(name) => jobs::kill_job(session, name).await,
         Node::DemoteCluster => Box::pin(standby::demote(session)).await,
         Node::PromoteCluster(how) => Box::pin(standby::promote(session, *how)).await,
@@ -288,6 +289,12 @@ async fn truncate_shards(session: &Session, database: Option<&str>) -> Result<Ou
         })
         .collect();
     text_rows(&["bucket_id", "database", "end_time"], &lines)
+}
+
+async fn grow_replica_sets(session: &Session, database: Option<&str>) -> Result<Output> {
+    let only = database.map(|name| session.user_database(name)).transpose()?;
+    let grown = cluster::grow_sets(session.database().cluster(), only.map(|database| database.id));
+    grown.await.map(|()| Output::Done("REPLICA GROW")).map_err(storage_error)
 }
 
 async fn repair_replicas(session: &Session, set: ReplicaSetId) -> Result<Output> {

@@ -1,0 +1,28 @@
+//! Recovery from one survivor, and clusters with a sick node: the scripts of `tests/health`.
+
+use crate::clients::unittest;
+
+#[test]
+fn one_survivor_becomes_a_cluster_with_all_its_rows() {
+    unittest("health/survivor.py", &["Recovery"]);
+}
+
+#[test]
+fn an_old_copy_of_a_directory_loses_no_acknowledged_row() {
+    unittest("health/survivor.py", &["OldDirectory"]);
+}
+
+#[test]
+fn the_healthy_nodes_serve_while_disks_are_slow_or_stalled() {
+    unittest("health/sick_nodes.py", &["Disks"]);
+}
+
+#[test]
+fn the_healthy_nodes_serve_while_links_are_cut_or_slow() {
+    unittest("health/sick_nodes.py", &["Links"]);
+}
+
+#[test]
+fn setval_holds_on_all_nodes_and_locks_outlive_their_keeper() {
+    unittest("health/sick_nodes.py", &["Sessions"]);
+}
