@@ -10,6 +10,8 @@ const RUNS: &[&str] = &[
     "kill_9_loses CNOSDB_KILL_CYCLES=200",
     "no_seed_breaks CNOSDB_SIM_SEEDS=5000",
     "no_fault_splits CNOSDB_BANK_SEEDS=10000",
+    "groups_serve_while CNOSDB_LASTING_SEEDS=2000",
+    "two_healthy_nodes CNOSDB_LASTING_SEEDS=2000",
     "every_cut_has_whole CNOSDB_CUT_SEEDS=2000",
     "clients/recovery.py",
     "clients/switches.py",
