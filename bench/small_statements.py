@@ -127,7 +127,7 @@ def rate(url: str, workload: Workload, seconds: int, scale: int) -> float:
     options = [f"--time={seconds}", f"--client={workload.clients}", f"--protocol={workload.protocol}", f"--scale={scale}", "--random-seed=1"]
     before = counted()
     with scanning(url, workload.long_scans):
-        report = pgbench(url, "--no-vacuum", script, *options, *CONSTANTS, script=VARIABLES + workload.script)
+        report = pgbench(url, "--no-vacuum", script, *options, *CONSTANTS, script=f"{VARIABLES}{workload.script};\n")
     acknowledged = int(re.findall(r"actually processed: (\d+)", report)[0])
     if workload.counter and counted() - before != acknowledged:
         sys.exit(f"{workload.name}: {acknowledged} were acknowledged, and {counted() - before} stored")
