@@ -24,12 +24,11 @@ use pgwire::messages::startup::{
 };
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
 use pgwire::tokio::TlsAcceptor;
-use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec, negotiate_tls, process_error};
+use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec, process_error};
 use query::{
     CertifiedName, CopyIn, Encoding, Error, LoginMethod, LoginScope, Notice, Notification, Session,
     TOKEN_BYTES_MAX, Verifier,
 };
-use tokio::net::TcpStream;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::codec::{Framed, FramedParts};
@@ -43,6 +42,7 @@ use crate::inbox::{Inbox, Incoming};
 use crate::outlet::Outlet;
 use crate::server::Shared;
 use crate::simple::transaction_status;
+use crate::transport::Stream;
 
 /// How long a client has to prove who it is.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -291,9 +291,9 @@ impl Connection {
     }
 
     /// Starts TLS if the client asks for it, and notes its certificate.
-    async fn open(&self, tcp: TcpStream) -> std::io::Result<Option<Socket>> {
+    async fn open(&self, stream: Stream) -> std::io::Result<Option<Socket>> {
         let tls = self.certificate.as_ref().map(|certificate| certificate.acceptor());
-        let socket = open_socket(tcp, tls).await?;
+        let socket = open_socket(stream, tls).await?;
         if let Some(name) = socket.as_ref().and_then(|socket| socket.get_ref().certified_name()) {
             self.certified.get_or_init(|| name);
         }
@@ -484,7 +484,7 @@ pub(crate) async fn close_fatally(socket: &mut Socket, error: PgWireError) {
 }
 
 /// Ends when the client has gone away.
-async fn gone(watch: &std::net::TcpStream, connection: &Connection) {
+async fn gone(watch: &socket2::Socket, connection: &Connection) {
     loop {
         // Looking at once would cost each write a timer that fires, and a system call.
         tokio::time::sleep(GONE_ROUND).await;
@@ -492,7 +492,7 @@ async fn gone(watch: &std::net::TcpStream, connection: &Connection) {
         if connection.session.get().is_some_and(|session| session.applies()) {
             continue;
         }
-        match watch.peek(&mut [0]) {
+        match watch.peek(&mut [std::mem::MaybeUninit::uninit()]) {
             Ok(0) => return,
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
@@ -638,10 +638,10 @@ fn with_outlet(socket: Framed<MaybeTls, PgWireMessageServerCodec<WireStatement>>
 
 /// Starts TLS if the client asks for it. Returns `None` if the connection must end.
 pub(crate) async fn open_socket(
-    tcp: TcpStream,
+    stream: Stream,
     tls: Option<TlsAcceptor>,
 ) -> std::io::Result<Option<Socket>> {
-    let Some(socket) = negotiate_tls::<WireStatement>(tcp, tls).await? else { return Ok(None) };
+    let Some(socket) = stream.negotiate::<WireStatement>(tls).await? else { return Ok(None) };
     // Bytes from before the handshake may be anybody's.
     let is_tampered = socket.is_secure() && !socket.read_buffer().is_empty();
     Ok((!is_tampered).then(|| with_outlet(socket)))
@@ -651,10 +651,10 @@ pub(crate) async fn open_socket(
 ///
 /// # Errors
 /// What the socket says.
-pub(crate) async fn serve(tcp: TcpStream, connection: Arc<Connection>) -> std::io::Result<()> {
-    let watch = std::net::TcpStream::from(tcp.as_fd().try_clone_to_owned()?);
+pub(crate) async fn serve(stream: Stream, connection: Arc<Connection>) -> std::io::Result<()> {
+    let watch = socket2::Socket::from(stream.as_fd().try_clone_to_owned()?);
     let deadline = Instant::now() + STARTUP_TIMEOUT;
-    let Ok(opened) = timeout_at(deadline, connection.open(tcp)).await else { return Ok(()) };
+    let Ok(opened) = timeout_at(deadline, connection.open(stream)).await else { return Ok(()) };
     let Some(mut socket) = opened? else { return Ok(()) };
     let mut inbox = Inbox::new(&mut socket);
     // Whether the client was told that it may ask, and has not begun to.

@@ -3,6 +3,7 @@
 //! | module       | holds                                                                  |
 //! |--------------|------------------------------------------------------------------------|
 //! | `server`     | accepts connections, limits and stops them                             |
+//! | `transport`  | TCP and the Unix socket                                                |
 //! | `places`     | how many sessions may be open                                          |
 //! | `connection` | the loop of one connection                                             |
 //! | `dispatch`   | the handler of each message, by the state of the connection            |
@@ -43,6 +44,7 @@ mod replication;
 mod server;
 mod simple;
 mod starting;
+mod transport;
 
 pub use certificate::{Certificate, CertificateError, Certificates};
 pub use pgwire::tokio::TlsAcceptor;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use pgwire::api::RandomPidSecretKeyGenerator;
 use query::{CancelHandle, QueryRuntime};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::certificate::Certificates;
 use crate::connection::{Connection, serve};
 use crate::places::Places;
+use crate::transport::{Listener, Stream};
 
 /// Sockets that are open at once, logged in or not.
 const SOCKETS_OVER_SESSIONS: usize = 64;
@@ -71,8 +72,13 @@ pub struct PgServer {
 }
 
 impl PgServer {
-    /// Serves clients of `listener` until it is closed.
-    pub fn start(listener: TcpListener, database: Arc<QueryRuntime>, config: PgConfig) -> Self {
+    /// Serves clients of the listeners until it is closed.
+    pub fn start(
+        tcp: TcpListener,
+        unix: Option<UnixListener>,
+        database: Arc<QueryRuntime>,
+        config: PgConfig,
+    ) -> Self {
         let shared = Arc::new(Shared {
             places: Places::new(&config),
             database,
@@ -90,8 +96,8 @@ impl PgServer {
             config.sessions_max + config.admin_sessions + SOCKETS_OVER_SESSIONS,
         );
         let accepting = tokio::spawn(async move {
-            let serve = |tcp, peer| serve_client(tcp, peer, Arc::clone(&own));
-            accept(listener, sockets_max, &own.stop, serve).await;
+            let serve = |stream, peer| serve_client(stream, peer, Arc::clone(&own));
+            accept(Listener { tcp, unix }, sockets_max, &own.stop, serve).await;
         });
         Self { shared, accepting }
     }
@@ -113,12 +119,14 @@ impl PgServer {
     }
 }
 
-async fn serve_client(tcp: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
-    if let Err(error) = SockRef::from(&tcp).set_tcp_keepalive(&KEEPALIVE) {
+async fn serve_client(stream: Stream, peer: SocketAddr, shared: Arc<Shared>) {
+    if let Stream::Tcp(tcp) = &stream
+        && let Err(error) = SockRef::from(tcp).set_tcp_keepalive(&KEEPALIVE)
+    {
         tracing::warn!(%peer, %error, "a connection has no TCP keepalive");
     }
     let connection = Arc::new(Connection::new(shared, peer));
-    if let Err(error) = serve(tcp, Arc::clone(&connection)).await {
+    if let Err(error) = serve(stream, Arc::clone(&connection)).await {
         tracing::debug!(%peer, %error, "connection ended");
     }
     connection.close().await;
@@ -126,10 +134,10 @@ async fn serve_client(tcp: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
 
 /// Serves each client in a task of its own, until `stop` is cancelled or the future is dropped.
 pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
-    listener: TcpListener,
+    listener: Listener,
     sockets_max: usize,
     stop: &CancellationToken,
-    serve: impl Fn(TcpStream, SocketAddr) -> F,
+    serve: impl Fn(Stream, SocketAddr) -> F,
 ) {
     let mut connections = JoinSet::new();
     loop {
@@ -146,8 +154,8 @@ pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((tcp, peer)) if connections.len() < sockets_max => {
-                connections.spawn(serve(tcp, peer));
+            Ok((stream, peer)) if connections.len() < sockets_max => {
+                connections.spawn(serve(stream, peer));
             }
             Ok((_, peer)) => tracing::warn!(%peer, "too many connections"),
             Err(error) => {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use futures::FutureExt;
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use query::Encoding;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::certificate::Certificates;
 use crate::connection::{STARTUP_BYTES_MAX, close_fatally, fatal, open_socket};
 use crate::inbox::Inbox;
 use crate::server::accept;
+use crate::transport::{Listener, Stream};
 
 /// Clients that are answered at once. Further ones are closed.
 const CLIENTS_MAX: usize = 256;
@@ -22,10 +23,11 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn refuse_while_starting(listener: TcpListener, certificates: Option<Certificates>) {
     let serve =
         |tcp, _| tokio::time::timeout(CLIENT_TIMEOUT, refuse(tcp, certificates.clone())).map(drop);
-    accept(listener, CLIENTS_MAX, &CancellationToken::new(), serve).await;
+    accept(Listener { tcp: listener, unix: None }, CLIENTS_MAX, &CancellationToken::new(), serve)
+        .await;
 }
 
-async fn refuse(tcp: TcpStream, certificates: Option<Certificates>) {
+async fn refuse(tcp: Stream, certificates: Option<Certificates>) {
     let tls = certificates.map(|current| current.borrow().acceptor());
     let Ok(Some(mut socket)) = open_socket(tcp, tls).await else { return };
     let mut inbox = Inbox::new(&mut socket);

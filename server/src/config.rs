@@ -118,6 +118,7 @@ pub(crate) struct Config {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Pg {
     pub(crate) addr: String,
+    pub(crate) socket_dir: PathBuf,
     pub(crate) connections_max: usize,
     pub(crate) admin_connections: usize,
     pub(crate) tenant_connections_max: usize,

@@ -16,6 +16,7 @@ mod ports;
 mod recover;
 mod signals;
 mod tools;
+mod unix_socket;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;

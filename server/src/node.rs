@@ -67,6 +67,7 @@ pub(crate) struct Node {
 /// What clients connect to.
 struct FrontEnds {
     pg: PgServer,
+    _socket_files: Option<crate::unix_socket::SocketFiles>,
     /// `None` once the node stops.
     http: Option<HttpServer>,
     /// OpenTSDB's lines, where they have a port.
@@ -248,6 +249,7 @@ impl FrontEnds {
         let Listeners {
             certificates,
             pg: (listener, addr),
+            pg_socket,
             http: (http_listener, http_addr),
             telnet,
         } = ports.into_listeners().await;
@@ -284,8 +286,19 @@ impl FrontEnds {
         let (telnet, telnet_addr) = telnet
             .map(|(listener, addr)| (start_telnet(config, listener, &database), addr))
             .unzip();
-        let pg = PgServer::start(listener, database, pg);
-        Ok(Self { pg, http, telnet, addr, http_addr, console_url, telnet_addr, usage })
+        let (socket, _socket_files) = pg_socket.unzip();
+        let pg = PgServer::start(listener, socket, database, pg);
+        Ok(Self {
+            pg,
+            _socket_files,
+            http,
+            telnet,
+            addr,
+            http_addr,
+            console_url,
+            telnet_addr,
+            usage,
+        })
     }
 
     /// Takes no new clients, and waits for running requests and open transactions.

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pg::Certificates;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
 use crate::node::listen;
+use crate::unix_socket::{self, SocketFiles};
 
 /// How long clients wait for the start before they are refused. Most starts take less, and a script
 /// that connects as soon as the port is open relies on being served.
@@ -20,6 +21,7 @@ const START_GRACE: Duration = Duration::from_millis(800);
 pub(crate) struct Listeners {
     pub(crate) certificates: Option<Certificates>,
     pub(crate) pg: (TcpListener, SocketAddr),
+    pub(crate) pg_socket: Option<(UnixListener, SocketFiles)>,
     pub(crate) http: (TcpListener, SocketAddr),
     pub(crate) telnet: Option<(TcpListener, SocketAddr)>,
 }
@@ -44,6 +46,9 @@ impl StartingPorts {
             None => None,
         };
         let (pg, http) = (listen(config.pg_addr()?).await?, listen(config.http_addr()?).await?);
+        let folder = Some(&config.pg.socket_dir).filter(|folder| !folder.as_os_str().is_empty());
+        let pg_socket =
+            folder.map(|folder| unix_socket::listen(folder, pg.1.port())).transpose()?;
         let tls = certificates.clone().map(https_acceptor);
         let mut refusals = JoinSet::new();
         // Without probes, scripts take an open port for the sign that they will be served.
@@ -52,7 +57,7 @@ impl StartingPorts {
             refusals.spawn(after_grace(refuse_pg));
             refusals.spawn(after_grace(http::refuse_while_starting(duplicate(&http.0)?, tls)));
         }
-        Ok(Self { listeners: Listeners { certificates, pg, http, telnet }, refusals })
+        Ok(Self { listeners: Listeners { certificates, pg, pg_socket, http, telnet }, refusals })
     }
 
     /// Ends the refusals. Clients that connect from now on wait for the front ends.

@@ -154,3 +154,8 @@ fn connections_flags_and_scripts_are_those_of_psql() {
 fn the_prompt_shows_a_tenant_whole_and_goes_on_through_another_node() {
     crate::clients::unittest("cli/at_the_prompt.py", &[]);
 }
+
+#[test]
+fn the_server_listens_on_a_unix_socket_that_is_free() {
+    crate::clients::unittest("cli/unix_socket.py", &[]);
+}
