@@ -17,7 +17,7 @@ class Tour(unittest.TestCase):
         hosts = [urllib.parse.urlsplit(node.url).netloc.removeprefix("root@") for node in nodes]
         prompt = Prompt([pathlib.Path(sys.argv[1]).with_name("cnosdb-cli"), f"postgresql://root@{','.join(hosts)}/cnosdb"], cluster.folder)
         self.addCleanup(prompt.process.kill)
-        prompt.type("CREATE TENANT acme WITH (comment = 'a customer', max_series = 1000, max_databases = 3);", "CREATE TENANT\r")
+        prompt.type("CREATE TENANT acme WITH (comment = 'a customer', max_series = 1000, object_config max_databases = 3);", "CREATE TENANT\r")
         prompt.type("\\tenants", "a customer", "max_series = 1000", "max_databases = 3")
         prompt.type("\\nodes", "(3 rows)")
         prompt.type("\\c acme")

@@ -84,7 +84,9 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
             }
             ("indexed_series", column) if verb == Verb::With => options.indexed_series = column,
             ("drop_after", age) => options.drop_after = Some(age),
-            ("ttl", age) => options.drop_after = Some(age.and_then(ttl_as_interval)),
+            ("ttl", age) => {
+                options.drop_after = Some(age.as_deref().map_or(Ok(None), ttl_as_interval)?)
+            }
             ("order_by", columns) => options.others.push(("orderby".to_owned(), columns)),
             (option, value) if KEPT.contains(&option) => {
                 options.others.push((option.to_owned(), value));
@@ -104,9 +106,9 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
 }
 
 /// Returns the interval that a duration means as the TTL of a database, where `1M` is a month and not
-/// a minute; `None` for `INF`. Any other text is an interval already.
-fn ttl_as_interval(text: String) -> Option<String> {
-    match parse_span(&text) {
+/// a minute; `None` for `INF`.
+fn ttl_as_interval(text: &str) -> Parsed<Option<String>> {
+    Ok(match parse_span(text) {
         Ok(Span::Infinite) => None,
         Ok(Span::Ns(ns)) if ns % DAY_NS == 0 => Some(format!("{} days", ns / DAY_NS)),
         Ok(Span::Ns(ns)) => Some(format!(
@@ -114,8 +116,8 @@ fn ttl_as_interval(text: String) -> Option<String> {
             ns / DAY_NS,
             (ns % DAY_NS) as f64 / SECOND_NS as f64
         )),
-        Err(_) => Some(text),
-    }
+        Err(message) => return Err(Error::new(INVALID_PARAMETER_VALUE, message).into()),
+    })
 }
 
 /// Reads `[= value]` as a string. An option without a value is true.

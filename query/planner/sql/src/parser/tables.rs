@@ -68,10 +68,12 @@ pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<Create
     let (kind, mut hypertable, mut retention) = (using(p)?, None, None);
     let mut has_stray_options = false;
     if hypertables::follow_next_word(p) && take(p, "WITH") {
-        if hypertables::RETENTION.contains(&word(p, 1).to_lowercase().as_str()) {
-            retention = Some(hypertables::options(p, Verb::Set)?.0);
+        let begins_with_retention =
+            hypertables::RETENTION.contains(&word(p, 1).to_lowercase().as_str());
+        let (options, is_hypertable) = hypertables::options(p, Verb::With)?;
+        if begins_with_retention && is_hypertable != Some(true) {
+            retention = Some(options);
         } else {
-            let (options, is_hypertable) = hypertables::options(p, Verb::With)?;
             has_stray_options = is_hypertable.is_none();
             hypertable = (is_hypertable == Some(true)).then_some(options);
         }

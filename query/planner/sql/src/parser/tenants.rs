@@ -39,6 +39,7 @@ pub(super) fn initial_options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
 
 fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOptions> {
     let (mut options, has_brackets) = (TenantOptions::default(), p.consume_token(&Token::LParen));
+    let mut single_limits = Vec::new();
     loop {
         let option = if take_dialect_setting(p) { Dialect::SETTING.to_owned() } else { name(p)? };
         skip(p, &Token::Eq);
@@ -62,7 +63,7 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
             "object_config" => options.limits = Some(object_limits(p)?),
             "_limiter" => limiter(&p.parse_literal_string()?, &mut options)?,
             limit if limit.starts_with("max_") && takes_single_limits => {
-                set_limit(options.limits.get_or_insert_default(), limit, amount(p)?)?;
+                single_limits.push((limit.to_owned(), amount(p)?));
             }
             other => {
                 let Some(group) = RateGroup::ALL.into_iter().find(|one| one.name() == other) else {
@@ -77,6 +78,9 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
         if !p.consume_token(&Token::Comma) {
             if has_brackets {
                 p.expect_token(&Token::RParen)?;
+            }
+            for (limit, value) in single_limits {
+                set_limit(options.limits.get_or_insert_default(), &limit, value)?;
             }
             return Ok(options);
         }
