@@ -4,7 +4,6 @@ use clap::ArgMatches;
 
 use crate::client::Client;
 use crate::commands::Shell;
-use crate::output::print_error;
 use crate::render::{Format, Style};
 
 #[derive(clap::Args)]
@@ -107,23 +106,25 @@ impl BatchOptions {
         if shell.variables.are_enabled || self.single_transaction {
             scripts.sort_unstable();
         }
-        if self.single_transaction && shell.client.run("BEGIN").await.map_err(print_error).is_err()
-        {
-            return false;
+        if self.is_like_psql() {
+            tokio::spawn(crate::script::exit_if_interrupted_while_reading());
         }
-        let mut has_succeeded = true;
-        for (_, is_file, text) in scripts {
-            has_succeeded =
-                if is_file { shell.run_file(text).await } else { shell.run_text(text).await };
-            if shell.quit || (!has_succeeded && shell.stops_at_failure(0)) {
-                break;
+        let run_all = async |shell: &mut Shell| {
+            let mut has_succeeded = true;
+            for (_, is_file, text) in scripts {
+                has_succeeded =
+                    if is_file { shell.run_file(text).await } else { shell.run_text(text).await };
+                if shell.quit || (!has_succeeded && shell.stops_at_failure(0)) {
+                    break;
+                }
             }
-        }
+            has_succeeded
+        };
         if self.single_transaction {
-            let end = if has_succeeded { "COMMIT" } else { "ROLLBACK" };
-            has_succeeded &= shell.client.run(end).await.map_err(print_error).is_ok();
+            shell.in_transaction(run_all).await
+        } else {
+            run_all(shell).await
         }
-        has_succeeded
     }
 }
 

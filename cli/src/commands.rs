@@ -10,15 +10,16 @@ mod scripting;
 mod statements;
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::client::{Answer, Client};
+use crate::client::{Answer, Client, WAS_INTERRUPTED};
 use crate::input::{Buffer, Piece, SCRIPTING, TAKE_LINE, split_command};
 use crate::output::{self, Output, print_error, print_line};
 use crate::recovery::Recovery;
 use crate::render::Style;
 use crate::script::Script;
-use crate::tokens::begins_with;
+use crate::tokens::{begins_with, is_blank};
 use crate::variables::Variables;
 use crate::{editor, help, import, password, plot, quoting};
 
@@ -75,15 +76,39 @@ impl Shell {
 
     /// Runs the text of `-c`. Returns whether all went well.
     pub(crate) async fn run_text(&mut self, text: &str) -> bool {
-        let (mut buffer, mut script) = (Buffer::default(), Script::of_text(text));
+        let (mut buffer, mut script) = (Buffer::default(), Script::of_argument(text));
         buffer.push(text);
-        let pieces = std::iter::from_fn(|| buffer.next().or_else(|| buffer.rest()));
-        let is_plain = |piece: &Piece| matches!(piece, Piece::Statement(text) if !begins_with(text, &["COPY"]));
-        // psql sends it as one request, which is one transaction.
-        if self.is_like_psql && Vec::from_iter(pieces).iter().all(is_plain) {
+        let pieces = Vec::from_iter(std::iter::from_fn(|| buffer.next().or_else(|| buffer.rest())));
+        let has = |words: &[&str]| {
+            pieces
+                .iter()
+                .any(|piece| matches!(piece, Piece::Statement(text) if begins_with(text, words)))
+        };
+        if !self.is_like_psql || pieces.iter().any(|piece| matches!(piece, Piece::Command(..))) {
+            return self.run_script(script).await;
+        }
+        // psql sends it as one request, which is one transaction. The driver sends a COPY only alone.
+        if !has(&["COPY"]) {
             return self.run(Piece::Statement(text.to_owned()), &mut script).await;
         }
-        self.run_script(script).await
+        let has_transaction = self.client.is_in_transaction()
+            || !self.variables.is_on("AUTOCOMMIT")
+            || has(&["BEGIN", "START"]);
+        if pieces.len() == 1 || has_transaction {
+            return self.run_script(script).await;
+        }
+        self.in_transaction(async |shell| shell.run_script(script).await).await
+    }
+
+    /// Does some work in a transaction, which commits if that succeeds.
+    pub(crate) async fn in_transaction(
+        &mut self,
+        work: impl AsyncFnOnce(&mut Self) -> bool,
+    ) -> bool {
+        let has_succeeded =
+            self.client.run("BEGIN").await.map_err(print_error).is_ok() && work(self).await;
+        let end = if has_succeeded { "COMMIT" } else { "ROLLBACK" };
+        self.client.run(end).await.map_err(print_error).is_ok() && has_succeeded
     }
 
     /// Runs a file, or standard input for `-`. Returns whether it ran to its end.
@@ -99,9 +124,11 @@ impl Shell {
             .map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Returns whether a failure ends the scripts. A lost connection always does.
+    /// Returns whether a failure ends the scripts. A lost connection and Ctrl-C always do.
     pub(crate) fn stops_at_failure(&self, losses_before: u64) -> bool {
-        self.variables.is_on("ON_ERROR_STOP") || self.recovery.losses != losses_before
+        self.variables.is_on("ON_ERROR_STOP")
+            || self.recovery.losses != losses_before
+            || WAS_INTERRUPTED.load(Ordering::Relaxed)
     }
 
     async fn run_script(&mut self, mut script: Script) -> bool {
@@ -159,7 +186,7 @@ impl Shell {
                 }
             }
             Piece::Command(command, query) => {
-                if !query.is_empty() {
+                if !is_blank(&query) {
                     self.last = query;
                 }
                 let (name, rest) = split_command(&command);
@@ -191,6 +218,9 @@ impl Shell {
             "watch" => self.watch(rest).await?,
             "plot" => self.plot().await?,
             "format" | "x" | "timing" | "pager" => self.switch(name, rest)?,
+            "o" | "out" if rest.starts_with('|') && self.variables.are_enabled => {
+                return Err("usage: \\o [FILE]".to_owned());
+            }
             "o" | "out" => self.output.redirect(rest)?,
             "echo" => match rest.strip_prefix("-n ").filter(|_| self.variables.are_enabled) {
                 Some(text) => Output::default().write(text)?,

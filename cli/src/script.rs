@@ -5,12 +5,26 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::input::{Buffer, Piece, split_command};
 use crate::variables::Variables;
 
 /// A piped script beyond this size waits in a temporary file.
 const PIPED_BYTES_MAX: usize = 64 << 20;
+/// What a shell reports of a program that SIGINT ends.
+const INTERRUPTED_STATUS: i32 = 130;
+
+static IS_READING: AtomicBool = AtomicBool::new(false);
+
+/// Lets Ctrl-C end a script that waits for its pipe, where there is no statement to cancel.
+pub(crate) async fn exit_if_interrupted_while_reading() {
+    while tokio::signal::ctrl_c().await.is_ok() {
+        if IS_READING.load(Ordering::Relaxed) {
+            std::process::exit(INTERRUPTED_STATUS);
+        }
+    }
+}
 
 /// The state of an open `\if`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,6 +56,13 @@ impl Script {
             blocks: Vec::new(),
             folder: None,
         }
+    }
+
+    /// Takes the text of `-c`, of which no line is a row of COPY.
+    pub(crate) fn of_argument(text: &str) -> Self {
+        let mut script = Self::of_text("");
+        script.buffer.push(text);
+        script
     }
 
     /// Opens a file, or standard input for `-`. Nothing of it runs unless all is UTF-8, except of a
@@ -91,7 +112,10 @@ impl Script {
                     _ => continue,
                 }
             }
-            if !self.read_on()? {
+            IS_READING.store(true, Ordering::Relaxed);
+            let has_read = self.read_on();
+            IS_READING.store(false, Ordering::Relaxed);
+            if !has_read? {
                 return Ok(None);
             }
         }

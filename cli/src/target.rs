@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 use tokio_rustls::TlsConnector;
 
-use self::parameters::Parameters;
+use self::parameters::{Parameters, is_connection_string};
 use crate::tls::TlsOptions;
 use crate::wire::{CONNECT_TIMEOUT, Server};
 
@@ -25,7 +25,7 @@ const VARIABLES: [(&str, &str); 5] = [
     ("passfile", "PGPASSFILE"),
 ];
 /// Scripts may have these set for other programs, and get them only by `--libpq-env`.
-const FURTHER_VARIABLES: [(&str, &str); 11] = [
+const FURTHER_VARIABLES: [(&str, &str); 12] = [
     ("application_name", "PGAPPNAME"),
     ("channel_binding", "PGCHANNELBINDING"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
@@ -35,6 +35,7 @@ const FURTHER_VARIABLES: [(&str, &str); 11] = [
     ("options", "PGOPTIONS"),
     ("service", "PGSERVICE"),
     ("sslmode", "PGSSLMODE"),
+    ("sslrootcert", "PGSSLROOTCERT"),
     ("target_session_attrs", "PGTARGETSESSIONATTRS"),
     ("timezone", "PGTZ"),
 ];
@@ -106,6 +107,8 @@ pub(crate) struct Target {
     pub(crate) encryptions: Vec<Option<TlsConnector>>,
     /// How long one server may take to let the client in.
     pub(crate) timeout: Duration,
+    /// That of the environment or the password file. It stays for a database that has no line there.
+    pub(crate) found_password: Option<String>,
     pub(crate) may_ask_password: bool,
     /// Whether times are sent with nine digits instead of PostgreSQL's six.
     pub(crate) has_nanoseconds: bool,
@@ -114,14 +117,26 @@ pub(crate) struct Target {
 impl TargetOptions {
     /// Returns the target, still without its encryption.
     pub(crate) fn resolve(&self, is_interactive: bool) -> Result<Target, String> {
+        // It is probably a variable of the shell that is not set.
+        if [&self.address, &self.host, &self.port, &self.user, &self.dbname]
+            .iter()
+            .any(|value| value.as_deref() == Some(""))
+        {
+            return Err("the host, the port, the user or the database is empty".to_owned());
+        }
+        // Beside -d, a plain argument is the user.
+        let is_login = self.dbname.is_some()
+            && self.address.as_deref().is_some_and(|text| !is_connection_string(text));
+        let (address, login) =
+            if is_login { (&None, &self.address) } else { (&self.address, &self.login) };
         let mut given = Parameters::default();
-        for text in self.address.iter().chain(&self.dbname) {
+        for text in address.iter().chain(&self.dbname) {
             given = Parameters::parse(text)?.or(given);
         }
         for (name, value) in [
             ("host", &self.host),
             ("port", &self.port),
-            ("user", &self.login),
+            ("user", login),
             ("user", &self.user),
             ("sslmode", &self.sslmode),
             ("sslrootcert", &self.sslrootcert),
@@ -135,7 +150,15 @@ impl TargetOptions {
         for (name, variable) in VARIABLES.iter().chain(further) {
             environment.set(name, &std::env::var(variable).unwrap_or_default());
         }
-        Ok(Target { may_ask_password: !self.no_password, ..Target::new(given, environment)? })
+        let roots = environment.take("sslrootcert").unwrap_or_default();
+        let mut target = Target::new(given, environment)?;
+        let parameters = &mut target.parameters;
+        if parameters.get("sslmode").is_some_and(|mode| mode != "disable")
+            && parameters.get("sslrootcert").is_none()
+        {
+            parameters.set("sslrootcert", &roots);
+        }
+        Ok(Target { may_ask_password: !self.no_password, ..target })
     }
 }
 
@@ -165,6 +188,7 @@ impl Target {
             servers,
             encryptions: Vec::new(),
             timeout,
+            found_password: None,
             may_ask_password: true,
             has_nanoseconds: true,
         })

@@ -45,6 +45,17 @@ pub(crate) fn begins_with(statement: &str, phrases: &[&str]) -> bool {
     })
 }
 
+/// Returns whether a text has only blanks and comments.
+pub(crate) fn is_blank(text: &str) -> bool {
+    let mut rest = text.trim_start();
+    while (rest.starts_with("--") || rest.starts_with("/*"))
+        && let Ok(end) = end_of_token(rest, 0)
+    {
+        rest = rest[end..].trim_start();
+    }
+    rest.is_empty()
+}
+
 fn begins_word(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || byte == b'_' || !byte.is_ascii()
 }

@@ -25,6 +25,9 @@ impl Variables {
         }
         self.are_enabled = true;
         match value {
+            Some(value) if name == "ON_ERROR_ROLLBACK" && boolean(name, value) == Ok(true) => {
+                return Err("ON_ERROR_ROLLBACK is not supported; use SAVEPOINT".to_owned());
+            }
             Some("") if SWITCHES.contains(&name) => self.note(name, "on"),
             Some(value) if SWITCHES.contains(&name) => {
                 boolean(name, value).map(|_| self.note(name, value))?

@@ -8,12 +8,14 @@ import os
 import pathlib
 import re
 import shlex
+import signal
 import socket
 import subprocess
 import sys
 import unittest
 
 import node
+from clusters import until
 from pods import main
 
 CASES = re.findall(r"(?m)^== (.*?): (-.*)\n((?:(?!== ).*\n)*)", pathlib.Path(__file__).with_name("scripts.txt").read_text())
@@ -64,6 +66,7 @@ class Clients(unittest.TestCase):
         (self.node.folder / "passwords").chmod(0o600)
         for succeeds, arguments, variables in [
             (True, ["plant", "ann"], {"PGPASSWORD": "top secret"}),
+            (True, ["-d", "plant", "ann"], {"PGPASSWORD": "top secret"}),
             (True, ["user=ann password='top secret' dbname = plant sslmode=prefer"], {}),
             (True, ["-d", "user=ann passfile=passwords sslmode=allow options='-c timezone=Asia/Tokyo'"], {}),
             (True, [f"postgres://ann:top%20secret@127.0.0.1:{closed},127.0.0.1:{port}/plant?application_name=a%20b"], {}),
@@ -96,6 +99,14 @@ class Clients(unittest.TestCase):
         self.assertEqual(self.cli(typed=script, PGTZ="Asia/Tokyo", PGSERVICE="x"), "'a'  :USER \\n\nOK, 0 rows\nzone,e\nUTC,\"\"\n")
         self.assertEqual(self.cli("-f", "-", "-c", "\\echo 1", typed="\\echo 2"), "1\n2\n")
         self.assertEqual(self.cli("ready", typed="SELECT 1"), "")
+        self.assertEqual(self.call(self.node.cli, "-d", "", "-c", "SELECT 1").returncode, 2)
+
+    def test_ctrl_c_ends_even_a_lenient_script(self):
+        command = [self.node.cli, self.node.url, "-Atv", "ON_ERROR_STOP=off", "-c", "SELECT 1", "-c", "SELECT pg_sleep(600)", "-c", "SELECT 2"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as client:
+            until(lambda: self.db.execute("SELECT 1 FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'").fetchone())
+            client.send_signal(signal.SIGINT)
+            self.assertEqual((client.stdout.read(), client.wait()), (b"1\n", 1))
 
     def test_a_long_result_is_whole_with_or_without_a_temporary_file(self):
         query = "SELECT i, nullif(repeat('ü', i % 30), '') AS t FROM generate_series(1, 60000) i ORDER BY i"

@@ -85,7 +85,7 @@ impl Client {
                 user: target.user(),
             };
             let known = password::known(&login, target.parameters.get("passfile"));
-            completed.parameters.set("password", &known.unwrap_or_default());
+            completed.found_password = known.or(completed.found_password);
         }
         match Self::negotiate(&completed).await {
             Err(refused) if refused.cause == Cause::NeedsPassword && target.may_ask_password => {
@@ -116,7 +116,9 @@ impl Client {
 
     async fn open(target: &Target, tls: Option<TlsConnector>) -> Result<Self, Refused> {
         let mut config = target.startup();
-        if let Some(password) = target.parameters.get("password") {
+        if let Some(password) =
+            target.parameters.get("password").or(target.found_password.as_deref())
+        {
             config.password(password);
         }
         let socket = target.servers[0].connect(tls.as_ref()).await;

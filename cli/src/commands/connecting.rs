@@ -8,9 +8,7 @@ impl Shell {
     /// Takes a connection string, or `DATABASE [USER [HOST [PORT]]]` with `-` for what stays.
     pub(super) async fn connect(&mut self, text: &str) -> Result<(), String> {
         let connected = self.open_other(text.trim_start_matches("-reuse-previous=on ")).await;
-        // The rest of a script was not meant for the old database.
-        self.recovery.losses += u64::from(connected.is_err() && !self.is_interactive);
-        self.replace_client(connected?);
+        self.replace_client(connected)?;
         let (dbname, user) = (&self.client.dbname, self.client.user());
         self.inform(match self.is_like_psql {
             true => format!("You are now connected to database \"{dbname}\" as user \"{user}\"."),
@@ -39,16 +37,18 @@ impl Shell {
     pub(super) async fn change_tenant(&mut self, tenant: &str) -> Result<(), String> {
         // SHOW DDL writes odd names as JSON strings.
         let quoted = serde_json::from_str::<String>(tenant).ok();
-        let client = self.client.reconnect(quoted.as_deref().unwrap_or(tenant)).await?;
-        self.replace_client(client);
-        Ok(())
+        let connected = self.client.reconnect(quoted.as_deref().unwrap_or(tenant)).await;
+        self.replace_client(connected)
     }
 
-    fn replace_client(&mut self, client: Client) {
-        self.client = client;
+    fn replace_client(&mut self, connected: Result<Client, String>) -> Result<(), String> {
+        // The rest of a script was not meant for the old database.
+        self.recovery.losses += u64::from(connected.is_err() && !self.is_interactive);
+        self.client = connected?;
         self.recovery.forget();
         self.names_changed = true;
         self.note_connection();
+        Ok(())
     }
 
     pub(super) fn note_connection(&mut self) {

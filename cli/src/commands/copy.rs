@@ -44,6 +44,10 @@ impl Shell {
         let (path, options) = split_path(rest).ok_or(USAGE)?;
         let keyword =
             if rest.starts_with('\'') { String::new() } else { path.to_ascii_lowercase() };
+        let path = match (path.strip_prefix("~/"), std::env::home_dir()) {
+            (Some(within), Some(home)) => home.join(within).display().to_string(),
+            _ => path,
+        };
         let is_load = direction == "FROM";
         let statement =
             format!("COPY {start} {} {options}", if is_load { "STDIN" } else { "STDOUT" });

@@ -20,7 +20,8 @@ impl Shell {
         let Relation { oid, schema, name, .. } = &relation;
         let columns = format!(
             "SELECT attname, format_type(atttypid, atttypmod), CASE WHEN attnotnull THEN 'not null' ELSE '' END, \
-             coalesce(pg_get_expr(adbin, adrelid), '') FROM pg_catalog.pg_attribute \
+             concat(CASE WHEN attidentity IN ('a', 'd') THEN 'identity' WHEN attgenerated = 's' THEN 'generated as ' END, \
+             pg_get_expr(adbin, adrelid)) FROM pg_catalog.pg_attribute \
              LEFT JOIN pg_catalog.pg_attrdef ON adrelid = attrelid AND adnum = attnum \
              WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
         );
@@ -146,6 +147,15 @@ impl Relation {
             matches!(self.kind.as_str(), "v" | "m")
                 .then(|| ("Query", format!("SELECT pg_get_viewdef({oid})"))),
         );
+        if self.kind == "p" {
+            let partitions = format!(
+                "SELECT inhrelid::regclass::text FROM pg_catalog.pg_inherits WHERE inhparent = {oid} ORDER BY 1"
+            );
+            all.extend([
+                ("Partition key", format!("SELECT pg_get_partkeydef({oid})")),
+                ("Partitions", partitions),
+            ]);
+        }
         all
     }
 }

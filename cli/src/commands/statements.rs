@@ -37,16 +37,11 @@ impl Shell {
         let (begun, mut outcomes) = (Instant::now(), Vec::new());
         let sent = self.send(statement, &mut outcomes).await;
         let took = begun.elapsed();
-        for Outcome { rows, tag, count } in outcomes {
-            if let Some(rows) = &rows {
+        for outcome in outcomes {
+            if let Some(rows) = &outcome.rows {
                 self.output.write_rows(rows, &self.style)?;
             }
-            if rows.is_none()
-                || (self.shows_tags()
-                    && begins_with(&tag, &["INSERT", "UPDATE", "DELETE", "MERGE"]))
-            {
-                self.acknowledge(&tag, count)?;
-            }
+            self.acknowledge_unless_query(&outcome)?;
         }
         if sent.is_ok() && self.timing {
             print_line(format_args!("Time: {:.3} ms", took.as_secs_f64() * 1e3));
@@ -58,6 +53,7 @@ impl Shell {
     pub(super) async fn fetch(&mut self, statement: &str) -> Result<Option<Table>, String> {
         let mut outcomes = Vec::new();
         self.send(statement, &mut outcomes).await?;
+        outcomes.iter().try_for_each(|outcome| self.acknowledge_unless_query(outcome))?;
         let Some(rows) = outcomes.pop().and_then(|outcome| outcome.rows) else { return Ok(None) };
         Ok(Some((rows.columns.clone(), rows.to_vec().map_err(|error| error.to_string())?)))
     }
@@ -107,6 +103,14 @@ impl Shell {
             Format::Unaligned | Format::PsqlCsv => true,
             Format::Table => self.is_like_psql || self.is_interactive,
             Format::Csv | Format::Tsv | Format::Json | Format::NdJson => false,
+        }
+    }
+
+    fn acknowledge_unless_query(&mut self, outcome: &Outcome) -> Result<(), String> {
+        let is_write = begins_with(&outcome.tag, &["INSERT", "UPDATE", "DELETE", "MERGE"]);
+        match outcome.rows.is_none() || (is_write && self.shows_tags()) {
+            true => self.acknowledge(&outcome.tag, outcome.count),
+            false => Ok(()),
         }
     }
 

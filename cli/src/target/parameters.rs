@@ -97,7 +97,11 @@ impl Parameters {
 
     /// Reads `user:password@host:port,…/database?name=value&…`, in which each part is optional.
     fn read_url(&mut self, url: &str) -> Result<(), String> {
-        let (url, query) = split(url, '?');
+        // A password may have a question mark too.
+        let mut cuts = url.match_indices('?').map(|(at, _)| (&url[..at], &url[at + 1..]));
+        let (url, query) = cuts
+            .find(|(_, query)| !query.contains('@') || is_known(split(query, '=').0))
+            .unwrap_or((url, ""));
         let (authority, dbname) = split(url, '/');
         let (login, servers) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = split(login, ':');
@@ -183,6 +187,7 @@ mod tests {
                 r"user=a password='p \'w' host = h,::1 port=1,2 dbname=d",
             ),
             ("postgresql://%2Ftmp?ssl=true", "host=/tmp sslmode=require"),
+            ("postgres://a:p?w@h?options=x@y", "user=a password=p?w host=h options=x@y"),
             ("postgresql://a,b", "host=a,b port=''"),
             ("postgresql:///x%3Dy", "x=y"),
         ] {
