@@ -1,7 +1,7 @@
 //! The tracks of one group as bytes: the partial and the final result of the aggregate.
 // FORMAT: docs/formats/readings.md, v1
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use model::sqlstate::DATA_CORRUPTED;
 use values::error::{Error, Result};
@@ -73,14 +73,20 @@ pub fn entries(mut summary: &[u8]) -> impl Iterator<Item = Result<Entry<'_>>> {
 /// XX001 for a damaged summary.
 pub fn without_later_occurrences(summary: &[u8], place: u32) -> Result<Vec<u8>> {
     let entries = entries(summary).collect::<Result<Vec<_>>>()?;
-    let names: HashSet<_> =
-        entries.iter().filter_map(|entry| split_name(entry.series, place)).collect();
-    let is_later = |[before, value, after]: [&[u8]; 3]| {
-        let first = FIRST_OCCURRENCE.as_bytes();
-        value != first && names.contains(&[before, first, after])
+    let named = entries.iter().filter_map(|entry| Some((split_name(entry.series, place)?, entry)));
+    let by_name: HashMap<_, _> = named.collect();
+    let repeats_first = |entry: &Entry<'_>| {
+        let ([before, value, after], first) =
+            (split_name(entry.series, place)?, FIRST_OCCURRENCE.as_bytes());
+        let first = by_name.get(&[before, first, after]).filter(|_| value != first)?;
+        let times = first.runs().next()?.first.time..=first.runs().last()?.last.time;
+        Some(
+            entry
+                .runs()
+                .all(|run| times.contains(&run.first.time) && times.contains(&run.last.time)),
+        )
     };
-    let kept =
-        entries.iter().filter(|entry| !split_name(entry.series, place).is_some_and(is_later));
+    let kept = entries.iter().filter(|entry| repeats_first(entry) != Some(true));
     Ok(kept.flat_map(|entry| entry.bytes).copied().collect())
 }
 

@@ -214,7 +214,8 @@ impl<'a> Readings<'a> {
         let columns = own.series.iter().filter(|one| one.any_column_refs());
         own.traced_series = columns.map(|one| top.traced(one)).collect::<Result<_>>()?;
         if series.as_literal().is_some()
-            && let Some((at, _)) = own.leaf().plan.schema().fields().find(OCCURRENCE)
+            && let Some((at, field)) = own.leaf().plan.schema().fields().find(OCCURRENCE)
+            && *field.data_type() == DataType::Int64
         {
             let place = own.traced_series.iter().position(|tag| *tag == own.leaf().leaf_column(at));
             own.occurrence = place.map(|place| own.series[place].clone());
