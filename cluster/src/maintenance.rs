@@ -7,6 +7,7 @@
 //! - `turns`: which rewrites of files run at once
 //! - `reclaim`: the space of what was deleted or dropped
 //! - `expiry`: buckets past the TTL, dropped or downsampled
+//! - `deferred_sync`: the log of databases with `WAL_SYNC 'false'`
 //! - `auto_shards`: more shards for a database whose series have grown
 //! - `end_bucket`: buckets that end before their time
 //! - `disk_space`: room on the disk, and what is in reserve
@@ -21,6 +22,7 @@
 
 mod auto_shards;
 pub(crate) mod compaction;
+pub(crate) mod deferred_sync;
 pub(crate) mod disk_space;
 pub(crate) mod end_bucket;
 pub(crate) mod expiry;

@@ -306,6 +306,9 @@ pub struct DatabaseOptions {
     /// Bytes of the log that a vnode may hold back: with more it is flushed.
     #[serde(default)]
     pub wal_max_file_bytes: Option<u64>,
+    /// Whether rows may be acknowledged before the log is synced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wal_sync_off: bool,
     /// Files of a vnode that are kept open; `None`: all.
     #[serde(default)]
     pub max_cache_readers: Option<u32>,

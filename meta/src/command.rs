@@ -579,6 +579,8 @@ pub enum DatabaseChange {
     MaxMemcache(u64),
     /// Other bytes of the log that vnodes may hold back.
     WalMaxFile(u64),
+    /// Whether the log is synced before each acknowledgement. Needs [`Formats::DEFERRED_SYNC`].
+    WalSync(bool),
     /// Another placement policy, of new vnodes, or none.
     Placement(Option<PolicyId>),
     /// Whether window states are written and used.

@@ -313,6 +313,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
             Formats::LAKE,
             excerpt.schedules.iter().any(|one| one.definition.kind == meta::ScheduleKind::Iceberg),
         ),
+        (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
         (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
     ];
     needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()

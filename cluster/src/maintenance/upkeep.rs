@@ -19,7 +19,7 @@ use crate::change_log::{self, retention};
 use crate::error::Result;
 use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::reclaim::GarbageSurveys;
-use crate::maintenance::{compaction, flushes, removal};
+use crate::maintenance::{compaction, deferred_sync, flushes, removal};
 use crate::replicas::eviction;
 use crate::replicas::members::Seen;
 use crate::transaction::view_stores;
@@ -208,6 +208,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
             }
         }
         cluster.held.expire();
+        if deferred_sync::is_due(&cluster) {
+            writers.begin_one("sync", &cluster, deferred_sync::run);
+        }
         writers.begin_one("compact", &cluster, compaction::compact_due);
         writers.begin_one("pass", &cluster, compaction::pass_long_rewrite);
         chores.begin(&cluster, rounds);

@@ -22,6 +22,7 @@ use crate::census::vnodes::SizeCache;
 use crate::error::{Error, Result};
 use crate::health::Health;
 use crate::maintenance::compaction::all_read_states;
+use crate::maintenance::deferred_sync;
 use crate::replicas::copies::FetchPacer;
 use crate::replicas::eviction::VnodeBudget;
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
@@ -321,7 +322,8 @@ impl Cluster {
                 .and_then(|options| options.max_cache_readers)
                 .map(|count| count as usize),
         };
-        let (log, gives_images) = (self.wal.log(id), self.peers.is_some());
+        let (log, gives_images) =
+            (deferred_sync::log_of(self, bucket.database, id), self.peers.is_some());
         Ok(Opening {
             pacer: Arc::clone(&self.vnodes.pacer),
             id,
@@ -359,6 +361,8 @@ impl Cluster {
                 None => TableStatus::Unknown,
             }
         });
+        let for_flushes = self.meta.clone();
+        let schemas = schemas.with_flushed_states(move || for_flushes.catalog().has_transactions());
         let for_formats = self.meta.clone();
         let format = move || match for_formats.catalog() {
             catalog if catalog.uses_formats(meta::Formats::HISTORIES) => ChangeFormat::History,

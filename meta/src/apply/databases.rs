@@ -169,6 +169,7 @@ pub(super) fn default_options() -> DatabaseOptions {
         wal_max_file_bytes: None,
         max_cache_readers: None,
         placement: None,
+        wal_sync_off: false,
         windows_off: false,
         downsample: Downsample::default(),
     }
@@ -181,6 +182,11 @@ pub(super) fn check_options(options: &DatabaseOptions) -> Result<()> {
     }
     if options.vnode_duration_ns < MINUTE_NS {
         return refuse("VNODE_DURATION must be at least a minute");
+    }
+    if options.wal_sync_off && options.replicas > 1 {
+        return refuse(
+            "WAL_SYNC 'false' needs REPLICA 1, because a replica must not forget what it has confirmed",
+        );
     }
     if options.replicas == 0 {
         return refuse("REPLICA must be at least 1");
@@ -251,6 +257,7 @@ fn alter_database(
         DatabaseChange::StrictWrite(strict) => options.strict_write = *strict,
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
+        DatabaseChange::WalSync(is_on) => options.wal_sync_off = !is_on,
         DatabaseChange::Windows(are_on) => options.windows_off = !are_on,
         DatabaseChange::Downsample(steps) => {
             // The next drop must seal the hidden chunks whose windows a view may lose now.

@@ -14,3 +14,8 @@ fn more_vnodes_than_fit_into_memory_are_written_read_and_dropped() {
 fn deletes_from_a_sparse_table_do_not_inflate_its_rows() {
     crate::clients::unittest("scale/sparse_deletes.py", &[]);
 }
+
+#[test]
+fn queries_of_an_aged_database_read_only_what_they_need() {
+    crate::clients::unittest("scale/aged_storage.py", &[]);
+}

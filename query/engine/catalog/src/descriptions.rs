@@ -39,7 +39,7 @@ pub fn options_in_words(options: &DatabaseOptions, is_postgres_mode: bool) -> Ve
         options.max_memcache_bytes.map(bytes_in_words).unwrap_or_default(),
         options.memcache_partitions.unwrap_or(1).to_string(),
         options.wal_max_file_bytes.map(bytes_in_words).unwrap_or_default(),
-        "true".to_owned(),
+        (!options.wal_sync_off).to_string(),
         options.strict_write.to_string(),
         options.max_cache_readers.map(|count| count.to_string()).unwrap_or_default(),
         if options.windows_off { "off" } else { "on" }.to_owned(),

@@ -213,7 +213,7 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
         AlterDatabaseOption::Downsample(_) => "DOWNSAMPLE",
         AlterDatabaseOption::ColdAfter(_) => "COLD_AFTER",
         AlterDatabaseOption::ColdStore(_) => "COLD_STORE",
-        AlterDatabaseOption::WalSync => "WAL_SYNC",
+        AlterDatabaseOption::WalSync(_) => "WAL_SYNC",
     }
 }
 

@@ -379,6 +379,9 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
         lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
     }
     lines.extend(options.auto_shards.then(|| format!("ALTER DATABASE {name} SET SHARD 'auto'")));
+    lines.extend(
+        options.wal_sync_off.then(|| format!("ALTER DATABASE {name} SET WAL_SYNC 'false'")),
+    );
     lines.extend(crate::cold::definitions(database));
     let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
     let policies = [

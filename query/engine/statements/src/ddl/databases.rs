@@ -52,9 +52,7 @@ pub(super) async fn define_database(
             let (written, options) = (options, options_of(options, &catalog, tenant)?);
             cold::check(session, written, None).await?;
             check_replicas(options.replicas, &catalog)?;
-            if options.auto_shards {
-                require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
-            }
+            require_formats_of(session, &options).await?;
             if options.windows_off || !options.downsample.is_off() {
                 check_nodes(session, "WINDOWS or DOWNSAMPLE").await?;
                 advise_on_downsampling(session, &options);
@@ -98,6 +96,17 @@ pub(super) async fn define_database(
         }
         _ => Err(Error::internal("a database was expected")),
     }
+}
+
+/// Refuses options that some node would not understand.
+pub(crate) async fn require_formats_of(session: &Session, options: &DatabaseOptions) -> Result<()> {
+    if options.auto_shards {
+        require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
+    }
+    if options.wal_sync_off {
+        require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
+    }
+    Ok(())
 }
 
 async fn drop_database(
@@ -178,11 +187,15 @@ async fn alter_database(
         AlterDatabaseOption::ColdAfter(_) | AlterDatabaseOption::ColdStore(_) => {
             return cold::alter(session, &found, option).await;
         }
-        AlterDatabaseOption::WalSync => return Ok(Output::Done("ALTER DATABASE")),
-        AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
-        AlterDatabaseOption::MemcachePartitions(_) => {
-            return Err(fixed("MEMCACHE_PARTITIONS"));
+        AlterDatabaseOption::WalSync(true) if !found.options.wal_sync_off => {
+            return Ok(Output::Done("ALTER DATABASE"));
         }
+        AlterDatabaseOption::WalSync(is_on) => {
+            require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
+            DatabaseChange::WalSync(is_on)
+        }
+        AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
+        AlterDatabaseOption::MemcachePartitions(_) => return Err(fixed("MEMCACHE_PARTITIONS")),
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
     let mut commands = vec![Command::AlterDatabase { database, change }];
@@ -335,9 +348,8 @@ pub(crate) fn options_of(
             AlterDatabaseOption::MaxCacheReaders(count) => read.max_cache_readers = Some(count),
             AlterDatabaseOption::Windows(are_on) => read.windows_off = !are_on,
             AlterDatabaseOption::Downsample(steps) => read.downsample = steps,
-            AlterDatabaseOption::WalSync
-            | AlterDatabaseOption::ColdAfter(_)
-            | AlterDatabaseOption::ColdStore(_) => {}
+            AlterDatabaseOption::WalSync(is_on) => read.wal_sync_off = !is_on,
+            AlterDatabaseOption::ColdAfter(_) | AlterDatabaseOption::ColdStore(_) => {}
             AlterDatabaseOption::RetentionPolicy(_)
             | AlterDatabaseOption::DefaultRetentionPolicy(_) => {
                 return Err(Error::syntax("retention policies are named by ALTER DATABASE"));
@@ -370,6 +382,7 @@ fn default_options(
         wal_max_file_bytes: None,
         max_cache_readers: None,
         placement: None,
+        wal_sync_off: false,
         windows_off: false,
         downsample: Downsample::default(),
     };

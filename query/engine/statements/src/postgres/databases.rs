@@ -23,7 +23,7 @@ use sql::statement::{AlterDatabaseOption, Definition};
 use values::error::{Error, Result};
 
 use super::{Draft, no_role};
-use crate::ddl::databases::{check_replicas, options_of};
+use crate::ddl::databases::{check_replicas, options_of, require_formats_of};
 use crate::ddl::{self, tenants};
 use crate::nodes::require_formats;
 use crate::output::Output;
@@ -75,7 +75,7 @@ pub(super) async fn create_instance(session: &Session, new: &NewDatabase) -> Res
         _ => session.identity().user,
     };
     super::check_is_of_no_instance(&session.catalog(), owner)?;
-    session.submit_all(creation(session, new, None, owner)?).await
+    session.submit_all(creation(session, new, None, owner).await?).await
 }
 
 /// Runs an administrator's `ALTER TENANT … ADD USER` or, without a role, `REMOVE USER`.
@@ -96,7 +96,7 @@ pub(crate) async fn change_member(
     session.submit_all(commands).await.map(|()| Output::Done("ALTER TENANT"))
 }
 
-fn creation(
+async fn creation(
     session: &Session,
     new: &NewDatabase,
     first: Option<TenantId>,
@@ -117,6 +117,7 @@ fn creation(
                 .hint("set it with ALTER SCHEMA"));
         }
         let defaults = options_of(&new.schema_options, &catalog, TenantId::default())?;
+        require_formats_of(session, &defaults).await?;
         check_replicas(defaults.replicas, &catalog)?;
         options.push(ModeChange::SchemaOptions(defaults));
     }
@@ -188,12 +189,8 @@ impl<'a> Draft<'a> {
         let owner = self.admitted(new.owner.as_ref().unwrap_or(&RoleName::Current))?;
         self.check_creates_databases("create")?;
         self.actor.check_member(owner)?;
-        self.commands.extend(creation(
-            self.session,
-            new,
-            Some(self.actor.instance.tenant.first()),
-            owner,
-        )?);
+        let first = self.actor.instance.tenant.first();
+        self.commands.extend(creation(self.session, new, Some(first), owner).await?);
         match new.template.as_ref().filter(|_| self.catalog.tenant(&new.name).is_none()) {
             Some(template) => self.submit_as_copy(new, self.own_database(template)?).await,
             None => Ok(()),

@@ -352,13 +352,7 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
             let steps = Downsample::parse(&p.parse_literal_string()?).map_err(invalid)?;
             Ok(AlterDatabaseOption::Downsample(steps))
         }
-        "WAL_SYNC" => {
-            if boolean(p)? {
-                return Ok(AlterDatabaseOption::WalSync);
-            }
-            let hint = "a write that was acknowledged is on stable storage, always";
-            Err(Error::unsupported("WAL_SYNC 'false'").hint(hint).into())
-        }
+        "WAL_SYNC" => boolean(p).map(AlterDatabaseOption::WalSync),
         "COLD_AFTER" | "COOLING_DURATION" => cold_after(p).map(AlterDatabaseOption::ColdAfter),
         "COLD_STORE" => Ok(AlterDatabaseOption::ColdStore(p.parse_literal_string()?)),
         other => {

@@ -472,8 +472,7 @@ pub enum AlterDatabaseOption {
     /// In nanoseconds; `None` is `'off'`.
     ColdAfter(Option<i64>),
     ColdStore(String),
-    /// Writes are always synced: it may be said, not changed.
-    WalSync,
+    WalSync(bool),
 }
 
 /// A table whose columns another gets.
