@@ -90,3 +90,18 @@ async fn a_condition_on_parameters_alone_decides_anew_each_time() {
         }
     }
 }
+
+#[test]
+fn repeated_statements_and_routines_are_prepared_once() {
+    crate::clients::unittest("plans/prepared_plans.py", &["Counters"]);
+}
+
+#[test]
+fn cached_and_fresh_runs_agree_under_random_ddl_revoke_and_set() {
+    crate::clients::unittest("plans/prepared_plans.py", &["Staleness"]);
+}
+
+#[test]
+fn parameters_get_the_types_that_postgresql_infers() {
+    crate::clients::unittest("plans/prepared_plans.py", &["BesidePostgres"]);
+}

@@ -169,9 +169,12 @@ impl Analyzer<'_> {
 
     /// Notes that the plan depends on the value of an operand, if that is a parameter.
     pub(crate) fn need_value(&mut self, operand: &Typed) {
-        if let Origin::Parameter(number) = operand.origin
-            && let Some(parameter) = self.parameters.types.get_mut(number - 1)
-            && operand.is_slot()
+        let number = match (&operand.expr, &operand.origin) {
+            (Expr::Placeholder(parameter), _) => placeholder(&parameter.id),
+            (_, Origin::Parameter(number)) if operand.is_slot() => Some(*number),
+            _ => None,
+        };
+        if let Some(parameter) = number.and_then(|number| self.parameters.types.get_mut(number - 1))
         {
             (parameter.needs_value, self.is_specific) = (true, true);
         }

@@ -31,6 +31,10 @@ impl Analyzer<'_> {
             let each = self.each_element(value, &|own, one| own.convert_exactly(one, &element))?;
             return Ok(each.with_type(ty));
         }
+        // The elements of a value would each be checked and spelled.
+        if !(from.form.is_integer() || (from.form.is_string() && element.base == pg::VARCHAR)) {
+            self.need_value(&value);
+        }
         if !can_cast(&value.ty.form, &ty.form) {
             return Err(no_cast(&value.ty, to));
         }
