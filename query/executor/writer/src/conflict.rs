@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use model::ColumnId;
@@ -15,7 +14,7 @@ use crate::bound::{BoundAssignments, BoundConflict, BoundWrite, Projection};
 use crate::exclusion::Occupied;
 use crate::insert::Unwritten;
 use crate::rows::{Found, Keys, Writer};
-use crate::{Context, Table, stale, take_rows, true_rows};
+use crate::{Context, Table, concat_rows, stale, take_rows, true_rows};
 
 /// A [`BoundConflict`] with its table and its indexes.
 pub(super) struct OnConflict<'a> {
@@ -64,11 +63,13 @@ impl ConflictAction {
     ///
     /// # Errors
     /// A target that is no table.
-    pub fn of(write: &BoundWrite, fields: &HashSet<ColumnId>) -> Result<Self> {
+    pub fn of(write: &BoundWrite, fields: impl Iterator<Item = ColumnId>) -> Result<Self> {
         let Some(conflict) = write.on_conflict() else { return Ok(Self::None) };
         let table = write.target.table()?;
         let copied = conflict.update.as_ref().filter(|_| conflict.copies_proposed);
-        if copied.is_some_and(|update| HashSet::from_iter(update.columns(&table)) == *fields) {
+        if copied.is_some_and(|update| {
+            fields.collect::<HashSet<_>>() == HashSet::from_iter(update.columns(&table))
+        }) {
             return Ok(Self::None);
         }
         Ok(OnConflict::new(&table, conflict).action())
@@ -153,7 +154,7 @@ impl<'a> OnConflict<'a> {
         written.push(new.clone());
         let mut order: Vec<usize> = (0..positions.len()).collect();
         order.sort_unstable_by_key(|at| positions[*at]);
-        let all = take_rows(&concat_batches(&table.columns, &written)?, order)?;
+        let all = take_rows(&concat_rows(&table.columns, written)?, order)?;
         Ok(Unwritten { writer, replaced, inserted: new, all })
     }
 
@@ -198,14 +199,14 @@ impl<'a> OnConflict<'a> {
         let (table, mut owners, mut found, mut count) =
             (self.table, Owners::default(), Vec::new(), 0);
         for index in &self.arbiters {
-            let rows = ctx.series.find(table.schema, &table.key(index).columns, proposed).await?;
+            let rows = ctx.series.find(table.schema, &table.key_columns(index), proposed).await?;
             let keys = ctx.keys(table, index, &rows).await?;
             let owner = |row| Some((keys.unique(row)?.clone(), count + row));
             owners.positions.extend((0..rows.num_rows()).filter_map(owner));
             count += rows.num_rows();
             found.push(rows);
         }
-        Ok(Owners { series: Some(concat_batches(&table.columns, &found)?), ..owners })
+        Ok(Owners { series: Some(concat_rows(&table.columns, found)?), ..owners })
     }
 
     /// Finds the rows that have the proposed keys. DO UPDATE locks them, and then takes another snapshot.

@@ -2,6 +2,8 @@
 
 mod source;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat_batches;
@@ -75,7 +77,10 @@ pub fn insert_rows<'a>(
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
         let table = &write.target.table()?;
-        let rows = table.batch(rows.columns().to_vec(), rows.num_rows())?;
+        let rows = match Arc::ptr_eq(rows.schema_ref(), &table.columns) {
+            true => rows.clone(),
+            false => table.batch(rows.columns().to_vec(), rows.num_rows())?,
+        };
         let keys: Vec<_> = table.unique_indexes().collect();
         InsertRun::new(table, write, on_conflict)?.write(ctx, rows, &keys, params).await
     })

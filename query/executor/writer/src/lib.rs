@@ -353,14 +353,28 @@ fn indices(rows: impl IntoIterator<Item = usize>) -> UInt32Array {
 }
 
 fn take_rows(rows: &RecordBatch, which: impl IntoIterator<Item = usize>) -> Result<RecordBatch> {
-    let which = indices(which);
-    if which.values().iter().copied().eq(0..rows.num_rows() as u32) {
+    let which: Vec<u32> = which.into_iter().map(|row| row as u32).collect();
+    if which.iter().copied().eq(0..rows.num_rows() as u32) {
         return Ok(rows.clone());
+    }
+    if which.is_empty() {
+        return Ok(rows.slice(0, 0));
     }
     if rows.num_columns() == 0 {
         return batch_of(rows.schema(), Vec::new(), which.len());
     }
-    Ok(take_record_batch(rows, &which)?)
+    Ok(take_record_batch(rows, &UInt32Array::from(which))?)
+}
+
+/// Concatenates batches of one schema. A small write mostly has its rows in one of them.
+fn concat_rows(schema: &SchemaRef, mut parts: Vec<RecordBatch>) -> Result<RecordBatch> {
+    if parts.len() > 1 {
+        parts.retain(|part| part.num_rows() > 0);
+    }
+    match parts.as_slice() {
+        [only] if Arc::ptr_eq(only.schema_ref(), schema) => Ok(parts.swap_remove(0)),
+        _ => Ok(concat_batches(schema, &parts)?),
+    }
 }
 
 /// Returns the rows for which a condition is true.

@@ -205,8 +205,11 @@ impl EqualRows {
 
 impl Table<'_> {
     pub(super) fn key(&self, index: &Index) -> Key {
-        let columns = index.leading_columns().filter_map(|id| self.definition.position(id));
-        Key { index: index.clone(), columns: columns.collect(), was_free: false }
+        Key { index: index.clone(), columns: self.key_columns(index), was_free: false }
+    }
+
+    pub(super) fn key_columns(&self, index: &Index) -> Vec<usize> {
+        index.leading_columns().filter_map(|id| self.definition.position(id)).collect()
     }
 
     /// Returns whether a new row takes the place of the one with its key.
@@ -297,12 +300,14 @@ impl Writer<'_> {
             ctx.check_parents(table, new, &|at| written.contains(&at)).await?;
         }
         let is_blind = self.moves_as_new && table.upserts();
-        let keys = table.unique_indexes().filter(|_| !is_blind).map(|index| table.key(index));
+        let is_moved = |index: &&Index| {
+            !is_blind && table.key_columns(index).iter().any(|at| written.contains(at))
+        };
         let rows = Replacement {
             old: old.clone(),
             new: new.cloned(),
             assigned: written.iter().map(|at| columns[*at].name.clone()).collect(),
-            keys: keys.filter(|key| key.columns.iter().any(|at| written.contains(at))).collect(),
+            keys: table.unique_indexes().filter(is_moved).map(|index| table.key(index)).collect(),
         };
         ctx.series.replace(table.schema, rows).await
     }

@@ -28,7 +28,7 @@ use crate::write::bind::BoundStatement;
 use crate::write::change::Computed;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::{Target, size, times_of};
-use crate::write::returned::rows_of;
+use crate::write::returned::{rows_in, rows_of};
 use crate::write::series::{Buffer, stored_key};
 
 /// An INSERT whose rows are made.
@@ -44,11 +44,8 @@ pub(super) struct Proposal<'a> {
 
 /// Returns what the ON CONFLICT of a series table has to do.
 pub(super) fn action_of(bound: &BoundStatement, target: &Target) -> Result<ConflictAction> {
-    if bound.write.on_conflict().is_none() {
-        return Ok(ConflictAction::None);
-    }
     let fields = target.stored().filter(|column| !is_key(column)).map(|column| column.id);
-    ConflictAction::of(&bound.write, &fields.collect())
+    ConflictAction::of(&bound.write, fields)
 }
 
 impl<'a> Proposal<'a> {
@@ -117,10 +114,12 @@ impl<'a> Proposal<'a> {
     ) -> BoxFuture<'a, Result<Computed>> {
         Box::pin(async move {
             let (Self { params, target, .. }, table) = (self, &self.target.table);
-            let present = present.map(|points| rows_of(table, points)).transpose()?;
+            let schema = Arc::clone(&self.bound.write.target.table()?.columns);
+            let present =
+                present.map(|points| rows_in(Arc::clone(&schema), table, points)).transpose()?;
             let (store, writing) = (Buffer::new(session, target, present), Writing::of(session));
             let (ctx, write) = (writing.context_over(&store), &self.bound.write);
-            let rows = rows_of(table, &self.points)?;
+            let rows = rows_in(schema, table, &self.points)?;
             if self.action != ConflictAction::None {
                 return Ok(store
                     .finish(insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?));

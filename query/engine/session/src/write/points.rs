@@ -171,6 +171,9 @@ impl Target {
     /// Turns one array a column, in the columns' Arrow types, into points.
     pub fn points(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Vec<Points>> {
         let rows = arrays.first().map_or(0, |array| array.len());
+        if (1..=POINTS_ROWS_MAX).contains(&rows) {
+            return Ok(vec![self.part(arrays, now_ns)?]);
+        }
         let mut all = Vec::with_capacity(rows / POINTS_ROWS_MAX + 1);
         let mut start = 0;
         while start < rows {

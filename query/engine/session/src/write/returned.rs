@@ -10,7 +10,7 @@ use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, StringBuilder, TimestampNanosecondArray, UInt64Array, new_null_array,
 };
 use datafusion::arrow::compute::{cast, concat, concat_batches};
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -185,6 +185,15 @@ fn spelt(items: &[ast::SelectItem], relations: &[Relation]) -> Result<Vec<ast::S
 
 /// Returns points as rows with all columns of their table; a column that they do not name is NULL.
 pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
+    rows_in(values::declared::schema(table), table, points)
+}
+
+/// Does [`rows_of`] for a caller that has the schema of the rows.
+pub(super) fn rows_in(
+    schema: SchemaRef,
+    table: &TableSchema,
+    points: &[Points],
+) -> Result<RecordBatch> {
     let rows = points.iter().map(Points::rows).sum();
     let columns = table.columns.iter().map(|column| match column.kind {
         ColumnKind::Time => {
@@ -196,7 +205,7 @@ pub fn rows_of(table: &TableSchema, points: &[Points]) -> Result<RecordBatch> {
         ColumnKind::Field(_) => field_values(column, points),
     });
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    let schema = values::declared::schema(table);
+
     let typed =
         columns.zip(schema.fields()).zip(&table.columns).map(|((stored, field), column)| {
             let stored = stored?;
@@ -227,6 +236,9 @@ fn field_values(column: &Column, points: &[Points]) -> Result<ArrayRef> {
         named.map_or_else(nulls, |field| Arc::clone(&field.values))
     });
     let values: Vec<ArrayRef> = values.collect();
+    if let [only] = values.as_slice() {
+        return Ok(Arc::clone(only));
+    }
     let values: Vec<&dyn Array> = values.iter().map(AsRef::as_ref).collect();
     if values.is_empty() {
         return Ok(new_null_array(column.arrow().data_type(), 0));

@@ -282,6 +282,7 @@ fn points_of(
             columns.push(column);
             arrays.push(with_one_nan(&match column.exact_type {
                 Some(_) => to_stored(values, column.arrow().data_type())?,
+                None if values.data_type() == column.arrow().data_type() => Arc::clone(values),
                 None => cast(values, column.arrow().data_type())?,
             }));
         }
