@@ -101,6 +101,7 @@ class Values(Case):
         ]
         self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], [table], statements, "DROP TABLE t")
         statements += ["INSERT INTO t (code) VALUES ('D' || currval('t_id_seq'))", "INSERT INTO t (id, v) VALUES (DEFAULT, lastval()), (DEFAULT, lastval())"]
+        statements += ["MERGE INTO t USING generate_series(1, 2) g ON false WHEN NOT MATCHED THEN INSERT (v) VALUES (currval('t_id_seq'))"]
         self.compare([(self.mode, HEAP)], [table], statements, "DROP TABLE t")
 
     def test_copy_computes_defaults_of_one_sequence_row_by_row(self):
@@ -153,7 +154,8 @@ class Values(Case):
             "WITH x AS (UPDATE t SET s = s || ',' RETURNING t AS r) SELECT to_jsonb(r), r FROM x",
             "WITH x AS (DELETE FROM t USING t o WHERE o.k < t.k RETURNING o) SELECT row_to_json(o) FROM x",
         ]
-        self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], [f"CREATE TABLE t ({TIME}, k int, s text) STORAGE"], statements, "DROP TABLE t")
+        setup = ["CREATE TYPE pair AS (a int, b text)", f"CREATE TABLE t ({TIME}, k int, s text, p pair DEFAULT '(1,x)') STORAGE"]
+        self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, "DROP TABLE t; DROP TYPE pair")
         self.mode.execute("CREATE TABLE whole (k int, s text); INSERT INTO whole VALUES (1, 'a')")
         for binary in False, True:
             selected, returned = (self.mode.execute(text, binary=binary) for text in ("SELECT whole FROM whole", "UPDATE whole SET k = 1 RETURNING whole"))
@@ -226,6 +228,7 @@ class Explain(Case):
             for statement, pattern in shown.items():
                 self.assertRegex(" ".join(line for (line,) in db.execute(f"EXPLAIN {statement}")), pattern)
             self.assertEqual(refusal(db, "EXPLAIN INSERT INTO e (missing) VALUES (1)"), "42703")
+            self.assertEqual(refusal(db, "EXPLAIN DELETE FROM e RETURNING missing"), "42703")
             ((plan,),) = db.execute("EXPLAIN (ANALYZE, FORMAT JSON) UPDATE e SET n = n + %s", [2]).fetchone()
             self.assertEqual((plan["Plan"]["Operation"], plan["Plan"]["Actual Rows"]), ("Update", 1))
             self.assertEqual(db.execute("SELECT n FROM e; DROP TABLE e").fetchall(), [(3,)])

@@ -62,10 +62,18 @@ pub(super) fn explain<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
+        if !matches!(statement, Statement::Compound(_))
+            && sql::ast::target_name(statement).is_none()
+        {
+            return Err(Error::unsupported("EXPLAIN of a statement that is no query and no write"));
+        }
         if matches!(explain.options.format, Some(ExplainFormat::Tree | ExplainFormat::Graphviz)) {
             return Err(Error::unsupported("EXPLAIN of a write in this format")
                 .hint("leave FORMAT out, or use JSON"));
         }
+        // Subplans are analyzed only when they run, so this reports their unknown names.
+        let types: Vec<_> = params.iter().map(|value| Some(value.data_type())).collect();
+        Box::pin(prepare_statement(session, statement.clone(), &types)).await?;
         let nodes = match statement {
             Statement::Compound(query) => Box::pin(explain_parts(session, query, params)).await?,
             single => vec![Box::pin(explain_statement(session, single, params)).await?],

@@ -161,10 +161,7 @@ impl Analyzer<'_> {
     pub(crate) fn note_stored_record(&mut self, field: &Field, named: &Named) -> Result<()> {
         let ty = match composite_of(field) {
             Some(own) => Some(self.of_user_type(&own)?),
-            // The rows that a write within WITH has returned.
-            None => row_type(field)
-                .and_then(|oid| self.catalog.table_of_row_type(oid))
-                .and_then(|path| self.row_type(&path)),
+            None => row_type(field).and_then(|oid| self.returned_row_type(oid)),
         };
         if let Some(ty) = ty {
             let mut record =
@@ -173,6 +170,21 @@ impl Analyzer<'_> {
             self.stored_records.insert(named.column.clone(), record);
         }
         Ok(())
+    }
+
+    /// Returns the type of the whole rows that a write within WITH has returned. Their composite
+    /// columns are records, as in the whole row of a query.
+    fn returned_row_type(&mut self, oid: i32) -> Option<SqlType> {
+        let path = self.catalog.table_of_row_type(oid)?;
+        let mut fields = self.row_type(&path)?.record_fields()?;
+        for ((_, ty), column) in fields.iter_mut().zip(self.catalog.columns(&path)) {
+            if column.column_type.enum_type().is_some_and(|own| own.fields().is_some()) {
+                *ty = self.field_type(&column.column_type).ok()?;
+            }
+        }
+        let ty = record_type(fields);
+        self.note_row_type(&ty, &path);
+        Some(ty)
     }
 
     /// Returns the record in a column of a composite type, given a reference to its text.

@@ -111,6 +111,26 @@ impl Binder<'_> {
         Ok(names.iter().cloned().zip(schemas).collect())
     }
 
+    /// Adds the omitted defaults to inserted values that read a sequence, so that all are computed in
+    /// the order of the columns. As for INSERT, only PostgreSQL mode does so.
+    fn with_ordered_defaults(
+        &self,
+        table: &Table<'_>,
+        values: &Assignments,
+    ) -> Option<Assignments> {
+        let expressions: Vec<_> = values.0.iter().map(|(_, value)| value).collect();
+        if !self.session.is_postgres_mode()
+            || table.schema.is_plain_series()
+            || !self.find_sequence_use(&expressions).reads_current
+        {
+            return None;
+        }
+        let omitted = (0..table.definition.columns.len())
+            .filter(|at| values.0.iter().all(|(given, _)| given != at));
+        let defaults = omitted.map(|at| (at, Expr::Identifier(ast::Ident::new("DEFAULT"))));
+        Some(Assignments(values.0.iter().cloned().chain(defaults).collect()))
+    }
+
     /// `relations` are the table and those of the source.
     fn bind_clause(
         &self,
@@ -126,7 +146,12 @@ impl Binder<'_> {
                 MergeAction::Update(self.bind_assignments(table, values, relations)?)
             }
             Action::Insert(values) => {
-                MergeAction::Insert(self.bind_assignments(table, values, relations)?)
+                let completed = self.with_ordered_defaults(table, values);
+                MergeAction::Insert(self.bind_assignments(
+                    table,
+                    completed.as_ref().unwrap_or(values),
+                    relations,
+                )?)
             }
         };
         let condition =
