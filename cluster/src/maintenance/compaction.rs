@@ -47,6 +47,8 @@ pub(crate) struct Compactions {
     /// The vnodes that were opened since the last survey of garbage.
     pub(super) opened: Mutex<HashSet<VnodeId>>,
     pub(super) failed: Mutex<HashMap<VnodeId, Instant>>,
+    /// For each open vnode of a past bucket, the log index that it has applied, and since when.
+    last_writes: Mutex<HashMap<VnodeId, (u64, Instant)>>,
 }
 
 impl Compactions {
@@ -124,8 +126,10 @@ pub(super) async fn compact_due(cluster: Arc<Cluster>) {
             }
         }
     }
+    let finished = finished_vnodes(&cluster);
     let request_for = |hosted: &HostedVnode| match idle(hosted) >= COLD {
         true => idle_request(&cluster, hosted.replica.vnode.id()),
+        false if finished.contains(&hosted.replica.vnode.id()) => CompactionRequest::Past,
         false => CompactionRequest::Due,
     };
     for id in open_ids(&cluster, |hosted| is_due(&cluster, hosted, request_for(hosted))) {
@@ -134,6 +138,26 @@ pub(super) async fn compact_due(cluster: Arc<Cluster>) {
             compact_if_due(&cluster, &hosted, request_for(&hosted), turn).await;
         }
     }
+}
+
+/// Returns the open vnodes of past buckets that have had no write for [`COLD`]. A dashboard that
+/// keeps reading them would never let them become idle.
+fn finished_vnodes(cluster: &Cluster) -> HashSet<VnodeId> {
+    let mut last_writes = cluster.compactions.last_writes.lock();
+    let before = std::mem::take(&mut *last_writes);
+    for (_, hosted) in cluster.vnodes.open_now() {
+        let vnode = &hosted.replica.vnode;
+        if idle_request(cluster, vnode.id()) == CompactionRequest::Past {
+            let applied = vnode.progress().map_or(0, |progress| progress.applied);
+            let unchanged = before.get(&vnode.id()).filter(|(index, _)| *index == applied);
+            last_writes.insert(vnode.id(), unchanged.copied().unwrap_or((applied, Instant::now())));
+        }
+    }
+    last_writes
+        .iter()
+        .filter(|(_, (_, since))| since.elapsed() >= COLD)
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 /// Merges the fresh files of other vnodes while a long rewrite runs.
