@@ -9,7 +9,6 @@
 //! | `health`       | the disks and links of all nodes; leads leave a sick node    |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
-//! | `jobs`         | changes of tables that commit rows ahead, and their undo     |
 //! | `rpc`          | requests between nodes about rows                            |
 //! | `coordination` | advisory locks, and messages between sessions                |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
@@ -23,7 +22,6 @@ mod change_log;
 mod coordination;
 mod error;
 mod health;
-mod jobs;
 mod maintenance;
 mod read;
 mod replicas;
@@ -66,7 +64,6 @@ pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
 pub use error::{Error, Result, SentFailure};
 pub use health::{Ailment, Health};
-pub use jobs::RunningJob;
 use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
 pub use maintenance::disk_space::make_room_to_start;
@@ -105,6 +102,7 @@ use rpc::client::{Peers, ROWS};
 use rpc::server::{PinnedResources, RowsService, VnodeMembers};
 pub use transaction::change_locks::ChangeLock;
 pub use transaction::commit::Transaction;
+pub use transaction::jobs::RunningJob;
 pub use transaction::spill::{SpillFile, SpilledRows};
 pub use transaction::view_stores::view_store_prefix;
 pub use transaction::write_set::{RowChange, UncommittedChange};

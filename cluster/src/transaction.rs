@@ -3,6 +3,7 @@
 //! - `commit`: one entry or two phases; recovery
 //! - `commit_gate`: commits paused for such scans
 //! - `write_set`: uncommitted changes, split by replica set
+//! - `jobs`: changes of tables that commit rows ahead, and their undo
 //! - `spill`: rows of a large transaction on disk
 //! - `change_locks`: change locks
 //! - `table_swap`: a table that a transaction replaces
@@ -12,6 +13,7 @@
 pub(crate) mod change_locks;
 pub(crate) mod commit;
 pub(crate) mod commit_gate;
+pub(crate) mod jobs;
 pub(crate) mod spill;
 pub(crate) mod table_set;
 pub(crate) mod table_swap;
