@@ -13,7 +13,7 @@ use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::limit::LocalLimitExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -21,6 +21,7 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use expressions::walk::Walk;
 
@@ -43,6 +44,12 @@ pub(super) fn collects(node: &AggregateExec) -> bool {
     let mut calls = node.aggr_expr().iter();
     *node.mode() == AggregateMode::Partial
         && calls.any(|call| matches!(call.fun().name(), "array_agg" | "string_agg"))
+}
+
+/// Returns whether a node computes window functions over its rows as they come.
+pub(super) fn is_unsorted_window(node: &Plan) -> bool {
+    (node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>())
+        && node.required_input_ordering().iter().all(Option::is_none)
 }
 
 fn sees_order(plan: &Plan) -> bool {
@@ -89,5 +96,8 @@ fn generates(plan: &Plan) -> bool {
         || plan.is::<ProjectionExec>()
         || plan.is::<FilterExec>()
         || plan.is::<LocalLimitExec>()
+        || plan.is::<GlobalLimitExec>()
+        || plan.is::<CoalescePartitionsExec>()
+        || is_unsorted_window(plan)
         || plan.is::<CooperativeExec>()
 }

@@ -17,11 +17,10 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use expressions::walk::Walk;
 
-use super::generated_order::collects;
+use super::generated_order::{collects, is_unsorted_window};
 use crate::append::AppendExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -52,8 +51,7 @@ fn observes_order(node: &Plan) -> bool {
     if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
         return aggregate.group_expr().is_empty() && collects(aggregate) && !needs_sort(node);
     }
-    let is_window = node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>();
-    node.is::<GlobalLimitExec>() || (is_window && !needs_sort(node))
+    node.is::<GlobalLimitExec>() || is_unsorted_window(node)
 }
 
 fn preserves_order(node: &Plan) -> bool {
