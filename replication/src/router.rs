@@ -13,8 +13,9 @@ use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use model::NodeId;
 use model::wire::{Decoded, Reader, Write};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::transport::{
     Answer, Answers, CallError, RoundTrip, Service, Services, Transport, copy_in_place,
@@ -33,6 +34,8 @@ const REFUSED: u8 = 3;
 pub struct Router {
     direct: Arc<dyn Transport>,
     detours: Arc<Detours>,
+    /// The quickest direct answer of each node since they were last taken.
+    quickest: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
     vitals: Arc<Vitals>,
 }
 
@@ -63,7 +66,7 @@ impl Router {
     pub(crate) fn new(direct: Arc<dyn Transport>, services: &Services) -> Self {
         let forwarder = Forwarder { direct: Arc::clone(&direct), services: services.clone() };
         services.offer(FORWARD, Arc::new(forwarder));
-        Self { direct, detours: Arc::default(), vitals: Arc::default() }
+        Self { direct, detours: Arc::default(), quickest: Arc::default(), vitals: Arc::default() }
     }
 
     /// Returns the transport without detours.
@@ -77,6 +80,12 @@ impl Router {
             *self.detours.by_target.write() = by_target;
             self.detours.changed.notify_waiters();
         }
+    }
+
+    /// Returns the quickest answer of each node since the last call. Load delays most answers, but
+    /// only a slow link delays all.
+    pub fn take_quickest_answers(&self) -> BTreeMap<NodeId, Duration> {
+        std::mem::take(&mut self.quickest.lock())
     }
 
     /// Calls `node` through `via`, whatever the detours are.
@@ -115,15 +124,24 @@ impl Router {
         node: NodeId,
         call: BoxFuture<'static, Result<T, CallError>>,
     ) -> BoxFuture<'static, Result<T, CallError>> {
-        let detours = Arc::clone(&self.detours);
+        let (detours, quickest) = (Arc::clone(&self.detours), Arc::clone(&self.quickest));
         Box::pin(async move {
-            tokio::select! {
+            let begun = Instant::now();
+            let answer = tokio::select! {
                 biased;
-                answer = call => answer,
+                answer = call => answer?,
                 () = detours.wait_for(node) => {
-                    Err(CallError::Unknown { node, reason: "the link to it is down".to_owned() })
+                    let reason = "the link to it is down".to_owned();
+                    return Err(CallError::Unknown { node, reason });
                 }
-            }
+            };
+            let took = begun.elapsed();
+            quickest
+                .lock()
+                .entry(node)
+                .and_modify(|least| *least = took.min(*least))
+                .or_insert(took);
+            Ok(answer)
         })
     }
 }

@@ -15,6 +15,10 @@ use super::messages::{Ailment, Fitness, Probe, Report};
 const FAILURES_MAX: u32 = 2;
 /// A symptom is an ailment once it has lasted so many rounds.
 const LASTING_ROUNDS: u32 = 5;
+/// The same for a slow disk, which load can mimic. It can wait, because that node still serves.
+const SLOW_ROUNDS: u32 = 15;
+/// Links are slow once the shortest of the last round trips has been long for so many rounds.
+const DISTANT_ROUNDS: u32 = 2;
 /// A node that has given leads away gets none back for so many rounds after it has recovered.
 const HOLD_DOWN_ROUNDS: u32 = 60;
 const SLOW_WRITE: Duration = Duration::from_millis(250);
@@ -29,6 +33,8 @@ pub(super) struct Round {
     pub(super) answers: BTreeMap<NodeId, Option<ProbeAnswer>>,
     pub(super) declared_round_trip: Duration,
     pub(super) write_latency: Duration,
+    /// Whether a write has ended in this round.
+    pub(super) has_written: bool,
     pub(super) pending_write_age: Duration,
     /// The ailments that need no confirmation.
     pub(super) certain: Vec<Ailment>,
@@ -48,6 +54,7 @@ pub(super) struct Diagnosis {
     node: NodeId,
     peers: BTreeMap<NodeId, Peer>,
     slow_rounds: u32,
+    distant_rounds: u32,
     stalled_rounds: u32,
     hold_down_rounds: u32,
     report: Report,
@@ -73,6 +80,7 @@ impl Diagnosis {
             node,
             peers: BTreeMap::new(),
             slow_rounds: 0,
+            distant_rounds: 0,
             stalled_rounds: 0,
             hold_down_rounds: 0,
             report: Report::default(),
@@ -105,13 +113,18 @@ impl Diagnosis {
         for (node, answer) in round.answers {
             self.peers.entry(node).or_default().note_answer(answer);
         }
-        extend_streak(&mut self.slow_rounds, round.write_latency >= SLOW_WRITE);
+        // One slow burst must not count again in each idle round after it.
+        let is_slow = round.write_latency >= SLOW_WRITE;
+        if round.has_written || !is_slow {
+            extend_streak(&mut self.slow_rounds, is_slow);
+        }
         extend_streak(&mut self.stalled_rounds, round.pending_write_age >= STALLED_WRITE);
         let excess = self.majority_round_trip().saturating_sub(round.declared_round_trip);
+        extend_streak(&mut self.distant_rounds, excess >= SLOW_EXCESS);
         let measured = [
-            (self.slow_rounds >= LASTING_ROUNDS).then_some(Ailment::DiskSlow),
+            (self.slow_rounds >= SLOW_ROUNDS).then_some(Ailment::DiskSlow),
             (self.stalled_rounds >= LASTING_ROUNDS).then_some(Ailment::DiskStalled),
-            (excess >= SLOW_EXCESS).then_some(Ailment::LinksSlow),
+            (self.distant_rounds >= DISTANT_ROUNDS).then_some(Ailment::LinksSlow),
             self.is_unreachable().then_some(Ailment::Unreachable),
         ];
         let mut ailments = round.certain;

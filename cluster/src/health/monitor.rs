@@ -2,6 +2,7 @@
 //!
 //! A round writes nothing: the speed of the disk is that of the writes which the logs do anyway.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,7 +47,12 @@ async fn measure(cluster: &Cluster, router: &Router) -> Round {
         others().filter(|node| node.roles.meta).map(|node| node.id).collect();
     let probes: Vec<_> =
         others().map(|node| probe(&cluster.health, router, node.id, &forwarders)).collect();
-    let answers = join_all(probes).await.into_iter().collect();
+    let mut answers: BTreeMap<_, _> = join_all(probes).await.into_iter().collect();
+    for (node, quickest) in router.take_quickest_answers() {
+        if let Some(Some(answer)) = answers.get_mut(&node) {
+            answer.round_trip = answer.round_trip.min(quickest);
+        }
+    }
     let has_rows = catalog.node(cluster.node()).is_some_and(|node| !node.roles.is_query_only());
     let certain = [
         (has_rows && cluster.would_refuse_rows()).then_some(Ailment::DiskFull),
@@ -58,6 +64,7 @@ async fn measure(cluster: &Cluster, router: &Router) -> Round {
         answers,
         declared_round_trip: router.round_trip().duration(),
         write_latency: vitals.write_latency(SAMPLE_AGE_MAX).unwrap_or_default(),
+        has_written: vitals.write_latency(ROUND).is_some(),
         pending_write_age: vitals.pending_write_age(),
         certain: certain.into_iter().flatten().collect(),
     }

@@ -83,12 +83,14 @@ async fn demand_progress(bank: &Bank, seed: u64) -> bool {
     };
     sleep(RECOVERY).await;
     bank.seed.store(0, Ordering::Relaxed);
-    let listed = bank.nodes.get(sick).unwrap().0.health.ailments();
+
     for node in [second, third] {
         if timeout(SERVICE_TIMEOUT, until_ok(|| serve(bank, node))).await.is_err() {
             return false;
         }
     }
+    sleep(RECOVERY).await;
+    let listed = bank.nodes.get(sick).unwrap().0.health.ailments();
     assert!(ailment.is_none_or(|ailment| listed.contains(&(sick, ailment))), "{listed:?}");
     assert!(listed.iter().all(|(node, _)| *node != third), "{listed:?}");
     wires.heal();
