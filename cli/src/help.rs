@@ -9,8 +9,8 @@ const PAGES: [(&str, &str); 5] = [
     ("sql/statements.md", STATEMENTS),
     ("sql/functions.md", include_str!("../../docs/sql/functions.md")),
     ("sql/signals.md", include_str!("../../docs/sql/signals.md")),
-    ("hypertables.md", include_str!("../../docs/hypertables.md")),
-    ("jobs.md", include_str!("../../docs/jobs.md")),
+    ("design/hypertables.md", include_str!("../../docs/design/hypertables.md")),
+    ("show/jobs.md", include_str!("../../docs/show/jobs.md")),
 ];
 
 /// Returns what `\h` prints: the names of all statements, or what the manual says about some words.
@@ -149,9 +149,9 @@ mod tests {
             ("apply rejects", "  APPLY REJECTS ON"),
             ("asof", "MATCH_CONDITION (m.time >= r.time)"),
             ("time_bucket()", "Example: SELECT time_bucket("),
-            ("st_azimuth", "More:    docs/geography.md#functions"),
+            ("st_azimuth", "More:    docs/sql/geography.md#functions"),
             ("levenshtein", "levenshtein("),
-            ("create_hypertable", "in docs/hypertables.md"),
+            ("create_hypertable", "in docs/design/hypertables.md"),
             ("größe", "no help for größe"),
         ] {
             assert!(of(wanted).contains(expected), "{wanted}: {}", of(wanted));

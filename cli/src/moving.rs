@@ -1,4 +1,4 @@
-//! `move`: moves a running PostgreSQL or TimescaleDB database, by the statements of docs/moving-in.md.
+//! `move`: moves a running PostgreSQL or TimescaleDB database, by the statements of docs/migrate/moving-in.md.
 //!
 //! The server does all work and keeps all state, so the command may be stopped and run again.
 

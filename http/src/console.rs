@@ -36,7 +36,7 @@ static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 const NOT_BUILT: &str = "This server was built without its web console, because the build could not run npm.
 
 Install Node.js 18 or newer with npm (on Debian: apt-get install nodejs npm), and build the server again.
-Everything else works without the console. docs/console.md in the manual says more.
+Everything else works without the console. docs/show/console.md in the manual says more.
 ";
 
 /// Where the files of the console come from.

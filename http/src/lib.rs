@@ -39,7 +39,7 @@
 //! | `notices` | a session's notices and warnings, as headers                          |
 //! | `failure` | errors as status and JSON, in the dialect of the route                |
 //!
-//! Change a route: also touch docs/http.md and tests/clients.
+//! Change a route: also touch docs/reference/http.md and tests/clients.
 
 mod auth;
 mod body;

@@ -46,7 +46,7 @@ GET  /api/v1/query   PromQL
 GET  /health         health check
 GET  /metrics        metrics for Prometheus
 
-docs/http.md in the manual describes all routes.
+docs/reference/http.md in the manual describes all routes.
 "
 );
 

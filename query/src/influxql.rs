@@ -13,7 +13,7 @@
 //!
 //! Databases and their retention policies are defined in `statements/ddl/retention`, which COPY INTO DATABASE uses too.
 //!
-//! Change a statement: also touch docs/influxql.md and tests/clients/influxql_compared.py.
+//! Change a statement: also touch docs/show/influxql.md and tests/clients/influxql_compared.py.
 
 mod cardinality;
 pub(crate) mod continuous;

@@ -592,7 +592,7 @@ fn refuse_directory_of_postgresql(disk: &dyn Disk, directory: &Path) -> Result<(
         return Ok(());
     }
     Err(format!(
-        "{} is a data directory of PostgreSQL: start in an empty one, and see docs/moving-in.md",
+        "{} is a data directory of PostgreSQL: start in an empty one, and see docs/migrate/moving-in.md",
         directory.display()
     ))
 }

@@ -182,9 +182,9 @@ pub(crate) fn mend(arguments: &Repair) -> Result<(), String> {
             ))
         }
         (None, 0) => Ok(()),
-        (None, count) => {
-            Err(format!("damaged files left as they are: {count}. See docs/troubleshooting.md"))
-        }
+        (None, count) => Err(format!(
+            "damaged files left as they are: {count}. See docs/operate/troubleshooting.md"
+        )),
     }
 }
 

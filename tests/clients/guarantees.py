@@ -2,7 +2,7 @@
 
     guarantees.py CNOSDB_BINARY [CLASS]…
 
-docs/long-runs.md lists the variables that make it longer and stricter.
+docs/contribute/long-runs.md lists the variables that make it longer and stricter.
 """
 
 import base64

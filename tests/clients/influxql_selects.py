@@ -3,7 +3,7 @@
     influxql_selects.py HTTP_URL SEED COUNT
 
 CnosDB is asked twice: as usual, and with pushdown=off. Floats may differ in their last digits, as sums depend on their order. The
-statements avoid what docs/influxql-select.md lists under "Differences from InfluxDB".
+statements avoid what docs/show/influxql.md lists under "Differences from InfluxDB".
 """
 
 import http.client

@@ -1,4 +1,4 @@
-"""The examples of the manual run as they stand, and print what it shows. docs/testing.md has the notation.
+"""The examples of the manual run as they stand, and print what it shows. docs/contribute/testing.md has the notation.
 
     manual.py CNOSDB_BINARY [PAGE …]      each page on a new server
     manual.py CNOSDB_BINARY --together    the blocks `sql` of all pages on one server, beside the README's sample
@@ -17,7 +17,7 @@ from manual_setups import REPOSITORY, SETUPS, Sandbox
 DOCS = REPOSITORY / "docs"
 FOR_CONTRIBUTORS = {"decisions", "formats", "internals"}
 # source_formats.py runs this page, and matrix.py these languages.
-RUN_ELSEWHERE = {"devices.md", "java", "js", "go", "csharp", "rust"}
+RUN_ELSEWHERE = {"recipes/devices.md", "java", "js", "go", "csharp", "rust"}
 NOT_RUN = {"text", "json", "no-run"}
 # Settings are only parsed, so they may name any host.
 ONLY_PARSED = {"toml", "yaml"}

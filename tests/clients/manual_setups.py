@@ -149,7 +149,8 @@ def kafka(box):
     box.name_connection("bus", broker.url)
 
 
-def compacted_topic(box):
+def brokers_of_sources(box):
+    mqtt(box)
     kafka(box)
     box.sql("CREATE TABLE state (id text PRIMARY KEY, payload jsonb)")
 
@@ -213,21 +214,20 @@ def backups(box):
 
 
 SETUPS = {
-    "alerts.md": lambda box: box.write("tickets.token", "secret"),
-    "backup.md": backups,
-    "cli.md": exports,
-    "cluster.md": lambda box: three_nodes(box, "paris/a", "paris/b", "lyon/a"),
-    "files.md": exports,
-    "flux-functions.md": lambda box: box.sql("CREATE DATABASE greenhouse"),
-    "http.md": table_for_an_import,
-    "migration.md": old_prometheus,
-    "moving-in.md": old_postgresql,
-    "recovery.md": wrong_delete,
-    "regions.md": lambda box: three_nodes(box, "paris/a", "lyon/a", "oslo/a"),
-    "rule-files.md": rule_files,
-    "source-queries.md": compacted_topic,
-    "sources.md": mqtt,
+    "show/alerts.md": lambda box: box.write("tickets.token", "secret"),
+    "operate/backup.md": backups,
+    "reference/cli.md": exports,
+    "operate/cluster.md": lambda box: three_nodes(box, "paris/a", "paris/b", "lyon/a"),
+    "load/files.md": exports,
+    "show/flux.md": lambda box: box.sql("CREATE DATABASE greenhouse"),
+    "reference/http.md": table_for_an_import,
+    "migrate/migration.md": old_prometheus,
+    "migrate/moving-in.md": old_postgresql,
+    "operate/recovery.md": wrong_delete,
+    "operate/regions.md": lambda box: three_nodes(box, "paris/a", "lyon/a", "oslo/a"),
+    "show/rule-files.md": rule_files,
+    "load/sources.md": brokers_of_sources,
     "sql/statements.md": exports,
-    "subscriptions.md": edge_and_cloud,
-    "troubleshooting.md": table_for_an_import,
+    "send/subscriptions.md": edge_and_cloud,
+    "operate/troubleshooting.md": table_for_an_import,
 }

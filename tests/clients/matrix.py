@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs PostgreSQL's clients and runs each against CnosDB, and against PostgreSQL to prove the checks.
 
-    matrix.py BINARY            all clients and examples; writes the tables of docs/reference/clients.md
+    matrix.py BINARY            all clients and examples; writes the tables of docs/load/clients.md
     matrix.py BINARY CLIENT …   those named; one that cannot be installed is a failure
 
 A client is a program in matrix/. It gets its name, the URL of the server and that of PostgreSQL, and prints the name of
@@ -22,8 +22,7 @@ from urllib.parse import urlsplit
 import servers
 
 HERE = Path(__file__).resolve().parent / "matrix"
-PAGE = HERE.parents[2] / "docs/clients.md"
-RESULTS = HERE.parents[2] / "docs/reference/clients.md"
+PAGE = HERE.parents[2] / "docs/load/clients.md"
 CACHE = Path.home() / ".cache/cnosdb/clients"
 PYTHON = Path(os.environ.get("CNOSDB_CLIENTS_PYTHON", CACHE / "bin/python"))
 STEPS = ["connect", "create", "load", "query", "reflect"]
@@ -217,8 +216,8 @@ def main(binary, *named):
                 print(f"{title}: {', '.join(cells)}", flush=True)
                 text += f"| {' | '.join([title, *cells])} |\n"
     if not named:
-        page = RESULTS.read_text()
-        RESULTS.write_text(re.sub(r"(?s)(?<=<!-- cargo xtask clients -->\n).*?(?=\n<!-- end -->)", lambda _: text, page))
+        page = PAGE.read_text()
+        PAGE.write_text(re.sub(r"(?s)(?<=<!-- cargo xtask clients -->\n).*?(?=\n<!-- end -->)", lambda _: text, page))
     sys.exit("FAILS" in text or (bool(named) and "not run" in text))
 
 

@@ -53,7 +53,7 @@ psql(copy, run("pg_dump", ours))
 same("the restored dump", contents(copy), wanted)
 assert psql(copy, "SELECT code FROM places; INSERT INTO site (code) VALUES ('east') RETURNING id") == "north\n41\n"
 
-# The way of docs/backup.md: files of rows, and the definitions.
+# The way of docs/operate/backup.md: files of rows, and the definitions.
 TABLES = {"site": "site", "device": '"Device"', "event": "event"}
 psql(ours, "".join(f"COPY INTO '{file}.parquet' FROM {table};" for file, table in TABLES.items()))
 lines = psql(ours, "SHOW DDL FOR TENANT ordinary").splitlines()

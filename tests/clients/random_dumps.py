@@ -200,7 +200,7 @@ def through_pg_dump(source, target):
 
 
 def through_own_dump(source, target, tables):
-    """Goes the way of docs/backup.md."""
+    """Goes the way of docs/operate/backup.md."""
     psql(source.url, "".join(f"COPY INTO 'dump/{at}.parquet' FROM {table};" for at, table in enumerate(tables)))
     cli(target, "restore-dump-ddl", "-", given=cli(source, "dump-ddl"))
     shutil.copytree(source.folder / "data/files", target.folder / "data/files", dirs_exist_ok=True)

@@ -159,8 +159,8 @@ def views(db, text):
 def generated(binary):
     """Yields the path of each page, and the text that it should have."""
     with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
-        yield (path := "docs/configuration.md"), settings(binary, read(path))
-        yield (path := "docs/system-views.md"), views(db, read(path))
+        yield (path := "docs/reference/configuration.md"), settings(binary, read(path))
+        yield (path := "docs/reference/system-views.md"), views(db, read(path))
         for path, generate in ("docs/sql/functions.md", with_results), ("docs/sql/function-list.md", functions):
             for statement in re.search(r"(?s)```sql\n(.*?);\n```", read(path))[1].split(";\n"):
                 db.execute(statement)

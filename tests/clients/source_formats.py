@@ -34,7 +34,7 @@ from pods import main
 from psycopg import errors
 from pysparkplug._protobuf import Payload
 
-RECIPES = (pathlib.Path(__file__).resolve().parents[2] / "docs/devices.md").read_text()
+RECIPES = (pathlib.Path(__file__).resolve().parents[2] / "docs/recipes/devices.md").read_text()
 DESCRIPTOR = re.search("descriptor = '(.*?)'", RECIPES)[1]
 PUMP = message_factory.GetMessages(descriptor_pb2.FileDescriptorSet.FromString(base64.b64decode(DESCRIPTOR)).file)["plant.Pump"]
 MS, NOON = 1_719_828_000_000, datetime.datetime(2024, 7, 1, 12, 0, 0, 500_000, datetime.UTC)

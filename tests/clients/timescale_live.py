@@ -47,7 +47,7 @@ AGGREGATES = {
     "halls": "SELECT time_bucket('1 day', at, 'Europe/Berlin') AS day, hall, max(heat) FROM keyed JOIN devices ON id = device GROUP BY 1, 2",
     "totals": "SELECT time_bucket(86400, second) AS day, sum(n) FROM counted GROUP BY 1",
 }
-# The step of docs/moving-in.md.
+# The step of docs/migrate/moving-in.md.
 PREPARE = """SELECT format('ALTER TABLE %I.%I REPLICA IDENTITY FULL', materialization_hypertable_schema, materialization_hypertable_name)
     FROM timescaledb_information.continuous_aggregates"""
 # They stay within the times that the aggregates still refresh.

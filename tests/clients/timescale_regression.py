@@ -1,7 +1,7 @@
 """Plays TimescaleDB's regression files on it and on CnosDB in PostgreSQL mode, and compares each statement.
 
 A file runs on the judge, then on CnosDB, and then on the judge without the statements that CnosDB has refused.
-CnosDB rolls back those that the judge has refused, so both keep the same state. docs/long-runs.md has the rules.
+CnosDB rolls back those that the judge has refused, so both keep the same state. docs/contribute/long-runs.md has the rules.
 """
 
 import argparse

@@ -114,7 +114,7 @@ def check_concurrent_moves_lose_no_row(nodes, db):
 
 
 def check_listed_differences(db):
-    """The table of docs/table-kinds.md, for a series table and a hypertable."""
+    """The table of docs/design/table-kinds.md, for a series table and a hypertable."""
     listed = {
         "INSERT INTO t VALUES ('2024-01-01', 'a', 9)": ("INSERT 0 1", "23505"),
         "UPDATE t SET n = true": ("UPDATE 4", "42804"),

@@ -1,5 +1,5 @@
 -- Each line runs on every kind of table, and then its rows are compared. `t` has a key or equal rows.
--- What does depend on the kind is in write_cases.py and docs/table-kinds.md.
+-- What does depend on the kind is in write_cases.py and docs/design/table-kinds.md.
 INSERT INTO t (time, k) VALUES ('2024-03-01', 'z') RETURNING *
 INSERT INTO t SELECT time + interval '1 second', k, n, s FROM t RETURNING n + 1
 INSERT INTO t VALUES (NULL, 'z', 1, 'x')

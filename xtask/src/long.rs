@@ -1,4 +1,4 @@
-//! Runs the tests that take too long for `make test-all`. `docs/long-runs.md` says what each covers.
+//! Runs the tests that take too long for `make test-all`. `docs/contribute/long-runs.md` says what each covers.
 
 use std::time::Instant;
 

@@ -13,7 +13,7 @@ use std::process::{Command, ExitCode};
 
 const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long [NAME …] | package [BINARIES] | test [core | extended | sql] [NAME …]\n\
   ci        what CI runs\n\
-  clients   installs PostgreSQL's clients, runs them, and writes docs/reference/clients.md\n\
+  clients   installs PostgreSQL's clients, runs them, and writes docs/load/clients.md\n\
   long      crash enumeration, kill -9 and power cuts in their long forms; the Helm chart (as root)\n\
   package   builds for packages, or takes the binaries of a folder; makes a Debian package, an archive,\n\
   \u{20}         a wheel and an npm package in target/package, installs them and tries them (as root)\n\

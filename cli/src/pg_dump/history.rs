@@ -1,5 +1,5 @@
 //! Loads the stored windows of a continuous aggregate into `_history_VIEW`. The server then keeps
-//! those that the rows no longer give (docs/view-retention.md).
+//! those that the rows no longer give (docs/design/materialized-views.md).
 
 use model::hypertable::history_name;
 

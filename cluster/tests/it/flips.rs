@@ -1,6 +1,6 @@
 //! A flipped bit anywhere in a data directory is noticed or harmless: no wrong row, no panic, no hang.
 //!
-//! `CNOSDB_FLIPS` sets how many, `CNOSDB_FLIPS_SEED` which (docs/testing.md).
+//! `CNOSDB_FLIPS` sets how many, `CNOSDB_FLIPS_SEED` which (docs/contribute/testing.md).
 
 #[path = "../../../tests/src/flips.rs"]
 #[expect(unreachable_pub, reason = "the tests of the server use it too")]

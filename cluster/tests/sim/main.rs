@@ -2,7 +2,7 @@
 //! thread. The same seed gives the same trace. Every sleep is of the simulated clock.
 //!
 //! `CNOSDB_SIM_SEEDS` sets how many seeds are tried, `CNOSDB_SIM_FIRST` the first of them
-//! (docs/testing.md).
+//! (docs/contribute/testing.md).
 
 #![allow(
     clippy::unwrap_used,

@@ -22,7 +22,7 @@
 //! | `proposal`                  | the table that a script gets without the option `tidy`       |
 //! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
 //!
-//! Add an option: also touch docs/files.md.
+//! Add an option: also touch docs/load/files.md.
 
 pub mod batches;
 mod binary;

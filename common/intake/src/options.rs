@@ -13,7 +13,7 @@ pub const NAMES: &str = "delimiter, header, quote, escape, null, encoding, skip,
     decimal_separator, thousands, dateformat, timestampformat, precision, on_error, reject_limit, \
     auto_detect, union_by_name, normalize_names";
 
-/// Options of reading; `None` is detected or has its default. docs/files.md describes each.
+/// Options of reading; `None` is detected or has its default. docs/load/files.md describes each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub delimiter: Option<u8>,

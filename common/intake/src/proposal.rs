@@ -1,4 +1,4 @@
-//! Proposes the table that a script gets without the option `tidy`. docs/files.md states the rules.
+//! Proposes the table that a script gets without the option `tidy`. docs/load/files.md states the rules.
 //!
 //! Scripts rely on its columns, key and times, so these rules must not change: improve [`crate::tidy`].
 

@@ -1,6 +1,6 @@
 //! Reads an export as it comes from a logger, a meter or a portal, for a new table or an existing one.
 //!
-//! The values decide where the table is and what its time is. docs/files.md states the rules.
+//! The values decide where the table is and what its time is. docs/load/files.md states the rules.
 //! Invariant: a line is never skipped, and a guess never made, without a notice or a warning.
 //!
 //! | module     | holds                                               |

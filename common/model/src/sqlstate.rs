@@ -1,6 +1,6 @@
 //! The SQLSTATEs that the server reports, under PostgreSQL's condition names.
 //!
-//! Each has a row in docs/errors.md.
+//! Each has a row in docs/reference/errors.md.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};

@@ -1,6 +1,6 @@
 // Checks each screen with axe-core, in light and dark, and that none is wider than a phone.
 //
-// With CNOSDB_PICTURES=DIRECTORY it also saves a picture of each. `readme-light.png` there is docs/console.png.
+// With CNOSDB_PICTURES=DIRECTORY it also saves a picture of each. `readme-light.png` there is docs/show/console.png.
 
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";

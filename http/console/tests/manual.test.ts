@@ -45,6 +45,19 @@ test("a missing page and a search without a hit say so", async () => {
   await user.sees("No section has all of these words");
 });
 
+test("a link of version 0.4.0 leads to its subject", async () => {
+  for (const [page, title] of [
+    ["reference/standby", "A standby cluster"],
+    ["snapshots", "Materialized views"],
+    ["troubleshooting", "Troubleshooting"],
+    ["reference/transactions", "Transactions"],
+  ]) {
+    await open(`page=${page}`);
+    await user.page.getByRole("heading", { name: title, level: 1 }).waitFor();
+    assert.ok((await user.page.locator("article h2").count()) > 1, page);
+  }
+});
+
 test("each link leads to its heading, and each picture is drawn", async () => {
   const { broken, pages, pictures } = await user.page.evaluate(async () => {
     const [pages, links, targets] = [new Set(["README"]), new Set<string>(), new Set<string>()];

@@ -1,6 +1,6 @@
 //! Stores log records and spans as rows of two hypertables without a key.
 //!
-//! Change a column: also touch docs/opentelemetry.md. Existing tables keep the columns they have.
+//! Change a column: also touch docs/load/opentelemetry.md. Existing tables keep the columns they have.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! | `scanner`, `parser`, `syntax` | text to a tree with positions |
 //! | `value`, `operators`, `convert`, `time`, `windows` | values, and what can be computed of them |
 //! | `script`, `context`, `interpret`, `arguments`, `meter` | the run of a script, and its limits |
-//! | `packages`, `tables` | functions of values and of tables; docs/flux-functions.md lists them |
+//! | `packages`, `tables` | functions of values and of tables; docs/show/flux.md lists them |
 //! | `plan`, `execute`, `table`, `column`, `csv` | streams of tables, and their text |
 //! | `source`, `reads` | the part of a plan that storage answers |
 

@@ -123,7 +123,7 @@ impl Package {
     pub(crate) fn member(&self, name: &str) -> Result<Value> {
         self.find(name).ok_or_else(|| {
             Error::invalid(format!(
-                "the package {:?} has no {name} here; see docs/flux-functions.md",
+                "the package {:?} has no {name} here; see docs/show/flux.md",
                 self.path
             ))
         })
@@ -142,7 +142,7 @@ pub(crate) fn import(path: &str) -> Result<&'static Package> {
             .iter()
             .find(|(parts, _)| parts.split(' ').any(|part| path.split('/').any(|own| own == part)));
         let remedy =
-            refusal.map_or("see docs/flux-functions.md for those that are", |(_, remedy)| remedy);
+            refusal.map_or("see docs/show/flux.md for those that are", |(_, remedy)| remedy);
         Error::invalid(format!("the package {path:?} is not supported: {remedy}"))
     })
 }

@@ -19,7 +19,7 @@
 //! | `notes`       | warnings and infos about native histograms                             |
 //! | `series`, `labels`, `matcher`, `steps`, `numbers`, `budget`, `error` | what all share  |
 //!
-//! Add a function: also touch `functions`, `label_names` if it changes labels, and docs/promql.md.
+//! Add a function: also touch `functions`, `label_names` if it changes labels, and docs/show/promql.md.
 
 mod budget;
 mod error;

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/operate/kubernetes.md explains these values.
 
 image:
   # No image is published: build packaging/Dockerfile, and push it to a registry of your own.

@@ -1,4 +1,4 @@
-"""Sends the messages that Npgsql sends at connection and for the example of docs/clients.md: npgsql.py URL
+"""Sends the messages that Npgsql sends at connection and for the example of docs/load/clients.md: npgsql.py URL
 
 It reads the answers as strictly as Npgsql does, and prints the example's result.
 """

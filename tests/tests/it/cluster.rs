@@ -1,6 +1,6 @@
 //! Clusters of real processes: what survives the loss of nodes, and how long writes wait.
 //!
-//! `CNOSDB_NODE_KILLS` sets the number of kills (docs/testing.md).
+//! `CNOSDB_NODE_KILLS` sets the number of kills (docs/contribute/testing.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A server whose data directory has one flipped bit does not start, or answers rightly or with an error.
 //!
-//! `CNOSDB_SERVER_FLIPS` sets how many, `CNOSDB_FLIPS_SEED` which (docs/testing.md). `cluster/tests/it/flips.rs` does
+//! `CNOSDB_SERVER_FLIPS` sets how many, `CNOSDB_FLIPS_SEED` which (docs/contribute/testing.md). `cluster/tests/it/flips.rs` does
 //! the same in one process, with many more.
 
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Hostile bodies: each is answered with what is wrong, or cut off; good requests are served
 //! meanwhile, and memory stays bounded.
 //!
-//! `CNOSDB_HOSTILE_BODIES` sets their number (docs/testing.md).
+//! `CNOSDB_HOSTILE_BODIES` sets their number (docs/contribute/testing.md).
 
 use std::io::Write;
 use std::net::TcpStream;

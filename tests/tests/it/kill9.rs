@@ -1,7 +1,7 @@
 //! kill -9 under concurrent writers: what was acknowledged is there, once and unchanged; what was in
 //! flight is there wholly or not at all.
 //!
-//! `CNOSDB_KILL_CYCLES` sets the number of kills (docs/testing.md).
+//! `CNOSDB_KILL_CYCLES` sets the number of kills (docs/contribute/testing.md).
 
 use tests::Server;
 

@@ -3,7 +3,7 @@
 //!
 //! The checker is Wing and Gong's (J. Parallel and Distributed Computing 17, 1993) with Lowe's
 //! memory of what was tried (Testing for linearizability, 2016).
-//! `CNOSDB_HISTORIES` sets the number of histories (docs/testing.md).
+//! `CNOSDB_HISTORIES` sets the number of histories (docs/contribute/testing.md).
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -47,12 +47,12 @@ fn reference_pages_have_all_session_settings_and_metrics() {
     let is_own = |line: &String| line.ends_with("\tCnosDB");
     let of_session = lines(&cli(&server, &["-c", "SHOW ALL"])).into_iter().filter(is_own);
     let of_session = of_session.map(|line| line.split('\t').next().unwrap().to_owned());
-    check_names("configuration.md", &of_session.collect());
+    check_names("reference/configuration.md", &of_session.collect());
 
     let metrics = tests::http(server.http_port, "GET /metrics", &[], b"").unwrap().body;
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let names = names.map(|line| line.split(' ').next().unwrap().to_owned());
-    check_names("reference/monitoring.md", &names.collect());
+    check_names("operate/monitoring.md", &names.collect());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! An ext4 image on a loop device, shut down by `EXT4_IOC_SHUTDOWN` without flushing its journal.
 //! Before every third cut the disk is full, before another third it fails to sync.
-//! `CNOSDB_POWER_CUTS` sets the number of cuts (docs/long-runs.md).
+//! `CNOSDB_POWER_CUTS` sets the number of cuts (docs/contribute/long-runs.md).
 //!
 //! Mounting needs root and loop devices. The tests are therefore ignored by default;
 //! `scripts/test.sh` runs them where it can mount an image.

@@ -1,7 +1,7 @@
 //! Random queries on a table of ours, and on a temporary table of the same rows that DataFusion reads from
 //! memory: pruning, statistics, merging and pushing down must change no answer.
 //!
-//! `CNOSDB_RANDOM_QUERIES` sets how many, `CNOSDB_RANDOM_SEED` where the random numbers begin (docs/testing.md).
+//! `CNOSDB_RANDOM_QUERIES` sets how many, `CNOSDB_RANDOM_SEED` where the random numbers begin (docs/contribute/testing.md).
 
 mod states;
 

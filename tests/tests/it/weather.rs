@@ -1,5 +1,5 @@
 //! The quick start of the README: real observations are loaded, three questions are answered.
-//! The expected figures were computed by PostgreSQL 15 from the same file (docs/testing.md).
+//! The expected figures were computed by PostgreSQL 15 from the same file (docs/contribute/testing.md).
 //!
 //! `make test` runs these tests, so they start no program but the server and the client.
 

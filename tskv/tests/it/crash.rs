@@ -1,7 +1,7 @@
 //! A power cut after every single disk operation, with several surviving subsets of what was not
 //! synced: what was acknowledged is there, what was in flight is there wholly or not at all.
 //!
-//! `CNOSDB_CRASH_SEEDS` sets how many workloads are run (docs/testing.md).
+//! `CNOSDB_CRASH_SEEDS` sets how many workloads are run (docs/contribute/testing.md).
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

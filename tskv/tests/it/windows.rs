@@ -1,6 +1,6 @@
 //! Window states against a plain list of rows, and which of them flush and compaction write.
 //!
-//! `CNOSDB_WINDOW_SEEDS` sets how many workloads are run, each with 200 queries (docs/long-runs.md).
+//! `CNOSDB_WINDOW_SEEDS` sets how many workloads are run, each with 200 queries (docs/contribute/long-runs.md).
 
 use std::path::Path;
 use std::sync::Arc;

@@ -51,7 +51,9 @@ impl Selection {
             if let Some(prefix) = argument.strip_prefix("--with-ignored=") {
                 selection.ignored_prefixes.push(prefix.to_owned());
             } else if argument.starts_with('-') {
-                return Err(Error::other(format!("{argument} is no option: see docs/testing.md")));
+                return Err(Error::other(format!(
+                    "{argument} is no option: see docs/contribute/testing.md"
+                )));
             } else {
                 // The path of a case file is given from the root, and its name begins at `cases`.
                 let name = argument.rsplit("sqllogictest/").next().unwrap_or(argument);

@@ -160,7 +160,7 @@ impl Design {
         })
     }
 
-    /// Returns the `preview` of docs/http.md.
+    /// Returns the `preview` of docs/reference/http.md.
     pub fn to_json(&self) -> Value {
         let column = |DesignColumn { source, id, name, sql_type, role, comment }: &DesignColumn| {
             let role = role.name();

@@ -1,4 +1,4 @@
-//! The options of tidying. docs/files.md describes each.
+//! The options of tidying. docs/load/files.md describes each.
 
 use model::input_error::{Error, Result};
 use model::sqlstate;

@@ -1,4 +1,4 @@
-// The options by which a file is read, in words. docs/files.md describes them by their names.
+// The options by which a file is read, in words. docs/load/files.md describes them by their names.
 
 import type { JSX } from "preact";
 import { zone } from "../time/zone";

@@ -25,7 +25,17 @@ export interface Hit {
 const HITS_MAX = 40;
 const EXCERPT_LENGTH = 220;
 /** Pages about the code and about past versions, which the search lists last. */
-const BACKGROUND = /^(decisions|formats|internals|\.\.)\/|^(upgrade|testing|long-runs|README)$/;
+const BACKGROUND = /^(contribute|decisions|formats|internals|\.\.)\/|^(upgrade|README)$/;
+/** The directories that hold no page of version 0.4.0 under another path. */
+const UNMOVED = /^(decisions|formats|internals|\.\.)\//;
+/** Pages of version 0.4.0 that are a part of another one. */
+const MERGED = new Map([
+  ["flux-functions", "flux"],
+  ["influxql-select", "influxql"],
+  ["snapshots", "materialized-views"],
+  ["source-queries", "sources"],
+  ["view-retention", "materialized-views"],
+]);
 
 export const files = new Map<string, string>(Object.entries(JSON.parse(MANUAL_JSON)));
 const parsed = new Map<string, Section[]>();
@@ -61,6 +71,15 @@ function parse(page: string, markdown: string): Section[] {
     sections.push({ page, pageTitle, title, anchor, depth: token.depth, tokens: [], text: "" });
   }
   return sections.map((section) => ({ ...section, text: plainText(section.tokens, " ").replace(/\s+/g, " ") }));
+}
+
+/** Returns the page that a link names. Links of version 0.4.0 lack its directory, or name `reference`. */
+export function locate(page: string): string {
+  const [, name] = page.match(/^(?:reference\/)?([a-z0-9-]+)$/) ?? [];
+  if (!name) return page;
+  const ending = `/${MERGED.get(name) ?? name}.md`;
+  const moved = [...files.keys()].find((path) => path.endsWith(ending) && !UNMOVED.test(path));
+  return moved?.replace(/\.md$/, "") ?? page;
 }
 
 /** Returns the sections of a page such as `sql/functions`, or none if there is no such page. */

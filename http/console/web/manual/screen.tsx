@@ -44,7 +44,8 @@ function Article({ manual, page }: { manual: Manual; page: string }): JSX.Elemen
 export function ManualScreen(): JSX.Element {
   const { value: manual, failure } = useLoaded("manual", () => import("./manual.js"));
   const { parameters } = route.value;
-  const page = parameters.get("page")?.replace(/\.md$/, "") || INDEX;
+  const named = parameters.get("page")?.replace(/\.md$/, "") || INDEX;
+  const page = manual?.locate(named) ?? named;
   const [section, query] = [parameters.get("section"), parameters.get("search") ?? ""];
   const isSearching = query.trim() !== "";
   useLayoutEffect(() => {

@@ -54,7 +54,7 @@ fn the_scripts_of_native_histograms_pass_whole_and_in_pieces() {
     let warning = Regex::new("expect warn .*conflicting counter resets.*").unwrap();
     for directory in ["tests/data/scripts"].into_iter().chain(more.as_deref()) {
         let text = std::fs::read_to_string(format!("{directory}/native_histograms.test")).unwrap();
-        // CnosDB never gives this warning: see docs/native-histograms.md.
+        // CnosDB never gives this warning: see docs/load/native-histograms.md.
         let waived = warning.find_iter(&text).count();
         let text = warning.replace_all(&text, "expect no_warn");
         for piece_ms in [WHOLE, 7_000, 150_000] {

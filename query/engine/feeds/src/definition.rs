@@ -65,7 +65,7 @@ pub enum Format {
     LineProtocol,
 }
 
-/// The checked options of one route. docs/subscriptions.md describes each.
+/// The checked options of one route. docs/send/subscriptions.md describes each.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub format: Format,

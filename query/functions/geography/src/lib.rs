@@ -18,7 +18,7 @@
 //! | `paths`        | `ltree`                                                 |
 //!
 //! The analyzer chooses among the signatures. A new function is a row in one of these modules, a
-//! line in `docs/geography.md`, and a query in `tests/clients/geography.sql`.
+//! line in `docs/sql/geography.md`, and a query in `tests/clients/geography.sql`.
 
 mod accessors;
 mod constructors;

@@ -21,7 +21,7 @@
 //! | `time_weight`  | `time_weight`                                                  |
 //! | `timevectors`  | `timevector`, `lttb`, `asap_smooth`                            |
 //!
-//! A new function also needs a line in docs/toolkit.md, and a new summary one in
+//! A new function also needs a line in docs/sql/toolkit.md, and a new summary one in
 //! docs/formats/summaries.md.
 
 mod aggregate;

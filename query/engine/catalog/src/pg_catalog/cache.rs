@@ -36,7 +36,7 @@ struct SystemTables {
     version: u64,
     objects: OnceLock<Arc<Objects>>,
     /// By name, by whether the dialect was `postgresql`, and by whether the client was `pg_dump`.
-    /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/building.md).
+    /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/contribute/building.md).
     tables: Mutex<HashMap<TableKey, Arc<dyn TableProvider>>>,
     bytes: AtomicUsize,
 }

@@ -179,7 +179,7 @@ fn enter<'a>(catalog: &'a Catalog, user: &User, name: &str) -> Option<&'a Tenant
     catalog.tenant(name).map(AsRef::as_ref).filter(|tenant| may_enter(catalog, user, tenant))
 }
 
-/// Resolves the name of a connection, in the order of docs/clients.md: a tenant;
+/// Resolves the name of a connection, in the order of docs/load/clients.md: a tenant;
 /// `tenant.database`; a database of the default tenant; `postgres` or the user's own name.
 fn resolve<'a>(
     catalog: &'a Catalog,

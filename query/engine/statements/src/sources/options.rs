@@ -51,7 +51,7 @@ pub struct Decoding {
     unpacks_gzip: bool,
 }
 
-/// The checked options. docs/sources.md describes each.
+/// The checked options. docs/load/sources.md describes each.
 #[derive(Debug)]
 pub struct BrokerOptions {
     pub topics: Topics,

@@ -1,4 +1,4 @@
-//! Chooses the kind of table that CREATE TABLE makes, by the rules of docs/data-model.md.
+//! Chooses the kind of table that CREATE TABLE makes, by the rules of docs/design/data-model.md.
 
 use model::ordinary::ColumnType;
 use model::{Column, ColumnKind};
