@@ -3,6 +3,7 @@
 applications.py CNOSDB_BINARY [CLASS]…
 
 It installs them under ~/.cache/cnosdb. With `postgres` for the binary, PostgreSQL takes the place of CnosDB.
+Zabbix and Home Assistant write for CNOSDB_APPLICATION_SECONDS (600), while one node is killed.
 """
 
 import contextlib

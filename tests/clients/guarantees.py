@@ -2,7 +2,9 @@
 
     guarantees.py CNOSDB_BINARY [CLASS]…
 
-docs/contribute/long-runs.md lists the variables that make it longer and stricter.
+CNOSDB_DDL_ROUNDS sets the rounds of random DDL beside pauses and kills. CNOSDB_LARGE_WRITE_MIB is the size of a write
+that must cause no election on slow links. With CNOSDB_STALL_SLACK_SECONDS=0, a paused node may block writers for less
+than 6 s, and a lost leader of the catalog may block transactions for less than 4 s.
 """
 
 import base64

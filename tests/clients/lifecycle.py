@@ -1,6 +1,8 @@
 """A node from its start to its stop: probes, the first statements, renewed certificates, the hand-over.
 
 lifecycle.py BINARY [WORD]   runs the tests whose names have the word
+
+CNOSDB_HAND_OVER_PAUSE_SECONDS bounds the pause of writes through another node while a leader stops.
 """
 
 import concurrent.futures

@@ -4,7 +4,7 @@
 
 The server needs `wal_level = logical`, and no password. The test creates a database and a role beside the named one, and
 drops them. The scheduler there runs the jobs throughout, but no others while retention drops chunks. None may fail, and
-every table and aggregate must end up equal.
+every table and aggregate must end up equal. The other jobs wait because they can deadlock with that drop.
 """
 
 import collections
