@@ -113,14 +113,46 @@ class Sandbox(contextlib.ExitStack):
 
 
 def three_nodes(box, *zones):
+    """The server becomes db-1. Returns the processes of the other nodes by their names."""
     box.write("nodes.secret", "s" * 32)
     first, secret = f"127.0.0.1:{box.reserve_port()}", "--cluster-secret-file=nodes.secret"
     box.replacements["[cluster]\n"] = f'[cluster]\nrpc_addr = "{first}"\nsecret_file = "nodes.secret"\n'
-    box.flags = [secret, f"--rpc-addr={first}", f"--zone={zones[0]}"]
+    box.flags = [secret, f"--rpc-addr={first}", f"--zone={zones[0]}", "--node-name=db-1"]
     box.start()
-    for zone in zones[1:]:
-        ports = [f"--{name}-addr=127.0.0.1:{box.reserve_port()}" for name in ("pg", "http", "rpc")]
-        box.start_node(secret, *ports, f"--join={first}", f"--zone={zone}", f"--data-dir={zone}")
+    others = {}
+    for number, zone in enumerate(zones[1:], 2):
+        name, ports = f"db-{number}", [f"--{port}-addr=127.0.0.1:{box.reserve_port()}" for port in ("pg", "http", "rpc")]
+        others[name] = box.start_node(secret, *ports, f"--join={first}", f"--zone={zone}", f"--node-name={name}", f"--data-dir={name}")
+    return others
+
+
+def failing_nodes(box):
+    """db-3 loses its disk and is replaced. Later only db-1 survives, and empty nodes join it."""
+    others = three_nodes(box, "paris/a", "paris/b", "lyon/a")
+
+    def lose(*names):
+        for name in names:
+            others[name].kill()
+            others[name].wait()
+            shutil.rmtree(box.folder / name)
+
+    def start_empty(*names):
+        box.start()
+        for name in names:
+            others[name] = box.start_node(*others[name].args[2:])
+
+    def replace():
+        lose("db-3")
+        start_empty("db-3")
+
+    def lose_the_majority():
+        # The survivor must not be the replica that a write has not reached yet.
+        box.sql("SET consistency = 'all'", "INSERT INTO turbines.power SELECT * FROM turbines.power")
+        lose(*others)
+
+    box.before["SHOW NODES"] = replace
+    box.before["cnosdb recover /var/lib/cnosdb\n"] = lose_the_majority
+    box.before["REPLICA GROW"] = lambda: start_empty(*others)
 
 
 def exports(box):
@@ -217,9 +249,8 @@ SETUPS = {
     "show/alerts.md": lambda box: box.write("tickets.token", "secret"),
     "operate/backup.md": backups,
     "reference/cli.md": exports,
-    "operate/cluster.md": lambda box: three_nodes(box, "paris/a", "paris/b", "lyon/a"),
+    "operate/cluster.md": failing_nodes,
     "load/files.md": exports,
-    "show/flux.md": lambda box: box.sql("CREATE DATABASE greenhouse"),
     "reference/http.md": table_for_an_import,
     "migrate/migration.md": old_prometheus,
     "migrate/moving-in.md": old_postgresql,
