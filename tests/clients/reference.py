@@ -80,7 +80,7 @@ def with_results(db, text):
             if needs_toolkit:
                 db.execute("DROP EXTENSION timescaledb_toolkit")
 
-    return with_tables(text, ["function.*", "example", "gives"], run)
+    return with_tables(text, ["function", "result", "example", "gives"], run)
 
 
 def functions_of_extensions():
@@ -105,12 +105,19 @@ def functions(db, text):
         return sorted(rows, key=name_of)
 
     def inherited(_):
+        synonyms = {}
         for name, syntax, description in routines:
             if syntax:
-                call = name + re.sub(r"^\w+", "", " ".join(syntax.split()))
-                summary = re.split(r"(?<!e\.g)(?<!i\.e)\.\s|\n\s*\n", description.strip())[0].rstrip(".")
-                summary = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", " ".join(summary.split()))
-                yield [cell.replace("|", "\\|") for cell in (f"`{call}`", f"{summary}.")]
+                synonyms.setdefault((" ".join(syntax.split()), description), []).append(name)
+        rows = []
+        for (syntax, description), names in synonyms.items():
+            usual, arguments = re.fullmatch(r"(\w*)(.*)", syntax).groups()
+            first, *others = sorted(dict.fromkeys(names), key=usual.__ne__)
+            summary = re.split(r"(?<!e\.g)(?<!i\.e)\.\s|\n\s*\n", description.strip())[0].rstrip(".")
+            summary = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", " ".join(summary.split()))
+            calls = ", ".join(f"`{call}`" for call in (first + arguments, *others))
+            rows.append([cell.replace("|", "\\|") for cell in (calls, f"{summary}.")])
+        return sorted(rows, key=name_of)
 
     text = with_results(db, with_tables(text, ["function", "result", "example", "gives"], complete))
     return with_tables(text, ["function", "description"], inherited)
@@ -161,10 +168,10 @@ def generated(binary):
     with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
         yield (path := "docs/reference/configuration.md"), settings(binary, read(path))
         yield (path := "docs/reference/system-views.md"), views(db, read(path))
-        for path, generate in ("docs/sql/functions.md", with_results), ("docs/sql/function-list.md", functions):
-            for statement in re.search(r"(?s)```sql\n(.*?);\n```", read(path))[1].split(";\n"):
-                db.execute(statement)
-            yield path, generate(db, read(path))
+        text = read(path := "docs/sql/function-list.md")
+        for statement in re.search(r"(?s)```sql\n(.*?);\n```", text)[1].split(";\n"):
+            db.execute(statement)
+        yield path, functions(db, text)
 
 
 def main():
