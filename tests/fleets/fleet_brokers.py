@@ -126,6 +126,15 @@ class Brokers(sources.Sources):
             else:
                 self.assertRaisesRegex(psycopg.DataError, f"is {sent}, not {wanted}", self.query, trial)
 
+    def test_a_descriptor_may_order_its_types_unlike_the_senders_schema(self):
+        def message(name, kind):
+            return {"name": name, "field": [{"name": "n", "number": 1, "type": kind, "label": "LABEL_OPTIONAL"}]}
+
+        file = {"name": "p", "message_type": [message("Alarm", "TYPE_STRING"), message("Pump", "TYPE_INT32")]}
+        descriptor = base64.b64encode(descriptor_pb2.FileDescriptorSet(file=[file]).SerializeToString()).decode()
+        trial = rf"TRY SOURCE ON '\x0000000001000807' WITH (format = protobuf, message_type = 'Pump', descriptor = '{descriptor}')"
+        self.assertEqual(self.query(trial), [({"n": 7},)])
+
     def follow_sparkplug(self):
         self.sent_count = 0
         self.db.execute("ALTER DATABASE d SET TTL '30d'")

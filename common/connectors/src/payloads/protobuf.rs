@@ -47,7 +47,8 @@ impl Protobuf {
         // No field begins with a zero. A registry's serializer puts it before an id and a path.
         if let [0, _, _, _, _, rest @ ..] = bytes {
             bytes = rest;
-            self.check_type(&read_path(&mut bytes)?)?;
+            let path = read_path(&mut bytes)?;
+            self.check_type(&path, bytes)?;
         }
         let message = DynamicMessage::decode(self.0.clone(), bytes).map_err(malformed)?;
         if message.fields().next().is_none() && message.unknown_fields().next().is_some() {
@@ -59,7 +60,10 @@ impl Protobuf {
     }
 
     /// Refuses a path that names another type in the file of the expected one.
-    fn check_type(&self, path: &[usize]) -> Result<()> {
+    ///
+    /// The path counts in the sender's schema, which may order its types differently. That is certain
+    /// if the message cannot be of the type which the path names here.
+    fn check_type(&self, path: &[usize], message: &[u8]) -> Result<()> {
         let resolve = |counts: fn(&MessageDescriptor) -> bool| {
             let (first, nested) = path.split_first()?;
             let outer = self.0.parent_file().messages().nth(*first)?;
@@ -69,12 +73,17 @@ impl Protobuf {
         };
         // A serializer that counts in the text of the schema does not see the entry types of maps.
         let named = [resolve(|child| !child.is_map_entry()), resolve(|_| true)];
-        match named.iter().flatten().next() {
-            Some(other) if !named.iter().flatten().any(|named| *named == self.0) => Err(malformed(
-                format!("its type is {}, not {}", other.full_name(), self.0.full_name()),
-            )),
-            _ => Ok(()),
+        if named.iter().flatten().any(|named| *named == self.0) {
+            return Ok(());
         }
+        let fits =
+            |other: &MessageDescriptor| DynamicMessage::decode(other.clone(), message).is_ok();
+        let Some(other) = named.into_iter().flatten().find(fits) else { return Ok(()) };
+        Err(malformed(format!(
+            "its type is {}, not {}; if that is wrong, make the descriptor from the sender's schema",
+            other.full_name(),
+            self.0.full_name()
+        )))
     }
 }
 
