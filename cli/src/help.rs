@@ -48,11 +48,12 @@ impl Function {
     pub(crate) fn named(name: &str) -> Option<Self> {
         FUNCTIONS.lines().find_map(|line| {
             let row = line.strip_prefix("| ")?.strip_suffix(" |")?;
-            let signature = row.split('`').nth(1)?;
-            if !signature.split('(').next()?.eq_ignore_ascii_case(name) {
-                return None;
-            }
             let cells: Vec<_> = row.split(" | ").collect();
+            // The first cell has the signature, and then its synonyms.
+            let mut names = cells.first()?.split('`').skip(1).step_by(2).peekable();
+            let signature = *names.peek()?;
+            names
+                .find(|it| it.split('(').next().is_some_and(|it| it.eq_ignore_ascii_case(name)))?;
             Some(Self { signature, result: plain(cells.get(1)?), cells })
         })
     }
@@ -151,6 +152,7 @@ mod tests {
             ("time_bucket()", "Example: SELECT time_bucket("),
             ("st_azimuth", "More:    docs/sql/geography.md#functions"),
             ("levenshtein", "levenshtein("),
+            ("ifnull", "nvl(expression1, expression2)"),
             ("create_hypertable", "in docs/design/hypertables.md"),
             ("größe", "no help for größe"),
         ] {
