@@ -97,7 +97,7 @@ def main():
                 [(process, port)] = start(binary, folder, 1)
                 servers.append(process)
                 url = f"postgresql://root@127.0.0.1:{port}/cnosdb"
-                systems.append((name, connect(f"cnosdb={url}@{process.pid}", [CPU]), url))
+                systems.append((name, connect(f"compacted={url}@{process.pid}", [CPU]), url))
             ratios = {what: [] for what in ("loading", "queries", *WRITES)}
             for run in range(wanted.runs):
                 loads = load_in_turn([system for _, system, _ in systems], texts)

@@ -119,7 +119,7 @@ class Postgres(System):
 
 
 class Cnosdb(Postgres):
-    """Ours."""
+    """Ours, with the rows as they were written."""
 
     median = System.median
 
@@ -128,8 +128,16 @@ class Cnosdb(Postgres):
         return f"CREATE TABLE {table.name} ({fields}, TAGS({', '.join(table.tags)}))"
 
     def finish(self):
-        self.connection.execute("COMPACT DATABASE public")
+        """Returns the bytes of the files. The newest rows are in none yet."""
         return sum(int(line[4]) for line in self.connection.execute("SHOW COMPACTIONS").fetchall())
+
+
+class Compacted(Cnosdb):
+    """Ours, after COMPACT."""
+
+    def finish(self):
+        self.connection.execute("COMPACT DATABASE public")
+        return super().finish()
 
 
 class Embedded(System):
@@ -324,7 +332,45 @@ class VictoriaMetrics(Http):
         return None
 
 
-SYSTEMS = {"cnosdb": Cnosdb, "postgres": Postgres, "duckdb": DuckDb, "chdb": ChDb, "influxdb": InfluxDb, "victoriametrics": VictoriaMetrics}
+class QuestDb(Postgres):
+    """QuestDB, loaded by line protocol and asked through its port for PostgreSQL. It has the queries of tsbs.py."""
+
+    types = ("TIMESTAMP", "SYMBOL", {"double precision": "DOUBLE", "bigint": "LONG"})
+
+    def __init__(self, *given):
+        super().__init__(*given)
+        [(address,)] = self.ask("SELECT value FROM (SHOW PARAMETERS) WHERE property_path = 'http.net.bind.to'")
+        self.http = Http(self.name, f"http://{address}", None, self.tables)
+
+    def ddl(self, table):
+        return super().ddl(table) + " TIMESTAMP(time) PARTITION BY DAY WAL"
+
+    def batch(self, table, text):
+        return lines(table, text)
+
+    def load(self, table, body):
+        self.http.load(table, body)
+
+    def finish(self):
+        # It applies its log after it has answered.
+        while self.ask("SELECT name FROM wal_tables() WHERE writerTxn < sequencerTxn").fetchall():
+            time.sleep(0.05)
+        return sum(self.ask(f"SELECT sum(diskSize) FROM table_partitions('{table.name}')").fetchone()[0] for table in self.tables)
+
+    def text(self, query):
+        return query.questdb()
+
+
+SYSTEMS = {
+    "cnosdb": Cnosdb,
+    "compacted": Compacted,
+    "postgres": Postgres,
+    "duckdb": DuckDb,
+    "chdb": ChDb,
+    "influxdb": InfluxDb,
+    "victoriametrics": VictoriaMetrics,
+    "questdb": QuestDb,
+}
 
 
 def connect(given, tables):

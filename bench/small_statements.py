@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Single writes, pgbench, prepared queries and a dashboard beside long scans: rates beside PostgreSQL's.
+"""Single writes, pgbench, prepared queries and a dashboard beside long scans: rates and CPU beside PostgreSQL's.
 
     bench/small_statements.py CNOSDB_BINARY [SECONDS] [SCALE] [PART_OF_NAME]
 
@@ -11,14 +11,17 @@ import contextlib
 import dataclasses
 import pathlib
 import re
+import statistics
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator
 
 import psycopg
+from side_by_side import cpu_seconds
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
+import node
 import servers
 
 DEVICES = 1_000
@@ -67,6 +70,11 @@ WORKLOADS = [
     Workload("prepared: PL/pgSQL over 1,000 rows", "SELECT sum(fahrenheit(site)) FROM devices", clients=4),
     Workload("prepared: hourly means", MEANS.format("'1 hour'"), clients=4),
     Workload("prepared: means, width as $1", MEANS.format(":width"), clients=4),
+    Workload("prepared: INSERT", "INSERT INTO events VALUES (:d, :v)", "SELECT count(*) FROM events", clients=4),
+    Workload("prepared: INSERT with a subquery", "INSERT INTO events VALUES ((SELECT site FROM devices WHERE id = :d), :v)", "SELECT count(*) FROM events", clients=4),
+    Workload("prepared: UPDATE by key", "UPDATE totals SET n = n + 1 WHERE id = :d", "SELECT sum(n) FROM totals", clients=4),
+    Workload("prepared: upsert", "INSERT INTO totals VALUES (:d, 1) ON CONFLICT (id) DO UPDATE SET n = totals.n + 1", "SELECT sum(n) FROM totals", clients=4),
+    Workload("prepared: UPDATE of a hypertable", "UPDATE keyed SET v = :v WHERE device = :device AND time = '2026-01-01'", clients=4),
     Workload("join of one device with its series", NEWEST),
     Workload("dashboard beside two long scans", DASHBOARD, clients=1, long_scans=2),
 ]
@@ -92,12 +100,15 @@ def load(url: str, scale: int, *, is_ours: bool) -> None:
     rows(url, f"CREATE TABLE keyed {keyed} {'WITH (tsdb.hypertable)' if is_ours else ''}")
     rows(url, "CREATE TABLE devices (id int PRIMARY KEY, name text, site int)")
     rows(url, f"INSERT INTO devices SELECT g, 'd' || g, g % 17 FROM generate_series(1, {DEVICES}) g")
+    rows(url, "CREATE TABLE events (device int, v int); CREATE TABLE totals (id int PRIMARY KEY, n bigint)")
+    rows(url, "INSERT INTO totals SELECT id, 0 FROM devices; INSERT INTO keyed VALUES ('2026-01-01', 'd7', 0)")
     for function in FUNCTIONS:
         rows(url, f"CREATE FUNCTION {function} LANGUAGE plpgsql")
     readings = f"to_timestamp(1767225600 + g / {DEVICES} * 10), 'd' || (g % {DEVICES} + 1), g % 977 FROM generate_series(1, {200_000 * scale}) g"
     rows(url, f"INSERT INTO readings (time, device, v) SELECT {readings}")
     pgbench(url, "--initialize", f"--scale={scale}")
-    rows(url, "COMPACT DATABASE public" if is_ours else "VACUUM ANALYZE")
+    if not is_ours:
+        rows(url, "VACUUM ANALYZE")
 
 
 @contextlib.contextmanager
@@ -119,33 +130,47 @@ def scanning(url: str, count: int) -> Iterator[None]:
             thread.join()
 
 
-def rate(url: str, workload: Workload, seconds: int, scale: int) -> float:
+def measure(url: str, pid: int, workload: Workload, seconds: int, scale: int) -> tuple[float, float]:
+    """Returns the transactions of a second, and the server's CPU seconds for each."""
+
     def counted() -> float:
         return sum(float(str(value or 0)) for (value,) in rows(url, workload.counter)) if workload.counter else 0
 
     script = "--file=-" if " " in workload.script else f"--builtin={workload.script}"
     options = [f"--time={seconds}", f"--client={workload.clients}", f"--protocol={workload.protocol}", f"--scale={scale}", "--random-seed=1"]
-    before = counted()
+    before, cpu_before = counted(), cpu_seconds(pid)
     with scanning(url, workload.long_scans):
         report = pgbench(url, "--no-vacuum", script, *options, *CONSTANTS, script=f"{VARIABLES}{workload.script};\n")
+    cpu = cpu_seconds(pid) - cpu_before
     acknowledged = int(re.findall(r"actually processed: (\d+)", report)[0])
     if workload.counter and counted() - before != acknowledged:
         sys.exit(f"{workload.name}: {acknowledged} were acknowledged, and {counted() - before} stored")
-    return float(re.findall(r"tps = ([\d.]+)", report)[0])
+    return float(re.findall(r"tps = ([\d.]+)", report)[0]), cpu / acknowledged
+
+
+def postmaster(url: str) -> int:
+    [(text,)] = rows(url, "SELECT pg_read_file('postmaster.pid')")
+    return int(str(text).split()[0])
 
 
 def main() -> None:
     binary, seconds, scale, wanted = [*sys.argv[1:], *["4", "5", ""][len(sys.argv) - 2 :]]
-    with servers.cnosdb(binary) as ours, servers.postgres(fsync="on") as judge:
+    with node.started(binary) as server, servers.postgres(fsync="on") as judge:
+        ours, prepared_ratios = server.url, []
+        pids = {ours: server.process.pid, judge: postmaster(judge)}
         load(ours, int(scale), is_ours=True)
         load(judge, int(scale), is_ours=False)
         for query in DASHBOARD, *(NEWEST.replace(":d", str(device)) for device in range(1, 6)):
             if rows(ours, query) != rows(judge, query):
                 sys.exit(f"the answers differ: {query}")
-        print(f"{'transactions a second':40}{'CnosDB':>10}{'PostgreSQL':>12}")
+        print(f"{'transactions a second':40}{'CnosDB':>10}{'PostgreSQL':>12}{'rate':>7}{'CPU':>7}")
         for workload in (one for one in WORKLOADS if wanted in one.name):
-            own, other = (rate(url, workload, int(seconds), int(scale)) for url in (ours, judge))
-            print(f"{workload.name:40}{own:10,.0f}{other:12,.0f}{own / other:7.2f}", flush=True)
+            (own, own_cpu), (other, other_cpu) = (measure(url, pid, workload, int(seconds), int(scale)) for url, pid in pids.items())
+            print(f"{workload.name:40}{own:10,.0f}{other:12,.0f}{own / other:7.2f}{own_cpu / other_cpu:7.2f}", flush=True)
+            if workload.name.startswith("prepared"):
+                prepared_ratios.append(own_cpu / other_cpu)
+        if prepared_ratios:
+            print(f"CPU of the prepared ones: geometric mean {statistics.geometric_mean(prepared_ratios):.1f}, worst {max(prepared_ratios):.1f}")
 
 
 if __name__ == "__main__":

@@ -9,6 +9,10 @@ A SYSTEM is NAME=ADDRESS, or NAME=ADDRESS@PID where another process serves it (p
     cnosdb=postgresql://root@127.0.0.1:8904/cnosdb@4711     postgres=postgresql:///bench?host=/tmp/pg@4712
     influxdb=http://127.0.0.1:8086@4713                     victoriametrics=http://127.0.0.1:8428@4714
     duckdb=/tmp/bench.duckdb                                chdb=/tmp/bench.chdb
+    questdb=postgresql://admin:quest@127.0.0.1:8812/qdb     compacted=… is CnosDB after COMPACT
+
+QuestDB's server is the Maven artifact org.questdb:questdb, started by `java -p JAR -m io.questdb/io.questdb.ServerMain -d DIRECTORY`.
+Give it QDB_TELEMETRY_ENABLED=false, and loopback addresses in QDB_HTTP_NET_BIND_TO and QDB_PG_NET_BIND_TO.
 
 One row a host every 10 s: 10 tags, 10 fields that walk between 0 and 100 by whole steps, as TSBS makes them. With --loaded what an
 earlier run loaded is queried again. Times are until the client has the whole answer, as text or (DuckDB) as Arrow columns.
@@ -16,6 +20,7 @@ earlier run loaded is queried again. Times are until the client has the whole an
 
 import dataclasses
 import random
+import re
 
 from peers import SPANS, START, System, Table, stamp
 from side_by_side import compare
@@ -113,6 +118,18 @@ class Query:
             f"SELECT date_trunc('{self.unit}', time) AS {self.unit}, {host}{values} FROM cpu WHERE {' AND '.join(conditions)} "
             f"GROUP BY {keys} ORDER BY {order}"
         )
+
+    def questdb(self):
+        """Returns the text for QuestDB; None for percentiles, which it only estimates."""
+        if self.name == "lastpoint":
+            return "SELECT * FROM cpu LATEST ON time PARTITION BY hostname"
+        if self.name in ("percentile_cont", "median"):
+            return None
+        text = re.sub(r"'(\S+) (\S+)\+00'", r"'\1T\2.000000Z'", self.sql())
+        if not self.unit:
+            return text
+        text = text.replace(f"date_trunc('{self.unit}', time) AS {self.unit}", "time").replace(f"ORDER BY {self.unit}", "ORDER BY time")
+        return re.sub("GROUP BY .* ORDER BY", f"SAMPLE BY {SPANS[self.unit]} ORDER BY", text)
 
     def influxql(self):
         """Returns the text for InfluxDB; None where it has none."""
