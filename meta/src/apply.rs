@@ -166,6 +166,9 @@ fn dispatch(catalog: &Catalog, command: Command, changes: &mut Changes) -> Resul
             scheduled_jobs::pass_on(catalog, from, to, changes);
             expiry::pass_on(catalog, from, Some(to), changes);
         }
+        Command::KeepObjectId { table, object_id } => {
+            tables::keep_object_id(catalog, table, object_id, changes)?;
+        }
         Command::Expiry(command) => expiry::apply(catalog, command, changes)?,
         Command::ExpectTable { table, version } => expect_table(catalog, table, version)?,
         Command::Bootstrap { verifier } => bootstrap(catalog, verifier, changes)?,

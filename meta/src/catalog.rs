@@ -12,6 +12,7 @@ mod jobs;
 mod log_state;
 mod logged_rows;
 mod nodes;
+mod object_ids;
 mod ownership;
 mod partitions;
 mod privileges;
@@ -483,6 +484,8 @@ pub struct Catalog {
     table_names: OrdMap<(DatabaseId, String), TableId>,
     /// The table of each index.
     index_names: OrdMap<(DatabaseId, String), TableId>,
+    /// The present ids of rewritten tables, by their object ids.
+    storage_ids: OrdMap<TableId, TableId>,
     /// Buckets of a database by their last instant, so that the one of a time is found by a search.
     bucket_ends: OrdMap<(DatabaseId, i64), BucketId>,
     /// The buckets of table sets, which no search by time finds.

@@ -87,6 +87,13 @@ pub enum Command {
         /// The table that gets them instead of its own.
         to: TableId,
     },
+    /// Gives a table the object id of the dropped one that it replaces. Needs [`Formats::OBJECT_IDS`].
+    KeepObjectId {
+        /// The new table.
+        table: TableId,
+        /// The object id of the old one.
+        object_id: TableId,
+    },
     /// Makes a tenant.
     CreateTenant {
         /// Its name.

@@ -169,7 +169,8 @@ impl Excerpt {
         ids
     }
 
-    /// Replaces each of [`Self::table_ids`], wherever it is named.
+    /// Replaces each of [`Self::table_ids`], wherever it is named. The new id of a table is its
+    /// object id too, because its original may still exist.
     ///
     /// # Errors
     /// `Corrupt` if a definition names an object that the excerpt lacks.
@@ -187,6 +188,7 @@ impl Excerpt {
             }
             let placed_as = table.placed_as.unwrap_or(table.id);
             renumber(&mut table.id)?;
+            table.first_id = None;
             table.placed_as = Some(placed_as).filter(|id| table.is_series() && *id != table.id);
             let named = table.relation.as_deref_mut().map(ids_named_by);
             let checks = table.rules.checks.iter_mut().map(|check| &mut check.id);
@@ -296,13 +298,21 @@ impl Excerpt {
             return wrong("a snapshot lacks its table");
         }
         let count = self.tables.len() + views.len();
+        let view_ids: Vec<TableId> = views.iter().map(|view| view.id).collect();
         let views = views.iter().map(|view| (view.id, (view.database, &view.name)));
         let (ids, names): (BTreeSet<_>, BTreeSet<_>) = tables.chain(views).unzip();
         if databases.len() < self.databases.len() || ids.len() < count || names.len() < count {
             return wrong("an object is defined twice");
         }
-        if self.table_ids().iter().any(|id| !(1..=self.last_table).contains(&id.0)) {
+        let mut ids = self.table_ids();
+        ids.extend(self.tables.iter().filter_map(|table| table.first_id));
+        if ids.iter().any(|id| !(1..=self.last_table).contains(&id.0)) {
             return wrong("the id of a relation was never handed out");
+        }
+        let object_ids = self.tables.iter().map(Table::object_id);
+        let object_ids: BTreeSet<TableId> = object_ids.chain(view_ids).collect();
+        if object_ids.len() < count {
+            return wrong("two relations have the same object id");
         }
         let of_buckets = self.buckets.iter().map(|bucket| &bucket.database);
         if !names.iter().map(|(of, _)| of).chain(of_buckets).all(|of| databases.contains(of)) {

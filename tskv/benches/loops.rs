@@ -142,6 +142,7 @@ fn table(codec: Codec) -> TableSchema {
         keyless: false,
         key_name: None,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     }

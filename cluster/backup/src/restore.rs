@@ -270,6 +270,9 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let mut kinds = excerpt.schedules.iter().map(|schedule| schedule.definition.kind);
     let definitions = excerpt.tables.iter().filter_map(|table| table.definition());
     let mut indexes = definitions.flat_map(|table| &table.indexes);
+    // Only a whole cluster can keep its ids.
+    let keeps_object_ids =
+        !tenants.is_empty() && excerpt.tables.iter().any(|table| table.first_id.is_some());
     let needs = [
         (Formats::TABLE_RULES, excerpt.tables.iter().any(table::has_newer_rules)),
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
@@ -314,6 +317,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
             excerpt.schedules.iter().any(|one| one.definition.kind == meta::ScheduleKind::Iceberg),
         ),
         (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
+        (Formats::OBJECT_IDS, keeps_object_ids),
         (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
     ];
     needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()

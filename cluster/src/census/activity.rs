@@ -38,7 +38,7 @@ impl TableCounters {
     }
 }
 
-/// The counters of all tables and indexes.
+/// The counters of all tables and indexes, by their object ids.
 #[derive(Debug, Default)]
 pub struct TableActivity(RwLock<HashMap<TableId, TableCounters>>);
 
@@ -61,9 +61,9 @@ impl TableActivity {
     /// Forgets the tables and indexes that were dropped.
     pub fn forget_dropped(&self, catalog: &Catalog) {
         let mut all = self.0.write();
-        let tables = all.keys().filter_map(|id| catalog.table_by_id(*id)?.definition());
+        let tables = all.keys().filter_map(|id| catalog.table_by_object_id(*id)?.definition());
         let indexes: HashSet<_> =
             tables.flat_map(|table| &table.indexes).map(|one| one.id).collect();
-        all.retain(|id, _| indexes.contains(id) || catalog.table_by_id(*id).is_some());
+        all.retain(|id, _| indexes.contains(id) || catalog.table_by_object_id(*id).is_some());
     }
 }

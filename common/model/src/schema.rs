@@ -137,8 +137,12 @@ pub struct Column {
 /// A table's schema at one version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSchema {
-    /// The table.
+    /// The id under which its rows are stored. A rewrite gives it another one.
     pub id: TableId,
+    /// The id that it had before its first rewrite: see [`Self::object_id`].
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_id: Option<TableId>,
     /// The database the table is in.
     pub database: DatabaseId,
     /// The present name.
@@ -197,6 +201,11 @@ impl TableSchema {
     /// Nodes up to 0.3.0 have no jobs, and read the owner and its start from the name.
     pub fn copy_name(id: TableId, node: NodeId, start: u64) -> String {
         format!("{}{}_{}_{start}", Self::COPY_PREFIX, id.0, node.0)
+    }
+
+    /// Returns the id that clients know it by. Unlike [`Self::id`], it outlasts rewrites.
+    pub fn object_id(&self) -> TableId {
+        self.first_id.unwrap_or(self.id)
     }
 
     /// Returns whether it is a [copy](Self::copy_name).

@@ -55,6 +55,7 @@ pub(super) fn create_relation(
         relation: None,
         key_name: None,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     };

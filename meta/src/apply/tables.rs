@@ -68,6 +68,7 @@ pub(super) fn create_table(
         keyless,
         key_name,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     };
@@ -167,6 +168,24 @@ pub(super) fn drop_table(catalog: &Catalog, id: TableId, changes: &mut Changes) 
     super::snapshots::drop_query(catalog, id, changes);
     super::expiry::pass_on(catalog, id, None, changes);
     forget_object(catalog, GrantObject::Table(id), changes);
+    Ok(())
+}
+
+/// Gives a table an object id that is free. Its version stays, because writers do not depend on that id.
+pub(super) fn keep_object_id(
+    catalog: &Catalog,
+    id: TableId,
+    object_id: TableId,
+    changes: &mut Changes,
+) -> Result<()> {
+    let table = table_of(catalog, id)?;
+    if !catalog.table_was_dropped(catalog.storage_id(object_id))
+        || catalog.view_by_id(object_id).is_some()
+    {
+        let message = format!("the object id {object_id} is not that of a dropped table");
+        return Err(Error::refused(ErrorKind::Conflict, message));
+    }
+    changes.put(Entity::Table(TableSchema { first_id: Some(object_id), ..table.clone() }));
     Ok(())
 }
 

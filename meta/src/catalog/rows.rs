@@ -203,6 +203,9 @@ impl Catalog {
                 for name in table.index_names() {
                     self.index_names.insert((table.database, name.to_owned()), table.id);
                 }
+                if let Some(first_id) = table.first_id {
+                    self.storage_ids.insert(first_id, table.id);
+                }
                 self.tables.insert(table.id, Arc::new(table));
             }
             Entity::Job(job) => drop(self.jobs.insert(job.id, Arc::new(job))),
@@ -246,6 +249,9 @@ impl Catalog {
                     let name = (old.database, old.name.clone());
                     if self.table_names.get(&name) == Some(&id) {
                         self.table_names.remove(&name);
+                    }
+                    if self.storage_ids.get(&old.object_id()) == Some(&id) {
+                        self.storage_ids.remove(&old.object_id());
                     }
                     for index in old.index_names() {
                         let name = (old.database, index.to_owned());

@@ -14,6 +14,7 @@ mod expiry;
 mod jobs;
 mod journal;
 mod mirror;
+mod object_ids;
 mod postgres_mode;
 mod receipts;
 mod schedules;

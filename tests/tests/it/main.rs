@@ -55,6 +55,7 @@ mod promql;
 mod random_queries;
 mod reads;
 mod released;
+mod rewrites;
 mod rollups;
 mod scale;
 mod schedules;

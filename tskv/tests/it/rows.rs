@@ -293,6 +293,7 @@ fn defined(epoch: u32) -> TableStatus {
         relation: Some(Box::new(Relation::Table(table))),
         key_name: None,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     }))

@@ -63,6 +63,7 @@ impl Catalog {
             relation: None,
             key_name: None,
             placed_as: None,
+            first_id: None,
             rules: Default::default(),
             comments: Vec::new(),
         }))

@@ -91,7 +91,7 @@ impl Chunk {
     /// Returns its name.
     pub fn name(&self, table: &TableSchema) -> String {
         let sign = if self.number < 0 { "m" } else { "" };
-        format!("_hyper_{}_{sign}{}_chunk", table.id, self.number.unsigned_abs())
+        format!("_hyper_{}_{sign}{}_chunk", table.object_id(), self.number.unsigned_abs())
     }
 }
 
@@ -165,7 +165,7 @@ pub fn chunk(number: i64, length: i64) -> Chunk {
     }
 }
 
-/// Returns the table or view of a tenant whose id is in the name of a chunk, with its database.
+/// Returns the table or view of a tenant whose object id is in the name of a chunk, with its database.
 pub fn table_of_chunk(
     catalog: &meta::Catalog,
     tenant: TenantId,
@@ -176,7 +176,7 @@ pub fn table_of_chunk(
         name.strip_prefix(CHUNK_SCHEMA).and_then(|own| own.strip_prefix('.')).unwrap_or(&name);
     let (table, number) = own.strip_prefix("_hyper_")?.strip_suffix("_chunk")?.split_once('_')?;
     number.trim_start_matches('m').parse::<u64>().ok()?;
-    let id = TableId(table.parse().ok()?);
+    let id = catalog.storage_id(TableId(table.parse().ok()?));
     let (database, _) = catalog.relation_name(id)?;
     (catalog.database_by_id(database)?.tenant == tenant).then_some((database, id))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::pg_catalog::objects::relation_oid;
+use catalog::pg_catalog::objects::table_oid;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use futures::future::BoxFuture;
 use model::ColumnKind;
@@ -40,7 +40,7 @@ pub fn tag_columns(session: &Session, columns: &Schema) -> Vec<String> {
     let Ok(database) = session.user_database(&session.database_name()) else { return Vec::new() };
     let catalog = session.catalog();
     let is_tag = |(oid, number): (i32, i16)| {
-        let table = catalog.relations(database.id).find(|table| relation_oid(table.id) == oid);
+        let table = catalog.relations(database.id).find(|table| table_oid(table) == oid);
         let column = table.and_then(|table| table.columns.get(usize::try_from(number - 1).ok()?));
         column.is_some_and(|column| column.kind == ColumnKind::Tag)
     };

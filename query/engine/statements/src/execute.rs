@@ -116,7 +116,7 @@ async fn write_rows(
         _ => Activity::Deleted,
     };
     if let Ok(table) = table {
-        session.system.count_rows(table.id, activity, written.count);
+        session.system.count_rows(table.object_id(), activity, written.count);
         warn_of_sealed_windows(session, &table);
         if matches!(statement, Statement::Delete(_)) {
             session::timescale::freshness::tell_of_delete(session, &table);

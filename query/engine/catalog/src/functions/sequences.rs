@@ -24,7 +24,7 @@ use values::pg_type::REGCLASS;
 
 use crate::SystemCatalog;
 use crate::functions::SessionContext;
-use crate::pg_catalog::objects::relation_oid;
+use crate::pg_catalog::objects::table_oid;
 use crate::settings::Settings;
 use runtime::access::{Identity, check_sequence};
 use runtime::database::messages::announce_setval;
@@ -121,7 +121,7 @@ impl SessionSequences {
         let mut all = catalog
             .schemas(self.system.identity.tenant)
             .flat_map(|database| catalog.relations(database.id));
-        let Some(found) = all.find(|relation| Some(relation_oid(relation.id)) == oid) else {
+        let Some(found) = all.find(|relation| Some(table_oid(relation)) == oid) else {
             return Err(Error::new("42P01", format!("relation \"{name}\" does not exist")));
         };
         if found.sequence().is_none() {

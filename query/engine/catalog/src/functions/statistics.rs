@@ -7,7 +7,7 @@ use values::error::Error;
 use values::pg_type::{INT8, TEXT};
 
 use crate::functions::lookups::{Answer, Call, Lookup};
-use crate::pg_catalog::objects::{ALIAS_OID, relation_id, tenant_oid, user_oid};
+use crate::pg_catalog::objects::{ALIAS_OID, object_id, storage_id, tenant_oid, user_oid};
 use crate::pg_catalog::statistics::tenants;
 use crate::sizes;
 
@@ -92,7 +92,7 @@ fn relation_size(call: &Call<'_>, bytes_of: fn(&TableSize) -> u64) -> Answer {
         return Ok(call.session.names.relation_name(oid).map(|_| "0".to_owned()));
     };
     let mut size = match found.object.map(|object| object.database) {
-        Some(database) => sizes::of_relation(system, database, relation_id(oid))?,
+        Some(database) => sizes::of_relation(system, database, storage_id(&system.catalog(), oid))?,
         None => TableSize::default(),
     };
     if oid == found.key_index() {
@@ -105,7 +105,7 @@ fn scans_count(call: &Call<'_>) -> Answer {
     let (oid, system) = (call.relation(0)?, &call.session.names.system);
     let count = system.objects().owning(oid).map_or(0, |found| {
         let kind = if found.oid == oid { Activity::FullScans } else { Activity::IndexScans };
-        system.database.cluster().activity.get(relation_id(oid), kind)
+        system.database.cluster().activity.get(object_id(oid), kind)
     });
     Ok(Some(count.to_string()))
 }

@@ -21,9 +21,10 @@ impl Source<'_> {
     }
 
     pub(super) fn view_table_usage(&self, rows: &mut Rows<'_>) {
+        let catalog = self.system.catalog();
         for view in self.readable_with_sequences().filter(|one| one.kind == RelationKind::View) {
-            let read = view.view.iter().flat_map(|own| read_by(&self.system.catalog(), own.id));
-            for table in read.filter_map(|id| self.objects.by_oid(relation_oid(id))) {
+            let read = view.view.iter().flat_map(|own| read_by(&catalog, own.id));
+            for table in read.filter_map(|id| self.objects.by_oid(relation_oid(&catalog, id))) {
                 let names = [
                     ("view_catalog", (&self.system.name).into()),
                     ("view_schema", (&view.schema_name).into()),

@@ -19,7 +19,7 @@ use values::pg_type as pg;
 use crate::pg_catalog::enums::column_oid;
 use crate::pg_catalog::names::is_plain;
 use crate::pg_catalog::objects::{
-    Attribute, Relation, RelationKind, place, relation_oid, schema_oid,
+    Attribute, Relation, RelationKind, object_oid, place, relation_oid, schema_oid, table_oid,
 };
 use crate::pg_catalog::parts::{
     Constraint, ConstraintKind, Index, Key, Numbering, Parts, Reference, Text, constraint_oid,
@@ -64,7 +64,7 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
         // Outside of PostgreSQL mode, a column's sequence has the privileges of its table.
         let owner = one.sequence().and_then(|sequence| sequence.owner);
         Some(Relation {
-            oid: relation_oid(one.id),
+            oid: table_oid(one),
             schema: schema_oid(database.id),
             schema_name: database.name.clone(),
             name: one.name.clone(),
@@ -136,7 +136,7 @@ pub(super) fn attribute(
             }
             _ => None,
         },
-        sequence: default.and_then(ColumnDefault::sequence).map(relation_oid),
+        sequence: default.and_then(ColumnDefault::sequence).map(|id| relation_oid(catalog, id)),
         generation: default.and_then(generation),
         own: (column_kind(table, column), String::new()),
     }
@@ -177,7 +177,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
                 _ => ConstraintKind::Unique,
             },
             places: index.keys.iter().map(|key| key_place(table, key)).collect(),
-            index: relation_oid(index.id),
+            index: object_oid(index.id),
             text: Text::same(writer.key_constraint(index)?),
         })
     });
@@ -185,7 +185,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
         let parent = catalog.table_by_id(key.parent)?.definition()?;
         let [start, rest] = writer.foreign_key(key, parent);
         let reference = Reference {
-            parent: relation_oid(key.parent),
+            parent: relation_oid(catalog, key.parent),
             places: places(parent, referred_columns(key, parent)),
             key: key.clone(),
             rest,
@@ -195,7 +195,7 @@ fn parts(catalog: &Catalog, table: &OrdinaryTable) -> Parts {
             name: key.name.clone(),
             kind: ConstraintKind::ForeignKey(reference),
             places: places(table, key.columns.iter().copied()),
-            index: relation_oid(key.parent_index),
+            index: object_oid(key.parent_index),
             text: Text::same(start),
         })
     });
@@ -224,7 +224,7 @@ fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
     let included = index.included.iter().map(|id| key((&IndexKey::Column(*id, false), unordered)));
     let condition = |stored: &String| text(table, |writer| writer.expression(stored));
     Index {
-        oid: relation_oid(index.id),
+        oid: object_oid(index.id),
         name: index.name.clone(),
         is_unique: index.is_unique(),
         is_primary: index.kind == IndexKind::PrimaryKey,
@@ -250,7 +250,7 @@ fn numbering(catalog: &Catalog, relation: &Arc<TableSchema>, options: &Sequence)
         relation: Arc::clone(relation),
         options: options.clone(),
         type_oid: type_oid(&options.column_type),
-        owner: owner.map(|(id, at, _)| (relation_oid(id), place(at))),
+        owner: owner.map(|(id, at, _)| (relation_oid(catalog, id), place(at))),
         is_identity,
     }
 }

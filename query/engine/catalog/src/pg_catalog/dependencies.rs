@@ -49,7 +49,7 @@ pub(super) fn add(rows: &mut Rows<'_>, catalog: &Catalog, objects: &Objects) {
             if let Used::Rows(id) = object
                 && catalog.view_of(dependent).is_some_and(|view| view.materialized.is_some())
                 && let Some(table) =
-                    objects.by_oid(relation_oid(*id)).filter(|it| !it.key.is_empty())
+                    objects.by_oid(relation_oid(catalog, *id)).filter(|it| !it.key.is_empty())
             {
                 add(from, (PG_CONSTRAINT, table.key_constraint(), 0), "n");
             }
@@ -124,7 +124,7 @@ fn address(
     part: &Part,
 ) -> Option<Address> {
     let one = match (dependent, part) {
-        (Dependent::Relation(id), _) => objects.by_oid(relation_oid(id))?,
+        (Dependent::Relation(id), _) => objects.by_oid(relation_oid(catalog, id))?,
         (Dependent::Functions(of), Part::Function(number)) => {
             return Some((PG_PROC, target(catalog, objects, Used::Function(of, *number))?.1));
         }
@@ -149,15 +149,15 @@ fn address(
 
 fn target(catalog: &Catalog, objects: &Objects, object: Used) -> Option<Target> {
     Some(match object {
-        Used::Rows(id) | Used::Relation(id) => (PG_CLASS, relation_oid(id), 0),
+        Used::Rows(id) | Used::Relation(id) => (PG_CLASS, relation_oid(catalog, id), 0),
         Used::Column(id, column) => {
             let (table, name) =
-                (objects.by_oid(relation_oid(id))?, catalog.column_name(id, column)?);
+                (objects.by_oid(relation_oid(catalog, id))?, catalog.column_name(id, column)?);
             (PG_CLASS, table.oid, place(table.columns.iter().position(|it| it.name == name)?))
         }
         Used::Key(id) => {
             let key = catalog.table_by_id(id)?.definition()?.primary_key()?;
-            let own = &objects.by_oid(relation_oid(id))?.parts.constraints;
+            let own = &objects.by_oid(relation_oid(catalog, id))?.parts.constraints;
             (PG_CONSTRAINT, own.iter().find(|it| it.name == key.name)?.oid, 0)
         }
         Used::Enum(of, number) => (PG_TYPE, enum_oid(of, catalog.enum_type(of, number)?), 0),

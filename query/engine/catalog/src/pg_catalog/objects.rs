@@ -1,15 +1,15 @@
 //! What a tenant has, under the OIDs that clients know it by.
 //!
 //! OIDs are computed of the ids of the catalog, so that they agree between tables, connections and nodes. A table, a view
-//! or an external table has 16384 + 4 × its id; the next three are its row type, the index of its key and the constraint
-//! that the key is. A view has its rule in the place of the index.
+//! or an external table has 16384 + 4 × its object id, which outlasts rewrites. The next three are its row type, the index
+//! of its key and the constraint that the key is. A view has its rule in the place of the index.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::datatypes::{DataType, Schema};
 use meta::{Catalog, Securable, TextForm};
-use model::{ColumnKind, DatabaseId, TableId, TenantId, UserId};
+use model::{ColumnKind, DatabaseId, TableId, TableSchema, TenantId, UserId};
 use sql::column_names::names;
 use sql::dialect_marks;
 use typing::{SqlType, TypeModifier};
@@ -37,19 +37,35 @@ pub(super) const PUBLIC: &str = "public";
 /// The first user, who owns everything outside of PostgreSQL mode.
 pub(crate) const OWNER_OID: i32 = 10;
 
-/// Returns the OID of a table, a view or an external table.
-pub fn relation_oid(id: TableId) -> i32 {
-    oid(FIRST + 4 * i64::from(id.0))
+/// Returns the OID for an object id. The id of a view or an index is one.
+pub(crate) fn object_oid(object_id: TableId) -> i32 {
+    oid(FIRST + 4 * i64::from(object_id.0))
+}
+
+/// Returns the OID of a table or a sequence.
+pub fn table_oid(table: &TableSchema) -> i32 {
+    object_oid(table.object_id())
+}
+
+/// Returns the OID of the relation of any kind that the catalog has under an id.
+pub(crate) fn relation_oid(catalog: &Catalog, id: TableId) -> i32 {
+    object_oid(catalog.object_id(id))
 }
 
 /// Returns the OID of the type of a table's rows.
-pub fn row_type_oid(id: TableId) -> i32 {
-    relation_oid(id).saturating_add(1)
+pub fn row_type_oid(table: &TableSchema) -> i32 {
+    table_oid(table).saturating_add(1)
 }
 
-/// Returns the id of the relation or index that has an OID. The index of a series table's key gives its table.
-pub fn relation_id(oid: i32) -> TableId {
+/// Returns the object id of the relation or index that has an OID. A row type and the index of a
+/// series table's key give their table.
+pub fn object_id(oid: i32) -> TableId {
     TableId(u32::try_from((i64::from(oid) - FIRST) / 4).unwrap_or_default())
+}
+
+/// Returns the id under which the catalog and the vnodes have that object.
+pub fn storage_id(catalog: &Catalog, oid: i32) -> TableId {
+    catalog.storage_id(object_id(oid))
 }
 
 /// Returns the OID of a database, which is a schema to clients.
@@ -345,7 +361,7 @@ fn key_name(table: &str, given: Option<&str>, taken: &mut HashSet<String>) -> St
 
 fn of_table(
     database: &Arc<meta::Database>,
-    table: &Arc<model::TableSchema>,
+    table: &Arc<TableSchema>,
     taken: &mut HashSet<String>,
 ) -> Relation {
     let in_key = table.columns.iter().enumerate().filter(|(_, column)| {
@@ -380,7 +396,7 @@ fn of_table(
     let checked = table.checks().first().and_then(|_| table.as_defined()).unwrap_or_default();
     let constraints = definitions::checks(&checked).collect();
     Relation {
-        oid: relation_oid(table.id),
+        oid: table_oid(table),
         schema: schema_oid(database.id),
         schema_name: database.name.clone(),
         name: table.name.clone(),
@@ -411,7 +427,7 @@ fn of_view(catalog: &Catalog, database: &Arc<meta::Database>, view: &Arc<meta::V
         None => RelationKind::View,
     };
     Relation {
-        oid: relation_oid(view.id),
+        oid: object_oid(view.id),
         schema: schema_oid(database.id),
         schema_name: database.name.clone(),
         name: view.name.clone(),

@@ -13,7 +13,7 @@ use values::time_zone::Zone;
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::names::quoted;
-use crate::pg_catalog::objects::{Objects, Relation, place, relation_oid};
+use crate::pg_catalog::objects::{Objects, Relation, place, relation_oid, table_oid};
 use crate::pg_catalog::relations::collation;
 use crate::pg_catalog::rows::{Cell, Rows};
 
@@ -25,7 +25,7 @@ pub(crate) type Parents = HashMap<i32, i32>;
 
 fn table_of<'a>(catalog: &'a Catalog, relation: &Relation) -> Option<&'a TableSchema> {
     let table = catalog.table_by_id(relation.object?.table?)?;
-    (relation_oid(table.id) == relation.oid).then_some(table.as_ref())
+    (table_oid(table) == relation.oid).then_some(table.as_ref())
 }
 
 pub(super) fn parents(catalog: &Catalog, objects: &Objects) -> Parents {
@@ -35,7 +35,7 @@ pub(super) fn parents(catalog: &Catalog, objects: &Objects) -> Parents {
     };
     for parent in objects.relations.iter().filter_map(|one| table_of(catalog, one)) {
         for partition in catalog.partitions_of(parent) {
-            parents.insert(relation_oid(partition.id), relation_oid(parent.id));
+            parents.insert(table_oid(&partition), table_oid(parent));
             let Some((whole, part)) = parent.definition().zip(partition.definition()) else {
                 continue;
             };
@@ -90,7 +90,9 @@ pub(super) fn add_keys(rows: &mut Rows<'_>, objects: &Objects, catalog: &Catalog
                 ("partnatts", 1_i32.into()),
                 (
                     "partdefid",
-                    own.default_partition().map_or(0, |one| relation_oid(one.table)).into(),
+                    own.default_partition()
+                        .map_or(0, |one| relation_oid(catalog, one.table))
+                        .into(),
                 ),
                 ("partattrs", Cell::vector([key])),
                 ("partclass", Cell::vector([0])),
@@ -120,7 +122,7 @@ pub(crate) fn root(objects: &Objects, oid: i32) -> Option<i32> {
 fn rows_of<'a>(catalog: &'a Catalog, objects: &'a Objects, oid: i32) -> Option<BoundedRows<'a>> {
     let parent = objects.by_oid(*objects.parents.get(&oid)?)?;
     let definition = table_of(catalog, parent)?.definition()?;
-    let own = definition.partitions().iter().find(|one| relation_oid(one.table) == oid)?;
+    let own = definition.partitions().iter().find(|one| relation_oid(catalog, one.table) == oid)?;
     Some(BoundedRows { name: [&parent.schema_name, &parent.name], definition, bounds: &own.bounds })
 }
 

@@ -9,7 +9,7 @@ use model::ordinary::{ForeignKey, Sequence};
 use model::{TableId, TableSchema};
 
 use crate::pg_catalog::names::quoted;
-use crate::pg_catalog::objects::{Attribute, Relation, relation_oid};
+use crate::pg_catalog::objects::{Attribute, Relation, object_oid};
 
 /// What belongs to a relation besides its columns.
 #[derive(Debug, Default)]
@@ -199,5 +199,5 @@ impl Parts {
 }
 
 pub(super) fn constraint_oid(id: TableId) -> i32 {
-    relation_oid(id).saturating_add(3)
+    object_oid(id).saturating_add(3)
 }

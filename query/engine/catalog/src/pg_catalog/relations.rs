@@ -8,7 +8,9 @@ use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 
 use crate::pg_catalog::dumped_types::DumpedTypes;
 use crate::pg_catalog::exported::{Exported, exported};
-use crate::pg_catalog::objects::{Attribute, OWNER_OID, Objects, Relation, RelationKind};
+use crate::pg_catalog::objects::{
+    Attribute, OWNER_OID, Objects, Relation, RelationKind, object_oid, storage_id,
+};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::{acl, constraints, enums, partitions, sequences};
@@ -128,13 +130,14 @@ fn classes(
     is_dump: bool,
 ) {
     let ownership = one.ownership(catalog);
+    let storage_oid = object_oid(storage_id(catalog, one.oid));
     let common = |oid: i32, name| {
         [
             ("oid", oid.into()),
             ("relname", name),
             ("relnamespace", one.schema.into()),
             ("relowner", ownership.oid.into()),
-            ("relfilenode", oid.into()),
+            ("relfilenode", if oid == one.oid { storage_oid } else { oid }.into()),
             ("reltuples", (-1_i32).into()),
             ("relpersistence", if one.is_temporary() { "t" } else { "p" }.into()),
             ("relispopulated", (oid != one.oid || one.is_populated()).into()),

@@ -15,7 +15,7 @@ use values::error::{Error, Result};
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::pg_catalog::objects::{
-    OWNER_OID, Relation, RelationKind, relation_oid, schema_oid, tenant_oid, user_oid,
+    OWNER_OID, Relation, RelationKind, object_oid, schema_oid, tenant_oid, user_oid,
 };
 use crate::pg_catalog::rows::{Cell, Rows, text_array};
 use crate::pg_catalog::texts::Texts;
@@ -37,7 +37,7 @@ pub(super) fn publications(rows: &mut Rows<'_>, table: &str, system: &Arc<System
         let published = published.filter_map(|relation| {
             let table = catalog.table_by_id(relation.object?.table?)?;
             let view =
-                catalog.sent_view(table).and_then(|view| objects.by_oid(relation_oid(view.id)));
+                catalog.sent_view(table).and_then(|view| objects.by_oid(object_oid(view.id)));
             publication
                 .sends(table, catalog.role_of(table))
                 .then_some((view.unwrap_or(relation), table))

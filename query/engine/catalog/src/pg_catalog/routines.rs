@@ -6,7 +6,7 @@ use values::quoting;
 
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::names::{is_plain, quoted};
-use crate::pg_catalog::objects::{Objects, place, relation_oid, schema_oid};
+use crate::pg_catalog::objects::{Objects, place, schema_oid, table_oid};
 use crate::pg_catalog::rows::{Cell, Rows, text_array};
 use crate::pg_catalog::types;
 
@@ -67,7 +67,7 @@ pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Ve
         let writer = Writer { table, is_plain, is_pretty: false };
         all.extend(table.triggers.iter().zip(0_i64..).map(|(one, at)| {
             TableTrigger {
-                oid: oid_of((i64::from(relation.id.0) << 6) + at),
+                oid: oid_of((i64::from(relation.object_id().0) << 6) + at),
                 statement: format!(
                     "CREATE {}",
                     writer.trigger(
@@ -78,7 +78,7 @@ pub(super) fn triggers(catalog: &meta::Catalog, database: &meta::Database) -> Ve
                         ]
                     )
                 ),
-                table: relation_oid(relation.id),
+                table: table_oid(relation),
                 function: catalog
                     .trigger_function(database.id, one)
                     .map_or(0, |(database, routine)| function_oid(database, routine)),

@@ -15,7 +15,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::future::BoxFuture;
 
 use super::SystemCatalog;
-use super::objects::{TEMPORARY_OID, relation_id};
+use super::objects::{TEMPORARY_OID, storage_id};
 use crate::sizes;
 
 /// A system table whose first column has the OIDs of relations.
@@ -44,9 +44,10 @@ pub(super) fn added(
 
 impl RowCounts {
     fn filled(&self, batch: &RecordBatch, at: usize, census: &Census) -> Result<RecordBatch> {
+        let catalog = self.system.catalog();
         let count = |oid: Option<i32>| {
-            let size = census.tables.get(&relation_id(oid.filter(|oid| *oid < TEMPORARY_OID)?));
-            size.map(|size| size.rows_count).or(self.when_empty)
+            let id = storage_id(&catalog, oid.filter(|oid| *oid < TEMPORARY_OID)?);
+            census.tables.get(&id).map(|size| size.rows_count).or(self.when_empty)
         };
         let (oids, mut columns) =
             (cast(batch.column(0), &DataType::Int32)?, batch.columns().to_vec());

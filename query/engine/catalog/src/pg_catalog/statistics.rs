@@ -10,7 +10,7 @@ use runtime::database::statistics::statements::StatementTotals;
 use values::pg_type::{BOOL, FLOAT8, INT8, OID, TEXT, TIMESTAMPTZ};
 
 use super::SystemCatalog;
-use super::objects::{RelationKind, relation_id, tenant_oid, user_oid};
+use super::objects::{RelationKind, object_id, tenant_oid, user_oid};
 use super::rows::{Cell, Rows, SystemColumn, SystemTable};
 use super::server::instant;
 
@@ -61,7 +61,10 @@ const TABLE_ZEROS: [&str; 5] =
 impl SystemCatalog {
     /// Returns what counts some rows of series tables, to be called once they are stored.
     pub fn insert_counter(self: &Arc<Self>, all: &[model::Points]) -> impl FnOnce() + use<> {
-        let counts = Vec::from_iter(all.iter().map(|one| (one.table, one.rows() as u64)));
+        let catalog = self.lasting_catalog();
+        let count_of =
+            |points: &model::Points| (catalog.object_id(points.table), points.rows() as u64);
+        let counts = Vec::from_iter(all.iter().map(count_of));
         let system = Arc::clone(self);
         move || {
             for (table, count) in counts {
@@ -70,10 +73,10 @@ impl SystemCatalog {
         }
     }
 
-    /// Counts rows that the session has written to a table.
-    pub fn count_rows(&self, table: TableId, activity: Activity, count: u64) {
+    /// Counts rows that the session has written to the table with an object id.
+    pub fn count_rows(&self, object_id: TableId, activity: Activity, count: u64) {
         self.statistics.rows.add(activity, count);
-        self.database.cluster().activity.add(table, activity, count);
+        self.database.cluster().activity.add(object_id, activity, count);
     }
 }
 
@@ -172,7 +175,7 @@ fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
 /// The families `pg_statio` and `pg_stat_xact` have only names.
 fn relations(rows: &mut Rows<'_>, family: &str, of: &str, system: &SystemCatalog) {
     let activity = &system.database.cluster().activity;
-    let count = |oid, counted| Cell::from(activity.get(relation_id(oid), counted));
+    let count = |oid, counted| Cell::from(activity.get(object_id(oid), counted));
     for one in system.objects().relations.iter().filter(|one| one.kind == RelationKind::Table) {
         let is_counted = family == "pg_stat" && !one.is_temporary();
         let names = [

@@ -52,7 +52,7 @@ impl CatalogNames {
     /// Spells an expression over a table so that it equals its form in PostgreSQL's dumps.
     pub fn canonical(&self, table: TableId, expression: &Expr) -> Option<Expr> {
         let (texts, objects) = (Texts::stored(self), self.system.objects());
-        let table = objects.by_oid(relation_oid(table))?;
+        let table = objects.by_oid(relation_oid(&self.system.catalog(), table))?;
         let (lookup, columns) =
             (Lookup::in_schema(&texts, &table.schema_name), table_columns(table));
         let spell =

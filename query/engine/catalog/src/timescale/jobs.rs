@@ -197,7 +197,7 @@ impl ListedJob {
         format!("{} [{}]", self.job.settings.name, self.job.number())
     }
 
-    /// Returns its config. That of a policy names the relation by its present id.
+    /// Returns its config. That of a policy names the relation by its object id.
     pub fn config(&self, catalog: &Catalog) -> Option<String> {
         let settings = &self.job.settings;
         let JobWork::Policy(policy, id) = self.job.work else { return settings.config.clone() };
@@ -208,7 +208,7 @@ impl ListedJob {
         config.extend(age.map(|age| (DROP_AFTER.to_owned(), config_value(&age))));
         let member =
             if policy == JobPolicy::Refresh { "mat_hypertable_id" } else { "hypertable_id" };
-        config.insert(member.to_owned(), id.0.into());
+        config.insert(member.to_owned(), catalog.object_id(id).0.into());
         Some(Value::Object(config).to_string())
     }
 

@@ -327,16 +327,16 @@ impl TimescaleSchema {
     }
 }
 
-/// The dimension of the time has the id of its table. The others have none.
+/// The dimension of the time has the object id of its table. The others have none.
 fn catalog_row(database: &Database, table: &TableSchema) -> Row {
     let unit_ns = if table.has_integer_time() { 1 } else { model::time::MICROSECOND_NS };
     vec![
-        ("id", table.id.0.into()),
-        ("hypertable_id", table.id.0.into()),
+        ("id", table.object_id().0.into()),
+        ("hypertable_id", table.object_id().0.into()),
         ("schema_name", database.name.as_str().into()),
         ("table_name", table.name.as_str().into()),
         ("associated_schema_name", CHUNK_SCHEMA.into()),
-        ("associated_table_prefix", format!("_hyper_{}", table.id).into()),
+        ("associated_table_prefix", format!("_hyper_{}", table.object_id()).into()),
         ("interval_length", (table.chunk_ns() / unit_ns).into()),
     ]
 }

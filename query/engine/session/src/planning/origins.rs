@@ -9,7 +9,7 @@ use values::pg_type::{with_modifier, with_origin};
 use values::sql_type::{SqlType, TypeModifier};
 
 use crate::state::Session;
-use catalog::pg_catalog::objects::relation_oid;
+use catalog::pg_catalog::objects::table_oid;
 
 /// Notes the origins and the type modifiers in the columns of a plan's result.
 pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
@@ -50,7 +50,7 @@ fn origin(session: &Session, plan: &LogicalPlan, at: usize) -> Option<((i32, i16
                 None => table.columns.iter().position(|column| column.name == *field.name())?,
             };
             let modifier = SqlType::of_column(field, model::Dialect::Postgresql).modifier;
-            Some(((relation_oid(table.id), i16::try_from(place + 1).ok()?), modifier))
+            Some(((table_oid(table), i16::try_from(place + 1).ok()?), modifier))
         }
         LogicalPlan::Projection(node) => {
             let mut expr = node.expr.get(at)?;

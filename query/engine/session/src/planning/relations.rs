@@ -349,7 +349,7 @@ impl Catalog for Relations<'_> {
 
     fn table_of_row_type(&self, oid: i32) -> Option<Vec<String>> {
         let catalog = self.session.catalog();
-        let table = catalog.table_by_id(catalog::pg_catalog::objects::relation_id(oid))?;
+        let table = catalog.table_by_object_id(catalog::pg_catalog::objects::object_id(oid))?;
         Some(vec![catalog.database_by_id(table.database)?.name.clone(), table.name.clone()])
     }
 
@@ -361,7 +361,7 @@ impl Catalog for Relations<'_> {
         }
         let table =
             self.session.relation_named(path).filter(|_| self.session.is_postgres_mode())?;
-        Some(catalog::pg_catalog::objects::row_type_oid(table.id))
+        Some(catalog::pg_catalog::objects::row_type_oid(&table))
     }
 
     fn is_postgres_mode(&self) -> bool {

@@ -3,7 +3,7 @@
 //! The dialect `cnosdb` sends an enum as a text. Only PostgreSQL mode names the type of a row.
 
 use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
-use catalog::pg_catalog::objects::{relation_id, row_type_oid};
+use catalog::pg_catalog::objects::{object_id, row_type_oid};
 use datafusion::arrow::datatypes::Field;
 use model::Dialect;
 use model::user_type::UserType;
@@ -40,7 +40,7 @@ impl Session {
     pub fn tenant_type(&self, oid: i32) -> Option<TenantType> {
         let catalog = (oid > 0).then(|| self.catalog())?;
         let table =
-            catalog.table_by_id(relation_id(oid)).filter(|table| row_type_oid(table.id) == oid);
+            catalog.table_by_object_id(object_id(oid)).filter(|table| row_type_oid(table) == oid);
         for database in catalog.databases(self.identity().tenant) {
             if let Some(table) = table.filter(|table| table.database == database.id) {
                 let columns = table

@@ -160,6 +160,7 @@ fn target_of(session: &Session, database: &Arc<meta::Database>, column: &Column)
         keyless: false,
         key_name: None,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     };

@@ -1,7 +1,7 @@
 //! In PostgreSQL mode, takes the series of a hypertable from an index on `(device, time)`.
 //!
 //! Only the layout changes: `segmentby` stays unset. Invariant: this causes no copy of visible
-//! rows, because a copy gives the chunks other names and ends the transactions of their writers.
+//! rows, because a copy ends the transactions of their writers.
 
 use std::sync::Arc;
 

@@ -1,9 +1,11 @@
-//! Replaces a table by a new series table with its rows, its name, its grants, its sequences and its comments.
+//! Replaces a table by a new series table with its rows, its name, its OID, its grants, its sequences, its comments and
+//! the foreign keys that refer to it.
 //!
 //! A job copies the rows beside their writers where it can; otherwise the open transaction holds them.
 //! Invariant: no row is lost. The swap is one commit, which fails if others have changed what was copied. A write to
 //! the old table after it fails (`cluster::table_swap`).
 
+mod children;
 mod windows;
 
 use std::sync::Arc;
@@ -69,10 +71,7 @@ pub(super) fn database_name(session: &Session, table: &TableSchema) -> Result<St
 /// Replaces a table in the open transaction. The caller checks privileges.
 pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()> {
     let Rewrite { old, new, .. } = rewrite;
-    if session.catalog().is_referenced_hypertable(old) {
-        let what = format!("a change that copies \"{}\", to which a foreign key refers,", old.name);
-        return Err(Error::unsupported(what).hint("drop the foreign key, and add it afterwards"));
-    }
+    children::refuse_partitions(&session.catalog(), old)?;
     let windows = Box::pin(windows::keep(session, rewrite)).await?;
     // COMMIT would not find the table that these checks are for.
     Box::pin(check_deferred(session)).await?;
@@ -88,17 +87,26 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
         commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
     }
     commands.extend(windows);
-    commands.extend([
-        Command::CopyGrants { from: old.id, to: id },
-        Command::DropTable { table: old.id },
-    ]);
-    commands.extend(last);
-    let is_left =
-        |(subject, _): &&(_, String)| new.commentable().iter().any(|(own, _)| own == subject);
-    commands
-        .extend(comments::commands((new.database, &new.name), old.comments.iter().filter(is_left)));
+    commands.extend(swap(old, &TableSchema { id, ..new.clone() }, last));
     session.submit_all(commands).await?;
+    Box::pin(children::follow(session, rewrite, id)).await?;
     Box::pin(crate::materialized::move_sets(session, old)).await
+}
+
+/// Returns the commands that drop a table or a sequence, and make its copy the same object to clients.
+/// The commands of `completion` give the copy the name and the definition of `new`.
+pub(super) fn swap(old: &TableSchema, new: &TableSchema, completion: Vec<Command>) -> Vec<Command> {
+    let mut commands = vec![
+        Command::CopyGrants { from: old.id, to: new.id },
+        Command::DropTable { table: old.id },
+        Command::KeepObjectId { table: new.id, object_id: old.object_id() },
+    ];
+    commands.extend(completion);
+    let subjects = new.commentable();
+    let is_left = |(subject, _): &&(_, String)| subjects.iter().any(|(left, _)| left == subject);
+    let comments = old.comments.iter().filter(is_left);
+    commands.extend(comments::commands((new.database, &new.name), comments));
+    commands
 }
 
 /// Returns why the rows that the TTL hides in a table may not expire ahead of their buckets.

@@ -19,8 +19,7 @@ use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use table_definitions::define::undecided::{self, NewKind};
 use values::error::{Error, Result};
 
-use super::comments;
-use super::replacement::{need_of_hidden_rows, outlives_rows};
+use super::replacement::{need_of_hidden_rows, outlives_rows, swap};
 use crate::ddl::ordinary::apply_ddl;
 use crate::ddl::ordinary::apply_step;
 use crate::ddl::ordinary::in_transaction;
@@ -223,14 +222,11 @@ async fn decide_with_rows(
         Fragment::fill("INSERT INTO {0} ({1}) {2}", &[&into, &columns, &all]).statement()?;
     let _leaders = ReadingLeaders::begin(session);
     session::write::ordinary::change(session, &insert, &[]).await?;
-    let mut swap = vec![
-        Command::CopyGrants { from: table.id, to: copy.id },
-        Command::ExpectTable { table: table.id, version: table.version },
-        Command::DropTable { table: table.id },
-        Command::AlterTable { table: copy.id, change: AlterTable::Rename(table.name.clone()) },
-    ];
-    swap.extend(comments::commands((table.database, &table.name), &table.comments));
-    session.submit_all(swap).await
+    let rename =
+        Command::AlterTable { table: copy.id, change: AlterTable::Rename(table.name.clone()) };
+    let mut commands = vec![Command::ExpectTable { table: table.id, version: table.version }];
+    commands.extend(swap(table, &TableSchema { name: table.name.clone(), ..copy }, vec![rename]));
+    session.submit_all(commands).await
 }
 
 /// Warns that a table which becomes ordinary loses its rows past the TTL, or refuses that.

@@ -231,6 +231,7 @@ pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Option<Arc<TableSchema
         relation: Some(Box::new(Relation::Table(defined))),
         key_name: None,
         placed_as: None,
+        first_id: None,
         rules: Default::default(),
         comments: Vec::new(),
     }))

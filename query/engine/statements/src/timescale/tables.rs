@@ -114,7 +114,7 @@ async fn add_associated_schema(session: &Arc<Session>, arguments: &Arguments) ->
 pub(super) fn names_of(session: &Session, table: &TableSchema) -> Row {
     let schema = session.catalog().database_by_id(table.database).map(|one| one.name.clone());
     vec![
-        ("hypertable_id", table.id.to_string()),
+        ("hypertable_id", table.object_id().to_string()),
         ("schema_name", schema.unwrap_or_default()),
         ("table_name", table.name.clone()),
     ]

@@ -125,14 +125,14 @@ impl Request {
             }
             match found {
                 Some(Found { index, rows }) => {
-                    table.cluster.activity.add(table.table.id, Activity::IndexScans, 1);
+                    table.cluster.activity.add(table.table.object_id(), Activity::IndexScans, 1);
                     table.cluster.activity.add(index.id, Activity::IndexScans, 1);
                     let first = rows.chunks(PAGE_ENTRIES).map(|rows| self.batch(rows));
                     let first = first.collect::<Result<_>>()?;
                     Ok(Opened { index: Some(index.name.clone()), first, ..Opened::default() })
                 }
                 None => {
-                    table.cluster.activity.add(table.table.id, Activity::FullScans, 1);
+                    table.cluster.activity.add(table.table.object_id(), Activity::FullScans, 1);
                     let ranges = key_filters.iter().filter_map(KeyFilter::range).flatten();
                     let filters: Vec<Expr> = ranges.chain(filters.iter().cloned()).collect();
                     self.open_whole(access, &filters).await

@@ -210,6 +210,7 @@ impl<'a> Draft<'a> {
             relation: Some(Box::new(relation)),
             key_name: None,
             placed_as: None,
+            first_id: None,
             rules: Default::default(),
             comments: Vec::new(),
         };
@@ -280,14 +281,17 @@ impl<'a> Draft<'a> {
         let changed = std::mem::take(&mut self.changed);
         let mut steps: Vec<Step> =
             changed.into_iter().map(|(id, new)| self.step(id, new)).collect();
-        // Tables need their new sequences, which may take the names of dropped ones.
-        steps.sort_by_key(|step| {
+        // Tables need their new sequences, which may take the names of dropped ones. The rewrite
+        // of a hypertable redefines its children, which would outdate their own steps.
+        let is_parent = |table: &TableSchema| self.scope.catalog.is_referenced_hypertable(table);
+        steps.sort_by_cached_key(|step| {
             let relation = step.new.as_ref().or(step.old.as_deref());
             match (relation.is_some_and(|one| one.sequence().is_some()), step.new.is_some()) {
                 (true, false) => 0,
                 (true, true) => 1,
+                (false, true) if step.old.as_deref().is_some_and(is_parent) => 3,
                 (false, true) => 2,
-                (false, false) => 3,
+                (false, false) => 4,
             }
         });
         self.plan.steps.extend(steps);
@@ -338,10 +342,14 @@ impl<'a> Draft<'a> {
                     commands.extend(super::undecided::marking(new));
                 }
             }
-            (None, Some(new)) => commands.extend(new.relation.clone().map(|relation| {
-                let (database, name) = (new.database, new.name.clone());
-                Command::CreateRelation { id, database, name, relation }
-            })),
+            (None, Some(new)) => {
+                commands.extend(new.relation.clone().map(|relation| {
+                    let (database, name) = (new.database, new.name.clone());
+                    Command::CreateRelation { id, database, name, relation }
+                }));
+                let keep = |object_id| Command::KeepObjectId { table: id, object_id };
+                commands.extend(new.first_id.map(keep));
+            }
             (Some(_), None) => commands.push(Command::DropTable { table: id }),
             (None, None) => {}
         }

@@ -114,6 +114,9 @@ impl Draft<'_> {
             self.touch(owner)?;
         }
         let new = self.create(database, name, Relation::Sequence(sequence))?;
+        let replaced = self.scope.catalog.table_by_id(old).filter(|_| !old.is_temporary());
+        let first_id = replaced.map(|sequence| sequence.object_id());
+        self.touch(new)?.first_id = first_id;
         let commands = vec![Command::CopyGrants { from: old, to: new }];
         self.plan.steps.push(Step { commands, ..Step::default() });
         self.plan.restarts.extend(first.map(|first| (new, first)));

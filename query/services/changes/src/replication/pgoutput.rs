@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use catalog::pg_catalog::enums::column_oid;
-use catalog::pg_catalog::objects::relation_oid;
+use catalog::pg_catalog::objects::table_oid;
 use model::TableId;
 use model::time::{EPOCH_2000_NS, MICROSECOND_NS};
 use runtime::database::slots::Lsn;
@@ -38,6 +38,7 @@ pub(super) struct Encoder {
     /// Whether its BEGIN is written. A transaction without changes has none.
     has_begun: bool,
     last_offset: u64,
+    /// What the client knows of each table, by object id: it has one definition for each OID.
     relations: HashMap<TableId, Arc<model::TableSchema>>,
     /// The column lists of the tables that have one.
     lists: HashMap<TableId, Vec<String>>,
@@ -85,7 +86,7 @@ impl Encoder {
     pub(super) fn list_columns(&mut self, table: &Table, columns: Vec<String>) {
         let id = table.schema.id;
         if self.lists.remove(&id).unwrap_or_default() != columns {
-            self.relations.remove(&id);
+            self.relations.remove(&table.schema.object_id());
         }
         if !columns.is_empty() {
             self.lists.insert(id, columns);
@@ -101,7 +102,7 @@ impl Encoder {
         let start = self.open_change(0, b'T');
         self.out.put_u32(tables.len() as u32);
         self.out.put_u8(0);
-        tables.iter().for_each(|table| self.out.put_i32(relation_oid(table.schema.id)));
+        tables.iter().for_each(|table| self.out.put_i32(table_oid(&table.schema)));
         self.close(start);
     }
 
@@ -158,7 +159,7 @@ impl Encoder {
     ) -> Result<()> {
         let start = self.open_change(offset, kind);
         let out = &mut self.out;
-        out.put_i32(relation_oid(table.schema.id));
+        out.put_i32(table_oid(&table.schema));
         out.put_u8(match kind {
             b'D' if table.shape.is_keyless => b'O',
             b'D' => b'K',
@@ -194,15 +195,15 @@ impl Encoder {
             self.out.put_u32((self.transaction.cut % (1 << 31)) as u32 + 3);
             self.close(start);
         }
-        if self.relations.get(&table.schema.id) == Some(&table.schema) {
+        if self.relations.get(&table.schema.object_id()) == Some(&table.schema) {
             return;
         }
         if self.relations.len() >= RELATIONS_MAX {
             self.relations.clear();
         }
-        self.relations.insert(table.schema.id, Arc::clone(&table.schema));
+        self.relations.insert(table.schema.object_id(), Arc::clone(&table.schema));
         let (start, columns) = (self.open(Lsn(0), b'R'), self.sent_columns(table));
-        self.out.put_i32(relation_oid(table.schema.id));
+        self.out.put_i32(table_oid(&table.schema));
         self.put_name(&table.database);
         self.put_name(&table.shape.name);
         self.out.put_u8(if table.shape.is_keyless { b'f' } else { b'd' });

@@ -62,8 +62,16 @@ impl Session {
     pub fn submit_all(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<()>> {
         use Command::{CreateDatabase, CreateTenant, CreateUser};
         Box::pin(async move {
-            let (own, commands): (Vec<_>, Vec<_>) =
+            let (own, mut commands): (Vec<_>, Vec<_>) =
                 commands.into_iter().partition(Temporary::takes);
+            let keeps_object_id =
+                |command: &Command| matches!(command, Command::KeepObjectId { .. });
+            if commands.iter().any(keeps_object_id)
+                && !self.database.cluster().enable_formats(meta::Formats::OBJECT_IDS).await
+            {
+                // Older nodes cannot apply the command, so the table gets the OID of its new storage.
+                commands.retain(|command| !keeps_object_id(command));
+            }
             for command in &commands {
                 runtime::access::check_new_member(&self.catalog(), self.identity(), command)?;
             }

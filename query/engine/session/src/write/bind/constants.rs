@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use catalog::pg_catalog::objects::relation_id;
+use catalog::pg_catalog::objects::storage_id;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableId;
@@ -130,7 +130,8 @@ impl Binder<'_> {
         while let Expr::Cast { expr, .. } = argument {
             argument = expr;
         }
-        self.session.names().oid(REGCLASS, literal_text(argument)?).ok()?.map(relation_id)
+        let oid = self.session.names().oid(REGCLASS, literal_text(argument)?).ok()??;
+        Some(storage_id(&self.session.catalog(), oid))
     }
 
     /// Returns whether a cast of a value to a column's type does what its assignment does.

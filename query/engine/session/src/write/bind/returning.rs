@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use analyzer::{Analyzed, Parameters};
+use analyzer::{Analyzed, Parameters, cast_parameters};
 use catalog::pg_catalog::objects::row_type_oid;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -12,7 +12,6 @@ use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::extension_type::{ExtensionType, RangeKind};
 use sql::ast::{name_of, parts, quoted, select_from, table_as};
 use sql::normalize::is_still;
-use sql::parameters::cast_parameters;
 use sql::parser::fold;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -65,7 +64,7 @@ impl Binder<'_> {
         let (expressions, schema) = compiled.unzip();
         let mut row_types = Vec::new();
         if self.session.is_postgres_mode() {
-            row_types.push(Some(row_type_oid(table.schema.id)));
+            row_types.push(Some(row_type_oid(table.schema)));
             row_types.extend(names[1..].iter().map(|name| self.find_row_type(others, name)));
         }
         let subplan = Arc::new(ReturningQuery { session: self.link(), names, row_types, items });
@@ -130,7 +129,7 @@ impl Binder<'_> {
             .flat_map(|item| item.joins.iter().map(|join| &join.relation).chain([&item.relation]));
         let item = items.find(|item| name_of(item).as_ref() == Some(alias))?;
         let ast::TableFactor::Table { name, args: None, .. } = item else { return None };
-        Some(row_type_oid(self.session.relation_named(&parts(name).ok()?)?.id))
+        self.session.relation_named(&parts(name).ok()?).as_deref().map(row_type_oid)
     }
 }
 

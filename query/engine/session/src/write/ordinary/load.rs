@@ -247,6 +247,6 @@ pub(crate) async fn store<'a>(session: &'a Arc<Session>, load: &'a Load) -> Resu
         })
     };
     let count = session.serving_calls(atomically(session, load.table().database, work)).await?;
-    session.system.count_rows(load.table().id, cluster::census::Activity::Inserted, count);
+    session.system.count_rows(load.table().object_id(), cluster::census::Activity::Inserted, count);
     Ok(count)
 }

@@ -1,5 +1,5 @@
 //! Moves a table or a sequence to another database. Each database stores its own rows, so a copy
-//! with a new id replaces it. Invariant: COMMIT fails if others have written what was copied.
+//! replaces it under the same OID. Invariant: COMMIT fails if others have written what was copied.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use session::write::rewrite::Rewrite;
 use values::error::{Error, Result};
 
 use super::Followers;
-use crate::ddl::{comments, replacement};
+use crate::ddl::replacement;
 
 /// Moves it with the sequences that it owns, in the open transaction.
 pub(super) async fn move_table(
@@ -99,10 +99,8 @@ async fn replace(session: &Session, old: &TableSchema, new: &TableSchema) -> Res
     let mut commands = vec![
         Command::ExpectTable { table: old.id, version: old.version },
         Command::CreateRelation { id, database, name, relation },
-        Command::CopyGrants { from: old.id, to: id },
-        Command::DropTable { table: old.id },
     ];
-    commands.extend(comments::commands((database, &new.name), &old.comments));
+    commands.extend(replacement::swap(old, new, Vec::new()));
     session.submit_all(commands).await?;
     let runtime = session.database();
     Box::pin(relocate(runtime.cluster(), runtime.sequences(), changes, old, new)).await
