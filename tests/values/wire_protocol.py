@@ -227,6 +227,11 @@ class ReleasedPrograms(unittest.TestCase):
 
         self.assertEqual(asyncio.run(ask()), [1, 1, 1])
 
+    def test_a_later_place_gives_a_parameter_its_type(self):
+        for later in "$1::timestamptz", "date_trunc('day', $1)":
+            result = run(self.db, f"SELECT $1 - interval '1 hour' < now(), {later}", [b"2020-01-01"], [0])
+            self.assertEqual(result.get_value(0, 0), b"t")
+
     def test_a_real_that_underflows_is_stored_as_zero(self):
         self.assertEqual(self.db.execute("UPDATE t SET r = %s WHERE id = 2 RETURNING r", ["1e-50"]).fetchall(), [(0,)])
 

@@ -176,8 +176,8 @@ pub(crate) fn prepare<'a>(
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
         let is_postgres_mode = session.is_postgres_mode();
-        let places = sql::parameters::places(query.as_ref(), is_postgres_mode);
-        let mut known = sql::parameters::declared_by_place(&places, declared);
+        let hints = analyzer::type_hints(query.as_ref(), is_postgres_mode);
+        let mut known = analyzer::declared_or_hinted(&hints, declared);
         let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
         let (mut oids, mut columns) = (vec![None; known.len()], None);
         for at in all.order()? {

@@ -5,15 +5,16 @@ mod guessed_types;
 use std::sync::Arc;
 
 use crate::parsing::parse_one;
+use analyzer::{
+    cast_selected, declared_or_hinted, query_hints, statement_hints, type_hints, with_types,
+    without_decimals,
+};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::TableSchema;
-use sql::parameters::{
-    Place, cast_selected, declared_by_place, places, with_types, without_decimals,
-};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use sql::statement::routines::RoutineStatement;
@@ -84,7 +85,7 @@ async fn prepare_text(
         let prepare = async move { prepare_statement(&own, statement, &declared).await };
         run_inline_first(session.database().query_threads(), prepare).boxed()
     };
-    let places = places_of(&statement, session.is_postgres_mode());
+    let hints = statement_hints(&statement, session.is_postgres_mode());
     let mut prepared = if let Some(typed) = typed
         && let Ok(prepared) = prepare(typed).await
     {
@@ -99,9 +100,9 @@ async fn prepare_text(
         }?
     };
     prepared.oids.resize(prepared.parameters.len(), None);
-    for ((oid, form), place) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(places) {
-        let of_place = place.described_oid(form);
-        *oid = if place.is_guess { oid.or(of_place) } else { of_place.or(*oid) };
+    for ((oid, form), hint) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(hints) {
+        let hinted = hint.described_oid(form);
+        *oid = if hint.is_guess { oid.or(hinted) } else { hinted.or(*oid) };
     }
     Ok(integers::described(prepared))
 }
@@ -176,7 +177,7 @@ pub(crate) async fn prepare_query(
     declared: &[Option<DataType>],
     row_use: RowUse,
 ) -> Result<Prepared> {
-    let declared = declared_by_place(&query_places(&query, session.is_postgres_mode()), declared);
+    let declared = declared_or_hinted(&query_hints(&query, session.is_postgres_mode()), declared);
     describe_query(session, query, declared, row_use).await
 }
 
@@ -237,10 +238,10 @@ async fn insert_parameters(
         .into_iter()
         .map(|column| column.map(|column| values::declared::field(column).data_type().clone()))
         .collect();
-    let places = places(insert, session.is_postgres_mode());
-    types.resize(types.len().max(declared.len()).max(places.len()), None);
-    for (found, place) in types.iter_mut().zip(&places) {
-        *found = found.take().or_else(|| place.arrow());
+    let hints = type_hints(insert, session.is_postgres_mode());
+    types.resize(types.len().max(declared.len()).max(hints.len()), None);
+    for (found, hint) in types.iter_mut().zip(&hints) {
+        *found = found.take().or_else(|| hint.form());
     }
     let has_numerics = target
         .columns
@@ -269,30 +270,12 @@ async fn insert_parameters(
     {
         let query = ast::Statement::Query(source.clone());
         let query = DfStatement::Statement(Box::new(query));
-        let declared = declared_by_place(&places, declared);
+        let declared = declared_or_hinted(&hints, declared);
         return Ok(Box::pin(prepare_query(session, query, &declared, RowUse::Stored))
             .await?
             .parameters);
     }
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
-}
-
-fn query_places(query: &DfStatement, is_postgres_mode: bool) -> Vec<Place> {
-    match query {
-        DfStatement::Statement(statement) => places(statement.as_ref(), is_postgres_mode),
-        _ => Vec::new(),
-    }
-}
-
-fn places_of(statement: &Statement, is_postgres_mode: bool) -> Vec<Place> {
-    match statement {
-        Statement::Query(query) => query_places(query, is_postgres_mode),
-        Statement::Compound(query) => places(query.as_ref(), is_postgres_mode),
-        Statement::Insert(insert) => places(insert.as_ref(), is_postgres_mode),
-        Statement::Update(update) => places(update.as_ref(), is_postgres_mode),
-        Statement::Delete(delete) => places(delete.as_ref(), is_postgres_mode),
-        _ => Vec::new(),
-    }
 }
 
 /// Returns whether preparing a statement plans a query, which may take long: that is not done on the threads

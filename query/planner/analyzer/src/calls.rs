@@ -46,7 +46,7 @@ use crate::expr::bare;
 use crate::expr::extension_types::check_equality;
 use crate::query::order::SortKey;
 use crate::templates::OWN;
-use crate::typed::{Origin, Typed};
+use crate::typed::{COUNTING, Origin, Typed};
 
 pub(crate) use windows::named_windows;
 
@@ -226,7 +226,7 @@ impl Analyzer<'_> {
         arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
             Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
-            _ if sql::parameters::COUNTING.contains(&called) => {
+            _ if COUNTING.contains(&called) => {
                 Ok(Typed { origin: Origin::Count, ..self.overloaded(called, arguments, clauses)? })
             }
             _ => self.overloaded(called, arguments, clauses),

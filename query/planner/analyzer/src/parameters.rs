@@ -1,5 +1,8 @@
 //! `$1`: its value, or the type that its place gives it.
 
+pub(crate) mod casts;
+pub(crate) mod hints;
+
 use std::ops::Range;
 use std::sync::Arc;
 

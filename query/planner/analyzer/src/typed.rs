@@ -9,6 +9,23 @@ use typing::{Reach, SqlType, UNKNOWN};
 use values::error::Result;
 use values::pg_type::INT4;
 
+/// Functions that count or find places, in 32 bits.
+pub(crate) const COUNTING: [&str; 13] = [
+    "array_length",
+    "array_lower",
+    "array_ndims",
+    "array_upper",
+    "ascii",
+    "bit_length",
+    "cardinality",
+    "char_length",
+    "character_length",
+    "length",
+    "octet_length",
+    "strpos",
+    "num_nulls",
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Typed {
     pub(crate) expr: Expr,

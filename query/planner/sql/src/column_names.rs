@@ -19,7 +19,7 @@ pub fn column_name(expression: &ast::Expr) -> String {
             let last = function.name.0.last().and_then(|part| part.as_ident());
             last.map_or_else(unknown, fold)
         }
-        // The type of a parameter, as the client declared it (`parameters::with_types`).
+        // The type of a parameter, as the client declared it (`analyzer::with_types`).
         ast::Expr::Cast { kind: ast::CastKind::Cast, expr, .. } if is_parameter(expr) => unknown(),
         ast::Expr::Cast { expr, data_type, .. } => match column_name(expr) {
             name if name == UNKNOWN => type_name(data_type),

@@ -5,7 +5,6 @@
 //! | `statement`    | what can be asked for, by who answers it                                  |
 //! | `parser`       | our grammar in front of DataFusion's, and the limits on statements        |
 //! | `dialect`      | PostgreSQL's dialect, as we read it                                       |
-//! | `parameters`   | the types of parameters, declared or by where they stand                  |
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
 //! | `exclusion`    | `EXCLUDE` of a window's frame, which the syntax tree has no place for     |
 //! | `time_bounds`  | where a parameter may be `infinity`                                       |
@@ -47,7 +46,6 @@ pub mod locking;
 pub mod normalize;
 pub mod object_names;
 pub mod only;
-pub mod parameters;
 pub mod parser;
 pub mod partitions;
 pub mod position;

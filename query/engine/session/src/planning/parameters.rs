@@ -1,6 +1,6 @@
 //! What a query tells before its parameters have values: their types, and its columns.
 
-use analyzer::{Analyzed, Parameters};
+use analyzer::{Analyzed, Parameters, with_types, without_decimals};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::utils::base_type;
 use datafusion::sql::parser::Statement as DfStatement;
@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use model::Dialect;
 use runtime::database::plans::{Description, Phase};
 use runtime::database::threads::leave_connection_thread;
-use sql::parameters::{with_types, without_decimals};
 use values::date_style::DateOrder;
 use values::error::Result;
 use values::numeric::arrays::{free_form, is_free};

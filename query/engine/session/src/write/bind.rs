@@ -24,6 +24,7 @@ mod subplans;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use analyzer::with_types;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
@@ -32,7 +33,6 @@ use model::TableSchema;
 use runtime::access::{Need, Object};
 use runtime::database::plans::Phase;
 use runtime::database::session_memory::Lease;
-use sql::parameters::with_types;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::BoundTable;

@@ -4,19 +4,19 @@
 //! integer of `0`. In PostgreSQL mode the analyzer decides, unless it finds no type. Other tenants
 //! keep their released descriptions, but such a parameter also takes a fraction.
 
+use analyzer::{declared_or_hinted, statement_hints};
 use datafusion::arrow::datatypes::DataType;
 use session::Session;
 use session::planning::parameters::RowUse;
 use session::state::prepared::Prepared;
 use session::write;
-use sql::parameters::{Place, declared_by_place};
 use sql::statement::Statement;
 use values::error::Result;
 use values::numeric::arrays::is_free;
 use values::pg_type::type_oid;
 use values::wire_type::WireType;
 
-use super::{describe, describe_query, places_of, prepare_with_guesses};
+use super::{describe, describe_query, prepare_with_guesses};
 
 /// Finds out the parameters and columns of a statement.
 pub(super) async fn prepare(
@@ -26,20 +26,20 @@ pub(super) async fn prepare(
 ) -> Result<Prepared> {
     let follows_postgresql =
         session.is_postgres_mode() && session.dialect() == model::Dialect::Postgresql;
-    let places = places_of(&statement, session.is_postgres_mode());
+    let hints = statement_hints(&statement, session.is_postgres_mode());
     let is_open = |index: &usize| {
-        let place: Place = places[*index];
+        let hint = hints[*index];
         let may_lose_fraction =
-            place.has_earlier_place && place.arrow().is_some_and(|form| form.is_integer());
-        place.is_guess
+            hint.has_earlier_place && hint.form().is_some_and(|form| form.is_integer());
+        hint.is_guess
             && declared.get(*index).is_none_or(Option::is_none)
             && (follows_postgresql || may_lose_fraction)
     };
-    let open: Vec<usize> = (0..places.len()).filter(is_open).collect();
+    let open: Vec<usize> = (0..hints.len()).filter(is_open).collect();
     if open.is_empty() {
         return prepare_with_guesses(session, statement, declared).await;
     }
-    let guessed = declared_by_place(&places, declared);
+    let guessed = declared_or_hinted(&hints, declared);
     let (mut known, mut corrected) = (guessed.clone(), declared.to_vec());
     open.iter().for_each(|index| known[*index] = None);
     // The first query that gives a parameter a type counts.

@@ -6,7 +6,6 @@
 
 use datafusion::arrow::datatypes::DataType;
 use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
-use sql::parameters::COUNTING;
 use typing::{ANY, Reach, Resolved, SqlType, Unresolved, has_function, resolve_function};
 use values::error::{Error, Result, nearest};
 use values::named::reads_otherwise;
@@ -14,7 +13,7 @@ use values::pg_type as pg;
 
 use super::Clauses;
 use crate::analyzer::Analyzer;
-use crate::typed::{Origin, Typed};
+use crate::typed::{COUNTING, Origin, Typed};
 
 /// Which arguments get the types of PostgreSQL's signature.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 #![cfg(test)]
 
 mod catalog;
+mod hints;
 mod stored_types;
 
 use std::io::Write;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
+use analyzer::{declared_or_hinted, statement_hints, type_hints};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr};
@@ -13,7 +14,6 @@ use model::TableSchema;
 use model::ordinary::ColumnType;
 use sql::assignments::is_default;
 use sql::ast::{of_query, quoted, select_from_all, table_as, target_name};
-use sql::parameters::{declared_by_place, places};
 use sql::statement::Statement;
 use sql::visit::{SyntaxNode, visit_expressions};
 use values::error::{Error, Result};
@@ -73,13 +73,7 @@ pub fn describe(
     let table = table.table();
     let name =
         target_name(statement).ok_or_else(|| Error::internal("a change of rows was expected"))?;
-    let places = match statement {
-        Statement::Insert(insert) => places(insert.as_ref(), is_postgres_mode),
-        Statement::Update(update) => places(update.as_ref(), is_postgres_mode),
-        Statement::Delete(delete) => places(delete.as_ref(), is_postgres_mode),
-        _ => Vec::new(),
-    };
-    let parameters = declared_by_place(&places, declared);
+    let parameters = declared_or_hinted(&statement_hints(statement, is_postgres_mode), declared);
     let description =
         Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
     let is_insert = matches!(statement, Statement::Insert(_));
@@ -106,7 +100,7 @@ pub fn describe_merge(
     let table = TableDefinition::of(table)?;
     let table = table.table();
     let merge = Merge::of(&table, statement)?;
-    let parameters = declared_by_place(&places(statement, is_postgres_mode), declared);
+    let parameters = declared_or_hinted(&type_hints(statement, is_postgres_mode), declared);
     let description =
         Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
     let mut describer = Describer {

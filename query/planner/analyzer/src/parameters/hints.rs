@@ -1,28 +1,33 @@
-//! The types that casts give to parameters, and those that released versions guess from syntax.
+//! The types that released versions give parameters before the analysis, by casts and by syntax.
 //!
-//! The analyzer infers the types of parameters. A guess only keeps a released description, or a
-//! statement that the analyzer finds ambiguous.
+//! A hint counts for all places of its parameter, also for earlier ones. With the hint of the call,
+//! `$1 - interval '1 h' < time AND date_trunc('day', $1) < time` is valid, which PostgreSQL refuses.
+//! That is why hints are read from the syntax tree, and not where the analysis reaches them.
+//!
+//! Invariant: the rules here only keep released descriptions and accepted statements. A new rule
+//! belongs to `Analyzer::infer` or to one of its callers.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, VisitorMut};
+use datafusion::sql::sqlparser::ast;
 use expressions::functions::CHOOSING;
+use sql::ast::{element_type, plain};
+use sql::statement::Statement;
+use sql::visit::{SyntaxNode, visit};
 use values::export::{array_of, type_named};
 use values::parameter::placeholder;
 use values::pg_type as pg;
-use values::types::{short_name, sql_type};
+use values::types::short_name;
 use values::wire_type::WireType;
 
-use crate::ast::cast_to;
-use crate::ast::{element_type, plain};
-use crate::visit::{SyntaxNode, visit, visit_mut};
+use crate::typed::COUNTING;
 
-/// The OID of the type that the place of a parameter tells.
+/// The type that released versions give a parameter for one of its places.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct TypeHint {
     oid: Option<i32>,
     /// Whether PostgreSQL may infer another type, from a place whose type syntax does not show.
     pub is_guess: bool,
@@ -83,24 +88,7 @@ const OF_TEXT: [&str; 9] = [
     "translate",
 ];
 
-/// Functions that count or find places, in 32 bits.
-pub const COUNTING: [&str; 13] = [
-    "array_length",
-    "array_lower",
-    "array_ndims",
-    "array_upper",
-    "ascii",
-    "bit_length",
-    "cardinality",
-    "char_length",
-    "character_length",
-    "length",
-    "octet_length",
-    "strpos",
-    "num_nulls",
-];
-
-impl Place {
+impl TypeHint {
     /// Returns the OID that clients are told for a parameter here, which is read as `form`.
     pub fn described_oid(self, form: &DataType) -> Option<i32> {
         let oid = self.oid?.abs();
@@ -112,7 +100,7 @@ impl Place {
     }
 
     /// Returns what a parameter of the type is read as.
-    pub fn arrow(self) -> Option<DataType> {
+    pub fn form(self) -> Option<DataType> {
         match self.oid? {
             WIDE_INT4 => Some(DataType::Int64),
             oid => WireType::built_in(oid)?.declared_form(),
@@ -122,34 +110,54 @@ impl Place {
 
 /// Finds out where each parameter of a statement stands: what it is cast to, which argument of a function it is,
 /// whether it counts rows. The first place that tells something is the one that counts, as in PostgreSQL.
-pub fn places(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<Place> {
-    let mut found = Places { types: BTreeMap::new(), is_postgres_mode };
+pub fn type_hints(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<TypeHint> {
+    let mut found = HintCollector { types: BTreeMap::new(), is_postgres_mode };
     let walked = visit(node, &mut found);
     debug_assert!(walked.is_continue());
     let count = found.types.keys().next_back().copied().unwrap_or(0);
     (1..=count).map(|number| found.types.get(&number).copied().unwrap_or_default()).collect()
 }
 
-struct Places {
-    types: BTreeMap<usize, Place>,
+/// Does [`type_hints`] for a statement. Only queries and writes have any.
+pub fn statement_hints(statement: &Statement, is_postgres_mode: bool) -> Vec<TypeHint> {
+    match statement {
+        Statement::Query(query) => query_hints(query, is_postgres_mode),
+        Statement::Compound(query) => type_hints(query.as_ref(), is_postgres_mode),
+        Statement::Insert(insert) => type_hints(insert.as_ref(), is_postgres_mode),
+        Statement::Update(update) => type_hints(update.as_ref(), is_postgres_mode),
+        Statement::Delete(delete) => type_hints(delete.as_ref(), is_postgres_mode),
+        _ => Vec::new(),
+    }
+}
+
+/// Does [`type_hints`] for a query. EXPLAIN has none.
+pub fn query_hints(query: &DfStatement, is_postgres_mode: bool) -> Vec<TypeHint> {
+    match query {
+        DfStatement::Statement(statement) => type_hints(statement.as_ref(), is_postgres_mode),
+        _ => Vec::new(),
+    }
+}
+
+struct HintCollector {
+    types: BTreeMap<usize, TypeHint>,
     is_postgres_mode: bool,
 }
 
-impl Places {
+impl HintCollector {
     /// Notes a guess. One for a string stands, because the analyzer would let a later place decide.
     fn note(&mut self, expression: Option<&ast::Expr>, oid: Option<i32>) {
         let is_guess = oid.is_some_and(|oid| oid != pg::TEXT);
-        self.add(expression, Place { oid, is_guess, ..Place::default() });
+        self.add(expression, TypeHint { oid, is_guess, ..TypeHint::default() });
     }
 
     /// Notes the type of a cast or of LIMIT.
     fn note_written(&mut self, expression: Option<&ast::Expr>, oid: Option<i32>) {
-        self.add(expression, Place { oid, ..Place::default() });
+        self.add(expression, TypeHint { oid, ..TypeHint::default() });
     }
 
-    fn add(&mut self, expression: Option<&ast::Expr>, mut place: Place) {
+    fn add(&mut self, expression: Option<&ast::Expr>, mut hint: TypeHint) {
         let number = match expression {
-            Some(ast::Expr::Nested(inner)) => return self.add(Some(inner), place),
+            Some(ast::Expr::Nested(inner)) => return self.add(Some(inner), hint),
             Some(ast::Expr::Value(value)) => match &value.value {
                 ast::Value::Placeholder(name) => placeholder(name),
                 _ => None,
@@ -157,12 +165,12 @@ impl Places {
             _ => None,
         };
         if let Some(number) = number {
-            place.has_earlier_place = self.types.contains_key(&number);
-            place.is_guess |= place.has_earlier_place
-                && matches!(place.oid, Some(pg::INT2 | pg::INT4 | pg::INT8));
+            hint.has_earlier_place = self.types.contains_key(&number);
+            hint.is_guess |=
+                hint.has_earlier_place && matches!(hint.oid, Some(pg::INT2 | pg::INT4 | pg::INT8));
             let known = self.types.entry(number).or_default();
             if known.oid.is_none() {
-                *known = place;
+                *known = hint;
             }
         }
     }
@@ -183,7 +191,7 @@ impl Places {
             {
                 self.types
                     .entry(number)
-                    .or_insert(Place { oid: Some(type_oid), ..Place::default() });
+                    .or_insert(TypeHint { oid: Some(type_oid), ..TypeHint::default() });
             }
         }
     }
@@ -229,7 +237,7 @@ impl Places {
     }
 }
 
-impl ast::Visitor for Places {
+impl ast::Visitor for HintCollector {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
@@ -371,137 +379,15 @@ fn type_oid(data_type: &ast::DataType) -> Option<i32> {
     WireType::built_in(oid)?.declared_form().map(|_| oid)
 }
 
-/// Declares parameters by where they stand, where the client does not say.
-pub fn declared_by_place(places: &[Place], declared: &[Option<DataType>]) -> Vec<Option<DataType>> {
-    let count = places.len().max(declared.len());
+/// Returns the physical type of each parameter: the declared one, or else that of its hint.
+pub fn declared_or_hinted(
+    hints: &[TypeHint],
+    declared: &[Option<DataType>],
+) -> Vec<Option<DataType>> {
+    let count = hints.len().max(declared.len());
     let of = |at: usize| {
         let said = declared.get(at).and_then(Clone::clone);
-        said.or_else(|| places.get(at).and_then(|place| place.arrow()))
+        said.or_else(|| hints.get(at).and_then(|hint| hint.form()))
     };
     (0..count).map(of).collect()
-}
-
-/// Writes the types a client declared into the text, as casts: that is where inference looks.
-pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatement {
-    if declared.iter().all(Option::is_none) {
-        return query;
-    }
-    match query {
-        DfStatement::Statement(mut statement) => {
-            cast_parameters(statement.as_mut(), declared);
-            DfStatement::Statement(statement)
-        }
-        other => other,
-    }
-}
-
-/// Returns the types that [`with_types`] may write before the values are known. A cast to a decimal
-/// would round them.
-pub fn without_decimals(declared: &[Option<DataType>]) -> Vec<Option<DataType>> {
-    let is_decimal = |form: &DataType| datafusion::common::utils::base_type(form).is_decimal();
-    declared.iter().map(|form| form.clone().filter(|form| !is_decimal(form))).collect()
-}
-
-/// Casts the parameters within a node to their types.
-pub fn cast_parameters(node: &mut impl SyntaxNode, types: &[Option<DataType>]) {
-    let walked = visit_mut(node, &mut Typed { declared: types });
-    debug_assert!(walked.is_continue());
-}
-
-/// Makes `SELECT $1` return the type that the client declared by its OID, where the parameter is read as a text.
-pub fn cast_selected(query: &mut DfStatement, oids: &[u32]) {
-    let DfStatement::Statement(statement) = query else { return };
-    let ast::Statement::Query(query) = statement.as_mut() else { return };
-    let ast::SetExpr::Select(select) = query.body.as_mut() else { return };
-    let cast = |expr: &ast::Expr| {
-        let ast::Expr::Value(value) = expr else { return None };
-        let ast::Value::Placeholder(name) = &value.value else { return None };
-        let data_type = match oids.get(placeholder(name)? - 1)?.cast_signed() {
-            pg::UUID => ast::DataType::Uuid,
-            pg::JSON => ast::DataType::JSON,
-            pg::JSONB => ast::DataType::JSONB,
-            pg::TIME => ast::DataType::Time(None, ast::TimezoneInfo::None),
-            _ => return None,
-        };
-        Some(cast_to(expr.clone(), data_type))
-    };
-    for item in &mut select.projection {
-        if let ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } =
-            item
-            && let Some(cast) = cast(expr)
-        {
-            *expr = cast;
-        }
-    }
-}
-
-struct Typed<'a> {
-    declared: &'a [Option<DataType>],
-}
-
-impl Typed<'_> {
-    fn declared(&self, expression: &ast::Expr) -> Option<&DataType> {
-        let ast::Expr::Value(value) = expression else { return None };
-        let ast::Value::Placeholder(name) = &value.value else { return None };
-        self.declared.get(placeholder(name)? - 1)?.as_ref()
-    }
-}
-
-impl VisitorMut for Typed<'_> {
-    type Break = ();
-
-    /// Other arrays stay as they are, but `unnest` must know the type of its column.
-    fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
-        let ast::TableFactor::UNNEST { array_exprs, .. } = factor else {
-            return ControlFlow::Continue(());
-        };
-        for array in array_exprs {
-            if let Some(DataType::List(item)) = self.declared(array)
-                && let Some(item) = sql_type(item.data_type())
-            {
-                let of = ast::ArrayElemTypeDef::SquareBracket(Box::new(item), None);
-                *array = cast_to(array.clone(), ast::DataType::Array(of));
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expression: &mut ast::Expr) -> ControlFlow<()> {
-        if let Some(data_type) = self.declared(expression).and_then(sql_type) {
-            let null = ast::Expr::Value(ast::Value::Null.with_empty_span());
-            let inner = std::mem::replace(expression, null);
-            *expression = cast_to(inner, data_type);
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::parser::parse_one;
-    use crate::statement::Statement;
-
-    #[test]
-    fn places_tell_the_types_that_postgresql_finds() {
-        let cases = [
-            (
-                "SELECT $1::int, $2::timestamptz, ($3)::text[]",
-                vec![pg::INT4, pg::TIMESTAMPTZ, pg::TEXT_ARRAY],
-            ),
-            ("SELECT to_timestamp($1) LIMIT $2 OFFSET $3", vec![pg::FLOAT8, pg::INT8, pg::INT8]),
-            (
-                "SELECT $1::numeric(9, 2), $2::timestamp(3) with time zone",
-                vec![pg::NUMERIC, pg::TIMESTAMPTZ],
-            ),
-            ("SELECT lower($1), $2 || 'x', CAST($3 AS uuid)", vec![0, pg::TEXT, pg::UUID]),
-        ];
-        for (text, expected) in cases {
-            let Some(Statement::Query(query)) = parse_one(text).unwrap() else { panic!("{text}") };
-            let DfStatement::Statement(query) = query.into_inner() else { panic!("{text}") };
-            let found = places(query.as_ref(), false);
-            let found: Vec<i32> = found.iter().map(|place| place.oid.unwrap_or_default()).collect();
-            assert_eq!(found, expected, "{text}");
-        }
-    }
 }
