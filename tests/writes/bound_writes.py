@@ -6,6 +6,7 @@ CNOSDB_WRITE_NODES sets the number of nodes.
 """
 
 import contextlib
+import itertools
 import os
 import re
 import sys
@@ -94,6 +95,7 @@ class Values(Case):
             "INSERT INTO t (v) VALUES (1), (2), (1 + 2)",
             "INSERT INTO t (v) SELECT generate_series(4, 6)",
             "INSERT INTO t (id, code) VALUES (DEFAULT, DEFAULT), (nextval('t_id_seq'), DEFAULT), (DEFAULT, 'own')",
+            "INSERT INTO t (id, code) VALUES (nextval('t_id_seq'), currval('t_id_seq')), (nextval('t_id_seq'), currval('t_id_seq'))",
             "MERGE INTO t USING generate_series(1, 2) g ON false WHEN NOT MATCHED THEN INSERT (v) VALUES (0)",
             "UPDATE t SET code = 'B' || currval('t_id_seq'), id = DEFAULT WHERE v = 0",
             "UPDATE t SET id = nextval('t_id_seq'), code = 'C' || currval('t_id_seq') WHERE v = 0",
@@ -129,6 +131,48 @@ class Values(Case):
         self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], setup, statements, "DROP TABLE t")
         statements += ["INSERT INTO t (k, s) VALUES (4, '10.0.0.4'::inet)"]
         self.compare([(self.mode, HEAP)], setup, statements, "DROP TABLE t")
+
+    def test_every_assignment_that_postgresql_allows_gives_its_result(self):
+        values = {
+            "bool": "t", "int2": "-7", "int4": "70000", "int8": "5000000000", "float4": "0.1", "float8": "2.5", "numeric": "2.50",
+            "numeric(6,1)": "-0.5", "text": "ab ", "varchar(3)": "a", "char(4)": "q", "bytea": "\\x01", "date": "2026-01-31",
+            "time": "23:30:00.5", "timetz": "10:00+02", "timestamp": "2026-03-29 02:30:00.6", "timestamp(0)": "2026-01-01 10:00",
+            "timestamptz": "2026-01-01 23:30Z", "interval": "1 mon 2 hours", "uuid": "a" * 32, "json": '{"b":1, "a":2}',
+            "jsonb": '{"b":1, "a":2}', "inet": "10.1.2.3/8", "cidr": "10.0.0.0/8", "tstzrange": "[2026-01-01,)", "int4[]": "{1,NULL}",
+            "float8[]": "{2.5}", "text[]": "{a}", "inet[]": "{::1}", "tstzrange[]": '{"[2026-01-01,)"}',
+        }  # fmt: skip
+        columns = ", ".join(f"from_{at} {name} DEFAULT '{value}', to_{at} {name}" for at, (name, value) in enumerate(values.items()))
+        for db in self.judge, self.mode:
+            db.execute(f"SET TIME ZONE 'Europe/Berlin'; CREATE TABLE casts ({columns}); INSERT INTO casts DEFAULT VALUES")
+        wanted, got = {}, {}
+        for (source, source_type), (target, target_type) in itertools.product(enumerate(values), repeat=2):
+            statement = f"UPDATE casts SET to_{target} = from_{source} RETURNING to_{target}"
+            if (answer := outcome(self.judge, statement)) != b"42804":
+                wanted[source_type, target_type], got[source_type, target_type] = answer, outcome(self.mode, statement)
+        self.assertGreater(len(wanted), 150)
+        self.assertEqual({pair: (got[pair], wanted[pair]) for pair in wanted if got[pair] != wanted[pair]}, {})
+
+    def test_a_string_gets_the_text_of_a_value_and_not_its_inner_form(self):
+        values = "'ab  '::bpchar", "'(0,1)'::tid", "pg_typeof(1)", "ARRAY[tstzrange('2026-01-01', NULL)]"
+        statements = [form.format(value) for value in values for form in ("INSERT INTO t (s) VALUES ({})", "UPDATE t SET s = {}")]
+        statements += ["INSERT INTO t (s) SELECT * FROM unnest('{007}'::int[]::text[])"]
+        setup = ["SET TIME ZONE 'Asia/Tokyo'", f"CREATE TABLE t ({TIME}, s text) STORAGE"]
+        self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, "DROP TABLE t")
+
+    def test_a_written_value_follows_the_mode_and_the_extensions_as_a_query_does(self):
+        db = self.mode
+        db.execute("CREATE TABLE meant (at timestamptz, s text); INSERT INTO meant VALUES ('2026-01-01')")
+
+        def check(value):
+            self.assertEqual(outcome(db, f"UPDATE meant SET s = {value} RETURNING s"), outcome(db, f"SELECT ({value})::text FROM meant"))
+
+        check("time_bucket('1 day', at, NULL::text)")
+        shape = "ST_GeomFromText('POINT(1 2)')::text"
+        before = outcome(db, f"SELECT {shape}")
+        check(shape)
+        db.execute("CREATE EXTENSION postgis")
+        self.assertNotEqual(outcome(db, f"SELECT {shape}"), before)
+        check(shape)
 
     def test_a_view_with_renamed_columns_takes_writes_beside_other_tables(self):
         setup = [

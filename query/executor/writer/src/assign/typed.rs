@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray};
-use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::arrow::record_batch::RecordBatch;
 use model::extension_type::ExtensionType;
 use model::ordinary::ColumnType;
 use values::address::Address;
 use values::error::Result;
+use values::export::array_of;
+use values::named;
 use values::pg_type as pg;
 use values::sql_type::SqlType;
 use values::time_zone::Zone;
@@ -38,7 +40,9 @@ impl TypedArray {
     /// Returns the values as the input of a column's type.
     pub(crate) fn input_for(&self, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
         match self.type_oid {
-            Some(from @ (pg::INET | pg::TSTZRANGE)) => cast_strings(&self.values, from, to, zone),
+            Some(from @ (pg::BPCHAR | pg::INET | pg::TID | pg::TSTZRANGE)) => {
+                cast_strings(&self.values, from, to, zone)
+            }
             _ => Ok(Arc::clone(&self.values)),
         }
     }
@@ -73,17 +77,25 @@ fn cast_strings(values: &ArrayRef, from: i32, to: &ColumnType, zone: &Zone) -> R
         let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
         return Ok(Arc::new(ListArray::try_new(item, offsets, elements, nulls)?));
     }
-    let Some(strings) = values.as_string_opt::<i32>() else { return Ok(Arc::clone(values)) };
     let is_string = is_text(to) || *to == ColumnType::Extension(ExtensionType::Citext);
+    // A `tid` is held with leading zeros, and a `tstzrange` in UTC.
+    let shown = match values.data_type() {
+        DataType::Utf8 => Some(from),
+        DataType::List(item) if *item.data_type() == DataType::Utf8 => array_of(from),
+        _ => None,
+    };
+    if let Some(shown) = shown.filter(|oid| is_string && named::reads_otherwise(*oid)) {
+        return Ok(Arc::new(named::texts(values, shown, None, zone)?));
+    }
+    let Some(strings) = values.as_string_opt::<i32>() else { return Ok(Arc::clone(values)) };
     match from {
+        pg::BPCHAR if is_string => mapped(strings, |text| Ok(text.trim_end_matches(' ').into())),
         pg::INET if is_string => {
             mapped(strings, |text| Ok(Address::parse(text)?.with_prefix().into()))
         }
         pg::INET if *to == ColumnType::Cidr => {
             mapped(strings, |text| Ok(Address::parse(text)?.network().with_prefix().into()))
         }
-        // It is held in UTC.
-        pg::TSTZRANGE if is_string => Ok(Arc::new(values::named::texts(values, from, None, zone)?)),
         _ => Ok(Arc::clone(values)),
     }
 }

@@ -36,6 +36,10 @@ pub struct ExpressionKey {
     pub interval_style: IntervalStyle,
     pub bytea_output: ByteaOutput,
     pub dialect: &'static str,
+    /// It differs from `dialect` within a routine.
+    pub session_dialect: &'static str,
+    /// The extensions of the tenant.
+    pub extensions: Vec<String>,
 }
 
 #[derive(Debug)]

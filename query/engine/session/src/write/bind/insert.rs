@@ -15,7 +15,7 @@ use writer::bound::{
     BoundAction, BoundDefault, BoundInsert, BoundValue, BoundValues, BoundWrite, InsertSource,
     InsertTargets, Overriding, Projection, Returning,
 };
-use writer::{BoundTable, Table};
+use writer::{BoundTable, Table, is_text};
 
 use super::assignments::{advances_sequence, column_name, has_set};
 use super::conflict::OnConflict;
@@ -227,8 +227,12 @@ impl Binder<'_> {
         let reads_default = is_postgres_mode
             && defaults.iter().any(advances_sequence)
             && self.find_sequence_use(computed).reads_current;
-        let shows_order =
-            reads_default || (rows_count > 1 && BoundDefault::depend_on_order(defaults));
+        let reads_value = || {
+            let sequences = self.find_sequence_use(computed);
+            sequences.reads_current && !sequences.advanced.is_empty()
+        };
+        let shows_order = reads_default
+            || (rows_count > 1 && (BoundDefault::depend_on_order(defaults) || reads_value()));
         if !shows_order || computed.iter().copied().any(has_set) {
             return None;
         }
@@ -344,9 +348,10 @@ fn elements(array: &Expr, column: &OrdinaryColumn) -> Option<Vec<BoundValue>> {
             Expr::Cast { expr, data_type: ast::DataType::Array(inner), .. } => {
                 let inner = element_type(inner)?;
                 let name = inner.to_string().to_lowercase();
-                let is_integer =
-                    matches!(values::types::short_name(&name), "int2" | "int4" | "int8");
-                (is_integer || is_own_type(inner, &column.column_type)).then_some(expr)?
+                // As an integer, `007` is spelled `7`.
+                let keeps_value = !is_text(&column.column_type)
+                    && matches!(values::types::short_name(&name), "int2" | "int4" | "int8");
+                (keeps_value || is_own_type(inner, &column.column_type)).then_some(expr)?
             }
             _ => break,
         };

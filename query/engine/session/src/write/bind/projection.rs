@@ -5,10 +5,11 @@ use std::cell::LazyCell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use analyzer::{Catalog, Dialect, Parameters, Relation, TimeSteps};
+use analyzer::{Catalog, Dialect, Parameters, Relation, TimeSteps, cast_parameters};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
+use datafusion::common::utils::base_type;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
@@ -16,11 +17,12 @@ use model::UserId;
 use sql::assignments::continues_row;
 use sql::ast::quoted;
 use sql::normalize::is_still;
-use sql::parameters::cast_parameters;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::visit_expressions;
 use values::error::{Error, Result};
+use values::named::reads_otherwise;
+use values::pg_type;
 use values::time_zone::Zone;
 use writer::bound::Projection;
 use writer::expression::{BoundExpression, CompiledExpression, ExpressionKey};
@@ -48,6 +50,9 @@ pub(super) struct Scope<'a> {
     pub(super) parameter_types: &'a [DataType],
     pub(super) zone: Zone,
     pub(super) dialect: Dialect,
+    session_dialect: Dialect,
+    /// The extensions of the tenant, which decide what some functions mean.
+    extensions: Vec<String>,
 }
 
 /// Returns expressions as the items of a query, which gives one column for each.
@@ -119,12 +124,19 @@ impl Binder<'_> {
             .iter()
             .map(|(name, schema)| (name.clone(), catalog::in_zone(schema, &zone)))
             .collect();
+        let session_dialect = session.settings.lock().dialect().unwrap_or_default();
+        let extensions = session
+            .catalog()
+            .tenant_by_id(session.identity().tenant)
+            .map(|tenant| tenant.extensions.clone());
         let scope = Scope {
             session,
             relations,
             parameter_types: &self.parameter_types,
             zone,
             dialect: session.dialect(),
+            session_dialect,
+            extensions: extensions.unwrap_or_default(),
         };
         // Making the session's state takes longer than most compilations.
         let (state, mut compiled_count) = (LazyCell::new(|| session.state().ok()), 0);
@@ -175,6 +187,8 @@ impl Scope<'_> {
             interval_style: self.zone.interval_style(),
             bytea_output: self.zone.bytea_output(),
             dialect: self.dialect.name(),
+            session_dialect: self.session_dialect.name(),
+            extensions: self.extensions.clone(),
         })
     }
 
@@ -194,7 +208,11 @@ impl Scope<'_> {
         let analyzed =
             analyzer::analyze(&query, (state, self), self.dialect, Parameters::Types(input_types))
                 .ok()?;
-        if analyzed.is_specific || analyzed.columns.fields().len() != 1 || !is_still(tree) {
+        let [column] = &analyzed.columns.fields()[..] else { return None };
+        // Only a query gives an OID its name, which a column of strings gets.
+        let needs_name = reads_otherwise(pg_type::type_oid(column))
+            && base_type(column.data_type()) != DataType::Utf8;
+        if analyzed.is_specific || needs_name || !is_still(tree) {
             return None;
         }
         CompiledExpression::compile_list(
@@ -224,6 +242,18 @@ impl Catalog for Scope<'_> {
 
     fn user_type(&self, _: &[String]) -> Option<model::user_type::UserType> {
         None
+    }
+
+    fn is_postgres_mode(&self) -> bool {
+        self.session.is_postgres_mode()
+    }
+
+    fn has_extension(&self, name: &str) -> bool {
+        self.extensions.iter().any(|extension| extension == name)
+    }
+
+    fn session_dialect(&self) -> Dialect {
+        self.session_dialect
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider> {
