@@ -13,6 +13,7 @@ use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use expressions::registry::{self, ROUTINE_PREFIX};
 use futures::SinkExt;
 use futures::channel::{mpsc, oneshot};
 use futures::future::BoxFuture;
@@ -27,8 +28,6 @@ use writer::Firing;
 
 /// How many statements may run within each other.
 const DEPTH_MAX: usize = 64;
-/// How the name of a user's function begins in a plan.
-const NAME_PREFIX: &str = "function ";
 
 /// A row of a function's result.
 pub type TextRow = Vec<Option<String>>;
@@ -85,9 +84,9 @@ impl Drop for Level<'_> {
     }
 }
 
-/// Returns whether a function of a plan is a user's. No other has a space in its name.
+/// Returns whether a function of a plan is a user's.
 pub fn is_routine(function: &ScalarUDF) -> bool {
-    function.name().starts_with(NAME_PREFIX)
+    registry::routine_name(function).is_some()
 }
 
 /// Returns about how much memory a row takes.
@@ -224,7 +223,7 @@ impl Calls {
     pub fn function(&self, callee: Callee, as_rows: bool) -> Arc<ScalarUDF> {
         let statement = self.plan_calls();
         let (name, signature) = (
-            format!("{NAME_PREFIX}{}", callee.routine.name),
+            format!("{ROUTINE_PREFIX}{}", callee.routine.name),
             Signature::variadic_any(Volatility::Volatile),
         );
         Arc::new(

@@ -13,12 +13,11 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{DFSchemaRef, JoinType, Result, ScalarValue};
 use datafusion::logical_expr::builder::build_join_schema;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, Extension, Join, LogicalPlan, Operator, UserDefinedLogicalNodeCore,
 };
-use expressions::functions::asof_match::MATCH_FUNCTION;
+use expressions::registry::{self, Role};
 use expressions::walk::WalkPlan;
 use values::error::Error;
 
@@ -120,12 +119,7 @@ pub fn plan_asof_joins(plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPl
 
 /// Returns the condition of a marker, and its other arguments.
 fn marked(expr: &Expr) -> Option<(&Expr, &[Expr])> {
-    match expr {
-        Expr::ScalarFunction(ScalarFunction { func, args }) if func.name() == MATCH_FUNCTION => {
-            args.split_first()
-        }
-        _ => None,
-    }
+    registry::arguments_of(expr, Role::AsofMatch)?.split_first()
 }
 
 fn has_marker(join: &Join) -> bool {

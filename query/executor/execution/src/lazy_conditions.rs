@@ -17,59 +17,11 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, binary_expr, lit,
 };
 use datafusion::optimizer::OptimizerConfig;
+use expressions::registry::{self, Failure};
 use expressions::rules::walk::columns_read;
 use expressions::walk::{Walk, WalkPlan};
 
-use crate::plan_template::SLOT;
-
-/// Functions that fail on no value, or only by an overflow. Any other function counts as one that may fail.
-const SAFE_FUNCTIONS: [&str; 26] = [
-    SLOT,
-    "__float_add",
-    "__float_multiply",
-    "__float_subtract",
-    "__json_get",
-    "__json_get_text",
-    "__numeric_key",
-    "__time_bound",
-    "abs",
-    "btrim",
-    "character_length",
-    "checked_add",
-    "checked_multiply",
-    "checked_pattern",
-    "checked_subtract",
-    "date_bin",
-    "date_part",
-    "date_trunc",
-    "json_typeof",
-    "jsonb_typeof",
-    "lower",
-    "maybe_null",
-    "nullif",
-    "starts_with",
-    "unsigned_zero",
-    "upper",
-];
-
-/// Functions that need a guard as often as a division of whole numbers does.
-const PARTIAL_FUNCTIONS: [&str; 12] = [
-    "__float_divide",
-    "__numeric_/",
-    "__numeric_ln",
-    "__numeric_log",
-    "__numeric_log10",
-    "__numeric_sqrt",
-    "divide_numeric",
-    "ln",
-    "log",
-    "log10",
-    "sqrt",
-    "value_of_text",
-];
-
-/// Those of them whose second argument is a divisor.
-const DIVISIONS: [&str; 3] = ["__float_divide", "__numeric_/", "divide_numeric"];
+use crate::plan_template::is_slot_call;
 
 /// How deep conditions that tell NULL from false are rewritten within each other. Each level doubles its terms.
 const DOUBLINGS_MAX: usize = 4;
@@ -239,7 +191,6 @@ fn joined(terms: impl IntoIterator<Item = Expr>, op: Operator) -> Expr {
 
 /// Returns whether a term compares a column with a constant.
 fn is_bound(term: &Expr) -> bool {
-    let is_constant = |expr: &Expr| expr.as_literal().is_some() || is_slot(expr);
     match term {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             op.swap().is_some() && left.try_as_col().is_some() && is_constant(right)
@@ -250,12 +201,12 @@ fn is_bound(term: &Expr) -> bool {
     }
 }
 
-fn is_slot(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if call.name() == SLOT)
+fn is_constant(expr: &Expr) -> bool {
+    expr.as_literal().is_some() || is_slot_call(expr)
 }
 
 fn varies(expr: &Expr) -> bool {
-    expr.exists(|part| Ok(part.is_volatile_node() && !is_slot(part))).unwrap_or(true)
+    expr.exists(|part| Ok(part.is_volatile_node() && !is_slot_call(part))).unwrap_or(true)
 }
 
 /// How likely an expression is to need a guard.
@@ -281,12 +232,16 @@ fn risk(expr: &Expr, schema: &DFSchema) -> Risk {
             Ok(!form.is_floating() && right.as_literal().is_none_or(|divisor| *divisor == zero))
         }
         Expr::Cast(cast) => Ok(!fits(&cast.expr.get_type(schema)?, cast.field.data_type())),
-        Expr::ScalarFunction(call) if !SAFE_FUNCTIONS.contains(&call.name()) => {
-            least = Risk::Call;
-            let name = call.name().trim_end_matches(expressions::numeric::WORDS_SUFFIX);
-            let by_constant = DIVISIONS.contains(&name)
-                && call.args.get(1).is_some_and(|by| by.as_literal().is_some() || is_slot(by));
-            Ok(PARTIAL_FUNCTIONS.contains(&name) && !by_constant)
+        Expr::ScalarFunction(call) if !is_slot_call(part) => {
+            let failure = registry::scalar(&call.func).failure;
+            if failure != Failure::Never {
+                least = Risk::Call;
+            }
+            Ok(match failure {
+                Failure::Never | Failure::Possible => false,
+                Failure::OutsideDomain => true,
+                Failure::ZeroDivisor => !call.args.get(1).is_some_and(is_constant),
+            })
         }
         _ => Ok(false),
     });

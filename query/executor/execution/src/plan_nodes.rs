@@ -10,8 +10,8 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, Join, JoinType, LogicalPlan, Operator,
 };
-use datafusion::physical_expr::expressions::{Column, Literal};
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
@@ -19,7 +19,6 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlan, ReplaceChildrenOptions};
-use expressions::rules::timestamps::is_utc;
 use expressions::walk::Walk;
 use futures::future::BoxFuture;
 use values::error::Error;
@@ -46,22 +45,6 @@ pub fn passes_all_rows(plan: &Arc<dyn ExecutionPlan>) -> bool {
         || plan.is::<SortExec>()
         || plan.is::<SortPreservingMergeExec>();
     is_known && plan.fetch().is_none()
-}
-
-/// Returns the argument of `date_bin` or `date_trunc`, where each window is one range of times that begins at its key.
-pub(crate) fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
-    let window = key.downcast_ref::<ScalarFunctionExpr>()?;
-    let is_window = match (window.name(), window.return_type()) {
-        ("date_bin", _) => true,
-        // Elsewhere clocks were put back across midnight.
-        ("date_trunc", DataType::Timestamp(_, Some(zone))) => {
-            window.args().len() == 2 && is_utc(zone)
-        }
-        _ => false,
-    };
-    let mut variables = window.args().iter().filter(|argument| !argument.is::<Literal>());
-    let time = window.args().get(1)?;
-    (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
 }
 
 /// Returns what is known or estimated of the rows of a plan.

@@ -51,9 +51,6 @@ use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::{ScanLayout, TskvScanExec};
 use crate::widening::WideningExec;
 
-/// The name of the function that stands for a constant.
-pub(crate) const SLOT: &str = "slot";
-
 /// `slot()`: the constant with a number. It is never computed, for a constant takes its place before.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Slot {
@@ -64,7 +61,7 @@ struct Slot {
 
 impl ScalarUDFImpl for Slot {
     fn name(&self) -> &'static str {
-        SLOT
+        "slot"
     }
 
     fn signature(&self) -> &Signature {
@@ -258,6 +255,11 @@ fn has_slots(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
 /// Returns whether an expression stands for a constant.
 pub(crate) fn is_slot(expr: &Arc<dyn PhysicalExpr>) -> bool {
     number(expr).is_some()
+}
+
+/// Returns the same of a logical expression.
+pub(crate) fn is_slot_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.func.inner().downcast_ref::<Slot>().is_some())
 }
 
 fn number(expr: &Arc<dyn PhysicalExpr>) -> Option<usize> {

@@ -43,7 +43,7 @@ use datafusion::physical_plan::{
 };
 use expressions::walk::Walk;
 use futures::{StreamExt, TryStreamExt, stream};
-use timelines::aggregate::READINGS;
+use timelines::aggregate::is_summary;
 use timelines::options::SERIES;
 use values::error::Error;
 
@@ -183,7 +183,7 @@ fn rows_to_fold(aggregate: &AggregateExec) -> Arc<dyn ExecutionPlan> {
         // To a summary of readings, the strings that name its series are keys too.
         let is_key = |at: usize, input: &Arc<dyn PhysicalExpr>| {
             let is_string = input.data_type(&scan.schema()).is_ok_and(|form| form.is_string());
-            function.fun().name() == READINGS && at >= SERIES && input.is::<Column>() && is_string
+            is_summary(function.fun()) && at >= SERIES && input.is::<Column>() && is_string
         };
         let inputs = inputs_of(function).into_iter().enumerate();
         inputs.filter_map(move |(at, input)| (!is_key(at, &input)).then_some(input))

@@ -25,9 +25,10 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::union::UnionExec;
 use expressions::functions::stored::from_stored;
+use expressions::time_operations::time_of_window;
 use expressions::walk::Walk;
 
-use crate::plan_nodes::{recomputed, time_of_window};
+use crate::plan_nodes::recomputed;
 use crate::rules::cached_totals;
 use crate::rules::series_partitions::is_exchange;
 use crate::run_aggregate::{StretchAggregateExec, is_final, is_plain};

@@ -27,13 +27,14 @@ use datafusion::physical_plan::{
     ReplaceChildrenOptions, collect,
 };
 use expressions::functions::stored::to_stored;
+use expressions::time_operations::time_of_window;
 use expressions::walk::Walk;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
 use model::schema::time_type;
 
-use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed, time_of_window};
+use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed};
 use crate::plan_template::filled;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::TskvScanExec;

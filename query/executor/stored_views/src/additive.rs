@@ -8,16 +8,12 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
-use expressions::functions::float_checks::{ADDED, TOTAL};
+use expressions::registry::{self, Role};
 use expressions::walk::Walk;
 use values::numeric::arrays::is_free;
 
 use crate::aggregation::Aggregation;
 use crate::rows::ViewRows;
-
-const SUMS: [&str; 2] = ["sum", "__numeric_sum"];
-/// The aggregates that give the same of their own results as of the rows.
-const REPEATABLE: [&str; 4] = ["min", "max", "bool_and", "bool_or"];
 
 impl Aggregation {
     /// Returns whether it is additive, as a part of the plan of its view.
@@ -56,7 +52,7 @@ impl Aggregation {
         for (call, column) in self.node.aggr_expr.iter().zip(&columns[self.node.group_expr.len()..])
         {
             let Some(own) = plain_call(call) else { return Ok(false) };
-            let ([argument], name) = (own.params.args.as_slice(), own.func.name()) else {
+            let [argument] = own.params.args.as_slice() else {
                 return Ok(false);
             };
             let (_, argument) = self.traced(argument.clone(), 0..self.path.len())?;
@@ -64,11 +60,8 @@ impl Aggregation {
                 let at = lower.schema.index_of(name).ok()?.checked_sub(keys_count)?;
                 plain_call(lower.aggregation.node.aggr_expr.get(at)?)
             });
-            let repeats = below.is_some_and(|below| match below.func.name() {
-                added if added == "count" || SUMS.contains(&added) => SUMS.contains(&name),
-                summary if toolkit::merges_in_any_order(summary) => name == toolkit::ROLLUP,
-                other => other == name && REPEATABLE.contains(&name),
-            });
+            let repeats =
+                below.is_some_and(|below| registry::merges_results_of(&own.func, &below.func));
             let has_plain_filter = own
                 .params
                 .filter
@@ -89,7 +82,7 @@ impl Aggregation {
         for input in &self.place {
             for expr in node.expressions() {
                 let unchecked = expr.transform_up(|part| match &part {
-                    Expr::ScalarFunction(call) if call.name() == TOTAL => {
+                    Expr::ScalarFunction(call) if registry::has_role(&part, Role::CheckedTotal) => {
                         Ok(Transformed::yes(call.args[0].clone()))
                     }
                     _ => Ok(Transformed::no(part)),
@@ -108,11 +101,12 @@ impl Aggregation {
             let inner = match expr {
                 Expr::Column(column) => return Some(&column.name),
                 Expr::Cast(cast) => cast.expr.as_ref(),
-                Expr::ScalarFunction(call)
-                    if [ADDED, TOTAL, "__numeric_cast"].contains(&call.name()) =>
-                {
-                    call.args.first()?
-                }
+                Expr::ScalarFunction(call) => match registry::scalar(&call.func).role? {
+                    Role::CheckedTerm | Role::CheckedTotal | Role::NumericCast => {
+                        call.args.first()?
+                    }
+                    _ => return None,
+                },
                 _ => return None,
             };
             if !keeps_value(&form_of(inner)?, &form_of(expr)?) {

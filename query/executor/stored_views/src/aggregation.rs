@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
     Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, TableScan, Union, ident,
 };
 use execution::table::TskvTable;
-use expressions::functions::asof_match::MATCH_FUNCTION;
+use expressions::registry::{self, Role};
 use expressions::walk::{Walk, WalkPlan};
 use model::{TableId, TimeRange};
 
@@ -228,9 +228,7 @@ pub(crate) fn source_id(scan: &TableScan) -> Option<TableId> {
 
 /// Returns whether each row of a node comes from one row of an input, whatever the other rows of that input are.
 pub(crate) fn is_row_wise(node: &LogicalPlan, input: usize) -> bool {
-    let is_match = |part: &Expr| {
-        Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == MATCH_FUNCTION))
-    };
+    let is_match = |part: &Expr| Ok(registry::has_role(part, Role::AsofMatch));
     match node {
         LogicalPlan::Projection(_)
         | LogicalPlan::Filter(_)

@@ -12,9 +12,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, TableScan, Volatility};
 use execution::table::TskvTable;
-use expressions::functions::asof_match::MATCH_FUNCTION;
-use expressions::functions::time_bucket::BUCKET_OF_TIME;
-use expressions::rules::timestamps::TIMEZONE;
+use expressions::registry::{self, Role, Settings};
 use expressions::walk::{Walk, WalkPlan};
 use meta::Formats;
 use model::TableSchema;
@@ -26,23 +24,6 @@ use values::time_zone::Zone;
 use crate::aggregation::{Aggregation, scans, source_id};
 use crate::rows::ViewRows;
 use crate::sides::Side;
-
-/// Functions that take instants, and ask no setting of the session.
-const OF_INSTANTS: [&str; 13] = [
-    timelines::aggregate::READINGS,
-    "time_bucket",
-    "date_bin",
-    TIMEZONE,
-    "__epoch_of",
-    "coalesce",
-    "count",
-    "min",
-    "max",
-    "first",
-    "last",
-    "first_value",
-    "last_value",
-];
 
 /// Tells whether a user's function may read a table, whatever it declares.
 type ReadsTables<'a> = &'a dyn Fn(&Routine) -> bool;
@@ -241,9 +222,13 @@ impl Survey {
             _ => return,
         };
         name.hash(self);
-        if let Some(routine) = name.strip_prefix("function ") {
+        if let Expr::ScalarFunction(call) = expr
+            && let Some(routine) = registry::routine_name(&call.func)
+        {
             self.routines.push(routine.to_owned());
-        } else if signature.volatility != Volatility::Immutable && name != MATCH_FUNCTION {
+        } else if signature.volatility != Volatility::Immutable
+            && !registry::has_role(expr, Role::AsofMatch)
+        {
             self.varying = Some(name.trim_start_matches('_').to_owned());
         }
     }
@@ -261,16 +246,15 @@ impl Survey {
                     || (matches!(forms[0], DataType::Interval(_))
                         && cast.expr.as_literal().is_some())
             }
-            // Its last argument names the zone of the session if it asks for that.
-            Expr::ScalarFunction(call) if call.name() == BUCKET_OF_TIME => call
-                .args
-                .get(5)
-                .is_none_or(|zone| zone.as_literal().is_some_and(ScalarValue::is_null)),
-            Expr::ScalarFunction(call) => OF_INSTANTS.contains(&call.name()),
-            Expr::AggregateFunction(call) => {
-                let name = call.func.name();
-                OF_INSTANTS.contains(&name) || toolkit::is_registered_aggregate(name)
-            }
+            Expr::ScalarFunction(call) => match registry::scalar(&call.func).settings {
+                Settings::Ignored => true,
+                Settings::ReadWithArgument(at) => call
+                    .args
+                    .get(at)
+                    .is_none_or(|argument| argument.as_literal().is_some_and(ScalarValue::is_null)),
+                Settings::MayBeRead => false,
+            },
+            Expr::AggregateFunction(call) => registry::aggregate(&call.func).ignores_settings,
             Expr::TryCast(_) | Expr::WindowFunction(_) => false,
             _ => true,
         };

@@ -25,6 +25,7 @@ pub mod texts;
 mod words;
 
 pub use floats::FloatOperation;
-pub use moments::{aggregate_name, aggregates, is_moment};
+pub(crate) use moments::AGGREGATE_PREFIX;
+pub use moments::{aggregate_name, aggregates};
 pub use scalars::{Kernel, WORDS_SUFFIX, function, scalars};
 pub use words::pass_words;

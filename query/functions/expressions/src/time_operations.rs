@@ -18,7 +18,7 @@ use crate::functions::epoch::EPOCH_OF;
 use crate::functions::time_bucket::{BUCKET_OF_TIME, Buckets, TIME_BUCKET, constant_buckets};
 use crate::numeric::WORDS_SUFFIX;
 use crate::rules::opaque_casts::hidden_type;
-use crate::rules::timestamps::{TIMEZONE, zone_named};
+use crate::rules::timestamps::{TIMEZONE, is_utc, zone_named};
 use crate::wide_times::{Unit, find_zone};
 
 /// What an expression does with its operand. Without a `zone`, that of the operand's type counts.
@@ -103,6 +103,29 @@ pub fn operation<N: Node>(expr: &N) -> Option<(Operation<'_>, &N)> {
         }
         Shape::Literal(_) | Shape::Other => None,
     }
+}
+
+/// Returns the argument of `date_bin` or `date_trunc`, where each window is one range of times that begins at its key.
+pub fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    let window = key.downcast_ref::<ScalarFunctionExpr>()?;
+    let is_window = match (window.name(), window.return_type()) {
+        ("date_bin", _) => true,
+        // Elsewhere clocks were put back across midnight.
+        ("date_trunc", DataType::Timestamp(_, Some(zone))) => {
+            window.args().len() == 2 && is_utc(zone)
+        }
+        _ => false,
+    };
+    let mut variables = window.args().iter().filter(|argument| !argument.is::<Literal>());
+    let time = window.args().get(1)?;
+    (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
+}
+
+/// Returns the operands of `later - earlier`, if an expression is its length in nanoseconds.
+pub fn length_of_difference(expr: &Expr) -> Option<(&Expr, &Expr)> {
+    let Shape::Call(length, [interval, ..]) = expr.shape() else { return None };
+    let Shape::Call(since, [later, earlier]) = interval.shape() else { return None };
+    (length.name() == "interval_length" && since.name() == "time_since").then_some((later, earlier))
 }
 
 fn of_time<'a, N: Node>(name: &str, arguments: &'a [N]) -> Option<(Operation<'a>, &'a N)> {

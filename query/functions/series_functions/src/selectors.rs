@@ -13,6 +13,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::Literal;
 use expressions::functions::no_such_call;
+use expressions::registry::{AggregateProperties, declare};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::time_ordered::list;
@@ -22,7 +23,8 @@ use values::error::Error;
 const SAMPLE_MAX: usize = 10_000;
 
 pub(crate) fn mode() -> AggregateUDF {
-    AggregateUDF::from(Mode { signature: Signature::any(1, Volatility::Immutable) })
+    let mode = Mode { signature: Signature::any(1, Volatility::Immutable) };
+    declare(mode.into(), AggregateProperties::ORDERLESS)
 }
 
 pub(crate) fn sample() -> AggregateUDF {

@@ -16,6 +16,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
 };
 use datafusion::physical_expr::expressions::Literal;
+use expressions::registry::{self, AggregateProperties, PartialState, declare};
 
 use crate::calendar::ticks;
 use crate::options::{self, INPUT, Input, RULE, SERIES, TIME, VALUE, misuse};
@@ -32,7 +33,20 @@ pub const MARKER: &str = "__across_windows";
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
     let function =
         |name| Function { name, signature: Signature::variadic_any(Volatility::Immutable) };
-    [READINGS, MARKER].map(|name| Arc::new(function(name).into())).into()
+    let properties = AggregateProperties {
+        state: PartialState::Readings,
+        ignores_settings: true,
+        ..AggregateProperties::UNKNOWN
+    };
+    vec![
+        Arc::new(declare(function(READINGS).into(), properties)),
+        Arc::new(function(MARKER).into()),
+    ]
+}
+
+/// Returns whether an aggregate makes summaries of readings, and so has the arguments of `options`.
+pub fn is_summary(function: &AggregateUDF) -> bool {
+    registry::aggregate(function).state == PartialState::Readings
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

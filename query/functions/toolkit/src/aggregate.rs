@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
 };
 use expressions::functions::no_such_call;
+use expressions::registry::{AggregateProperties, Merge, declare};
 use model::schema::TIME_ZONE;
 use timelines::curve::Reading;
 use values::error::{Error, Result};
@@ -28,7 +29,7 @@ use crate::{FUNCTIONS, overloads};
 
 // FORMAT: docs/formats/sealed.md, v1. The layout of a view has the registered names.
 /// The registered name of `rollup` for the summaries that merge in any order.
-pub const ROLLUP: &str = "__toolkit_rollup";
+const ROLLUP: &str = "__toolkit_rollup";
 const PREFIX: &str = "__toolkit_";
 const ORDERED_PREFIX: &str = "__toolkit_ordered_";
 /// The name of the type of all partial states.
@@ -61,9 +62,15 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
         Body::Aggregate { registered, .. } => Some((function.name, registered.as_str())),
         _ => None,
     });
-    let aggregate = |(written, registered)| {
+    let aggregate = |(written, registered): (_, &'static str)| {
         let signature = Signature::variadic_any(Volatility::Immutable);
-        Arc::new(Overloads { written, registered, signature }.into())
+        let needs_order = registered.starts_with(ORDERED_PREFIX);
+        let properties = AggregateProperties {
+            merge: if needs_order { Merge::Never } else { Merge::By(ROLLUP) },
+            ignores_settings: true,
+            ..AggregateProperties::UNKNOWN
+        };
+        Arc::new(declare(Overloads { written, registered, signature }.into(), properties))
     };
     names.collect::<BTreeSet<_>>().into_iter().map(aggregate).collect()
 }
@@ -71,11 +78,6 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
 /// Returns whether a name in a plan is that of one of these aggregates.
 pub fn is_registered_aggregate(name: &str) -> bool {
     name.starts_with(PREFIX)
-}
-
-/// Returns whether [`ROLLUP`] merges the results of a registered aggregate, whatever their rows.
-pub fn merges_in_any_order(name: &str) -> bool {
-    is_registered_aggregate(name) && !name.starts_with(ORDERED_PREFIX)
 }
 
 /// Declares an aggregate whose state is its summary.

@@ -44,7 +44,7 @@ mod timevectors;
 
 use std::sync::LazyLock;
 
-pub use aggregate::{ROLLUP, aggregates, is_registered_aggregate, merges_in_any_order};
+pub use aggregate::{aggregates, is_registered_aggregate};
 pub use function::{Function, Implementation, Type, summary_kind};
 pub use scalar::{SCALAR, scalars};
 

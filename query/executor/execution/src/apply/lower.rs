@@ -17,7 +17,7 @@ use datafusion::logical_expr::{
     Expr, Extension, LogicalPlan, LogicalPlanBuilder, Operator, Projection, binary_expr, ident,
     lit, not, when,
 };
-use expressions::functions::array_of::ARRAY_OF;
+use expressions::registry::{self, Role};
 use expressions::walk::{Walk, WalkPlan};
 use values::error::Error;
 
@@ -341,7 +341,7 @@ impl Lowering {
 /// Returns whether an expression computes some of its parts only for some rows.
 fn is_choice(expr: &Expr) -> bool {
     match expr {
-        Expr::ScalarFunction(call) => matches!(call.name(), "coalesce" | "nvl"),
+        Expr::ScalarFunction(_) => registry::has_role(expr, Role::Coalesce),
         Expr::AggregateFunction(call) => call.params.filter.is_some(),
         other => matches!(other, Expr::Case(_)),
     }
@@ -380,9 +380,8 @@ fn plan_of(subquery: &Arc<LogicalPlan>) -> LogicalPlan {
 
 /// Returns the subquery whose rows `ARRAY(…)` takes together.
 pub(super) fn array_of(expr: &Expr) -> Option<&Arc<LogicalPlan>> {
-    let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
-    match args.as_slice() {
-        [Expr::ScalarSubquery(subquery)] if func.name() == ARRAY_OF => Some(&subquery.subquery),
+    match registry::arguments_of(expr, Role::ArraySubquery)? {
+        [Expr::ScalarSubquery(subquery)] => Some(&subquery.subquery),
         _ => None,
     }
 }

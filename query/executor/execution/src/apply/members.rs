@@ -10,6 +10,7 @@ use datafusion::common::{Column, ExprSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, ident};
 use datafusion::optimizer::OptimizerConfig;
+use expressions::registry::{self, Role};
 use expressions::walk::Walk;
 use values::sql_type::SqlType;
 
@@ -60,10 +61,7 @@ pub fn read_members_first(
 
 /// Returns the column of `column -> 'a' ->> 'b'`.
 fn document_of(expr: &Expr) -> Option<&Column> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    let ("__json_get" | "__json_get_text", [document, Expr::Literal(..)]) =
-        (call.name(), &call.args[..])
-    else {
+    let [document, Expr::Literal(..)] = registry::arguments_of(expr, Role::JsonMember)? else {
         return None;
     };
     document.try_as_col().or_else(|| document_of(document))

@@ -187,6 +187,11 @@ struct OuterValue {
     signature: Signature,
 }
 
+/// Returns whether a function stands for a value of the outer row.
+pub(crate) fn is_outer_value(function: &ScalarUDF) -> bool {
+    function.inner().downcast_ref::<OuterValue>().is_some()
+}
+
 impl PartialEq for OuterValue {
     fn eq(&self, other: &Self) -> bool {
         self.number == other.number && Arc::ptr_eq(&self.values.0, &other.values.0)

@@ -20,6 +20,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Unnest, Window, ident};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use expressions::registry::{self, Numbering};
 use expressions::rules::Unoptimized;
 use expressions::walk::Walk;
 use model::points::array_bytes;
@@ -246,6 +247,8 @@ fn unnests_all(unnest: &Unnest) -> bool {
 /// Returns whether a window is `row_number() OVER ()`.
 fn numbers_rows(window: &Window) -> bool {
     let [only] = window.window_expr.as_slice() else { return false };
-    matches!(only.clone().unalias(), Expr::WindowFunction(call) if call.fun.name() == "row_number"
-        && call.params.partition_by.is_empty() && call.params.order_by.is_empty())
+    let Expr::WindowFunction(call) = only.clone().unalias() else { return false };
+    registry::numbering(&call.fun) == Some(Numbering::Position)
+        && call.params.partition_by.is_empty()
+        && call.params.order_by.is_empty()
 }

@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, ScalarUDF, cast, ident,
 };
 use datafusion::optimizer::OptimizerConfig;
+use expressions::registry::{self, PartialState, Role};
 use values::numeric::Short;
 use values::numeric::columns::NumericReader;
 
@@ -109,13 +110,14 @@ fn extreme(
     calls: &mut Calls,
     config: &dyn OptimizerConfig,
 ) -> Option<Expr> {
-    let ("min" | "max", [argument]) = (call.func.name(), &call.params.args[..]) else {
+    let state = registry::aggregate(&call.func).state;
+    let (PartialState::Extreme(end), [argument]) = (state, &call.params.args[..]) else {
         return None;
     };
     let mut result = argument.clone();
-    let [quotient] = arguments(&mut result, "__numeric_tobytes")? else { return None };
-    let [dividend, divisor] = arguments(quotient, "__numeric_/")? else { return None };
-    let [value, _] = arguments(dividend, "__numeric_cast")? else { return None };
+    let [quotient] = arguments(&mut result, Role::NumericBytes)? else { return None };
+    let [dividend, divisor] = arguments(quotient, Role::NumericQuotient)? else { return None };
+    let [value, _] = arguments(dividend, Role::NumericCast)? else { return None };
     let divisor = NumericReader::new(&divisor.as_literal()?.to_array().ok()?).ok()?.short(0)?;
     let is_positive = Short::default().is_below(divisor)?;
     let is_narrow = matches!(
@@ -125,8 +127,8 @@ fn extreme(
     if !is_narrow || !(is_positive || divisor.is_below(Short::default())?) {
         return None;
     }
-    let end = if is_positive == (call.func.name() == "max") { "max" } else { "min" };
-    *value = calls.column(aggregate(end, value, config)?);
+    let end = if is_positive { end } else { end.opposite() };
+    *value = calls.column(aggregate(end.of(("min", "max")), value, config)?);
     Some(result)
 }
 
@@ -135,9 +137,11 @@ fn aggregate(name: &str, value: &Expr, config: &dyn OptimizerConfig) -> Option<E
     Some(config.function_registry()?.udaf(name).ok()?.call(vec![value.clone()]))
 }
 
-fn arguments<'a>(expr: &'a mut Expr, function: &str) -> Option<&'a mut [Expr]> {
+fn arguments(expr: &mut Expr, role: Role) -> Option<&mut [Expr]> {
     match expr {
-        Expr::ScalarFunction(call) if call.name() == function => Some(&mut call.args),
+        Expr::ScalarFunction(call) if registry::scalar(&call.func).role == Some(role) => {
+            Some(&mut call.args)
+        }
         _ => None,
     }
 }

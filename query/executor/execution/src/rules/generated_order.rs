@@ -23,6 +23,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
+use expressions::registry::{self, RowOrder};
 use expressions::walk::Walk;
 
 use crate::append::AppendExec;
@@ -43,7 +44,7 @@ pub fn keep_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
 pub(super) fn collects(node: &AggregateExec) -> bool {
     let mut calls = node.aggr_expr().iter();
     *node.mode() == AggregateMode::Partial
-        && calls.any(|call| matches!(call.fun().name(), "array_agg" | "string_agg"))
+        && calls.any(|call| registry::aggregate(call.fun()).order == RowOrder::Collected)
 }
 
 /// Returns whether a node computes window functions over its rows as they come.

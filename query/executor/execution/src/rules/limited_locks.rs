@@ -25,6 +25,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, collect,
     execute_stream, replace_children_if_necessary,
 };
+use expressions::registry::{self, Role};
 use expressions::walk::Walk;
 use futures::{TryStreamExt, stream};
 
@@ -76,7 +77,8 @@ fn tries_lock(node: &Plan) -> bool {
         let call = expression
             .downcast_ref::<AsyncFuncExpr>()
             .and_then(|call| call.func.downcast_ref::<ScalarFunctionExpr>());
-        let is_lock = call.is_some_and(|call| call.name().starts_with("pg_try_advisory"));
+        let is_lock =
+            call.is_some_and(|call| registry::scalar(call.fun()).role == Some(Role::TryLock));
         Ok(if is_lock { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
     matches!(found, Ok(TreeNodeRecursion::Stop))

@@ -14,12 +14,10 @@ use datafusion::physical_plan::joins::{
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use expressions::registry;
 
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::TskvScanExec;
-
-/// An aggregate function that holds on to values as they came.
-const GATHERS: &str = "array_agg";
 
 /// Tells scans whether their rows are held on to.
 pub fn tell_scans(
@@ -36,9 +34,10 @@ fn told(plan: Arc<dyn ExecutionPlan>, is_held: bool) -> Result<Arc<dyn Execution
     let stretches = plan.downcast_ref::<StretchAggregateExec>();
     let node = stretches.map_or(&plan, StretchAggregateExec::aggregation);
     let is_held = match node.downcast_ref::<AggregateExec>() {
-        Some(aggregate) => {
-            aggregate.aggr_expr().iter().any(|function| function.fun().name() == GATHERS)
-        }
+        Some(aggregate) => aggregate
+            .aggr_expr()
+            .iter()
+            .any(|function| registry::aggregate(function.fun()).retains_batches),
         None => is_held || holds(&plan),
     };
     // A hash join holds on to its first input alone.

@@ -24,6 +24,8 @@ use datafusion::logical_expr::{
     Aggregate, Expr, Filter, Join, JoinType, LogicalPlan, Operator, Sort, SortExpr,
 };
 use datafusion::optimizer::OptimizerConfig;
+use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 
 use self::demand::Demand;
 use self::origins::{is_time, origin, place_of};
@@ -104,13 +106,12 @@ fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
         let Expr::AggregateFunction(AggregateFunction { func, params }) = unaliased(call) else {
             return None;
         };
-        match (func.name(), params.args.as_slice()) {
-            (name @ ("max" | "min"), [time]) => {
+        match (registry::aggregate(func).state, params.args.as_slice()) {
+            (PartialState::Extreme(end), [time]) => {
                 let time = place_of(input, time).filter(|at| is_time(input, *at))?;
-                demand.count_from(time, name == "max")?;
+                demand.count_from(time, end == End::Greatest)?;
             }
-            (name @ ("first_value" | "last_value"), [value]) if !params.distinct => {
-                let is_last = name == "last_value";
+            (PartialState::Edge { is_last }, [value]) if !params.distinct => {
                 demand.order_by(input, &params.order_by, |sort| sort.asc == is_last)?;
                 if params.null_treatment == Some(NullTreatment::IgnoreNulls) || value.is_volatile()
                 {
@@ -147,9 +148,7 @@ fn of_ranks(filter: &Filter) -> Option<Mark> {
     let LogicalPlan::Window(window) = node else { return None };
     let [call] = window.window_expr.as_slice() else { return None };
     let Expr::WindowFunction(call) = unaliased(call) else { return None };
-    if !matches!(call.fun.name(), "row_number" | "rank") {
-        return None;
-    }
+    registry::numbering(&call.fun)?;
     let mut terms = split_conjunction(&filter.predicate).into_iter().flat_map(comparisons);
     let (path, count) = terms.find_map(|(compared, op, count)| {
         let rank = origin(&filter.input, compared)?;

@@ -16,7 +16,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
-use expressions::numeric::is_moment;
+use expressions::registry::{self, PartialState};
 use expressions::walk::Walk;
 use values::numeric::arrays::is_free;
 
@@ -39,7 +39,8 @@ pub fn pass_texts(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
 fn takes_texts(aggregate: &AggregateExec) -> bool {
     let input = aggregate.input();
     let fits = |function: &Arc<AggregateFunctionExpr>| {
-        let sums = is_moment(function.fun()) || function.fun().name() == "count";
+        let state = registry::aggregate(function.fun()).state;
+        let sums = matches!(state, PartialState::NumericMoments { .. } | PartialState::Count);
         let fits = |argument: &Arc<dyn PhysicalExpr>| {
             (sums && !function.is_distinct() && argument.is::<Column>())
                 || ignores_numerics(argument, input)

@@ -9,6 +9,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use expressions::registry;
 use expressions::walk::Walk;
 
 use crate::plan_nodes::passes_all_rows;
@@ -16,14 +17,11 @@ use crate::scan::TskvScanExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Others, such as `array_agg`, show the order in which rows came.
-const COMMUTATIVE: [&str; 7] =
-    ["count", "sum", "avg", "min", "max", "__numeric_sum", "__numeric_avg"];
-
 /// Tells the scans below such aggregations.
 pub fn allow_any_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
     let is_commutative = |aggregate: &AggregateExec| {
-        aggregate.aggr_expr().iter().all(|function| COMMUTATIVE.contains(&function.fun().name()))
+        let mut calls = aggregate.aggr_expr().iter();
+        calls.all(|call| registry::aggregate(call.fun()).allows_unordered_scan)
     };
     let rewrite = |node: Plan| {
         let applies = node.downcast_ref::<AggregateExec>().is_some_and(is_commutative);

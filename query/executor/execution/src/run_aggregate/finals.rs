@@ -11,8 +11,9 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
+use expressions::time_operations::time_of_window;
 
-use crate::plan_nodes::{index_of, recomputed, time_of_window};
+use crate::plan_nodes::{index_of, recomputed};
 use crate::run_aggregate::{StretchAggregateExec, has_plain_functions, is_final};
 use crate::scan::TskvScanExec;
 

@@ -14,6 +14,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit}
 use datafusion::common::Result;
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use expressions::registry::{self, PartialState};
 
 use super::fold::{RunAccumulator, Runs, passing};
 
@@ -35,10 +36,8 @@ pub(super) struct FirstOrLast {
 impl FirstOrLast {
     /// Returns `None` for other functions, and for other orders than by one time.
     pub(super) fn of(function: &AggregateFunctionExpr) -> Option<Self> {
-        let is_last = match function.fun().name() {
-            "first_value" => false,
-            "last_value" => true,
-            _ => return None,
+        let PartialState::Edge { is_last } = registry::aggregate(function.fun()).state else {
+            return None;
         };
         let ([order], fields) = (function.order_bys(), function.state_fields().ok()?) else {
             return None;

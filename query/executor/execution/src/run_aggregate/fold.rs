@@ -21,6 +21,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 use values::error::Error;
 
 use super::first_last::FirstOrLast;
@@ -93,39 +94,54 @@ fn folding(
     input: &Schema,
 ) -> Result<Option<Box<dyn RunAccumulator>>> {
     use DataType::{Decimal128, Float64, Int64, Timestamp, UInt64};
+    use End::{Greatest, Least};
+    use PartialState::{Count, Extreme, Mean, Sum};
     let [argument] = &*function.expressions() else { return Ok(None) };
     let fields = function.state_fields()?;
     let states: Vec<&DataType> = fields.iter().map(|field| field.data_type()).collect();
     let add = |sum: f64, value: f64| sum + value;
-    Ok(Some(match (function.fun().name(), &argument.data_type(input)?, &*states) {
-        ("count", _, [Int64]) => Box::new(Counts::default()),
-        ("sum", Float64, [Float64]) | ("avg", Float64, [UInt64, Float64]) => {
+    let state = registry::aggregate(function.fun()).state;
+    Ok(Some(match (state, &argument.data_type(input)?, &*states) {
+        (Count, _, [Int64]) => Box::new(Counts::default()),
+        (Sum, Float64, [Float64]) | (Mean, Float64, [UInt64, Float64]) => {
             fold::<Float64Type, Float64Type>(&states, 0.0, add)
         }
-        ("sum", Int64, [Decimal128(..)]) => {
+        (Sum, Int64, [Decimal128(..)]) => {
             fold::<Int64Type, Decimal128Type>(&states, 0, |sum, value| sum + i128::from(value))
         }
-        ("sum", UInt64, [Decimal128(..)]) => {
+        (Sum, UInt64, [Decimal128(..)]) => {
             fold::<UInt64Type, Decimal128Type>(&states, 0, |sum, value| sum + i128::from(value))
         }
-        ("min", Float64, [Float64]) => {
-            let least = |best, value| End::Least.better(best, value);
-            fold::<Float64Type, Float64Type>(&states, End::Least.start(), least)
+        (Extreme(Least), Float64, [Float64]) => {
+            let least = |best, value| Least.better(best, value);
+            fold::<Float64Type, Float64Type>(&states, Least.start(), least)
         }
-        ("max", Float64, [Float64]) => {
-            let greatest = |best, value| End::Greatest.better(best, value);
-            fold::<Float64Type, Float64Type>(&states, End::Greatest.start(), greatest)
+        (Extreme(Greatest), Float64, [Float64]) => {
+            let greatest = |best, value| Greatest.better(best, value);
+            fold::<Float64Type, Float64Type>(&states, Greatest.start(), greatest)
         }
-        ("min", Int64, [Int64]) => fold::<Int64Type, Int64Type>(&states, i64::MAX, i64::min),
-        ("max", Int64, [Int64]) => fold::<Int64Type, Int64Type>(&states, i64::MIN, i64::max),
-        ("min", UInt64, [UInt64]) => fold::<UInt64Type, UInt64Type>(&states, u64::MAX, u64::min),
-        ("max", UInt64, [UInt64]) => fold::<UInt64Type, UInt64Type>(&states, u64::MIN, u64::max),
-        ("min", Timestamp(TimeUnit::Nanosecond, _), [Timestamp(TimeUnit::Nanosecond, _)]) => {
-            fold::<TimestampNanosecondType, TimestampNanosecondType>(&states, i64::MAX, i64::min)
+        (Extreme(Least), Int64, [Int64]) => {
+            fold::<Int64Type, Int64Type>(&states, i64::MAX, i64::min)
         }
-        ("max", Timestamp(TimeUnit::Nanosecond, _), [Timestamp(TimeUnit::Nanosecond, _)]) => {
-            fold::<TimestampNanosecondType, TimestampNanosecondType>(&states, i64::MIN, i64::max)
+        (Extreme(Greatest), Int64, [Int64]) => {
+            fold::<Int64Type, Int64Type>(&states, i64::MIN, i64::max)
         }
+        (Extreme(Least), UInt64, [UInt64]) => {
+            fold::<UInt64Type, UInt64Type>(&states, u64::MAX, u64::min)
+        }
+        (Extreme(Greatest), UInt64, [UInt64]) => {
+            fold::<UInt64Type, UInt64Type>(&states, u64::MIN, u64::max)
+        }
+        (
+            Extreme(Least),
+            Timestamp(TimeUnit::Nanosecond, _),
+            [Timestamp(TimeUnit::Nanosecond, _)],
+        ) => fold::<TimestampNanosecondType, TimestampNanosecondType>(&states, i64::MAX, i64::min),
+        (
+            Extreme(Greatest),
+            Timestamp(TimeUnit::Nanosecond, _),
+            [Timestamp(TimeUnit::Nanosecond, _)],
+        ) => fold::<TimestampNanosecondType, TimestampNanosecondType>(&states, i64::MIN, i64::max),
         _ => return Ok(None),
     }))
 }

@@ -15,8 +15,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
-use expressions::functions::time_bucket::BUCKET_OF_TIME;
-use expressions::numeric::WORDS_SUFFIX;
+use expressions::registry;
 use expressions::walk::Walk;
 use model::NodeId;
 
@@ -114,9 +113,7 @@ fn calls_newer_function(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     plan.apply_expressions(&mut |expr| {
         is_found |= expr.exists(|part| {
             let call = part.downcast_ref::<ScalarFunctionExpr>();
-            Ok(call.is_some_and(|call| {
-                call.name().ends_with(WORDS_SUFFIX) || call.name() == BUCKET_OF_TIME
-            }))
+            Ok(call.is_some_and(|call| registry::scalar(call.fun()).needs_newer_nodes))
         })?;
         Ok(TreeNodeRecursion::Continue)
     })?;

@@ -12,6 +12,8 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
 use datafusion::physical_plan::ExecutionPlan;
+use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 use model::ValueType;
 
 use super::over_scan;
@@ -46,19 +48,14 @@ pub(super) struct Field {
     of: ValueType,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
-    Low,
-    High,
-}
-
 impl StatisticsFunction {
     /// Returns what a function asks for; `None` where statistics do not tell it.
     pub(super) fn of(
         function: &AggregateFunctionExpr,
         (input, scan): (&Arc<dyn ExecutionPlan>, &TskvScanExec),
     ) -> Option<Self> {
-        let is_by_order = matches!(function.fun().name(), "first_value" | "last_value");
+        let state = registry::aggregate(function.fun()).state;
+        let is_by_order = matches!(state, PartialState::Edge { .. });
         if function.ignore_nulls() || function.order_bys().is_empty() == is_by_order {
             return None;
         }
@@ -71,29 +68,31 @@ impl StatisticsFunction {
         let column = argument.downcast_ref::<Column>();
         let is_time = column.is_some_and(|column| scan.is_time(column.index()));
         let begin = || begin(function, (input, scan));
-        let told = match function.fun().name() {
-            "count" if is_time => Self::Rows,
-            "count" => match (argument.downcast_ref::<Literal>(), column) {
+        let told = match state {
+            PartialState::Count if is_time => Self::Rows,
+            PartialState::Count => match (argument.downcast_ref::<Literal>(), column) {
                 (Some(literal), _) if !literal.value().is_null() => Self::Rows,
                 (_, Some(column)) => Self::Count(scan.field(column.index())?.0),
                 _ => return None,
             },
-            "sum" | "avg" if declared.is_some() && !is_decimal => return None,
-            "avg" if is_decimal => Self::DecimalMean(number(argument)?),
-            "sum" => Self::Sum(number(argument)?),
-            "avg" => match argument.downcast_ref::<CastExpr>() {
+            PartialState::Sum | PartialState::Mean if declared.is_some() && !is_decimal => {
+                return None;
+            }
+            PartialState::Mean if is_decimal => Self::DecimalMean(number(argument)?),
+            PartialState::Sum => Self::Sum(number(argument)?),
+            PartialState::Mean => match argument.downcast_ref::<CastExpr>() {
                 Some(cast) if *cast.cast_type() == DataType::Float64 => {
                     Self::Mean(number(cast.expr())?)
                 }
                 Some(_) => return None,
                 None => Self::Mean(number(argument).filter(|number| number.of == ValueType::F64)?),
             },
-            "min" if is_time => Self::Time(End::Low),
-            "max" if is_time => Self::Time(End::High),
-            "min" => Self::Extreme(number(argument)?, End::Low),
-            "max" => Self::Extreme(number(argument)?, End::High),
-            "first_value" => Self::At(field_of(argument, scan)?, begin()?),
-            "last_value" => Self::At(field_of(argument, scan)?, begin()?.other()),
+            PartialState::Extreme(end) if is_time => Self::Time(end),
+            PartialState::Extreme(end) => Self::Extreme(number(argument)?, end),
+            PartialState::Edge { is_last } => {
+                let end = if is_last { begin()?.opposite() } else { begin()? };
+                Self::At(field_of(argument, scan)?, end)
+            }
             _ => return None,
         };
         let states = function.state_fields().ok()?;
@@ -186,24 +185,8 @@ fn begin(
     let [order] = function.order_bys() else { return None };
     let key = over_scan(input, &order.expr)?;
     let column = key.downcast_ref::<Column>()?;
-    let first = if order.options.descending { End::High } else { End::Low };
+    let first = if order.options.descending { End::Greatest } else { End::Least };
     scan.is_time(column.index()).then_some(first)
-}
-
-impl End {
-    fn of<T>(self, (low, high): (T, T)) -> T {
-        match self {
-            Self::Low => low,
-            Self::High => high,
-        }
-    }
-
-    fn other(self) -> Self {
-        match self {
-            Self::Low => Self::High,
-            Self::High => Self::Low,
-        }
-    }
 }
 
 /// Returns the field of numbers that an argument is.

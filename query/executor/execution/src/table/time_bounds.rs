@@ -8,7 +8,7 @@ use datafusion::common::{Column, ExprSchema, Result, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use expressions::functions::time_bucket::Buckets;
 use expressions::functions::time_window::Stride;
-use expressions::time_operations::{Operation, operation};
+use expressions::time_operations::{Operation, length_of_difference, operation};
 use model::TimeRange;
 use model::time::{DAY_NS, SECOND_NS};
 use values::error::Error;
@@ -218,8 +218,7 @@ fn epoch_operand(value: &Expr) -> Option<&Expr> {
 
 /// Returns the operands of `constant - time`, whose length in nanoseconds is compared.
 fn age_operands(value: &Expr) -> Option<(Moment, &Expr)> {
-    let age = arguments(value, "interval_length")?.first()?;
-    let [end, time] = arguments(age, "time_since")? else { return None };
+    let (end, time) = length_of_difference(value)?;
     Some((Moment::of_scalar(end.as_literal()?)?, time))
 }
 
@@ -231,11 +230,6 @@ pub fn longest(span: IntervalMonthDayNano) -> Option<i64> {
 
 fn clamped(ns: i128) -> i64 {
     ns.clamp(i64::MIN.into(), i64::MAX.into()) as i64
-}
-
-fn arguments<'a>(expr: &'a Expr, function: &str) -> Option<&'a [Expr]> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    (call.name() == function).then_some(&call.args)
 }
 
 fn integer(constant: &ScalarValue) -> Option<i64> {

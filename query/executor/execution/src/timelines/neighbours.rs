@@ -19,7 +19,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_plan::collect;
 use expressions::rules::Unoptimized;
 use expressions::walk::Walk;
-use timelines::aggregate::READINGS;
+use timelines::aggregate::is_summary;
 use timelines::options::{self, INPUT, Input, RULE, SERIES, Side, TIME, VALUE};
 use timelines::run::Rule;
 
@@ -104,9 +104,7 @@ impl<'a> Outside<'a> {
     fn of(plan: &'a LogicalPlan) -> Option<Self> {
         let LogicalPlan::Aggregate(node) = plan else { return None };
         let summaries = node.aggr_expr.iter().filter_map(|call| match unaliased(call) {
-            Expr::AggregateFunction(call) if call.func.name() == READINGS => {
-                Some(&call.params.args)
-            }
+            Expr::AggregateFunction(call) if is_summary(&call.func) => Some(&call.params.args),
             _ => None,
         });
         let first = summaries.clone().next()?;

@@ -20,7 +20,7 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use datafusion::prelude::JoinType;
 use expressions::walk::Walk;
-use timelines::aggregate::READINGS;
+use timelines::aggregate::is_summary;
 use timelines::options::{self, INPUT, Input, SERIES, TIME};
 
 use crate::plan_nodes::index_of;
@@ -41,8 +41,8 @@ pub fn fold_readings(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
 }
 
 fn folding(aggregate: &AggregateExec) -> Option<AggregateExec> {
-    let is_summary = |call: &Arc<AggregateFunctionExpr>| call.fun().name() == READINGS;
-    if !aggregate.aggr_expr().iter().any(is_summary)
+    let summarizes = |call: &Arc<AggregateFunctionExpr>| is_summary(call.fun());
+    if !aggregate.aggr_expr().iter().any(summarizes)
         || !matches!(
             aggregate.mode(),
             AggregateMode::Partial | AggregateMode::Single | AggregateMode::SinglePartitioned
@@ -51,7 +51,7 @@ fn folding(aggregate: &AggregateExec) -> Option<AggregateExec> {
         return None;
     }
     let mut calls = aggregate.aggr_expr().to_vec();
-    for call in calls.iter_mut().filter(|call| is_summary(call)) {
+    for call in calls.iter_mut().filter(|call| summarizes(call)) {
         let mut arguments = call.expressions();
         let origin = |expr: &Arc<dyn PhysicalExpr>| origin(aggregate.input(), index_of(expr)?);
         let (scan, time) = origin(arguments.get(TIME)?)?;

@@ -10,8 +10,9 @@ use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column, IsNotNullExpr, Literal, case, is_not_null, lit,
 };
-use expressions::functions::distinct::APPROX_COUNT_DISTINCT;
+use expressions::functions::extremes::End;
 use expressions::functions::keys::FIRST_OF_EQUAL;
+use expressions::registry::{self, PartialState};
 use model::windows::SketchKind;
 use model::{ColumnId, ValueType};
 use values::error::Error;
@@ -56,9 +57,13 @@ impl StateFunction {
         input: &Input<'_>,
     ) -> Option<Self> {
         if function.name().starts_with(FIRST_OF_EQUAL) && filter.is_none() {
-            match (function.fun().name(), function.state_fields().ok()?.len()) {
-                ("max", 1) => return Some(Self::Key { has_flag: false }),
-                ("first_value", 2) => return Some(Self::Key { has_flag: true }),
+            match (registry::aggregate(function.fun()).state, function.state_fields().ok()?.len()) {
+                (PartialState::Extreme(End::Greatest), 1) => {
+                    return Some(Self::Key { has_flag: false });
+                }
+                (PartialState::Edge { is_last: false }, 2) => {
+                    return Some(Self::Key { has_flag: true });
+                }
                 _ => {}
             }
         }
@@ -70,7 +75,9 @@ impl StateFunction {
         filter: Option<&Expression>,
         input: &Input<'_>,
     ) -> Option<Self> {
-        let arguments = function.expressions();
+        use PartialState::{Count, Digest, DistinctSketch, Edge, Extreme, Mean, Sum};
+        let (state, arguments) =
+            (registry::aggregate(function.fun()).state, function.expressions());
         let argument = input.over_scan(arguments.first()?)?;
         let (argument, declared) = as_stored(&argument, input.scan)?;
         let column = |expr: &Expression| {
@@ -97,34 +104,33 @@ impl StateFunction {
             is_value(argument) && (input.path.is_empty() || arguments[0].is::<Literal>());
         // An outer join makes rows without a time.
         let has_times = input.path.iter().all(|side| !side.is_optional);
-        let found = match (function.fun().name(), arguments.len(), function.order_bys()) {
-            ("count", 1, []) if (is_time && has_times) || is_constant => {
-                Self::Own(StateColumn::Rows)
+        let found = match (state, arguments.len(), function.order_bys()) {
+            (Count, 1, []) if (is_time && has_times) || is_constant => Self::Own(StateColumn::Rows),
+            (Extreme(end), 1, []) if is_time => {
+                Self::Own(end.of((StateColumn::FirstTime, StateColumn::LastTime)))
             }
-            ("min", 1, []) if is_time => Self::Own(StateColumn::FirstTime),
-            ("max", 1, []) if is_time => Self::Own(StateColumn::LastTime),
-            ("count", 1, []) => Self::Part(stored(false)?, StatePart::Count),
-            ("sum", 1, []) if declared.is_some_and(DataType::is_decimal) => {
+            (Count, 1, []) => Self::Part(stored(false)?, StatePart::Count),
+            (Sum, 1, []) if declared.is_some_and(DataType::is_decimal) => {
                 Self::Part(stored(true)?, StatePart::Sum)
             }
-            ("sum", 1, []) => Self::Part(plain(argument)?, StatePart::Sum),
-            ("min", 1, []) => Self::Part(stored(true)?, StatePart::Min),
-            ("max", 1, []) => Self::Part(stored(true)?, StatePart::Max),
-            ("avg", 1, []) if declared.is_some_and(DataType::is_decimal) => {
+            (Sum, 1, []) => Self::Part(plain(argument)?, StatePart::Sum),
+            (Extreme(end), 1, []) => {
+                Self::Part(stored(true)?, end.of((StatePart::Min, StatePart::Max)))
+            }
+            (Mean, 1, []) if declared.is_some_and(DataType::is_decimal) => {
                 Self::DecimalMean(stored(true)?)
             }
-            ("avg", 1, []) => Self::Mean(number()?),
-            (APPROX_COUNT_DISTINCT, 1, []) => {
+            (Mean, 1, []) => Self::Mean(number()?),
+            (DistinctSketch, 1, []) => {
                 Self::Part(plain(argument)?, StatePart::Sketch(SketchKind::Distinct))
             }
-            // A third argument asks for another size of digest than the stored one.
-            ("approx_percentile_cont", 2, _) | ("approx_median", 1, _) => {
+            (Digest { argument_count }, count, _) if count == argument_count => {
                 Self::Percentile(number()?)
             }
-            (name @ ("first_value" | "last_value"), 1, [order])
+            (Edge { is_last }, 1, [order])
                 if column(&input.over_scan(&order.expr)?) == Some(&ScanColumn::Time) =>
             {
-                let is_last = (name == "last_value") != order.options.descending;
+                let is_last = is_last != order.options.descending;
                 Self::Edge {
                     field: stored(true)?,
                     is_last,

@@ -14,6 +14,7 @@ use values::moment::{Moment, is_zoned};
 use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::Zone;
 
+use crate::apply::parameters::is_outer_value;
 use crate::plan_template::is_slot;
 use crate::scan::TskvScanExec;
 use crate::table::time_bounds::{longest, moved};
@@ -62,8 +63,7 @@ impl Grain {
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
         if call.is_some_and(|call| call.fun().signature().volatility == Volatility::Volatile) {
             // The value of an outer row is a constant for each run of a subquery.
-            let is_outer =
-                call.is_some_and(|call| call.name() == "outer_value" && call.args().is_empty());
+            let is_outer = call.is_some_and(|call| is_outer_value(call.fun()));
             return (is_outer || is_slot(expr)).then(Self::default);
         }
         Self::of_window(expr, scan).or_else(|| Self::of_all(expr.children(), scan))

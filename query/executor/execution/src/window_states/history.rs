@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, InList};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use expressions::functions::keys::FIRST_OF_EQUAL;
+use expressions::registry::{self, PartialState};
 use expressions::walk::{Walk, WalkPlan};
 use meta::{Catalog, Retained, States};
 use model::time::{Span, exact_span};
@@ -359,14 +360,16 @@ fn read_aggregates(node: LogicalPlan, bare: &[Vec<Expr>]) -> Result<Transformed<
 
 /// Returns whether an aggregate surely has a value at all downsampled times.
 fn is_in_all_states(call: &Expr, input: &LogicalPlan) -> Result<bool> {
+    use PartialState::{Count, Extreme, Mean, Sum};
     let Expr::AggregateFunction(AggregateFunction { func, params }) = call.clone().unalias() else {
         return Ok(false);
     };
-    let is_plain = ["avg", "count", "max", "min", "sum"].contains(&func.name())
+    let state = registry::aggregate(&func).state;
+    let is_plain = matches!(state, Count | Sum | Mean | Extreme(_))
         && !params.distinct
         && params.filter.is_none();
     let argument = match params.args.as_slice() {
-        [Expr::Literal(..)] if is_plain => return Ok(func.name() == "count"),
+        [Expr::Literal(..)] if is_plain => return Ok(state == Count),
         [Expr::Cast(cast)] if cast.field.data_type().is_floating() => cast.expr.as_ref(),
         [argument] => argument,
         _ => return Ok(false),

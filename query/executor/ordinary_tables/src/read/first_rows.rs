@@ -14,6 +14,8 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, SortExpr, TableScan};
 use datafusion::optimizer::OptimizerConfig;
 use datafusion::physical_expr::PhysicalExpr;
+use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 use expressions::walk::Walk as _;
 use model::ColumnId;
 use model::ordinary::Index;
@@ -85,13 +87,9 @@ fn extreme(aggregate: &Aggregate) -> Option<SortExpr> {
         return None;
     };
     let Expr::AggregateFunction(call) = only.clone().unalias() else { return None };
-    let is_ascending = match call.func.name() {
-        "min" => true,
-        "max" => false,
-        _ => return None,
-    };
+    let PartialState::Extreme(end) = registry::aggregate(&call.func).state else { return None };
     let ([value], None) = (call.params.args.as_slice(), &call.params.filter) else { return None };
-    Some(value.clone().sort(is_ascending, false))
+    Some(value.clone().sort(end == End::Least, false))
 }
 
 /// Passes the order down to a scan, through nodes that keep all its rows or only repeat its filters.

@@ -17,18 +17,19 @@ use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, ident};
 use expressions::functions::enums::RANK;
 use expressions::functions::keys::FIRST_OF_EQUAL;
+use expressions::registry::{self, PartialState};
 use expressions::walk::{Walk, WalkPlan};
 use model::time::{DAY_NS, SECOND_NS};
 use model::{TimeRange, sqlstate};
 use serde::{Deserialize, Serialize};
-use timelines::aggregate::READINGS;
+use timelines::aggregate::is_summary;
 use timelines::options::SERIES;
 use values::error::{Error, Result};
 use values::numeric::arrays::{cast, is_free};
 use values::time_zone::Zone;
 
 use super::Sealed;
-use super::measures::{Measures, NUMERIC};
+use super::measures::Measures;
 use super::table::{Edit, Kind, NewEntry};
 use crate::aggregation::{column_at, with_columns};
 use crate::definition::follows_zone;
@@ -161,7 +162,7 @@ impl Sealed {
 
     /// Returns the columns that name the series within its summaries of readings, if it has any.
     fn series_names(&self) -> Option<Vec<&str>> {
-        let summary = self.measures.calls.iter().find(|call| call.func.name() == READINGS)?;
+        let summary = self.measures.calls.iter().find(|call| is_summary(&call.func))?;
         let names = summary.params.args.iter().skip(SERIES).filter_map(|tag| match tag {
             Expr::Literal(..) => Some(timelines::summary::OCCURRENCE),
             _ => tag.try_as_col().map(|column| column.name()),
@@ -296,13 +297,11 @@ impl Sealed {
         };
         numbered(self.rows.aggregation.node.group_expr.iter().collect())?;
         for call in &self.measures.calls {
-            // What follows a blank tells how this version computes the function.
-            let function = call.func.name().split(' ').next().unwrap_or_default();
-            let (function, params) = (function.trim_start_matches(NUMERIC), &call.params);
+            let (function, params) = (registry::stored_name(&call.func), &call.params);
             let distinct = if params.distinct { "distinct " } else { "" };
             // The tags that name a series are left out, because a write may add one.
             let arguments =
-                params.args.iter().take(if function == READINGS { SERIES } else { usize::MAX });
+                params.args.iter().take(if is_summary(&call.func) { SERIES } else { usize::MAX });
             let mut name = format!("{function}({distinct}{})", numbered(arguments.collect())?);
             if !params.order_by.is_empty() {
                 name = format!(
@@ -380,7 +379,9 @@ impl Sealed {
         let is_key =
             matches!(own, Some(Expr::Alias(alias)) if alias.name.starts_with(FIRST_OF_EQUAL));
         let call = &self.measures.calls[at];
-        let is_extreme = |call: &AggregateFunction| matches!(call.func.name(), "min" | "max");
+        let is_extreme = |call: &AggregateFunction| {
+            matches!(registry::aggregate(&call.func).state, PartialState::Extreme(_))
+        };
         let is_total =
             |other: &AggregateFunction| !is_extreme(other) && other.params.args == call.params.args;
         self.measures.is_derived(at)

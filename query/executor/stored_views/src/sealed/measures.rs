@@ -8,25 +8,25 @@ use std::sync::Arc;
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, lit};
-use expressions::numeric;
+use expressions::registry::{self, Merge};
 use values::error::{Error, Result};
 
 use crate::aggregation::column_at;
 
-/// The start of the names of the aggregates of numerics.
-pub(super) const NUMERIC: &str = "__numeric_";
-
-/// How the pieces of an aggregate merge. Numbers are places among the measures.
+/// How the pieces of one call merge, by the [`Merge`] of its aggregate. Numbers are places among the measures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
     /// Their values are added.
     Add,
     /// The aggregate is applied to their values.
     Repeat,
-    /// Their values are summaries of the Toolkit, which `rollup` merges.
-    Rollup,
-    /// The value is computed from these, of which the first is a count.
-    FromStates(Vec<usize>),
+    /// The aggregate of this name is applied to their values.
+    By(&'static str),
+    /// The value is computed from these states, of which the first is a count.
+    FromStates {
+        states: Vec<usize>,
+        merger: Option<&'static str>,
+    },
     /// One value is chosen: these are the count of its rows, and then the keys of its order.
     Choose(Vec<usize>),
     Never,
@@ -68,9 +68,9 @@ impl Measures {
     /// Returns the measures without which a piece tells nothing of an aggregate.
     pub(super) fn needed_by(&self, aggregate: usize) -> Vec<usize> {
         match &self.rules[aggregate] {
-            Rule::FromStates(states) => states.clone(),
+            Rule::FromStates { states, .. } => states.clone(),
             Rule::Choose(others) => [others.as_slice(), &[aggregate]].concat(),
-            Rule::Add | Rule::Repeat | Rule::Rollup | Rule::Never => vec![aggregate],
+            Rule::Add | Rule::Repeat | Rule::By(_) | Rule::Never => vec![aggregate],
         }
     }
 
@@ -95,7 +95,7 @@ impl Measures {
     }
 
     fn rule_of(&mut self, call: &AggregateFunction, state: &SessionState) -> Result<Rule> {
-        let (name, params) = (call.func.name(), &call.params);
+        let params = &call.params;
         let like = |name: &str, arguments: Vec<Expr>| -> Result<_> {
             Ok(AggregateFunction::new_udf(
                 state.udaf(name)?,
@@ -106,15 +106,16 @@ impl Measures {
                 None,
             ))
         };
-        Ok(match name {
-            "min" | "max" | "bool_and" | "bool_or" | "bit_and" | "bit_or" => Rule::Repeat,
+        Ok(match registry::aggregate(&call.func).merge {
+            Merge::Idempotent => Rule::Repeat,
             _ if params.distinct || params.null_treatment == Some(NullTreatment::IgnoreNulls) => {
                 Rule::Never
             }
-            "count" | "regr_count" | "sum" => Rule::Add,
-            "__numeric_sum" | "bit_xor" => Rule::Repeat,
-            _ if toolkit::merges_in_any_order(name) => Rule::Rollup,
-            "first_value" | "last_value" => {
+            Merge::Never => Rule::Never,
+            Merge::Add => Rule::Add,
+            Merge::Repeat => Rule::Repeat,
+            Merge::By(name) => Rule::By(name),
+            Merge::Choose => {
                 let mut others = vec![self.place_of(like("count", vec![lit(1_i64)])?)];
                 for key in &params.order_by {
                     let mut of_key = call.clone();
@@ -123,12 +124,11 @@ impl Measures {
                 }
                 Rule::Choose(others)
             }
-            _ => {
-                let Some(states) = states_of(name, &params.args) else { return Ok(Rule::Never) };
-                let places = states
+            Merge::FromMeasures { measures, merger } => {
+                let states = measures(&params.args)
                     .into_iter()
-                    .map(|(name, arguments)| Ok(self.place_of(like(name, arguments)?)));
-                Rule::FromStates(places.collect::<Result<_>>()?)
+                    .map(|measure| Ok(self.place_of(like(measure.function, measure.arguments)?)));
+                Rule::FromStates { states: states.collect::<Result<_>>()?, merger }
             }
         })
     }
@@ -139,30 +139,4 @@ impl Measures {
             self.calls.len() - 1
         })
     }
-}
-
-/// Returns the calls from which an aggregate follows, in the order of its partial results.
-fn states_of(name: &str, arguments: &[Expr]) -> Option<Vec<(&'static str, Vec<Expr>)>> {
-    let own = |names: &[&'static str]| {
-        Vec::from_iter(names.iter().map(|name| (*name, arguments.to_vec())))
-    };
-    let twice = || [arguments, arguments].concat();
-    Some(match name {
-        "avg" => own(&["count", "sum"]),
-        "var" | "var_pop" | "stddev" | "stddev_pop" => {
-            [own(&["count"]), vec![("regr_avgy", twice()), ("regr_syy", twice())]].concat()
-        }
-        "covar_samp" | "covar_pop" => own(&["regr_count", "regr_avgy", "regr_avgx", "regr_sxy"]),
-        "corr" => {
-            own(&["regr_count", "regr_avgy", "regr_syy", "regr_avgx", "regr_sxx", "regr_sxy"])
-        }
-        _ if name.starts_with("regr_") => {
-            own(&["regr_count", "regr_avgx", "regr_avgy", "regr_sxx", "regr_syy", "regr_sxy"])
-        }
-        _ => {
-            numeric::aggregate_name(name.strip_prefix(NUMERIC)?)?;
-            let square = numeric::function("*")?.call(twice());
-            [own(&["count", "__numeric_sum"]), vec![("__numeric_sum", vec![square])]].concat()
-        }
-    })
 }

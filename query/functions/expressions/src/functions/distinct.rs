@@ -15,6 +15,8 @@ use datafusion::logical_expr::{
 use values::error::Error;
 use window_states::Distinct;
 
+use crate::registry::{AggregateProperties, PartialState, declare};
+
 /// The name of the function in plans.
 pub const APPROX_COUNT_DISTINCT: &str = "approx_count_distinct";
 /// The name that DataFusion has for its own.
@@ -23,7 +25,9 @@ pub(super) const APPROX_DISTINCT: &str = "approx_distinct";
 pub(super) fn aggregate() -> AggregateUDF {
     let (signature, aliases) =
         (Signature::any(1, Volatility::Immutable), [APPROX_DISTINCT.to_owned()]);
-    AggregateUDF::from(ApproxDistinct { signature, aliases })
+    let state = PartialState::DistinctSketch;
+    let properties = AggregateProperties { state, ..AggregateProperties::ORDERLESS };
+    declare(ApproxDistinct { signature, aliases }.into(), properties)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -34,6 +34,22 @@ pub enum End {
 }
 
 impl End {
+    /// Returns the other extreme.
+    pub fn opposite(self) -> Self {
+        match self {
+            Self::Least => Self::Greatest,
+            Self::Greatest => Self::Least,
+        }
+    }
+
+    /// Returns this end of a range.
+    pub fn of<T>(self, (least, greatest): (T, T)) -> T {
+        match self {
+            Self::Least => least,
+            Self::Greatest => greatest,
+        }
+    }
+
     /// Returns what every number is as good as, or better.
     pub fn start(self) -> f64 {
         match self {

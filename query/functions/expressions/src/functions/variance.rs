@@ -9,9 +9,10 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array, UInt64Array};
 use datafusion::arrow::datatypes::{Float64Type, UInt64Type};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
+use datafusion::logical_expr::{Accumulator, EmitTo, Expr, GroupsAccumulator};
 
 use crate::functions::moving::{FEW, FloatSummary, Statistic, Summary};
+use crate::registry::Measure;
 
 /// The spread of rows, and how their two values vary together: `y` is the first argument, `x` the second.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,6 +96,8 @@ const Y: usize = 1;
 const SXX: usize = 2;
 const SYY: usize = 3;
 const SXY: usize = 4;
+/// The aggregates whose results are those parts.
+const PART_AGGREGATES: [&str; 5] = ["regr_avgx", "regr_avgy", "regr_sxx", "regr_syy", "regr_sxy"];
 
 impl Moments {
     #[inline]
@@ -128,6 +131,17 @@ impl Statistic {
             Self::Corr => &[Y, SYY, X, SXX, SXY],
             _ => &[X, Y, SXX, SYY, SXY],
         }
+    }
+
+    /// Returns the aggregates whose results are the columns of a partial result.
+    // FORMAT: docs/formats/sealed.md, v1
+    pub(crate) fn measures(self, arguments: &[Expr]) -> Vec<Measure> {
+        let (count, pair) = match arguments {
+            [_] => ("count", [arguments, arguments].concat()),
+            _ => ("regr_count", arguments.to_vec()),
+        };
+        let parts = self.state_parts().iter().map(|at| Measure::new(PART_AGGREGATES[*at], &pair));
+        std::iter::once(Measure::new(count, arguments)).chain(parts).collect()
     }
 
     fn of_group(self, moments: Moments) -> Option<f64> {

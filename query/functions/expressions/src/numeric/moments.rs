@@ -11,7 +11,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, Expr, GroupsAccumulator, Signature, Volatility,
 };
 use values::error;
 use values::numeric::arrays::{free_form, read, scalar};
@@ -20,7 +20,8 @@ use values::numeric::{Numeric, SCALE_MAX};
 use self::groups::GroupSums;
 use crate::numeric::arithmetic::{add, divide, quotient, quotient_scale, scale};
 use crate::numeric::powers::root;
-use crate::numeric::scalars::unfit;
+use crate::numeric::scalars::{function, unfit};
+use crate::registry::{AggregateProperties, Measure, Merge, PartialState, declare};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Statistic {
@@ -33,9 +34,11 @@ enum Statistic {
     },
 }
 
-const PREFIX: &str = "__numeric_";
+/// Begins the names of these aggregates.
+pub(crate) const AGGREGATE_PREFIX: &str = "__numeric_";
+const SUM: &str = "__numeric_sum";
 const STATISTICS: [(&str, Statistic); 6] = [
-    ("__numeric_sum", Statistic::Sum),
+    (SUM, Statistic::Sum),
     ("__numeric_avg", Statistic::Mean),
     ("__numeric_var_pop", Statistic::Spread { is_sample: false, is_root: false }),
     ("__numeric_var_samp", Statistic::Spread { is_sample: true, is_root: false }),
@@ -46,21 +49,43 @@ const STATISTICS: [(&str, Statistic); 6] = [
 /// Returns the name of the aggregate that computes one of SQL's for free numerics. It ignores DISTINCT.
 pub fn aggregate_name(name: &str) -> Option<&'static str> {
     let name = if name == "stddev" { "stddev_samp" } else { name };
-    STATISTICS.iter().map(|(own, _)| *own).find(|own| own.strip_prefix(PREFIX) == Some(name))
+    STATISTICS
+        .iter()
+        .map(|(own, _)| *own)
+        .find(|own| own.strip_prefix(AGGREGATE_PREFIX) == Some(name))
 }
 
 /// Returns the aggregates for the registry of a session.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
-    let function = |(name, statistic)| {
+    let aggregate = |(name, statistic): (_, Statistic)| {
         let signature = Signature::exact(vec![free_form()], Volatility::Immutable);
-        Arc::new(Aggregate { name, statistic, signature }.into())
+        Arc::new(declare(Aggregate { name, statistic, signature }.into(), statistic.properties()))
     };
-    STATISTICS.map(function).into()
+    STATISTICS.map(aggregate).into()
 }
 
-/// Returns whether a function is one of [`aggregates`].
-pub fn is_moment(function: &AggregateUDF) -> bool {
-    function.inner().is::<Aggregate>()
+impl Statistic {
+    fn properties(self) -> AggregateProperties {
+        let is_sum = self == Self::Sum;
+        AggregateProperties {
+            state: PartialState::NumericMoments { is_sum },
+            merge: if is_sum {
+                Merge::Repeat
+            } else {
+                Merge::FromMeasures { measures, merger: None }
+            },
+            allows_unordered_scan: matches!(self, Self::Sum | Self::Mean),
+            ..AggregateProperties::ORDERLESS
+        }
+    }
+}
+
+/// Returns the aggregates whose results are the columns of a partial result.
+// FORMAT: docs/formats/sealed.md, v1
+fn measures(value: &[Expr]) -> Vec<Measure> {
+    let multiply = function("*").expect("multiplication is a listed kernel");
+    let square = multiply.call([value, value].concat());
+    vec![Measure::new("count", value), Measure::new(SUM, value), Measure::new(SUM, &[square])]
 }
 
 /// Computes the aggregate of a name for some values.

@@ -14,8 +14,8 @@ use datafusion::optimizer::OptimizerConfig;
 use values::numeric::arrays::is_free;
 use values::numeric::columns::Layout;
 
-use crate::numeric::moments::is_moment;
 use crate::numeric::scalars::Kernel;
+use crate::registry::{self, PartialState};
 use crate::walk::Walk;
 
 /// Rewrites the values of a projection, and the arguments of aggregates.
@@ -57,7 +57,10 @@ fn casts_to_free(arguments: &[Expr]) -> Option<bool> {
 
 fn with_words(mut expr: Expr) -> Transformed<Expr> {
     let (arguments, takes_any_form) = match &mut expr {
-        Expr::AggregateFunction(call) if is_moment(&call.func) => (&mut call.params.args, false),
+        Expr::AggregateFunction(call) => match registry::aggregate(&call.func).state {
+            PartialState::NumericMoments { .. } => (&mut call.params.args, false),
+            _ => return Transformed::no(expr),
+        },
         Expr::ScalarFunction(call) => match Kernel::of(&call.func) {
             Some((Kernel::Listed(_), _)) => (&mut call.args, true),
             Some((Kernel::Cast, _)) if casts_to_free(&call.args) == Some(false) => {

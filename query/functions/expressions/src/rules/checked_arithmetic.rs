@@ -32,6 +32,7 @@ use datafusion::logical_expr::{
 
 use crate::functions::size_limits::{Sizes, check};
 use crate::functions::{checked_domain, long_texts};
+use crate::registry::{self, RowOrder};
 use crate::rules::float_matches::unsign_constant;
 use crate::rules::opaque_casts::hidden;
 use crate::rules::walk::{columns_read, rewrite_expressions};
@@ -190,41 +191,6 @@ pub fn since() -> Arc<ScalarUDF> {
 /// The type of spans of time.
 const SPAN: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
-/// Aggregates that come to the same in any order. DataFusion gives the keys of ORDER BY to those of groups as
-/// further arguments, which ends in a panic or in partial results of the wrong shape (its issue 25401).
-const ORDERLESS: [&str; 30] = [
-    "approx_count_distinct",
-    "approx_median",
-    "avg",
-    "bit_and",
-    "bit_or",
-    "bit_xor",
-    "bool_and",
-    "bool_or",
-    "corr",
-    "count",
-    "covar_pop",
-    "covar_samp",
-    "max",
-    "median",
-    "min",
-    "mode",
-    "regr_avgx",
-    "regr_avgy",
-    "regr_count",
-    "regr_intercept",
-    "regr_r2",
-    "regr_slope",
-    "regr_sxx",
-    "regr_sxy",
-    "regr_syy",
-    "stddev",
-    "stddev_pop",
-    "sum",
-    "var",
-    "var_pop",
-];
-
 fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     let type_of = |expr: &Expr| type_of(expr, schema).unwrap_or(DataType::Null);
     if let Expr::AggregateFunction(found) = &mut expr {
@@ -296,10 +262,15 @@ fn rewrite_expr(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
 }
 
 /// Drops an ORDER BY that changes nothing, and gives `corr` our accumulator. Returns whether it did either.
+///
+/// DataFusion gives the keys of ORDER BY to the accumulators of groups as further arguments, which ends in a panic or
+/// in partial results of the wrong shape (its issue 25401).
 fn rewrite_orderless(call: &mut AggregateFunction) -> bool {
     if call.func.name() == "corr" {
         call.func = crate::functions::moving::correlation();
-    } else if !ORDERLESS.contains(&call.func.name()) || call.params.order_by.is_empty() {
+    } else if call.params.order_by.is_empty()
+        || registry::aggregate(&call.func).order != RowOrder::Irrelevant
+    {
         return false;
     }
     call.params.order_by.clear();

@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::clock::CLOCK;
+use crate::registry::{self, Role};
 use crate::rules::walk::rewrite_expressions;
 use crate::walk::Walk;
 
@@ -163,9 +164,7 @@ fn sorted_first(plan: LogicalPlan, fetch: Option<usize>) -> Result<Transformed<L
 /// Returns a node if it is a filter that tries advisory locks.
 fn locking(plan: &LogicalPlan) -> Option<&Filter> {
     let LogicalPlan::Filter(filter) = plan else { return None };
-    let is_lock = |expr: &Expr| {
-        Ok(matches!(expr, Expr::ScalarFunction(call) if call.name().starts_with("pg_try_advisory")))
-    };
+    let is_lock = |expr: &Expr| Ok(registry::has_role(expr, Role::TryLock));
     filter.predicate.exists(is_lock).ok()?.then_some(filter)
 }
 
@@ -283,7 +282,8 @@ impl Below {
         if let Expr::ScalarFunction(call) = &mut expr {
             call.args[0] = when(reached, take(&mut call.args[0])).end()?;
         }
-        if !matches!(&expr, Expr::ScalarFunction(call) if call.name().starts_with("function ")) {
+        if !matches!(&expr, Expr::ScalarFunction(call) if registry::routine_name(&call.func).is_some())
+        {
             return self.column(expr);
         }
         if let Some((_, column)) = self.shared.iter().find(|(call, _)| *call == expr) {

@@ -10,6 +10,8 @@ use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, FetchType, LogicalPlan, Operator, SkipType, SortExpr,
     TableScan, cast, ident, when,
 };
+use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 use expressions::walk::Walk;
 
 use crate::apply::lower::holds_subquery;
@@ -113,7 +115,8 @@ impl Shape {
         for call in aggr_expr {
             let Expr::AggregateFunction(call) = unaliased(call) else { return None };
             let (column, order) = self.first_value(call, input)?;
-            self.prefers_later |= call.func.name() == "last_value";
+            self.prefers_later |=
+                registry::aggregate(&call.func).state == PartialState::Edge { is_last: true };
             columns.push(column);
             orders.push(order);
         }
@@ -134,19 +137,19 @@ impl Shape {
         };
         let (value, is_found) = (self.inlined(value, input)?, self.time().is_not_null());
         let by_time = |is_ascending: bool| vec![self.time().sort(is_ascending, !is_ascending)];
-        match (func.name(), self.end) {
+        match (registry::aggregate(func).state, self.end) {
             // This is how EXISTS is lowered.
-            ("count", Some(1)) if !value.as_literal()?.is_null() => {
+            (PartialState::Count, Some(1)) if !value.as_literal()?.is_null() => {
                 Some((cast(is_found, DataType::Int64), by_time(false)))
             }
-            (name @ ("max" | "min"), None) if value == self.time() => {
-                Some((value, by_time(name == "min")))
+            (PartialState::Extreme(end), None) if value == self.time() => {
+                Some((value, by_time(end == End::Least)))
             }
-            (name @ ("first_value" | "last_value"), None)
+            (PartialState::Edge { is_last }, None)
                 if params.null_treatment != Some(NullTreatment::IgnoreNulls) =>
             {
                 let mut order = self.inlined_order(&params.order_by, input)?;
-                if name == "last_value" {
+                if is_last {
                     order = order.iter().map(SortExpr::reverse).collect();
                 }
                 Some((when(is_found, value).end().ok()?, order))

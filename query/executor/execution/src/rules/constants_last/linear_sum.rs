@@ -8,8 +8,10 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ExprSchemable, Operator, ScalarFunctionArgs, ScalarUDFImpl, Signature,
+    Volatility,
 };
+use expressions::registry::{self, PartialState, Role};
 use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use values::error::Error;
 use values::types::pg_name;
@@ -33,7 +35,8 @@ impl LinearSum {
         call: &'a AggregateFunction,
         schema: &DFSchema,
     ) -> Option<(Self, &'a Expr)> {
-        let ("sum", [argument]) = (call.func.name(), &call.params.args[..]) else { return None };
+        let state = registry::aggregate(&call.func).state;
+        let (PartialState::Sum, [argument]) = (state, &call.params.args[..]) else { return None };
         let widens = |to: &DataType| matches!(to, DataType::Int64 | DataType::Decimal128(20, 0));
         let term = match argument {
             Expr::Cast(cast) if widens(cast.field.data_type()) => &cast.expr,
@@ -47,10 +50,10 @@ impl LinearSum {
         };
         let term_type = Some(constant.data_type()).filter(DataType::is_signed_integer)?;
         let constant = i128::from(i64::try_from(constant.cast_to(&DataType::Int64).ok()?).ok()?);
-        let (factor, offset) = match operator.name() {
-            "checked_add" => (1, constant),
-            "checked_subtract" => (sign, -sign * constant),
-            "checked_multiply" => (constant, 0),
+        let (factor, offset) = match registry::scalar(&operator.func).role? {
+            Role::IntegerArithmetic(Operator::Plus) => (1, constant),
+            Role::IntegerArithmetic(Operator::Minus) => (sign, -sign * constant),
+            Role::IntegerArithmetic(Operator::Multiply) => (constant, 0),
             _ => return None,
         };
         let sum_type = Expr::AggregateFunction(call.clone()).get_type(schema).ok()?;

@@ -6,6 +6,8 @@
 use datafusion::common::NullEquality;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Aggregate, Expr, Join, LogicalPlan, Operator, TableScan};
+use expressions::functions::extremes::End;
+use expressions::registry::{self, PartialState};
 
 use super::demand::Demand;
 use super::origins::{Origin, is_time, origin, origins};
@@ -69,12 +71,12 @@ impl<'a> Extreme<'a> {
         while matches!(node, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) {
             node = node.inputs()[0];
         }
-        let fits = matches!(call.func.name(), "max" | "min")
-            && call.params.filter.is_none()
+        let PartialState::Extreme(end) = registry::aggregate(&call.func).state else { return None };
+        let fits = call.params.filter.is_none()
             && matches!(node, LogicalPlan::TableScan(_))
             && is_time(time.node, time.at)
             && keys.iter().all(|key| key.path == time.path);
-        fits.then(|| Self { scan, is_max: call.func.name() == "max", time, keys })
+        fits.then_some(Self { scan, is_max: end == End::Greatest, time, keys })
     }
 
     fn sees_rows_of(&self, other: &TableScan) -> bool {
