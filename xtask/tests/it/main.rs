@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests stop where they do not get what they want")]
 
+mod circles;
+mod function_names;
 mod manual;
 mod source_times;
 
@@ -52,7 +54,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("window_functions", &["model", "values", "expressions"]),
     ("forecasts", &["model", "values", "expressions"]),
     ("geography", &["model", "values", "expressions"]),
-    ("timelines", &["model", "values"]),
+    ("containers", &["model", "values", "expressions"]),
+    ("text_search", &["model", "values", "expressions"]),
+    ("timelines", &["model", "values", "expressions"]),
     (
         "toolkit",
         &["model", "values", "expressions", "series_functions", "timelines", "window_states"],
@@ -64,6 +68,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "values",
             "forecasts",
             "geography",
+            "containers",
+            "text_search",
             "timelines",
             "toolkit",
             "window_functions",
@@ -97,7 +103,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "model",
             "ordinary_tables",
             "timelines",
-            "toolkit",
             "values",
         ],
     ),
@@ -128,7 +133,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "window_functions",
             "series_functions",
             "forecasts",
-            "geography",
             "timelines",
             "toolkit",
             "model",

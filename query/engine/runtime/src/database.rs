@@ -480,7 +480,7 @@ fn template(config: &DatabaseConfig) -> Result<SessionState> {
                 expressions::functions::scalar(),
                 series_functions::scalars(),
                 toolkit::scalars(),
-                geography::scalars(),
+                analyzer::extension_functions().map(|one| one.implementation()).collect(),
                 forecasts::scalars(),
                 expressions::numeric::scalars(),
                 expressions::wide_times::scalars(),

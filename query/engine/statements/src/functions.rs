@@ -437,7 +437,7 @@ fn sets_path_of_built_in(
     options: &[RoutineOption],
 ) -> bool {
     matches!(options, [RoutineOption::Setting(meta::SettingChange::One(name, _))] if name == "search_path")
-        && function.name.last().is_some_and(|name| geography::named(name).next().is_some())
+        && function.name.last().is_some_and(|name| analyzer::is_extension_function(name))
         && session.routines_named(&function.name).is_empty()
 }
 

@@ -1,12 +1,13 @@
 //! The coordinates and the parts of a shape.
 
+use expressions::overloads::Make::{Bool, Double, Geometry, Integer, Text};
+use expressions::overloads::{Function, Row, function};
 use geo::Rect;
 use values::error::Result;
 use values::pg_type::{GEOGRAPHY, GEOMETRY, INT8, TEXT};
 use values::spatial::{Figure, Position, Spatial, invalid};
 
-use crate::function::Make::{Bool, Double, Geometry, Integer, Text};
-use crate::function::{Function, Row, function};
+use crate::operands::ShapeArguments;
 
 #[rustfmt::skip]
 pub(crate) static ALL: &[Function] = &[

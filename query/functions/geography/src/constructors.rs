@@ -1,6 +1,8 @@
 //! Shapes from numbers and from other shapes.
 
 use datafusion::arrow::array::AsArray;
+use expressions::overloads::Make::{Geography, Geometry};
+use expressions::overloads::{Function, Row, function};
 use geo::Rect;
 use model::Shape;
 use values::error::Result;
@@ -8,8 +10,7 @@ use values::pg_type::{FLOAT8, GEOGRAPHY, GEOMETRY, GEOMETRY_ARRAY, INT8};
 use values::spatial::{Figure, Position, Spatial, invalid};
 
 use crate::accessors::bounds;
-use crate::function::Make::{Geography, Geometry};
-use crate::function::{Function, Row, check_srids, function};
+use crate::operands::{ShapeArguments, check_srids};
 
 #[rustfmt::skip]
 pub(crate) static ALL: &[Function] = &[

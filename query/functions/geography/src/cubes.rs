@@ -2,12 +2,11 @@
 
 use std::f64::consts::PI;
 
+use expressions::overloads::Make::{Bool, Double, Integer, Text};
+use expressions::overloads::{Function, Row, function};
 use values::cube::Cube;
 use values::error::Result;
 use values::pg_type::{CUBE, FLOAT8, INT8, TEXT};
-
-use crate::function::Make::{Bool, Double, Integer, Text};
-use crate::function::{Function, Row, function};
 
 /// The radius that `earthdistance` assumes.
 const EARTH_METRES: f64 = 6_378_168.0;

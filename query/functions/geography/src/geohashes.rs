@@ -1,6 +1,8 @@
 //! Geohashes. The library's have at most 12 characters and PostGIS' 20, so a cell is divided again
 //! as if it were the world.
 
+use expressions::overloads::Make::{Geometry, Text};
+use expressions::overloads::{Function, Row, function};
 use geo::{Coord, Rect};
 use values::error::Result;
 use values::pg_type::{GEOGRAPHY, GEOMETRY, INT8, TEXT};
@@ -8,8 +10,7 @@ use values::spatial::{Figure, invalid};
 
 use crate::accessors::bounds;
 use crate::constructors::{flat, outline};
-use crate::function::Make::{Geometry, Text};
-use crate::function::{Function, Row, function};
+use crate::operands::ShapeArguments;
 
 /// More characters tell no two doubles apart.
 const LENGTH_MAX: usize = 20;

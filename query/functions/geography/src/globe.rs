@@ -2,6 +2,8 @@
 //!
 //! As in PostGIS, edges and nearest positions are found on a sphere, and then measured on WGS 84.
 
+use expressions::overloads::Make::{Bool, Double, Geography};
+use expressions::overloads::{Function, Row, function};
 use geo::{Bearing, Destination, Distance, Geodesic, GeodesicArea, Point};
 use model::Shape;
 use values::error::{Error, Result};
@@ -9,8 +11,7 @@ use values::pg_type::{BOOL, FLOAT8, GEOGRAPHY, GEOMETRY};
 use values::spatial::{Figure, Position, Spatial, check_geographic};
 
 use crate::accessors::position;
-use crate::function::Make::{Bool, Double, Geography};
-use crate::function::{Function, Operand, Row, function};
+use crate::operands::{Operand, ShapeArguments};
 use crate::plane::{self, Pair, swapped};
 use crate::sphere::{self, Outline, Vector};
 

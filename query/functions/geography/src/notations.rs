@@ -1,13 +1,14 @@
 //! Shapes from and to text, bytes and GeoJSON. A function with the name of a type is its cast.
 
+use expressions::overloads::Make::{Bytes, Geography, Geometry, Text};
+use expressions::overloads::{Function, Row, function};
 use model::extension_type::ShapeModifier;
 use values::error::Result;
 use values::pg_type::{BYTEA, GEOGRAPHY, GEOMETRY, INT8, JSON, TEXT};
 use values::spatial::ewkb::Flavour::{self, Extended, Standard};
 use values::spatial::{Spatial, WGS_84, ewkb, ewkt, geojson};
 
-use crate::function::Make::{Bytes, Geography, Geometry, Text};
-use crate::function::{Function, Row, function};
+use crate::operands::ShapeArguments;
 
 const DECIMALS: &str = "maxdecimaldigits";
 /// PostGIS' defaults for it.

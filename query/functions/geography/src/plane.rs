@@ -5,6 +5,8 @@ use std::rc::Rc;
 
 use expressions::functions::geometry::large_polygons::check_valid;
 use expressions::functions::geometry::{distance, relate};
+use expressions::overloads::Make::{self, Bool, Double};
+use expressions::overloads::{Function, Row, function};
 use geo::coordinate_position::{CoordPos, CoordinatePosition};
 use geo::relate::IntersectionMatrix as Matrix;
 use geo::{Area, Centroid, Geometry, LineString, Point, Polygon};
@@ -15,8 +17,7 @@ use values::pg_type::{FLOAT8, GEOMETRY};
 use values::spatial::{Figure, Position, Spatial, invalid};
 
 use crate::accessors::{bounds, position};
-use crate::function::Make::{self, Bool, Double};
-use crate::function::{Function, Operand, Row, function};
+use crate::operands::{Operand, ShapeArguments};
 
 /// The library may compare each two segments of two shapes, and cannot be stopped.
 const POINT_PAIRS_MAX: usize = 100_000_000;

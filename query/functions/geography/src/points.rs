@@ -1,11 +1,10 @@
 //! The functions and operators of `point`.
 
+use expressions::overloads::Make::{Bool, Double, Text};
+use expressions::overloads::{Function, Row, function};
 use values::error::Result;
 use values::pg_type::{FLOAT8, INT8, POINT};
 use values::point::Point;
-
-use crate::function::Make::{Bool, Double, Text};
-use crate::function::{Function, Row, function};
 
 const TWO: &[i32] = &[POINT; 2];
 /// PostgreSQL takes coordinates that are so near for the same.

@@ -1,9 +1,9 @@
-//! Calls of the functions of PostGIS, `earthdistance` and `ltree`.
+//! Calls of the functions of PostGIS, `earthdistance`, `ltree` and `hstore`.
 //!
 //! Some of these names are released functions of well-known texts. The types of the arguments tell
 //! which is meant. Only where they cannot does the extension `postgis` decide.
 
-use geography::Function;
+use expressions::overloads::Function;
 use model::sqlstate::{UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE};
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -22,8 +22,19 @@ pub(super) fn is_aggregate(name: &str) -> bool {
     matches!(name, "st_makeline" | "st_collect")
 }
 
-pub(super) fn has_function(name: &str) -> bool {
-    geography::named(name).next().is_some()
+/// Returns the functions that are declared with PostgreSQL's types, the preferred ones first.
+pub fn extension_functions() -> impl Iterator<Item = &'static Function> {
+    geography::functions().chain(containers::functions()).chain(text_search::functions())
+}
+
+/// Returns the signatures of a name, or of an operator's symbol.
+fn named(name: &str) -> impl Iterator<Item = &'static Function> {
+    extension_functions().filter(move |function| function.names.contains(&name))
+}
+
+/// Returns whether one of the [`extension_functions`] has a name.
+pub fn has_function(name: &str) -> bool {
+    named(name).next().is_some()
 }
 
 /// Returns how far a type is from that of a parameter; `None` if it needs a written cast.
@@ -45,7 +56,7 @@ fn distance(from: &SqlType, to: i32) -> Option<usize> {
 
 /// Chooses the nearest signature.
 fn choose(name: &str, arguments: &[Typed]) -> Option<&'static Function> {
-    let fits = geography::named(name).filter(|one| one.admits(arguments.len())).filter_map(|one| {
+    let fits = named(name).filter(|one| one.admits(arguments.len())).filter_map(|one| {
         let each = arguments.iter().zip(one.takes).map(|(value, to)| distance(&value.ty, *to));
         Some((each.sum::<Option<usize>>()?, one))
     });
@@ -54,7 +65,7 @@ fn choose(name: &str, arguments: &[Typed]) -> Option<&'static Function> {
 
 fn no_function(name: &str, arguments: &[Typed]) -> Error {
     let types: Vec<_> = arguments.iter().map(|value| value.ty.name()).collect();
-    let signatures = geography::named(name).map(|function| {
+    let signatures = named(name).map(|function| {
         function.takes.iter().map(|oid| SqlType::of(*oid).name()).collect::<Vec<_>>().join(", ")
     });
     Error::new(UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", types.join(", ")))
@@ -68,7 +79,7 @@ impl Analyzer<'_> {
         given: &Arguments,
         clauses: &Clauses,
     ) -> Result<Option<Typed>> {
-        if !has_function(name) || self.is_released_call(name, given) {
+        if self.is_released_call(name, given) {
             return Ok(None);
         }
         let mut arguments = given.values.clone();

@@ -46,7 +46,7 @@ impl Analyzer<'_> {
                 REGCONFIG => {
                     let name = self.configuration_name(value)?;
                     // A table must not get an expression that every write fails on.
-                    name.text().map_or(Ok(()), geography::check_configuration)?;
+                    name.text().map_or(Ok(()), text_search::check_configuration)?;
                     name
                 }
                 _ => self.as_declared(value.clone(), oid, &[])?,

@@ -18,7 +18,7 @@ struct Matches {
     width: i32,
 }
 
-pub(super) fn matches_vector(query: &Query, vector: &Vector) -> bool {
+pub(crate) fn matches_vector(query: &Query, vector: &Vector) -> bool {
     matches(query, &|term| {
         let mut positions = BTreeSet::new();
         for (_, all) in vector.find(term) {
@@ -30,7 +30,7 @@ pub(super) fn matches_vector(query: &Query, vector: &Vector) -> bool {
     })
 }
 
-pub(super) fn matches(query: &Query, lookup: Lookup<'_>) -> bool {
+pub(crate) fn matches(query: &Query, lookup: Lookup<'_>) -> bool {
     query.0.as_ref().is_some_and(|root| holds(root, lookup))
 }
 

@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
+use expressions::overloads::Make::{Bool, Integer, Text};
+use expressions::overloads::{Function, Row, function};
 use values::error::Result;
 use values::ltree::{Pattern, check, labels};
 use values::pg_type::{INT8, LQUERY, LTREE, TEXT};
 use values::spatial::invalid;
-
-use crate::function::Make::{Bool, Integer, Text};
-use crate::function::{Function, Row, function};
 
 const TWO: &[i32] = &[LTREE; 2];
 

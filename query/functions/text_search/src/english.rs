@@ -24,7 +24,7 @@ const STOP_WORDS: &[&str] = &[
 const STEMMED_BYTES_MAX: usize = 1_000;
 
 /// Returns the stem of a word in lower case; `None` for a stop word.
-pub(super) fn stem(word: &str) -> Option<String> {
+pub(crate) fn stem(word: &str) -> Option<String> {
     if word.len() > STEMMED_BYTES_MAX {
         return Some(word.to_owned());
     }

@@ -8,7 +8,7 @@ use values::error::Result;
 use values::text_search::{Join, Node, Occurrence, POSITION_MAX, Query, Term, Vector};
 use values::token;
 
-use super::matching::matches;
+use crate::matching::matches;
 
 /// The sum of all 1 / n².
 const INVERSE_SQUARES: f64 = 1.644_934_066_85;
@@ -16,17 +16,17 @@ const INVERSE_SQUARES: f64 = 1.644_934_066_85;
 const STRIPPED: &[Occurrence] = &[Occurrence { position: POSITION_MAX, weight: 0 }];
 
 /// The arguments of a rank.
-pub(super) struct Ranking {
+pub(crate) struct Ranking {
     /// What D, C, B and A are worth.
-    pub(super) weights: [f32; 4],
-    pub(super) vector: Vector,
-    pub(super) query: Query,
+    pub(crate) weights: [f32; 4],
+    pub(crate) vector: Vector,
+    pub(crate) query: Query,
     /// A bit for each thing that the rank is divided by.
-    pub(super) normalization: i64,
+    pub(crate) normalization: i64,
 }
 
 impl Ranking {
-    pub(super) fn by_frequency(&self) -> Result<f64> {
+    pub(crate) fn by_frequency(&self) -> Result<f64> {
         let mut terms: Vec<_> = self.query.terms().collect();
         terms.sort_by_key(|term| &term.lexeme);
         terms.dedup_by_key(|term| &term.lexeme);
@@ -45,7 +45,7 @@ impl Ranking {
     }
 
     /// Adds up the shortest runs of words that match: the cover density of Clarke, Cormack and Tudhope.
-    pub(super) fn by_covers(&self) -> Result<f64> {
+    pub(crate) fn by_covers(&self) -> Result<f64> {
         let mut words = BTreeSet::new();
         for term in self.query.terms() {
             token::check()?;

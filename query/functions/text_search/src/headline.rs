@@ -12,15 +12,15 @@ use values::spatial::invalid;
 use values::text_search::{Occurrence, Query, Term};
 use values::token;
 
-use super::configuration::Configuration;
-use super::matching::matches;
-use super::tokens::{self, Kind, Token, span};
+use crate::configuration::Configuration;
+use crate::matching::matches;
+use crate::tokens::{self, Kind, Token, span};
 
 /// The most entries of a document, which take about 100 MB.
 const ENTRIES_MAX: usize = 2_000_000;
 
 /// The arguments of a call, without its document.
-pub(super) struct Headline {
+pub(crate) struct Headline {
     configuration: Configuration,
     query: Query,
     words_min: usize,
@@ -49,7 +49,7 @@ struct Document<'a> {
 }
 
 impl Headline {
-    pub(super) fn new(configuration: Configuration, query: Query, options: &str) -> Result<Self> {
+    pub(crate) fn new(configuration: Configuration, query: Query, options: &str) -> Result<Self> {
         let mut own = Self {
             configuration,
             query,
@@ -76,7 +76,7 @@ impl Headline {
         Ok(own)
     }
 
-    pub(super) fn of(&self, text: &str) -> Result<String> {
+    pub(crate) fn of(&self, text: &str) -> Result<String> {
         let document = Document::new(self, text)?;
         let mut excerpts = match self.fragments_max {
             0 if self.shows_all => Vec::from_iter(Some(0..document.entries.len())),

@@ -5,14 +5,14 @@ use values::text_search::{
     Join, Node, OPERATORS, Occurrence, Query, Term, Vector, check_node_count, is_space,
 };
 
-use super::english;
-use super::tokens::{self, Kind, Token, span};
+use crate::english;
+use crate::tokens::{self, Kind, Token, span};
 
 /// PostgreSQL keeps so many occurrences of a word in a document.
 const OCCURRENCES_MAX: usize = 255;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Configuration {
+pub(crate) enum Configuration {
     Simple,
     English,
 }
@@ -27,7 +27,7 @@ struct Normalized {
 }
 
 impl Configuration {
-    pub(super) fn named(name: &str) -> Result<Self> {
+    pub(crate) fn named(name: &str) -> Result<Self> {
         match name.to_lowercase().trim_start_matches("pg_catalog.").trim_matches('"') {
             "simple" => Ok(Self::Simple),
             "english" => Ok(Self::English),
@@ -37,7 +37,7 @@ impl Configuration {
     }
 
     /// Returns the lexeme of a token, if it has one. A stop word only advances the position.
-    pub(super) fn lexeme(self, token: Token<'_>, position: &mut usize) -> Option<String> {
+    pub(crate) fn lexeme(self, token: Token<'_>, position: &mut usize) -> Option<String> {
         if matches!(token.kind, Kind::Blank | Kind::Tag | Kind::Markup) {
             return None;
         }
@@ -50,7 +50,7 @@ impl Configuration {
     }
 
     /// Returns the vector of some strings. No phrase reaches from one into the next.
-    pub(super) fn vector(self, texts: &[&str]) -> Result<Vector> {
+    pub(crate) fn vector(self, texts: &[&str]) -> Result<Vector> {
         let (mut vector, mut position) = (Vector::default(), 0);
         for text in texts {
             let mut has_lexeme = false;
@@ -67,7 +67,7 @@ impl Configuration {
     }
 
     /// Replaces each term of a query by its lexemes, with an operator between them.
-    pub(super) fn query(self, written: Option<Node>, between: Join) -> Result<Query> {
+    pub(crate) fn query(self, written: Option<Node>, between: Join) -> Result<Query> {
         let root = written.map(|root| self.normalize(root, between, &mut 0)).transpose()?;
         Ok(Query(root.and_then(|root| root.node)))
     }
@@ -122,12 +122,12 @@ impl Normalized {
     }
 }
 
-pub(super) fn term(text: &str) -> Node {
+pub(crate) fn term(text: &str) -> Node {
     Node::Term(Term { lexeme: text.to_owned(), ..Term::default() })
 }
 
 /// Reads the input of a search box: `"a phrase" or word -unwanted`.
-pub(super) fn web_search(mut rest: &str) -> Result<Option<Node>> {
+pub(crate) fn web_search(mut rest: &str) -> Result<Option<Node>> {
     let is_between = |c: char| is_space(c) || OPERATORS.contains(&c);
     let (mut any, mut all, mut count) = (None, None, 0);
     loop {

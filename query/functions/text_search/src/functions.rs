@@ -3,17 +3,12 @@
 //! Their names are PostgreSQL's behind `__ts_`. The analyzer resolves a call by PostgreSQL's
 //! signatures, and passes the name of the configuration as the first argument.
 
-mod configuration;
-mod english;
-mod headline;
-mod matching;
-mod rank;
-mod tokens;
-
 use std::collections::HashSet;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Float32Type;
+use expressions::overloads::Make::{Bool, Double, Integer, Text, Texts};
+use expressions::overloads::{Function, Row, function};
 use model::sqlstate::{ARRAY_SUBSCRIPT_ERROR, NULL_VALUE_NOT_ALLOWED};
 use values::error::{Error, Result};
 use values::json::{self, Json, Style};
@@ -23,13 +18,10 @@ use values::pg_type::{
 use values::spatial::invalid;
 use values::text_search::{Join, Node, Occurrence, Query, Vector, weight_of};
 
-use self::configuration::{Configuration, term, web_search};
-use self::headline::Headline;
-use self::matching::matches_vector;
-use self::rank::Ranking;
-use crate::function::Make::{Bool, Double, Integer, Text, Texts};
-use crate::function::{Function, Row, function};
-use crate::pairs::texts;
+use crate::configuration::{Configuration, term, web_search};
+use crate::headline::Headline;
+use crate::matching::matches_vector;
+use crate::rank::Ranking;
 
 const TEXTS: &[i32] = &[TEXT; 2];
 const QUERIES: &[i32] = &[TSQUERY; 2];
@@ -70,7 +62,7 @@ pub(crate) static ALL: &[Function] = &[
         edited(row, |own, _| !unwanted.contains(own))
     })),
     function(&["__ts_tsvector_to_array"], &[TSVECTOR], Texts(|row| Ok(Some(vector(row, 0)?.0.into_keys().map(Some).collect())))),
-    function(&["__ts_array_to_tsvector"], &[TEXT_ARRAY], Text(TSVECTOR, |row| of_lexemes(texts(row, 0)))),
+    function(&["__ts_array_to_tsvector"], &[TEXT_ARRAY], Text(TSVECTOR, |row| of_lexemes(row.texts(0)))),
 
     function(&["__ts_&&"], QUERIES, Text(TSQUERY, |row| joined(row, Join::And))),
     function(&["__ts_||"], QUERIES, Text(TSQUERY, |row| joined(row, Join::Or))),
@@ -103,7 +95,7 @@ fn query(row: &Row<'_>, at: usize) -> Result<Query> {
 }
 
 fn lexemes(row: &Row<'_>, at: usize) -> HashSet<String> {
-    texts(row, at).into_iter().flatten().collect()
+    row.texts(at).into_iter().flatten().collect()
 }
 
 fn required<T>(element: Option<T>, what: &str) -> Result<T> {
@@ -163,7 +155,7 @@ fn with_weight(row: &Row<'_>) -> Result<Option<String>> {
 }
 
 fn filtered(row: &Row<'_>) -> Result<Option<String>> {
-    let weights = texts(row, 1).into_iter().map(|letter| weight(&required(letter, "weight")?));
+    let weights = row.texts(1).into_iter().map(|letter| weight(&required(letter, "weight")?));
     let weights = weights.collect::<Result<HashSet<_>>>()?;
     edited(row, |_, all| {
         all.retain(|one| weights.contains(&one.weight));

@@ -7,7 +7,7 @@ use values::error::Result;
 use values::text_search::{LEXEME_BYTES_MAX, begins_word, continues_word, is_space};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Letters, or letters and digits.
     Word,
     Hyphenated,
@@ -22,13 +22,13 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Token<'a> {
-    pub(super) kind: Kind,
-    pub(super) text: &'a str,
+pub(crate) struct Token<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) text: &'a str,
 }
 
 /// Calls `visit` with each token that is not too long.
-pub(super) fn split<'a>(mut rest: &'a str, mut visit: impl FnMut(Token<'a>)) -> Result<()> {
+pub(crate) fn split<'a>(mut rest: &'a str, mut visit: impl FnMut(Token<'a>)) -> Result<()> {
     let mut emit = |kind, text: &'a str| {
         if text.len() <= LEXEME_BYTES_MAX {
             visit(Token { kind, text });
@@ -77,7 +77,7 @@ pub(super) fn split<'a>(mut rest: &'a str, mut visit: impl FnMut(Token<'a>)) -> 
     Ok(())
 }
 
-pub(super) fn span(text: &str, fits: impl Fn(char) -> bool) -> usize {
+pub(crate) fn span(text: &str, fits: impl Fn(char) -> bool) -> usize {
     text.find(|c| !fits(c)).unwrap_or(text.len())
 }
 

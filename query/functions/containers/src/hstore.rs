@@ -2,15 +2,13 @@
 
 use std::collections::HashSet;
 
-use datafusion::arrow::array::AsArray;
 use expressions::functions::size_limits::check_batch;
+use expressions::overloads::Make::{Bool, Text, Texts};
+use expressions::overloads::{Function, Row, function};
 use model::sqlstate::{ARRAY_SUBSCRIPT_ERROR, NULL_VALUE_NOT_ALLOWED};
 use values::error::{Error, Result};
 use values::hstore::{Hstore, Pair};
 use values::pg_type::{HSTORE, JSON, JSONB, TEXT, TEXT_ARRAY};
-
-use crate::function::Make::{Bool, Text, Texts};
-use crate::function::{Function, Row, function};
 
 const ONE: &[i32] = &[HSTORE];
 const TWO: &[i32] = &[HSTORE; 2];
@@ -19,9 +17,9 @@ const KEYS: &[i32] = &[HSTORE, TEXT_ARRAY];
 
 #[rustfmt::skip]
 pub(crate) static ALL: &[Function] = &[
-    function(&["hstore"], &[TEXT_ARRAY; 2], Text(HSTORE, |row| zipped(texts(row, 0), texts(row, 1)))),
+    function(&["hstore"], &[TEXT_ARRAY; 2], Text(HSTORE, |row| zipped(row.texts(0), row.texts(1)))),
     function(&["hstore"], &[TEXT_ARRAY], Text(HSTORE, |row| {
-        let each_second = |first| texts(row, 0).into_iter().skip(first).step_by(2).collect();
+        let each_second = |first| row.texts(0).into_iter().skip(first).step_by(2).collect();
         zipped(each_second(0), each_second(1))
     })),
     function(&["fetchval", "->", "[]"], KEY, Text(TEXT, |row| Ok(value(&read(row, 0)?, row.text(1))))),
@@ -64,12 +62,8 @@ fn read(row: &Row<'_>, at: usize) -> Result<Hstore> {
     Hstore::parse(row.text(at))
 }
 
-pub(crate) fn texts(row: &Row<'_>, at: usize) -> Vec<Option<String>> {
-    row.list(at).as_string::<i32>().iter().map(|text| text.map(str::to_owned)).collect()
-}
-
 fn keys(row: &Row<'_>) -> HashSet<String> {
-    texts(row, 1).into_iter().flatten().collect()
+    row.texts(1).into_iter().flatten().collect()
 }
 
 fn value(all: &Hstore, key: &str) -> Option<String> {
@@ -78,7 +72,7 @@ fn value(all: &Hstore, key: &str) -> Option<String> {
 
 fn values_of_keys(row: &Row<'_>) -> Result<Option<Vec<Option<String>>>> {
     let (all, mut bytes) = (read(row, 0)?, 0);
-    let each = texts(row, 1).into_iter().map(|key| {
+    let each = row.texts(1).into_iter().map(|key| {
         let value = key.and_then(|key| value(&all, &key));
         bytes += value.as_ref().map_or(0, String::len);
         check_batch(bytes, bytes).map(|()| value)

@@ -3,6 +3,8 @@
 //! One signature serves all kinds: it takes the OID of the type, and then strings. Those of elements
 //! are their digits. The analyzer puts `__range_` before a name or a symbol, and knows the true types.
 
+use expressions::overloads::Make::{Bool, Text};
+use expressions::overloads::{Function, Row, function};
 use model::calendar::DateOrder;
 use model::extension_type::{ExtensionType, RangeKind};
 use model::sqlstate::DATA_EXCEPTION;
@@ -12,9 +14,6 @@ use values::pg_type::{INT8, TEXT};
 use values::range::{Cut, Element, Range};
 use values::spatial::invalid;
 use values::time_zone::Zone;
-
-use crate::function::Make::{Bool, Text};
-use crate::function::{Function, Row, function};
 
 const ONE: &[i32] = &[INT8, TEXT];
 const TWO: &[i32] = &[INT8, TEXT, TEXT];
