@@ -73,10 +73,7 @@ impl Analyzer<'_> {
         name: &str,
         given: &Arguments,
         clauses: &Clauses,
-    ) -> Result<Option<Typed>> {
-        if !has_function(name) {
-            return Ok(None);
-        }
+    ) -> Result<Typed> {
         let has_order = !clauses.order.is_empty() || !clauses.within_group.is_empty();
         let has_filter = clauses.filter.is_some() && !is_aggregate(name);
         let has_clause = has_order || has_filter || clauses.is_distinct || clauses.window.is_some();
@@ -95,7 +92,6 @@ impl Analyzer<'_> {
             }
             _ => Err(misuse(name)),
         }
-        .map(Some)
     }
 
     /// Returns the record of the value and the time of one row. Of equal values, the earliest counts.

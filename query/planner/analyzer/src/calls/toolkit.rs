@@ -40,7 +40,8 @@ pub(super) fn returns_set(name: &str) -> bool {
     overloads(name).iter().any(|function| matches!(function.returns, Type::Set(_)))
 }
 
-fn check_supported(name: &str) -> Result<()> {
+/// Refuses the functions of the Toolkit that are not built.
+pub(super) fn check_supported(name: &str) -> Result<()> {
     let hint = match name {
         "raw_mcv_agg" => "write mcv_agg(count, value::text)",
         _ if name.starts_with("toolkit_experimental.") => {
@@ -92,10 +93,6 @@ impl Analyzer<'_> {
         given: &Arguments,
         clauses: &Clauses,
     ) -> Result<Option<Typed>> {
-        check_supported(name)?;
-        if !has_function(name) {
-            return Ok(None);
-        }
         let values = given.values.iter().chain(given.named.iter().map(|(_, value)| value));
         let types: Vec<_> = values.map(|value| &value.ty).collect();
         if RELEASED.contains(&(name, types.len())) && !self.catalog.has_extension(EXTENSION) {
