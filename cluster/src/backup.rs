@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::client::{LockId, Request, Response, not_answered};
+use crate::rpc::service::Handler;
+use crate::rpc::{Answered, LockId, Request, Response, not_answered};
 
 /// How long a node may take to answer a request that writes no more than a piece.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,6 +57,32 @@ pub(crate) enum BackupRequest {
     EndStaged { restore: u64 },
 }
 
+/// These requests share one name in the service `rows`.
+// FORMAT: docs/formats/rpc.md, v1
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum BackupEnvelope {
+    Backup(BackupRequest),
+}
+
+/// The replies that only these requests have.
+// FORMAT: docs/formats/rpc.md, v1
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum BackupReply {
+    /// The payload is the manifest of pinned files.
+    Pinned { index: u64, has_prepared: bool },
+}
+
+impl Request for BackupEnvelope {
+    type Reply = BackupReply;
+}
+
+impl Handler for BackupEnvelope {
+    async fn answer(self, cluster: &Arc<Cluster>, payload: Bytes) -> Answered<BackupReply> {
+        let Self::Backup(request) = self;
+        cluster.answer_backup(request, payload).await
+    }
+}
+
 impl Cluster {
     /// Asks a node, which may be this one. Returns no failure as a response.
     fn ask_for_backup(
@@ -63,13 +90,14 @@ impl Cluster {
         node: NodeId,
         (request, payload): (BackupRequest, Bytes),
         patience: Duration,
-    ) -> BoxFuture<'_, Result<(Response, Bytes)>> {
+    ) -> BoxFuture<'_, Answered<BackupReply>> {
         Box::pin(async move {
             if node == self.config.node {
                 return self.answer_backup(request, payload).await;
             }
             let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-            let asked = peers.ask(node, &Request::Backup(request), &payload, patience).await;
+            let request = BackupEnvelope::Backup(request);
+            let asked = peers.ask(node, &request, &payload, patience).await;
             match asked.map_err(|error| not_answered(&error))? {
                 (failed @ (Response::Failed { .. } | Response::Unknown { .. }), _) => {
                     Err(failed.into_error())
@@ -86,11 +114,11 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn answer_backup(
+    fn answer_backup(
         self: &Arc<Self>,
         request: BackupRequest,
         payload: Bytes,
-    ) -> BoxFuture<'_, Result<(Response, Bytes)>> {
+    ) -> BoxFuture<'_, Answered<BackupReply>> {
         Box::pin(async move {
             match request {
                 BackupRequest::Index { vnode } => {
@@ -103,7 +131,8 @@ impl Cluster {
                 BackupRequest::Describe { pin } => {
                     let files = self.held.pins.files(pin).await?;
                     let (index, has_prepared) = (files.applied, files.has_prepared);
-                    return Ok((Response::Pinned { index, has_prepared }, files.manifest.clone()));
+                    let reply = BackupReply::Pinned { index, has_prepared };
+                    return Ok((Response::Reply(reply), files.manifest.clone()));
                 }
                 BackupRequest::Read { pin, file, offset, len } => {
                     let files = self.held.pins.files(pin).await?;

@@ -9,8 +9,10 @@ mod directory;
 pub(crate) mod vnodes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all};
 use meta::Catalog;
 use model::ordinary::SpaceId;
@@ -22,8 +24,8 @@ pub use directory::{DirectoryUsage, directories};
 pub use tskv::census::TableSize;
 
 use crate::Cluster;
-use crate::error::Result;
-use crate::rpc::client::{Request, Response};
+use crate::rpc::service::Handler;
+use crate::rpc::{Answered, Request, Response};
 
 /// How long another node may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -50,6 +52,25 @@ pub struct Census {
 pub(crate) enum CensusRequest {
     Tables(Vec<DatabaseId>),
     Directory,
+}
+
+/// These requests share one name in the service `rows`.
+// FORMAT: docs/formats/rpc.md, v3
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CensusEnvelope {
+    Census(CensusRequest),
+}
+
+/// The replies that only these requests have.
+// FORMAT: docs/formats/rpc.md, v3
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CensusReply {
+    Census(NodeCensus),
+    Directory(DirectoryUsage),
+}
+
+impl Request for CensusEnvelope {
+    type Reply = CensusReply;
 }
 
 /// The answer of one node.
@@ -87,7 +108,7 @@ impl Census {
 
             let asked = join_all(others.into_iter().map(|node| async move {
                 match ask(cluster, node, CensusRequest::Tables(databases.to_vec())).await {
-                    Some(Response::Census(answer)) => (node, Some(answer)),
+                    Some(CensusReply::Census(answer)) => (node, Some(answer)),
                     _ => (node, None),
                 }
             }));
@@ -137,13 +158,18 @@ pub fn vnode_sizes<'a>(
     })
 }
 
-pub(crate) async fn answer(cluster: &Cluster, request: CensusRequest) -> Result<Response> {
-    Ok(match request {
-        CensusRequest::Tables(databases) => {
-            Response::Census(census_here(cluster, &databases).await)
-        }
-        CensusRequest::Directory => Response::Directory(directory::directory_here(cluster).await?),
-    })
+impl Handler for CensusEnvelope {
+    async fn answer(self, cluster: &Arc<Cluster>, _payload: Bytes) -> Answered<CensusReply> {
+        let reply = match self {
+            Self::Census(CensusRequest::Tables(databases)) => {
+                CensusReply::Census(census_here(cluster, &databases).await)
+            }
+            Self::Census(CensusRequest::Directory) => {
+                CensusReply::Directory(directory::directory_here(cluster).await?)
+            }
+        };
+        Ok((Response::Reply(reply), Bytes::new()))
+    }
 }
 
 async fn census_here(cluster: &Cluster, databases: &[DatabaseId]) -> NodeCensus {
@@ -206,12 +232,15 @@ fn placements(
 }
 
 /// Returns `None` for a node that is down, or older than 0.4.0.
-async fn ask(cluster: &Cluster, node: NodeId, request: CensusRequest) -> Option<Response> {
-    let answer =
-        cluster.peers.as_ref()?.ask(node, &Request::Census(request), &[], ANSWER_TIMEOUT).await;
+async fn ask(cluster: &Cluster, node: NodeId, request: CensusRequest) -> Option<CensusReply> {
+    let request = CensusEnvelope::Census(request);
+    let answer = cluster.peers.as_ref()?.ask(node, &request, &[], ANSWER_TIMEOUT).await;
     let answer =
         answer.inspect_err(|error| tracing::debug!(%node, %error, "a node is not measured"));
-    answer.ok().map(|(response, _)| response)
+    match answer.ok()? {
+        (Response::Reply(reply), _) => Some(reply),
+        _ => None,
+    }
 }
 
 fn merge(all: &mut TableSizes, more: &TableSizes, combine: fn(&mut TableSize, &TableSize)) {

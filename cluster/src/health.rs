@@ -24,20 +24,37 @@ use model::NodeId;
 use parking_lot::Mutex;
 use replication::transport::{Answer, Service};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use diagnosis::Diagnosis;
 pub use messages::Ailment;
+
+/// How long a refused client is reported.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The health of this node and of the others, as this node has measured and heard it.
 #[derive(Debug)]
 pub struct Health {
     diagnosis: Mutex<Diagnosis>,
     round_ended: Notify,
+    last_refusal: Mutex<Option<Instant>>,
 }
 
 impl Health {
     pub(crate) fn new(node: NodeId) -> Self {
-        Self { diagnosis: Mutex::new(Diagnosis::new(node)), round_ended: Notify::new() }
+        let diagnosis = Mutex::new(Diagnosis::new(node));
+        Self { diagnosis, round_ended: Notify::new(), last_refusal: Mutex::default() }
+    }
+
+    /// Notes that a port of this node has refused a client, because all its connections are in use.
+    pub fn note_refused_client(&self) {
+        *self.last_refusal.lock() = Some(Instant::now());
+    }
+
+    /// Returns whether a client was refused within the last minute. That is no ailment, because
+    /// the node still serves the others.
+    pub(crate) fn refuses_clients(&self) -> bool {
+        self.last_refusal.lock().is_some_and(|time| time.elapsed() < REFUSAL_AGE_MAX)
     }
 
     /// Returns the ailments of this node and of all that answer it.
@@ -71,9 +88,9 @@ impl Health {
         self.diagnosis.lock().has_probed(node)
     }
 
-    /// Returns whether this node reaches another one only through a third.
+    /// Returns whether any node is known to reach another one only through a third.
     pub fn has_detours(&self) -> bool {
-        !self.diagnosis.lock().detours().is_empty()
+        self.ailments().iter().any(|(_, ailment)| matches!(ailment, Ailment::LinkDown(_)))
     }
 
     /// Returns whether a node does not answer or its disk hangs, so that others are asked first.

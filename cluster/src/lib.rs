@@ -9,7 +9,7 @@
 //! | `health`       | the disks and links of all nodes; leads leave a sick node    |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
-//! | `rpc`          | requests between nodes about rows                            |
+//! | `rpc`          | the framing and routing of all subsystems' requests          |
 //! | `coordination` | advisory locks, and messages between sessions                |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
 //! | `backup`       | files pinned for a backup, and staged for a restore          |
@@ -69,11 +69,14 @@ use maintenance::disk_space::DiskSpace;
 pub use maintenance::disk_space::make_room_to_start;
 pub use maintenance::end_bucket::EndedBucket;
 pub use maintenance::expiry::history_age;
+use maintenance::leases::PinnedResources;
+pub use maintenance::messages::VnodeFiles;
 pub use maintenance::metrics::{GroupTotals, StorageMemory};
 use maintenance::retention_clock::KnownTime;
 pub use maintenance::stopped_log::StoppedLog;
 pub use maintenance::upkeep::LocalSize;
 pub use read::former_windows::{has_windows, stored_scales};
+pub use read::messages::PinnedScan;
 pub use read::read_mark::ReadMark;
 pub use read::read_view::{ExpectedScan, ReadView};
 pub use read::sieve::Sieve;
@@ -85,9 +88,12 @@ pub use replicas::balance::stranded_replicas;
 pub use replicas::copies::CopyLimits;
 pub use replicas::eviction::{OpenLimits, VnodeBudget};
 pub use replicas::growth::{grow_sets, short_sets};
+use replicas::host::VnodeMembers;
+pub use replicas::lacks_majority;
 use replicas::lost_entries;
 pub use replicas::lost_entries::note_cut_catalog;
-pub use replicas::members::{ReplicaChecksum, lacks_majority};
+pub use replicas::members::ReplicaChecksum;
+pub use replicas::messages::GroupReport;
 pub use replicas::recovery::{CommitFate, InterruptedCommit, RecoveredSet, RecoveryPlan};
 pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
 pub use replicas::restored::catch_up_restored;
@@ -96,10 +102,8 @@ pub use rowstore::{
     Condition, Digest, Direction, KeyChange, KeyRange, Page, RowChanges, Segment, fence_key,
     fence_value,
 };
-pub use rpc::client::{GroupReport, PinnedScan};
-pub use rpc::client::{HandedOff, VnodeFiles};
-use rpc::client::{Peers, ROWS};
-use rpc::server::{PinnedResources, RowsService, VnodeMembers};
+use rpc::service::RowsService;
+use rpc::{Peers, ROWS};
 pub use transaction::change_locks::ChangeLock;
 pub use transaction::commit::Transaction;
 pub use transaction::jobs::RunningJob;
@@ -115,6 +119,7 @@ pub use tskv::{
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;
+pub use write::messages::HandedOff;
 use write::series_limit::KnownSeries;
 pub use write::stamps::{PUT_BACK, add_stamp};
 
@@ -355,8 +360,21 @@ fn join_network(
     }
     let members = VnodeMembers(Arc::downgrade(cluster));
     network.services.offer(VNODES, Arc::new(RaftService::new(members, way)));
-    network.services.offer(ROWS, Arc::new(RowsService(Arc::downgrade(cluster))));
+    network.services.offer(ROWS, Arc::new(rows_service(Arc::downgrade(cluster))));
     health::monitor::start(cluster, network, tasks);
+}
+
+/// Lists the subsystems that answer in the service `rows`.
+fn rows_service(cluster: Weak<Cluster>) -> RowsService {
+    RowsService::new(cluster, read::host::stream_rows)
+        .with::<write::messages::WriteRequest>()
+        .with::<read::messages::ReadRequest>()
+        .with::<transaction::messages::TransactionRequest>()
+        .with::<replicas::messages::ReplicaRequest>()
+        .with::<maintenance::messages::MaintenanceRequest>()
+        .with::<census::CensusEnvelope>()
+        .with::<change_log::host::LogEnvelope>()
+        .with::<backup::BackupEnvelope>()
 }
 
 fn group_config(way: Option<Network>, network: Option<&NodeNetwork>) -> GroupConfig {

@@ -16,6 +16,8 @@
 //! - `stopped_log`: the log of a stopped node, and what can be saved of a damaged one
 //! - `own_files`: small files of a node, replaced whole
 //! - `priority`: long work that gives way to writes and queries
+//! - `leases`: the locks, scans and files that are held for others
+//! - `messages`, `host`: the requests to other nodes, and their answers
 //! - `metrics`: metrics of this node's data
 //! - `health`: what the probes of a node measure
 //! - `stopping`: the hand-over of leads before a stop
@@ -28,6 +30,9 @@ pub(crate) mod end_bucket;
 pub(crate) mod expiry;
 mod flushes;
 pub(crate) mod health;
+mod host;
+pub(crate) mod leases;
+pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod own_files;
 pub(crate) mod priority;
@@ -40,3 +45,18 @@ pub(crate) mod stopping;
 mod turns;
 pub(crate) mod upkeep;
 mod vnode_access;
+
+use std::time::Duration;
+
+use meta::{Catalog, Formats};
+
+/// The name of upkeep's messages in `log.filter`.
+const LOG_TARGET: &str = "cluster::upkeep";
+/// A vnode nobody used for so long gets its idle compaction.
+const COLD: Duration = Duration::from_secs(120);
+
+/// Returns whether every node reads files with window states.
+pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
+    catalog.has_transactions()
+        || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
+}

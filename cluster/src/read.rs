@@ -1,5 +1,6 @@
 //! The read path below the query layer: prune buckets, find who leads, pin scans.
 //!
+//! - `messages`, `host`: the requests to a replica, and what the replica does with them
 //! - `read_any`: the scans of any replica, the first that answers
 //! - `read_view`: scans of a statement that see the same transactions
 //! - `read_mark`: whether a table was written since it was read
@@ -11,6 +12,8 @@
 //! - `table_snapshot`: reads of ordinary tables, here or on another node
 
 pub(crate) mod former_windows;
+pub(crate) mod host;
+pub(crate) mod messages;
 pub(crate) mod moments;
 pub(crate) mod read_any;
 pub(crate) mod read_mark;
@@ -46,11 +49,12 @@ use tskv::{
 use crate::Cluster;
 use crate::census::Activity;
 use crate::error::{Error, Result};
+use crate::read::messages::{PinnedScan, ReadReply, ReadRequest, WireScan};
 use crate::read::read_mark::{MarkedSet, ReadMark};
 use crate::read::read_view::ReadView;
 use crate::read::remote_scan::RemoteScan;
 use crate::replicas::leader::{Leader, Search};
-use crate::rpc::client::{PinnedScan, Request, Response, WireScan};
+use crate::rpc::Response;
 use crate::transaction::write_set::UncommittedChange;
 
 /// Replica sets whose scans are opened at once.
@@ -401,7 +405,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Scans>> {
         let kind =
             if request.filter.is_empty() { Activity::FullScans } else { Activity::IndexScans };
-        self.activity.add(request.table, kind, 1);
+        self.activity.add(self.meta.catalog().object_id(request.table), kind, 1);
         Box::pin(async move {
             let (catalog, held) = match options.held {
                 [] => (self.meta.catalog(), Default::default()),
@@ -546,11 +550,13 @@ impl Cluster {
                 },
                 Leader::There(place) => {
                     let (scan, schema) = wire(request)?;
-                    let open = Request::OpenScan { vnode: place.id, scan, stale_ms: None };
+                    let open = ReadRequest::OpenScan { vnode: place.id, scan, stale_ms: None };
                     let Some((response, rows)) = search.ask(place, &open, &schema).await? else {
                         continue;
                     };
-                    let Response::Scan(info) = response else { return Err(response.into_error()) };
+                    let Response::Reply(ReadReply::Scan(info)) = response else {
+                        return Err(response.into_error());
+                    };
                     let peers = self.peers.clone();
                     let peers = peers.ok_or_else(|| Error::internal("there are no other nodes"))?;
                     let scan = RemoteScan::new(peers, place.node, *info, &rows);

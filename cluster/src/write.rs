@@ -1,18 +1,22 @@
 //! The write path below the query layer: make buckets, wait for memory, split, propose.
 //!
 //! - `router`: which bucket and shard each row of a batch belongs to
+//! - `messages`, `host`: the requests to a leader, and what the leader does with them
 //! - `hand_off`: writes that no majority could take
 //! - `series_limit`: how many series a tenant may have
 //! - `schema_check`: rows checked against a definition that became stricter
 //! - `stamps`: rows checked against a drop that would hide them
 
 pub(crate) mod hand_off;
+mod host;
+pub(crate) mod messages;
 pub(crate) mod router;
 pub(crate) mod schema_check;
 pub(crate) mod series_limit;
 pub(crate) mod stamps;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,8 +33,9 @@ use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Request, Response, done, not_answered};
-use crate::rpc::server::APPLY_TIMEOUT;
+use crate::replicas::waits::APPLY_TIMEOUT;
+use crate::rpc::{Response, done, not_answered};
+use crate::write::messages::WriteRequest;
 use crate::write::router::{Part, missing_bucket, split};
 use crate::write::schema_check::{OUTDATED, check_rows};
 
@@ -384,7 +389,7 @@ impl Cluster {
             return Ok(hosted.group.wait_for_applied(index, APPLY_TIMEOUT).await?);
         }
         let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-        let request = Request::Applied { vnode: place.id, index };
+        let request = WriteRequest::Applied { vnode: place.id, index };
         let asked = peers.ask(place.node, &request, &[], APPLY_TIMEOUT).await;
         done(asked.map_err(|error| not_answered(&error))?.0)
     }
@@ -412,7 +417,7 @@ impl Cluster {
             }
         };
         let bucket_id = bucket.id;
-        let request = |vnode| Request::Propose {
+        let request = |vnode| WriteRequest::Propose {
             vnode,
             bucket: bucket_id,
             lock: None,
@@ -461,7 +466,7 @@ pub(crate) fn fits_an_entry(command: &[u8]) -> Result<()> {
 }
 
 /// Makes of a command's outcome what a writer is told: the index of its entry.
-pub(crate) fn applied(bucket: BucketId, response: Response) -> Result<u64> {
+pub(crate) fn applied<T: Debug>(bucket: BucketId, response: Response<T>) -> Result<u64> {
     let Response::Proposed { outcome, index, .. } = response else {
         return Err(response.into_error());
     };

@@ -44,6 +44,9 @@ pub struct NodeLoad {
     /// What it can read.
     #[serde(default)]
     pub reads: Formats,
+    /// Whether one of its ports has recently refused a client for want of a free connection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_clients: bool,
 }
 
 impl NodeLoad {

@@ -16,11 +16,13 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tskv::PinnedFiles;
 
-use super::{BackupRequest, LEASE, RENEWAL, TIMEOUT, blocking, unavailable};
+use super::{
+    BackupEnvelope, BackupReply, BackupRequest, LEASE, RENEWAL, TIMEOUT, blocking, unavailable,
+};
 use crate::Cluster;
 use crate::error::{Error, Result, SentFailure};
 use crate::replicas::vnodes::{HostedVnode, backdate_use};
-use crate::rpc::client::{LockId, Request, Response};
+use crate::rpc::{Answered, LockId, Response};
 
 /// The most vnodes of a node that are pinned at once.
 const PINS_MAX: usize = 10_000;
@@ -143,7 +145,7 @@ impl Cluster {
             self.before_opening(own.id).await;
         }
         let here = |hosted: Arc<HostedVnode>| async move { self.index_here(&hosted).await };
-        let request = |vnode| Request::Backup(BackupRequest::Index { vnode });
+        let request = |vnode| BackupEnvelope::Backup(BackupRequest::Index { vnode });
         let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
         match (set.vnodes.iter().find(|place| place.node == node), response) {
             (Some(leader), Response::Proposed { index, .. }) => Ok((*leader, index)),
@@ -176,7 +178,7 @@ impl Cluster {
     }
 
     /// Asks the vnode itself: what Raft reports may lag behind an acknowledgement.
-    pub(super) async fn index_here(&self, hosted: &HostedVnode) -> Result<(Response, Bytes)> {
+    pub(super) async fn index_here(&self, hosted: &HostedVnode) -> Answered<BackupReply> {
         hosted.group.read_barrier().await?;
         let index = hosted.replica.vnode.progress().map_or(0, |progress| progress.applied);
         Ok((self.proposed(0, index), Bytes::new()))
@@ -247,7 +249,7 @@ impl PinnedSet {
     /// The flush failed, or the node was lost.
     pub async fn image(&self) -> Result<PinnedImage> {
         match self.ask(BackupRequest::Describe { pin: self.pin }, FLUSH_TIMEOUT).await? {
-            (Response::Pinned { index, has_prepared }, manifest) => {
+            (Response::Reply(BackupReply::Pinned { index, has_prepared }), manifest) => {
                 Ok(PinnedImage { manifest, index, has_prepared })
             }
             (other, _) => Err(other.into_error()),
@@ -272,7 +274,7 @@ impl PinnedSet {
         Ok(bytes.into())
     }
 
-    async fn ask(&self, request: BackupRequest, patience: Duration) -> Result<(Response, Bytes)> {
+    async fn ask(&self, request: BackupRequest, patience: Duration) -> Answered<BackupReply> {
         self.cluster.ask_for_backup(self.place.node, (request, Bytes::new()), patience).await
     }
 }

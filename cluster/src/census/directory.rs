@@ -9,10 +9,9 @@ use futures::future::{BoxFuture, join_all};
 use model::{NodeId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{CensusRequest, ask, owner, vnodes};
+use super::{CensusReply, CensusRequest, ask, owner, vnodes};
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::client::Response;
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -44,7 +43,7 @@ pub fn directories(cluster: &Cluster) -> BoxFuture<'_, Vec<(NodeId, Option<Direc
             );
         }
         match ask(cluster, node, CensusRequest::Directory).await {
-            Some(Response::Directory(usage)) => (node, Some(usage)),
+            Some(CensusReply::Directory(usage)) => (node, Some(usage)),
             _ => (node, None),
         }
     };

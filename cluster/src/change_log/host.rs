@@ -16,8 +16,9 @@ use tskv::{Vnode, encode_log_switch};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Request, Response, not_answered};
-use crate::rpc::server::{APPLY_TIMEOUT, wait_for_resolved};
+use crate::replicas::waits::{APPLY_TIMEOUT, wait_for_resolved};
+use crate::rpc::service::Handler;
+use crate::rpc::{Answered, Request, Response, not_answered};
 
 // FORMAT: docs/formats/rpc.md, v1
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -28,6 +29,25 @@ pub(crate) enum LogRequest {
     Probe { vnode: VnodeId, epoch: u64, commit: u64 },
     /// The next records of any replica. `Busy`: none yet. An empty payload: they were released.
     Read { vnode: VnodeId, after: u64 },
+}
+
+/// These requests share one name in the service `rows`.
+// FORMAT: docs/formats/rpc.md, v1
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LogEnvelope {
+    Log(LogRequest),
+}
+
+/// The replies that only these requests have.
+// FORMAT: docs/formats/rpc.md, v1
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LogReply {
+    LastRecords(Vec<(ReplicaSetId, u64)>),
+    Probed(Probe),
+}
+
+impl Request for LogEnvelope {
+    type Reply = LogReply;
 }
 
 /// The answer to a probe.
@@ -103,25 +123,29 @@ pub(super) async fn ask(
     node: NodeId,
     request: LogRequest,
     patience: Duration,
-) -> Result<(Response, Bytes)> {
+) -> Answered<LogReply> {
     match cluster.peers.as_ref().filter(|_| node != cluster.node()) {
         None => answer(cluster, request).await,
         Some(peers) => {
-            let asked = peers.ask(node, &Request::Log(request), &[], patience).await;
+            let asked = peers.ask(node, &LogEnvelope::Log(request), &[], patience).await;
             asked.map_err(|error| not_answered(&error))
         }
     }
 }
 
-pub(crate) fn answer(
-    cluster: &Cluster,
-    request: LogRequest,
-) -> BoxFuture<'_, Result<(Response, Bytes)>> {
+impl Handler for LogEnvelope {
+    async fn answer(self, cluster: &Arc<Cluster>, _payload: Bytes) -> Answered<LogReply> {
+        let Self::Log(request) = self;
+        answer(cluster, request).await
+    }
+}
+
+fn answer(cluster: &Cluster, request: LogRequest) -> BoxFuture<'_, Answered<LogReply>> {
     Box::pin(async move {
         match request {
             LogRequest::Survey => {
                 let kept = cluster.records.kept().into_iter().map(|one| (one.set, one.extent.last));
-                Ok((Response::LastRecords(kept.collect()), Bytes::new()))
+                Ok((Response::Reply(LogReply::LastRecords(kept.collect())), Bytes::new()))
             }
             LogRequest::Probe { vnode, epoch, commit } => {
                 cluster.before_opening(vnode).await;
@@ -145,7 +169,7 @@ pub(super) async fn probe(
     hosted: &HostedVnode,
     epoch: u64,
     commit: u64,
-) -> Result<(Response, Bytes)> {
+) -> Answered<LogReply> {
     if cluster.catalog().log_epoch() < epoch {
         return Err(replication::Error::NotReady("the node's catalog is behind".to_owned()).into());
     }
@@ -159,5 +183,5 @@ pub(super) async fn probe(
     let bounds = tokio::task::spawn_blocking(move || vnode.record_bounds(commit)).await;
     let Bounds { upto, last, total_bytes } = bounds.map_err(Error::internal)??;
     let bounds = SetBounds { upto, last, total_bytes };
-    Ok((Response::Probed(Probe { bounds, settled_at }), Bytes::new()))
+    Ok((Response::Reply(LogReply::Probed(Probe { bounds, settled_at })), Bytes::new()))
 }

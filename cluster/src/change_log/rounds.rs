@@ -15,12 +15,12 @@ use meta::{JournalCommand, JournalHead, NewCut, Reply};
 use model::{DatabaseId, ErrorKind, ReplicaSetId};
 use tokio::time::{Instant, MissedTickBehavior, sleep, timeout};
 
-use super::host::{self, LogRequest, Probe};
+use super::host::{self, LogEnvelope, LogReply, LogRequest, Probe};
 use super::{databases_of, describe_wait, submit, unavailable};
 use crate::Cluster;
 use crate::error::Result;
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Request, Response};
+use crate::rpc::Response;
 
 const ROUND_EVERY: Duration = Duration::from_millis(200);
 /// A node or a set that takes longer is left for a later cut, unless a commit needs it.
@@ -115,7 +115,7 @@ async fn survey(
     let mut is_any_slow = false;
     for (node, answer) in join_all(cluster.catalog().vnodes_by_node().into_keys().map(ask)).await {
         is_any_slow |= answer.is_err() && cluster.vnodes.is_living(node);
-        let Ok(Ok((Response::LastRecords(sets), _))) = answer else { continue };
+        let Ok(Ok((Response::Reply(LogReply::LastRecords(sets)), _))) = answer else { continue };
         for (set, last) in sets {
             let known = reported.entry(set).or_default();
             *known = last.max(*known);
@@ -292,14 +292,14 @@ fn probe(
         let here = |hosted: Arc<HostedVnode>| async move {
             host::probe(cluster, &hosted, epoch, commit).await
         };
-        let request = |vnode| Request::Log(LogRequest::Probe { vnode, epoch, commit });
+        let request = |vnode| LogEnvelope::Log(LogRequest::Probe { vnode, epoch, commit });
         let dropped =
             async { catalogs.wait_for(|now| now.replica_set(id).is_none()).await.is_ok() };
         tokio::select! {
             biased;
             true = dropped => Ok(None),
             answer = cluster.ask_leader((bucket, set), request, &[], here) => match answer?.1 {
-                Response::Probed(probe) => Ok(Some((id, probe))),
+                Response::Reply(LogReply::Probed(probe)) => Ok(Some((id, probe))),
                 other => Err(other.into_error()),
             },
         }

@@ -18,7 +18,7 @@ use super::host::{self, LogRequest};
 use super::{ChangeLog, POLL, describe_wait, reader_error, submit, unavailable};
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::client::Response;
+use crate::rpc::Response;
 
 /// The most bytes of records that are kept for later cuts.
 const AHEAD_BYTES_MAX: usize = 4 << 20;

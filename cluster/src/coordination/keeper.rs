@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::coordination::lock_table::{Claim, LockKey, LockOutcome, LockTable, Renewal};
-use crate::rpc::client::{decode, encode};
+use crate::rpc::{decode, encode};
 
 /// The service's name.
 pub(super) const LOCKS: &str = "locks";

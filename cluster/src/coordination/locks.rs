@@ -19,7 +19,7 @@ use crate::coordination::Stamp;
 use crate::coordination::keeper::{Keeper, LEASE, LOCKS, ROUND, Request, Response};
 use crate::coordination::lock_table::{Claim, LockOutcome, LockOwner, Renewal};
 use crate::error::{Error, Result};
-use crate::rpc::client::{decode, encode};
+use crate::rpc::{decode, encode};
 
 /// How long one request to the keeper may take.
 const TIMEOUT: Duration = Duration::from_secs(3);

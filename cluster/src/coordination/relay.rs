@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::coordination::Stamp;
 use crate::error::Result;
-use crate::rpc::client::{decode, encode, not_answered};
+use crate::rpc::{decode, encode, not_answered};
 
 /// The service's name.
 pub(super) const RELAY: &str = "relay";

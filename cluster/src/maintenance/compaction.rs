@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, VnodePlace};
+use meta::VnodePlace;
 use model::{DatabaseId, VnodeId};
 use parking_lot::Mutex;
 use replication::Purge;
@@ -18,11 +18,11 @@ use tskv::{CompactionRequest, Vnode};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::maintenance::reclaim;
+use crate::maintenance::messages::{MaintenanceReply, MaintenanceRequest, VnodeFiles};
 use crate::maintenance::turns::{Turn, Turns};
-use crate::maintenance::upkeep::COLD;
+use crate::maintenance::{COLD, all_read_states, reclaim};
 use crate::replicas::vnodes::{HostedVnode, backdate_use, idle};
-use crate::rpc::client::{Request, Response, VnodeFiles, done, not_answered};
+use crate::rpc::{Response, done, not_answered};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::compaction";
@@ -70,12 +70,6 @@ impl Compactions {
         failed.retain(|_, since| since.elapsed() < FAILURE_PAUSE);
         !failed.contains_key(&vnode)
     }
-}
-
-/// Returns whether every node reads files with window states.
-pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
-    catalog.has_transactions()
-        || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
 }
 
 /// Readies the catalog for a rewrite of files. Returns false if dropped tables must stay for now.
@@ -292,7 +286,7 @@ impl Cluster {
                         if place.node == self.config.node {
                             self.compact_whole(&*self.vnode(&bucket, set).await?).await?;
                         } else if let Some(peers) = &self.peers {
-                            let request = Request::Compact { vnode: place.id };
+                            let request = MaintenanceRequest::Compact { vnode: place.id };
                             let asked = peers.ask(place.node, &request, &[], COMPACT_TIMEOUT).await;
                             done(asked.map_err(|error| not_answered(&error))?.0)?;
                         }
@@ -326,8 +320,8 @@ impl Cluster {
     pub fn vnode_files(&self) -> BoxFuture<'_, Vec<VnodeFiles>> {
         Box::pin(async move {
             let mut files = self.files_here().await;
-            for response in self.ask_all(&Request::Files).await {
-                if let Response::Files(more) = response {
+            for response in self.ask_all(&MaintenanceRequest::Files).await {
+                if let Response::Reply(MaintenanceReply::Files(more)) = response {
                     files.extend(more);
                 }
             }

@@ -10,7 +10,7 @@ use meta::{Catalog, ScheduleKind};
 use model::{DatabaseId, VnodeId};
 use tskv::wal::VnodeLog;
 
-use super::upkeep::LOG_TARGET;
+use super::LOG_TARGET;
 use crate::Cluster;
 
 /// The first round of upkeep after this time syncs a deferred entry.

@@ -20,8 +20,9 @@ use tskv::encode_end;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::messages::{MaintenanceReply, MaintenanceRequest};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Request, Response};
+use crate::rpc::Response;
 
 /// How often the last time of a bucket may move on.
 const ROUNDS_MAX: u32 = 8;
@@ -107,11 +108,12 @@ impl Cluster {
         let command = encode_end(self.vnodes.next_write(set.1.id), self.clock.now_ns(), until);
         Box::pin(self.propose(set, command)).await?;
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((Response::LastTime(last_time(&hosted).await?), Bytes::new()))
+            let reply = MaintenanceReply::LastTime(last_time(&hosted).await?);
+            Ok((Response::Reply(reply), Bytes::new()))
         };
-        let request = |vnode| Request::LastTime { vnode };
+        let request = |vnode| MaintenanceRequest::LastTime { vnode };
         match self.ask_leader(set, request, &[], here).await?.1 {
-            Response::LastTime(last) => Ok(last),
+            Response::Reply(MaintenanceReply::LastTime(last)) => Ok(last),
             other => Err(other.into_error()),
         }
     }

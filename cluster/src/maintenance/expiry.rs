@@ -19,7 +19,7 @@ use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::change_log::expiry::{admit, note_hold};
 use crate::error::{Error, Result};
-use crate::rpc::server::APPLY_TIMEOUT;
+use crate::replicas::waits::APPLY_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::expiry";

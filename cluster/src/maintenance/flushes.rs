@@ -10,8 +10,7 @@ use model::VnodeId;
 use replication::Purge;
 use tokio::sync::watch;
 
-use super::compaction::all_read_states;
-use super::upkeep::LOG_TARGET;
+use super::{LOG_TARGET, all_read_states};
 use crate::Cluster;
 use crate::replicas::vnodes::HostedVnode;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 
 use crate::Cluster;
-use crate::rpc::client::GroupReport;
+use crate::replicas::messages::GroupReport;
 
 /// How long a replica may take to apply what its leader had applied.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout};
 use tskv::reclaim::{self, Garbage, Step, Urgency};
 use tskv::{CompactionRequest, UnusedSeries, Vnode};
 
+use super::COLD;
 use super::compaction::{flush_for_rewrite, prepare_rewrite};
 use super::turns::Turn;
-use super::upkeep::COLD;
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::{HostedVnode, idle};

@@ -12,8 +12,8 @@ use meta::{Bucket, Catalog};
 use model::VnodeId;
 use tokio::sync::watch;
 
+use super::LOG_TARGET;
 use super::quarantine::put_folder_aside;
-use super::upkeep::LOG_TARGET;
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::folder;

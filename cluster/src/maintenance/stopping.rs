@@ -37,7 +37,7 @@ impl Cluster {
     /// Returns once no query of another node reads from this one.
     pub fn wait_for_remote_scans(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            while self.held.has_scans() {
+            while !self.held.scans.is_empty() {
                 sleep(SCANS_POLL).await;
             }
         })

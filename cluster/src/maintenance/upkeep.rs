@@ -19,18 +19,13 @@ use crate::change_log::{self, retention};
 use crate::error::Result;
 use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::reclaim::GarbageSurveys;
-use crate::maintenance::{compaction, deferred_sync, flushes, removal};
+use crate::maintenance::{LOG_TARGET, compaction, deferred_sync, flushes, removal};
 use crate::replicas::eviction;
 use crate::replicas::members::Seen;
 use crate::transaction::view_stores;
 
-/// The name of these messages in `log.filter`.
-pub(super) const LOG_TARGET: &str = "cluster::upkeep";
-
 /// How often upkeep looks around by itself.
 const ROUND: Duration = Duration::from_secs(1);
-/// A vnode nobody used for so long gets its idle compaction.
-pub(super) const COLD: Duration = Duration::from_secs(120);
 /// Rounds between two looks for replica sets whose lead may go back.
 const BALANCE_ROUNDS: u32 = 3;
 /// The next bucket is made when this share of the last is left, or less time.

@@ -13,7 +13,7 @@ use tskv::Vnode;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::server::APPLY_TIMEOUT;
+use crate::replicas::waits::APPLY_TIMEOUT;
 
 struct StopOnDrop(Arc<AtomicBool>);
 

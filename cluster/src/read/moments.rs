@@ -13,9 +13,10 @@ use parking_lot::Mutex;
 use tskv::{Snapshot, VnodeScan};
 
 use crate::error::{Error, Result};
+use crate::read::messages::{ReadReply, ReadRequest};
 use crate::read::remote_scan::RemoteScan;
 use crate::read::{Scan, SetScan, wire, without_series};
-use crate::rpc::client::{Request, Response, not_answered};
+use crate::rpc::{Response, not_answered};
 
 /// How long another node may take to open a scan from a snapshot.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -137,11 +138,13 @@ async fn ask_for_same_moment(
     }
     let (scan, schema) = wire(request)?;
     let (peers, node) = (earlier.peers(), earlier.node());
-    let open = Request::OpenScanAt { earlier: earlier.pinned().scan, scan };
+    let open = ReadRequest::OpenScanAt { earlier: earlier.pinned().scan, scan };
     let answer = peers.ask(node, &open, &schema, OPEN_TIMEOUT).await;
     let (response, rows) = answer.map_err(|error| not_answered(&error))?;
     match response {
-        Response::Scan(info) => Ok(Some(RemoteScan::new(peers.clone(), node, *info, &rows))),
+        Response::Reply(ReadReply::Scan(info)) => {
+            Ok(Some(RemoteScan::new(peers.clone(), node, *info, &rows)))
+        }
         Response::Busy => Ok(None),
         other => Err(other.into_error()),
     }

@@ -14,9 +14,10 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::error::Result;
+use crate::read::messages::{ReadReply, ReadRequest};
 use crate::read::remote_scan::RemoteScan;
 use crate::read::{Scan, SetScan, UNCONFIRMED, wire};
-use crate::rpc::client::{Request, Response};
+use crate::rpc::Response;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::read_any";
@@ -146,11 +147,11 @@ impl Cluster {
         let (peers, times, node) = (self.peers.clone(), Arc::clone(&self.open_times), place.node);
         let (scan, schema) = wire(request)?;
         let stale_ms = u64::try_from(stale.as_millis()).ok();
-        let open = Request::OpenScan { vnode: place.id, scan, stale_ms };
+        let open = ReadRequest::OpenScan { vnode: place.id, scan, stale_ms };
         Ok(tokio::spawn(async move {
             let (peers, begun) = (peers?, Instant::now());
             let answer = peers.ask(node, &open, &schema, TIMEOUT).await;
-            let Ok((Response::Scan(info), rows)) = answer else { return None };
+            let Ok((Response::Reply(ReadReply::Scan(info)), rows)) = answer else { return None };
             times.note(node, begun.elapsed());
             Some(Scan::There(Box::new(RemoteScan::new(peers, node, *info, &rows))))
         }))

@@ -22,12 +22,13 @@ use tskv::SeenCommits;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::read::messages::SCAN_LEASE;
 use crate::read::moments::Moments;
 use crate::read::table_snapshot::TableSnapshot;
 use crate::read::{ReadFrom, ReadOptions, without_series};
-use crate::rpc::client::{LockId, Request};
-use crate::rpc::server::SCAN_LEASE;
+use crate::rpc::LockId;
 use crate::transaction::commit_gate::DRAIN_TIMEOUT;
+use crate::transaction::messages::TransactionRequest;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::read_view";
@@ -169,7 +170,7 @@ impl Cluster {
         }
     }
 
-    async fn tell_coordinators(&self, request: &Request) {
+    async fn tell_coordinators(&self, request: &TransactionRequest) {
         let Some(peers) = &self.peers else { return };
         let mut others: Vec<NodeId> = self.meta.catalog().nodes().map(|node| node.id).collect();
         others.retain(|node| *node != self.config.node);
@@ -366,7 +367,8 @@ impl ReadView {
                 runtime: Handle::current(),
             });
             let lease = (LEASE + 2 * began.elapsed()).min(LEASE_MAX);
-            let request = Request::PauseCommits { pause: pause.id, tables: tables.clone(), lease };
+            let request =
+                TransactionRequest::PauseCommits { pause: pause.id, tables: tables.clone(), lease };
             tokio::join!(
                 cluster.gate.pause(pause.id, tables, lease),
                 cluster.tell_coordinators(&request)
@@ -421,7 +423,7 @@ impl Drop for Pause {
     fn drop(&mut self) {
         self.cluster.gate.leave(self.id);
         let (cluster, request) =
-            (Arc::clone(&self.cluster), Request::ResumeCommits { pause: self.id });
+            (Arc::clone(&self.cluster), TransactionRequest::ResumeCommits { pause: self.id });
         self.runtime.spawn(async move { cluster.tell_coordinators(&request).await });
     }
 }

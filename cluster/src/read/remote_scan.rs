@@ -14,9 +14,9 @@ use tokio::runtime::Handle;
 use tskv::{Ends, ExactCounts, ScanCounts, Seek, SeenCommits, StateRequest, TopTimes};
 
 use crate::error::{Error, Result};
-use crate::read::states::StateReport;
+use crate::read::messages::{PinnedScan, ReadRequest, ScanInfo, StateReport};
 use crate::read::wire_batch::{Decoder, Message, decode_few};
-use crate::rpc::client::{Peers, PinnedScan, Request, ScanInfo, not_answered};
+use crate::rpc::{Peers, not_answered};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::remote_scan";
@@ -59,7 +59,7 @@ struct Rows {
 impl Drop for Pinned {
     fn drop(&mut self) {
         let (peers, node) = (self.peers.clone(), self.node);
-        let close = Request::CloseScan { scan: self.info.scan };
+        let close = ReadRequest::CloseScan { scan: self.info.scan };
         self.runtime.spawn(async move {
             if let Err(error) = peers.ask(node, &close, &[], CLOSE_TIMEOUT).await {
                 tracing::debug!(target: LOG_TARGET, %error, "a scan of another node ends by itself later");

@@ -1,10 +1,10 @@
 //! Scans that yield window states instead of rows, and how much stored states would spare.
 
 use model::time::MINUTE_NS;
-use serde::{Deserialize, Serialize};
 use tskv::{ScanColumn, StatePart, StateRequest, VnodeScan};
 
 use crate::read::Scan;
+use crate::read::messages::StateReport;
 
 /// The steps, in minutes, that a node reports on when it pins a scan for another.
 const REPORTED_MINUTES: [i64; 7] = [1, 5, 10, 15, 30, 60, 1_440];
@@ -16,15 +16,6 @@ pub struct StateShare {
     pub rows: usize,
     /// About how many of them need not be read.
     pub in_states: usize,
-}
-
-/// What a node tells of a pinned scan before it is known which states are wanted.
-// FORMAT: docs/formats/rpc.md, v1
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct StateReport {
-    pub(crate) rows: usize,
-    /// Steps, each with the rows that stored states stand for.
-    steps: Vec<(i64, usize)>,
 }
 
 impl StateReport {

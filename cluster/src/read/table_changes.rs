@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use tskv::{Position, join_ranges};
 
 use crate::error::Result;
+use crate::read::messages::{ReadReply, ReadRequest};
 use crate::read::{OPENED_AT_ONCE, ReadOptions, Scan, Scans, Wanted, without_series};
-use crate::rpc::client::{Request, Response, not_answered};
+use crate::rpc::{Response, not_answered};
 use crate::{Cluster, ReadMark, UncommittedChange};
 
 /// How long another node may take to name the changes of a scan that it has pinned.
@@ -153,10 +154,10 @@ async fn changes_of_set(
     let changed = match scan {
         Scan::Here(scan) => scan.changed_since(since),
         Scan::There(scan) if new.position.is_some() => {
-            let request = Request::ChangedTimes { scan: scan.pinned().scan, since };
+            let request = ReadRequest::ChangedTimes { scan: scan.pinned().scan, since };
             let answer = scan.peers().ask(scan.node(), &request, &[], TIMEOUT).await;
             match answer.map_err(|error| not_answered(&error))?.0 {
-                Response::Times(changed) => changed,
+                Response::Reply(ReadReply::Times(changed)) => changed,
                 other => return Err(other.into_error()),
             }
         }

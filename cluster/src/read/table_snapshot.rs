@@ -19,9 +19,10 @@ use tskv::{RowSnapshot, SeenCommits};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::read::messages::{ReadReply, ReadRequest, TablesRequest};
 use crate::read::read_view::ReadView;
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Peers, Request, Response, TablesRequest, not_answered};
+use crate::rpc::{Peers, Response, not_answered};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::table_snapshot";
@@ -93,11 +94,15 @@ impl Cluster {
             *pinned_here.lock() = Some(pinned);
             Ok((Response::Done, Bytes::new()))
         };
-        let request = |vnode| Request::Tables(TablesRequest::Open { vnode });
+        let request = |vnode| ReadRequest::Tables(TablesRequest::Open { vnode });
         let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
         match (pinned_here.lock().take(), response, &self.peers) {
             (Some((snapshot, commits)), ..) => Ok((Source::Here(Arc::new(snapshot)), commits)),
-            (None, Response::Tables { snapshot, commits, has_segments }, Some(peers)) => {
+            (
+                None,
+                Response::Reply(ReadReply::Tables { snapshot, commits, has_segments }),
+                Some(peers),
+            ) => {
                 let remote = Remote { peers: peers.clone(), node, snapshot, has_segments };
                 let (lease, dropped) = oneshot::channel();
                 tokio::spawn(remote.clone().keep(dropped));
@@ -226,9 +231,10 @@ impl Remote {
         request: TablesRequest,
         payload: &[u8],
     ) -> Result<(bool, Vec<Option<Bytes>>)> {
-        let asked = self.peers.ask(self.node, &Request::Tables(request), payload, TIMEOUT).await;
+        let asked =
+            self.peers.ask(self.node, &ReadRequest::Tables(request), payload, TIMEOUT).await;
         match asked.map_err(|error| not_answered(&error))? {
-            (Response::List { is_last }, list) => {
+            (Response::Reply(ReadReply::List { is_last }), list) => {
                 Ok((is_last, decode_list(&list).map_err(Error::internal)?))
             }
             (other, _) => Err(other.into_error()),

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::error::Result;
-use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen, lacks_majority};
+use crate::replicas::lacks_majority;
+use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::balance";

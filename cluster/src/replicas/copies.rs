@@ -10,7 +10,7 @@ use model::{NodeId, VnodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use crate::replicas::members::lacks_majority;
+use crate::replicas::lacks_majority;
 
 /// A copy that takes longer may be stuck, and no longer counts against the limit.
 const COUNTED_TIME_MAX: Duration = Duration::from_secs(30 * 60);

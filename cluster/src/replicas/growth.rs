@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::balance::target;
-use crate::replicas::members::{Seen, lacks_majority};
+use crate::replicas::lacks_majority;
+use crate::replicas::members::Seen;
 
 const ROUND: Duration = Duration::from_millis(250);
 

@@ -15,8 +15,9 @@ use tskv::{CommitStep, Outcome, commit_step};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::messages::ReplicaRequest;
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Peers, Request, Response, not_answered};
+use crate::rpc::{Answered, Peers, Request, Response, not_answered};
 
 /// How long a request may look for a leader.
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -91,9 +92,7 @@ impl<'a> Search<'a> {
             let leader = hosted.group.status().leader;
             drop(hosted);
             // Such a hint would lead straight back here, without a pause.
-            let is_useful =
-                |node: &NodeId| *node != place.node && !self.cluster.vnodes.is_suspected(*node);
-            let leader = leader.map(|(_, node)| node).filter(is_useful);
+            let leader = leader.map(|(_, node)| node).filter(|node| *node != place.node);
             self.not_leader(leader).await;
         }
     }
@@ -107,7 +106,7 @@ impl<'a> Search<'a> {
     }
 
     /// The same for a refusal at apply. It leaves no trace in the session, so the other copy may still be applied.
-    fn answer(&self, response: Response, command: &[u8]) -> Result<Response> {
+    fn answer<T>(&self, response: Response<T>, command: &[u8]) -> Result<Response<T>> {
         let is_refusal = |code| Outcome::from_code(code).is_some_and(Outcome::is_refusal);
         match response {
             Response::Proposed { outcome, .. }
@@ -146,8 +145,9 @@ impl<'a> Search<'a> {
     pub(crate) async fn not_leader(&mut self, leader: Option<NodeId>) {
         self.failed = Some(Error::Replication(replication::Error::NotLeader { leader: None }));
         self.cluster.vnodes.forget_leader(self.set.id);
-        self.hint = leader;
-        if leader.is_none() {
+        // A suspected leader is not asked, so its followers would be asked in turn without a pause.
+        self.hint = leader.filter(|leader| !self.cluster.vnodes.is_suspected(*leader));
+        if self.hint.is_none() {
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
@@ -173,7 +173,7 @@ impl<'a> Search<'a> {
         let others = places.iter().filter(|place| place.node != than);
         for place in others.cycle() {
             tokio::time::sleep(SUSPECT_AFTER).await;
-            let request = Request::Leader { vnode: place.id };
+            let request = ReplicaRequest::Leader { vnode: place.id };
             let asked = peers.ask(place.node, &request, &[], SUSPECT_AFTER).await;
             if let Ok((Response::NotLeader { leader: Some(leader) }, _)) = asked
                 && leader != than
@@ -189,12 +189,12 @@ impl<'a> Search<'a> {
     ///
     /// # Errors
     /// What it refuses.
-    pub(crate) async fn ask(
+    pub(crate) async fn ask<R: Request>(
         &mut self,
         place: VnodePlace,
-        request: &Request,
+        request: &R,
         payload: &[u8],
-    ) -> Result<Option<(Response, Bytes)>> {
+    ) -> Result<Option<(Response<R::Reply>, Bytes)>> {
         let Some(peers) = &self.cluster.peers else {
             return Err(Error::internal(format!("node {} is another one", place.node)));
         };
@@ -244,15 +244,15 @@ impl<'a> Search<'a> {
 
 impl Cluster {
     /// Asks the member of a replica set that leads; `here` answers where this node's does.
-    pub(crate) async fn ask_leader<F>(
+    pub(crate) async fn ask_leader<R: Request, F>(
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
-        request: impl Fn(VnodeId) -> Request,
+        request: impl Fn(VnodeId) -> R,
         payload: &[u8],
         here: impl Fn(Arc<HostedVnode>) -> F,
-    ) -> Result<(NodeId, Response, Bytes)>
+    ) -> Result<(NodeId, Response<R::Reply>, Bytes)>
     where
-        F: Future<Output = Result<(Response, Bytes)>>,
+        F: Future<Output = Answered<R::Reply>>,
     {
         let mut search = Search::new(self, bucket, set);
         // A large command whose leader changes under way is sent again: its travel does not count.

@@ -21,9 +21,11 @@ use crate::error::{Error, Result};
 use crate::maintenance::priority::at_low_priority;
 use crate::replicas::balance::target;
 use crate::replicas::copies::{Copies, CopyLimits, sender};
+use crate::replicas::lacks_majority;
+use crate::replicas::messages::{GroupReport, ReplicaReply, ReplicaRequest};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{GroupReport, Request, Response, done, not_answered};
-use crate::rpc::server::LOCK_TIMEOUT;
+use crate::replicas::waits::LOCK_TIMEOUT;
+use crate::rpc::{Request, Response, done, not_answered};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::members";
@@ -324,7 +326,7 @@ impl Cluster {
             hosted.group.read_barrier().await?;
             Ok((Response::Done, bytes::Bytes::new()))
         };
-        let request = |vnode| Request::Lead { vnode };
+        let request = |vnode| ReplicaRequest::Lead { vnode };
         done(self.ask_leader((bucket, set), request, &[], here).await?.1)
     }
 
@@ -361,6 +363,7 @@ impl Cluster {
             refuses_rows: self.space.is_full() && !self.has_room_to_compact(1),
             failed_compactions: self.compactions.failed_count(),
             reads: Formats::OWN,
+            refuses_clients: self.health.refuses_clients(),
         };
         if let Err(error) = self.meta.heartbeat(self.config.node, load).await {
             tracing::debug!(target: LOG_TARGET, %error, "no meta member hears this node");
@@ -382,8 +385,8 @@ impl Cluster {
     pub fn groups(&self) -> BoxFuture<'_, Vec<GroupReport>> {
         Box::pin(async move {
             let mut groups = self.groups_here().await;
-            for response in self.ask_all(&Request::Groups).await {
-                if let Response::Groups(reports) = response {
+            for response in self.ask_all(&ReplicaRequest::Groups).await {
+                if let Response::Reply(ReplicaReply::Groups(reports)) = response {
                     groups.extend(reports);
                 }
             }
@@ -393,7 +396,7 @@ impl Cluster {
     }
 
     /// Asks all other nodes that hold data or serve clients. Those that do not answer are left out.
-    pub(crate) async fn ask_all(&self, request: &Request) -> Vec<Response> {
+    pub(crate) async fn ask_all<R: Request>(&self, request: &R) -> Vec<Response<R::Reply>> {
         let Some(peers) = &self.peers else { return Vec::new() };
         let catalog = self.meta.catalog();
         let others = catalog
@@ -432,7 +435,7 @@ impl Cluster {
                 self.hand_over_here(&hosted, vnode, LOCK_TIMEOUT).await?;
                 Ok((Response::Done, bytes::Bytes::new()))
             };
-            let request = |leader| Request::HandOver { vnode: leader, to: vnode };
+            let request = |leader| ReplicaRequest::HandOver { vnode: leader, to: vnode };
             let asked = self.ask_leader((bucket, set), request, &[], hand_over).await;
             if let Err(error) = asked.and_then(|(_, response, _)| done(response)) {
                 tracing::info!(target: LOG_TARGET, %vnode, %error, "the lead goes there later");
@@ -497,10 +500,10 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<VnodeChecksum> {
         let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-        let request = Request::Checksum { vnode: place.id, index };
+        let request = ReplicaRequest::Checksum { vnode: place.id, index };
         let asked = peers.ask(place.node, &request, &[], timeout).await;
         match asked.map_err(|error| not_answered(&error))?.0 {
-            Response::Checksum(checksum) => Ok(checksum),
+            Response::Reply(ReplicaReply::Checksum(checksum)) => Ok(checksum),
             other => Err(other.into_error()),
         }
     }
@@ -515,13 +518,6 @@ impl Cluster {
         let summed = summed.map_err(Error::internal)?.map_err(Error::internal)??;
         summed.ok_or_else(|| Error::internal("another checksum was asked for meanwhile"))
     }
-}
-
-/// Returns whether too few of a set's nodes are alive for it to have a leader.
-pub fn lacks_majority(set: &ReplicaSet, is_alive: impl Fn(NodeId) -> bool) -> bool {
-    // Vnodes that come or go may or may not vote; the doubt counts in favour of the set.
-    let alive = set.vnodes.iter().filter(|place| is_alive(place.node)).count();
-    alive * 2 <= set.vnodes.iter().filter(|place| place.state.stays()).count()
 }
 
 fn is_replaced(catalog: &Catalog, node: NodeId) -> bool {

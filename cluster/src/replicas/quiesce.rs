@@ -18,8 +18,9 @@ use replication::{GroupStatus, Purge};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::maintenance::compaction::defer_idle_compaction;
+use crate::replicas::messages::ReplicaRequest;
 use crate::replicas::vnodes::{HostedVnode, idle, use_now};
-use crate::rpc::client::{Request, done, not_answered};
+use crate::rpc::{done, not_answered};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::sleep";
@@ -134,7 +135,7 @@ impl Cluster {
         let others = set.vnodes.iter().filter(|place| place.node != self.config.node);
         let patience = peers.0.round_trip().stretch(QUIESCE_TIMEOUT);
         let asked = others.map(|place| async move {
-            let request = Request::Sleep { vnode: place.id, term: status.term, index };
+            let request = ReplicaRequest::Sleep { vnode: place.id, term: status.term, index };
             let asked = peers.ask(place.node, &request, &[], patience).await;
             done(asked.map_err(|error| not_answered(&error))?.0)
         });

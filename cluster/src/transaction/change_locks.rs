@@ -23,9 +23,11 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::leader::Search;
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{LockId, Request, Response, done, failed, not_answered};
-use crate::rpc::server::LOCK_TIMEOUT;
+use crate::replicas::waits::LOCK_TIMEOUT;
+use crate::rpc::{LockId, Response, done, failed, not_answered};
+use crate::transaction::messages::TransactionRequest;
 use crate::transaction::write_set::{Placed, SetChanges, UncommittedChange, changes_of};
+use crate::write::messages::{WriteReply, WriteRequest};
 use crate::write::{applied, fits_an_entry};
 
 /// The name of these messages in `log.filter`.
@@ -136,7 +138,7 @@ impl Cluster {
         let request = |vnode| {
             *asked.lock() =
                 set.vnodes.iter().find(|place| place.id == vnode).map(|place| place.node);
-            Request::Lock { vnode, lock, lease: Some(LEASE), renews_while_waiting: true }
+            TransactionRequest::Lock { vnode, lock, lease: Some(LEASE), renews_while_waiting: true }
         };
         let (node, response, _) = tokio::select! {
             biased;
@@ -159,7 +161,8 @@ impl Cluster {
             tokio::time::sleep(RENEWAL).await;
             let node = *asked.lock();
             if let Some((peers, node)) = self.peers.as_ref().zip(node)
-                && let Err(error) = peers.ask(node, &Request::Renew { lock }, &[], RENEWAL).await
+                && let Err(error) =
+                    peers.ask(node, &TransactionRequest::Renew { lock }, &[], RENEWAL).await
             {
                 tracing::debug!(target: LOG_TARGET, %error, "a request for a lock was not renewed");
             }
@@ -182,7 +185,7 @@ impl Cluster {
         };
         fits_an_entry(&command)?;
         let lock = Some(holder.lock);
-        let response = if holder.is_here() {
+        let response: Response<WriteReply> = if holder.is_here() {
             let hosted = self.vnode(bucket, set).await?;
             match self.propose_here(&hosted, (bucket.id, lock, false, None), command).await {
                 Ok((outcome, index)) => self.proposed(outcome, index),
@@ -191,7 +194,7 @@ impl Cluster {
             }
         } else {
             let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-            let request = Request::Propose {
+            let request = WriteRequest::Propose {
                 vnode: holder.vnode,
                 bucket: bucket.id,
                 lock,
@@ -235,7 +238,7 @@ impl Cluster {
         let here = |hosted: Arc<HostedVnode>| async move {
             Ok((self.find_write_here(hosted.replica.vnode.id(), id).await?, Bytes::new()))
         };
-        let request = |vnode| Request::FindWrite { vnode, id };
+        let request = |vnode| TransactionRequest::FindWrite { vnode, id };
         let asked = self.ask_leader((bucket, set), request, &[], here);
         let (leader, response, _) = tokio::time::timeout(TIMEOUT, asked).await.ok()?.ok()?;
         self.note_answer(&response);
@@ -276,7 +279,7 @@ impl Holder {
         self.node == self.cluster.config.node
     }
 
-    async fn ask(&self, request: Request) -> Result<()> {
+    async fn ask(&self, request: TransactionRequest) -> Result<()> {
         let peers = self.cluster.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
         let asked = peers.ask(self.node, &request, &[], TIMEOUT).await;
         done(asked.map_err(|error| not_answered(&error))?.0)
@@ -286,7 +289,7 @@ impl Holder {
         if self.is_here() {
             return self.cluster.check_lock_here(self.lock).await;
         }
-        self.ask(Request::CheckLock { lock: self.lock }).await
+        self.ask(TransactionRequest::CheckLock { lock: self.lock }).await
     }
 
     /// Keeps the lock until told to stop. One that is lost shows itself when it is used.
@@ -296,7 +299,7 @@ impl Holder {
             let renewed = if self.is_here() {
                 self.cluster.held.locks.renew(self.lock)
             } else {
-                self.ask(Request::Renew { lock: self.lock }).await
+                self.ask(TransactionRequest::Renew { lock: self.lock }).await
             };
             if let Err(error) = renewed {
                 tracing::debug!(target: LOG_TARGET, %error, "a lock was not renewed");
@@ -313,7 +316,7 @@ impl Drop for LockedSet {
         }
         let holder = self.holder.clone();
         tokio::spawn(async move {
-            if let Err(error) = holder.ask(Request::Unlock { lock: holder.lock }).await {
+            if let Err(error) = holder.ask(TransactionRequest::Unlock { lock: holder.lock }).await {
                 tracing::warn!(target: LOG_TARGET, %error, "a lock ends by itself, later");
             }
         });

@@ -19,12 +19,12 @@ use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
 use crate::transaction::change_locks::ChangeLock;
+use crate::transaction::stamp_check::check_stamps;
 use crate::transaction::table_set::encode_rows;
 use crate::transaction::table_swap::{bucket_guards, was_replaced};
 use crate::transaction::write_set::{Placed, RowChange, SetChanges, UncommittedChange, load};
 use crate::write::Consistency;
 use crate::write::schema_check::check_tables;
-use crate::write::stamps::check_stamps;
 pub(crate) use two_phase::Coordinator;
 
 /// The most changes to one replica set that are not spilled.

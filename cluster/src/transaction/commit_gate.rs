@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::rpc::client::LockId;
+use crate::rpc::LockId;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::commit_gate";

@@ -14,7 +14,7 @@ use tskv::{CommitStep, commit_step, rows_written};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::rpc::client::Response;
+use crate::rpc::Response;
 
 /// How long a writer whose catalog is too old waits for the newest.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,12 +80,12 @@ impl Cluster {
     }
 
     /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.
-    pub(crate) fn proposed(&self, outcome: u8, index: u64) -> Response {
+    pub(crate) fn proposed<T>(&self, outcome: u8, index: u64) -> Response<T> {
         let catalog_version = self.committed_catalog.load(Ordering::Acquire);
         Response::Proposed { outcome, index, catalog_version }
     }
 
-    pub(crate) fn note_answer(&self, response: &Response) {
+    pub(crate) fn note_answer<T>(&self, response: &Response<T>) {
         if let Response::Proposed { catalog_version, .. } = response {
             self.note_catalog_version(*catalog_version);
         }

@@ -25,7 +25,8 @@ use tskv::{rows_written, sealed};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::members;
-use crate::rpc::client::{HandedOff, Request, Response, not_answered};
+use crate::rpc::{Response, not_answered};
+use crate::write::messages::{HandedOff, WriteReply, WriteRequest};
 use crate::write::schema_check::has_successor;
 use crate::write::stamps::{check_stamp, stamp_overtaken};
 use crate::write::{Consistency, fits_an_entry};
@@ -438,9 +439,9 @@ impl Cluster {
             let Some(peers) = self.peers.as_ref().filter(|_| node != self.config.node) else {
                 return Ok(self.handed_off_here());
             };
-            let asked = peers.ask(node, &Request::HandedOff, &[], members::TIMEOUT).await;
+            let asked = peers.ask(node, &WriteRequest::HandedOff, &[], members::TIMEOUT).await;
             match asked.map_err(|error| not_answered(&error))?.0 {
-                Response::HandedOff(queues) => Ok(queues),
+                Response::Reply(WriteReply::HandedOff(queues)) => Ok(queues),
                 other => Err(other.into_error()),
             }
         })
@@ -450,8 +451,8 @@ impl Cluster {
     pub fn handed_off(&self) -> BoxFuture<'_, Vec<HandedOff>> {
         Box::pin(async move {
             let mut all = self.handed_off_here();
-            for response in self.ask_all(&Request::HandedOff).await {
-                if let Response::HandedOff(more) = response {
+            for response in self.ask_all(&WriteRequest::HandedOff).await {
+                if let Response::Reply(WriteReply::HandedOff(more)) = response {
                     all.extend(more);
                 }
             }

@@ -14,7 +14,6 @@ use model::{ColumnId, Points, TableId, TimeRange, ValueType};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::transaction::write_set::{RowChange, UncommittedChange};
 
 /// The stamp of a dropped row that is written again only because a late row of its time has changed.
 // FORMAT: docs/formats/points.md, v1
@@ -27,32 +26,9 @@ pub fn add_stamp(rows: &mut Points, number: Option<u64>) {
     rows.fields.push(PointsColumn { id: ColumnId::STAMP, value_type: ValueType::U64, values });
 }
 
-/// Refuses the writes of a transaction if a drop that they did not know would hide their rows.
-pub(crate) fn check_stamps(
-    catalog: &Catalog,
-    changes: &[UncommittedChange],
-    ddl: &[Command],
-) -> Result<()> {
-    for held in changes {
-        let checked = match &held.change {
-            RowChange::Write(rows) => check_stamp(catalog, rows),
-            RowChange::Spilled(rows) => (rows.parts.iter())
-                .try_for_each(|part| check(catalog, rows.table, || (rows.known_drop, part.times))),
-            _ => Ok(()),
-        };
-        let shows_chunks = |after: Catalog| {
-            after.table_by_id(held.table()).is_some() && after.late_stamp(held.table()).is_none()
-        };
-        if checked.is_err() && !catalog.with(&Command::All(ddl.to_vec())).is_ok_and(shows_chunks) {
-            return checked;
-        }
-    }
-    Ok(())
-}
-
-/// Does that for one batch.
+/// Refuses a batch if a drop that it did not know would hide its rows.
 pub(crate) fn check_stamp(catalog: &Catalog, rows: &Points) -> Result<()> {
-    check(catalog, rows.table, || (known_drop(rows), rows.time_range()))
+    check_drops(catalog, rows.table, || (known_drop(rows), rows.time_range()))
 }
 
 /// Returns the number of the last drop that rows follow; `None` if all are meant to stay dropped.
@@ -80,7 +56,7 @@ pub(crate) async fn stamp_overtaken(cluster: &Cluster, queued: &mut [Points]) ->
 }
 
 /// Few tables have hidden chunks, so only those ask for the known drop and the times of the `rows`.
-fn check(
+pub(crate) fn check_drops(
     catalog: &Catalog,
     table: TableId,
     rows: impl FnOnce() -> (Option<u64>, TimeRange),

@@ -14,9 +14,10 @@ use tskv::{RowSnapshot, SeenCommits};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::read::messages::{ReadReply, TablesRequest};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{Response, TablesRequest};
-use crate::rpc::server::wait_for_resolved;
+use crate::replicas::waits::wait_for_resolved;
+use crate::rpc::{Answered, Response};
 
 /// A snapshot that nobody reads or renews is dropped after this long.
 const LEASE: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ impl Cluster {
         &self,
         request: TablesRequest,
         payload: &Bytes,
-    ) -> Result<(Response, Bytes)> {
+    ) -> Answered<ReadReply> {
         let held = &self.held.snapshots;
         let list = decode_list(payload).map_err(Error::internal)?.into_iter();
         let list = list.collect::<Option<Vec<_>>>().ok_or_else(|| Error::internal("no key"))?;
@@ -77,8 +78,8 @@ impl Cluster {
                 let (pinned, commits) = pin(&*self.vnode_by_id(vnode).await?).await?;
                 let snapshot = self.held.number();
                 held.hold(snapshot, pinned)?;
-                let opened = Response::Tables { snapshot, commits, has_segments: true };
-                return Ok((opened, Bytes::new()));
+                let opened = ReadReply::Tables { snapshot, commits, has_segments: true };
+                return Ok((Response::Reply(opened), Bytes::new()));
             }
             (TablesRequest::Get { snapshot }, keys) => {
                 let values = get(&held.renew(snapshot)?, keys).await?;
@@ -105,7 +106,7 @@ impl Cluster {
                 return Err(Error::internal(format!("a wrong payload for {request:?}")));
             }
         };
-        Ok((Response::List { is_last }, list))
+        Ok((Response::Reply(ReadReply::List { is_last }), list))
     }
 }
 

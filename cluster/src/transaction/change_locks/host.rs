@@ -13,8 +13,8 @@ use tskv::{Outcome, WriteId};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::rpc::client::{LockId, Response};
-use crate::rpc::server::LOCK_TIMEOUT;
+use crate::replicas::waits::LOCK_TIMEOUT;
+use crate::rpc::{LockId, NoReply, Response};
 
 /// The lease of a lock whose request names none.
 const LOCK_LEASE: Duration = Duration::from_secs(30);
@@ -93,7 +93,7 @@ impl Cluster {
         lock: LockId,
         lease: Option<Duration>,
         renews_while_waiting: bool,
-    ) -> Result<Response> {
+    ) -> Result<Response<NoReply>> {
         let locks = &self.held.locks;
         if locks.renewed(lock).is_ok() {
             return Ok(Response::Done);
@@ -123,7 +123,11 @@ impl Cluster {
     }
 
     /// Answers whether a write is among all that its replica set has committed so far.
-    pub(crate) async fn find_write_here(&self, vnode: VnodeId, id: WriteId) -> Result<Response> {
+    pub(crate) async fn find_write_here(
+        &self,
+        vnode: VnodeId,
+        id: WriteId,
+    ) -> Result<Response<NoReply>> {
         let hosted = self.vnode_by_id(vnode).await?;
         hosted.group.read_barrier().await?;
         let vnode = &hosted.replica.vnode;

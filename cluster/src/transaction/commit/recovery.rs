@@ -12,7 +12,8 @@ use model::{ReplicaSetId, TransactionId, VnodeId};
 use super::Applied;
 use super::two_phase::ASKED_AT_ONCE;
 use crate::Cluster;
-use crate::rpc::client::{Request, Response};
+use crate::rpc::Response;
+use crate::transaction::messages::TransactionRequest;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::commit::recovery";
@@ -53,7 +54,7 @@ impl Cluster {
     async fn has_coordinator(&self, transaction: TransactionId) -> bool {
         match &self.peers {
             Some(peers) if transaction.node != self.config.node => {
-                let request = Request::Committing { transaction };
+                let request = TransactionRequest::Committing { transaction };
                 let answer = peers.ask(transaction.node, &request, &[], TIMEOUT).await;
                 matches!(answer, Ok((Response::Busy, _)))
             }

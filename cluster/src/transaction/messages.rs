@@ -1,0 +1,43 @@
+//! The requests of transactions to other nodes: about change locks, and about commits under way.
+// FORMAT: docs/formats/rpc.md, v1
+
+use std::time::Duration;
+
+use model::{TableId, TransactionId, VnodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::rpc::{LockId, NoReply, Request};
+
+/// A request about a lock or a commit.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TransactionRequest {
+    /// Hold back the writers of a vnode's replica set.
+    Lock {
+        vnode: VnodeId,
+        lock: LockId,
+        /// Missing from older nodes, which do not understand `Busy` either.
+        #[serde(default)]
+        lease: Option<Duration>,
+        /// Whether the lease is renewed while the request waits. It then counts from the last renewal.
+        #[serde(default)]
+        renews_while_waiting: bool,
+    },
+    /// Confirm that a lock is still held, and that its vnode has led all the time.
+    CheckLock { lock: LockId },
+    /// Keep a lock.
+    Renew { lock: LockId },
+    /// Let writers on.
+    Unlock { lock: LockId },
+    /// Answer `Proposed` if a vnode that leads has applied a write, and `LockLost` if it has not.
+    FindWrite { vnode: VnodeId, id: tskv::WriteId },
+    /// Answer `Busy` if this node is still committing the transaction.
+    Committing { transaction: TransactionId },
+    /// Delay new commits to some tables, and answer once earlier ones are done.
+    PauseCommits { pause: LockId, tables: Vec<TableId>, lease: Duration },
+    /// End that pause.
+    ResumeCommits { pause: LockId },
+}
+
+impl Request for TransactionRequest {
+    type Reply = NoReply;
+}
