@@ -8,7 +8,7 @@
 //! | `commits` | the outcomes of two-phase commits                                       |
 //! | `receipts` | the outcomes of requests that may be sent again                        |
 //! | `journal` | the cuts and readers of the change log                                  |
-//! | `store`   | RocksDB: column families, log, state                                    |
+//! | `store`   | rows, log and state over RocksDB, or over the engine of a simulation    |
 //! | `rocks_log` | finds damage that RocksDB would pass over                            |
 //! | `verify`  | checks and reads the catalog of a stopped node                          |
 //! | `machine` | the state machine over the store                                        |
@@ -116,5 +116,6 @@ pub use rocks_log::cut;
 pub use service::NodeReport;
 pub use stewardship::LeaderSettings;
 pub use store::MetaStore;
+pub use store::engine::{Durability, Edit, Family, StoreEngine};
 pub use timetable::{Outcome, Run, Timetable};
 pub use verify::{Damage, read_catalog, verify};

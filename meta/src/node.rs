@@ -83,6 +83,23 @@ impl MetaNode {
         settings: LeaderSettings,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
+            let store = open_store(folder).await?;
+            Self::open_member_on(store, node, founds, network, settings).await
+        })
+    }
+
+    /// Does the same on a store that is open already.
+    ///
+    /// # Errors
+    /// Damage.
+    pub fn open_member_on(
+        store: MetaStore,
+        node: NodeId,
+        founds: bool,
+        network: &NodeNetwork,
+        settings: LeaderSettings,
+    ) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
             let NodeNetwork { transport, services, is_restored, .. } = network;
             let way = Network::new(Arc::clone(transport), META_RAFT, node);
             let origin = if founds {
@@ -93,7 +110,6 @@ impl MetaNode {
             // Before the group opens: a member that is known may speak to others at once.
             let config = GroupConfig::distant(way.clone(), transport.round_trip())
                 .restored(is_restored.then_some(Witnesses::Stored));
-            let store = open_store(folder).await?;
             let machine = Arc::new(MetaMachine::open(store.clone())?);
             let mut tasks =
                 vec![tokio::spawn(keep_addresses(Arc::clone(transport), machine.watch()))];

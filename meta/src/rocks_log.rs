@@ -12,9 +12,10 @@ use std::path::{Path, PathBuf};
 use crc::{CRC_32_ISCSI, Crc};
 
 use crate::error::{Error, Result};
-use crate::store::LOG_FAMILY;
 use crate::verify;
 
+/// What RocksDB calls the family of the Raft log: the first that was made after its own.
+const LOG_FAMILY: u8 = 1;
 const BLOCK: usize = 32 << 10;
 const SECTOR: usize = 512;
 /// Checksum, length and kind.

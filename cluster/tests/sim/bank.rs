@@ -2,13 +2,15 @@
 //!
 //! Each transaction adds a row to a ledger, and every read must agree with the ledger that it sees. A seed decides
 //! one fault and the workload around it. Nearly all time goes to unoptimized Raft, so a cluster is founded once for
-//! several seeds, and every core runs clusters. The catalog's store uses real threads, so a run does not repeat exactly.
+//! several seeds, and every core runs clusters. The same seeds give the same run (`runs`).
 
 mod cuts;
 mod elections;
 mod lasting;
 mod nodes;
 mod ordinary;
+mod repeats;
+mod runs;
 mod table_sets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,7 @@ use crate::rows::{self, Rows};
 use crate::trace::Trace;
 use crate::wire::Weather;
 use nodes::{ALL, Nodes};
+use runs::{on_all_cores, simulate};
 
 const DATABASE: DatabaseId = DatabaseId(1);
 const ACCOUNTS: i64 = 8;
@@ -48,6 +51,7 @@ const SEEDS_OF_CLUSTER: u64 = 10;
 
 struct Bank {
     nodes: Nodes,
+    trace: Arc<Trace>,
     next: AtomicI64,
     reads: AtomicI64,
     /// Whether a transaction committed, if its client was told or a reader saw it.
@@ -105,7 +109,8 @@ fn audit(rows: &Rows) -> BTreeSet<i64> {
 
 impl Bank {
     async fn open(seed: u64) -> Self {
-        let nodes = Nodes::found(seed, Arc::new(Trace::new())).await;
+        let trace = Arc::new(Trace::new());
+        let nodes = Nodes::found(seed, Arc::clone(&trace)).await;
         let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
         let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
         let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));
@@ -115,7 +120,20 @@ impl Bank {
             .commit(Transaction { changes: vec![write(&MIRRORS, 0)], ..Transaction::default() })
             .await
             .unwrap();
-        Self { nodes, next: 1.into(), reads: 0.into(), known: Mutex::default(), seed: seed.into() }
+        Self {
+            nodes,
+            trace,
+            next: 1.into(),
+            reads: 0.into(),
+            known: Mutex::default(),
+            seed: seed.into(),
+        }
+    }
+
+    /// Prints a digest of all messages so far and of their times.
+    fn print_trace(&self, seed: u64) {
+        let (messages, _, hash) = self.trace.sums();
+        println!("seed {seed}: trace {hash:016x} of {messages} messages");
     }
 
     async fn read(
@@ -305,7 +323,8 @@ fn random_of(seed: u64, stream: u64) -> StdRng {
 
 /// Returns the numbers of commits and of reads.
 async fn run(seeds: Range<u64>) -> (usize, i64) {
-    let bank = Bank::open(seeds.start).await;
+    let first_seed = seeds.start;
+    let bank = Bank::open(first_seed).await;
     tokio::join!(Box::pin(bank.faults(seeds)), join_all((1..6).map(|client| bank.client(client))));
     // Granted only once nothing is prepared. While it is held, nothing more commits.
     let (first, _) = bank.nodes.get(ALL[0]).unwrap();
@@ -316,6 +335,7 @@ async fn run(seeds: Range<u64>) -> (usize, i64) {
         seen = until_ok(|| bank.check(&cluster, ReadFrom::Any { stale: Duration::ZERO })).await;
     }
     bank.nodes.meta().refresh().await;
+    bank.print_trace(first_seed);
     let catalog = bank.nodes.meta().catalog();
     for number in (0..bank.next.into_inner()).step_by(DDL_EVERY as usize) {
         let has_table = catalog.table(DATABASE, &format!("t{number}")).is_some();
@@ -334,45 +354,11 @@ async fn until_ok<T, F: Future<Output = cluster::Result<T>>>(attempt: impl Fn() 
     }
 }
 
-/// The simulated time after which a run hangs. The longest pauses for 250 s, and may wait for 24 stalls of 6 s.
-const RUN_TIME_MAX: Duration = Duration::from_secs(600);
-
-fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    // With equal seeds, vnodes opened on different threads would share their salt in the series cache.
-    let threads = AtomicU64::new(seed << 32);
-    runtime.on_thread_start(move || crate::entropy::seed(threads.fetch_add(1, Ordering::Relaxed)));
-    let (runtime, work) =
-        (runtime.enable_time().start_paused(true).build().unwrap(), Box::pin(work));
-    runtime.block_on(async { timeout(RUN_TIME_MAX, work).await }).unwrap()
-}
-
 #[test]
 fn no_fault_splits_a_transaction_or_loses_an_update() {
-    on_all_cores(crate::number("CNOSDB_BANK_SEEDS", 60), |seeds| {
+    on_all_cores(crate::number("CNOSDB_BANK_SEEDS", 60), SEEDS_OF_CLUSTER, |seeds| {
         let (commits, reads) = simulate(seeds.start, run(seeds.clone()));
         println!("seeds {seeds:?}: {commits} commits, {reads} reads");
         commits
     });
-}
-
-/// Gives each cluster some seeds. `run` returns how much was done with them.
-fn on_all_cores(count: u64, run: impl Fn(Range<u64>) -> usize + Sync) {
-    let first = crate::number("CNOSDB_SIM_FIRST", 1).max(1);
-    let (next, end) = (AtomicU64::new(first), first + count);
-    let clusters = || {
-        let mut all = 0;
-        while let start = next.fetch_add(SEEDS_OF_CLUSTER, Ordering::Relaxed)
-            && start < end
-        {
-            all += run(start..end.min(start + SEEDS_OF_CLUSTER));
-        }
-        all
-    };
-    let all: usize = std::thread::scope(|scope| {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(clusters)).collect();
-        threads.into_iter().map(|thread| thread.join().unwrap()).sum()
-    });
-    assert!(all as u64 > end - first, "hardly anything was done");
 }

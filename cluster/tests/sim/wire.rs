@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::NodeId;
+use model::wire::{Decoded, Reader};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -84,6 +85,7 @@ struct State {
     distances: BTreeMap<NodeId, Duration>,
     held_until: BTreeMap<NodeId, Instant>,
     weather: Weather,
+    has_fixed_deadlines: bool,
     doubled_count: u64,
     interceptor: Option<Interceptor>,
 }
@@ -105,6 +107,7 @@ impl Wires {
             distances: BTreeMap::new(),
             held_until: BTreeMap::new(),
             weather: Weather::FAIR,
+            has_fixed_deadlines: false,
             doubled_count: 0,
             interceptor: None,
         };
@@ -142,6 +145,11 @@ impl Wires {
         self.state.lock().weather = weather;
     }
 
+    /// Gives votes and heartbeats only the time that openraft gives them, whatever the caller allows.
+    pub(crate) fn fix_deadlines(&self) {
+        self.state.lock().has_fixed_deadlines = true;
+    }
+
     pub(crate) fn intercept(&self, interceptor: Option<Interceptor>) {
         self.state.lock().interceptor = interceptor;
     }
@@ -154,6 +162,7 @@ impl Wires {
         state.distances.clear();
         state.held_until.clear();
         state.weather = Weather::FAIR;
+        state.has_fixed_deadlines = false;
     }
 
     /// Returns how many requests have been delivered twice.
@@ -248,14 +257,37 @@ async fn never_heard_of(node: NodeId) -> Answer {
     Err(CallError::Unknown { node, reason: "the connection is dead".to_owned() })
 }
 
+/// Returns openraft's deadline for a Raft message (docs/formats/rpc.md).
+fn fixed_deadline(message: &[u8]) -> Decoded<Duration> {
+    let mut reader = Reader::new(message);
+    let (_version, _member, kind) = (reader.u8()?, reader.varint()?, reader.u8()?);
+    match kind {
+        1 => {
+            let _vote = (reader.varint()?, reader.varint()?, reader.u8()?);
+            for _previous_and_committed in 0..2 {
+                if reader.u8()? != 0 {
+                    let _log_id = (reader.varint()?, reader.varint()?, reader.varint()?);
+                }
+            }
+            let is_heartbeat = reader.varint()? == 0;
+            Ok(if is_heartbeat { Duration::from_millis(200) } else { Duration::MAX })
+        }
+        2 => Ok(Duration::from_millis(350)),
+        _ => Ok(Duration::MAX),
+    }
+}
+
 impl Transport for Wire {
     fn call(
         &self,
         node: NodeId,
         service: &'static str,
         request: Bytes,
-        patience: Duration,
+        mut patience: Duration,
     ) -> BoxFuture<'static, Answer> {
+        if service.ends_with("raft") && self.wires.state.lock().has_fixed_deadlines {
+            patience = patience.min(fixed_deadline(&request).unwrap());
+        }
         let carried = tokio::time::timeout(patience, self.clone().carry(node, service, request));
         let late = move |_| Err(CallError::Unknown { node, reason: "no answer".to_owned() });
         async move { carried.await.unwrap_or_else(late) }.boxed()

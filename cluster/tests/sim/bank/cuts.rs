@@ -207,7 +207,9 @@ async fn run(seeds: Range<u64>) -> usize {
 
 #[test]
 fn every_cut_has_whole_transactions_and_the_replay_equals_the_source() {
-    on_all_cores(crate::number("CNOSDB_CUT_SEEDS", 20), |seeds| simulate(seeds.start, run(seeds)));
+    on_all_cores(crate::number("CNOSDB_CUT_SEEDS", 20), super::SEEDS_OF_CLUSTER, |seeds| {
+        simulate(seeds.start, run(seeds))
+    });
 }
 
 #[test]

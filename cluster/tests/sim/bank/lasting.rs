@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use cluster::{Ailment, ReadFrom, Transaction};
 use futures::future::{join, join_all};
 use model::NodeId;
@@ -11,7 +12,7 @@ use rand::Rng;
 use tokio::time::{sleep, timeout};
 
 use super::nodes::ALL;
-use super::{Bank, LEDGER, MIRRORS, random_of, simulate, until_ok, write};
+use super::{Bank, LEDGER, MIRRORS, on_all_cores, random_of, simulate, until_ok, write};
 
 const RECOVERY: Duration = Duration::from_secs(10);
 /// How long a commit to all shards and a read of them may take from then on.
@@ -93,35 +94,79 @@ async fn demand_progress(bank: &Bank, seed: u64) -> bool {
     let listed = bank.nodes.get(sick).unwrap().0.health.ailments();
     assert!(ailment.is_none_or(|ailment| listed.contains(&(sick, ailment))), "{listed:?}");
     assert!(listed.iter().all(|(node, _)| *node != third), "{listed:?}");
+    // The stages of its queries would need the link between the other two.
+    let is_link_down = matches!(ailment, Some(Ailment::LinkDown(_)));
+    assert_eq!(bank.nodes.get(third).unwrap().0.health.has_detours(), is_link_down);
     wires.heal();
     bank.nodes.fill_disk(sick, false);
     until_ok(|| serve(bank, sick)).await;
     true
 }
 
-/// Runs a seed on nodes that lack a service, if one is named.
-fn serves(seed: u64, missing: Option<&'static str>) -> bool {
+/// A repair that a test takes out again, by what the network does to its messages.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Repair {
+    /// All other nodes seem unfit, so no lead leaves a sick node.
+    HandOver,
+    /// Probes are refused, as by nodes up to 0.4.0.
+    Reports,
+    /// No node forwards calls.
+    Detours,
+    /// Votes and the read barrier get openraft's fixed times.
+    Deadlines,
+}
+
+const UNFIT: &[u8] = br#"{"ailments":[],"fitness":"Unfit","unreached":[]}"#;
+
+/// Runs a seed without some repairs. Returns the number of operations, if the healthy nodes serve.
+fn serves(seed: u64, missing: &'static [Repair]) -> Option<usize> {
     simulate(seed, async {
         let bank = Bank::open(seed).await;
         bank.nodes.wires.intercept(Some(Arc::new(move |_, services, service, request| {
-            let service = if missing == Some(service) { "missing" } else { service };
-            Box::pin(async move { services.call(service, request).await })
+            Box::pin(async move {
+                let lacks = |repair: Repair| missing.contains(&repair);
+                let service = match service {
+                    "health" if lacks(Repair::HandOver) => return Ok(Bytes::from_static(UNFIT)),
+                    "health" if lacks(Repair::Reports) => "missing",
+                    "forward" if lacks(Repair::Detours) => "missing",
+                    _ => service,
+                };
+                services.call(service, request).await
+            })
         })));
+        if missing.contains(&Repair::Deadlines) {
+            bank.nodes.wires.fix_deadlines();
+        }
         let clients = join_all((1..3).map(|client| bank.client(client)));
-        join(Box::pin(demand_progress(&bank, seed)), clients).await.0
+        let has_served = join(Box::pin(demand_progress(&bank, seed)), clients).await.0;
+        bank.print_trace(seed);
+        has_served.then(|| bank.known.lock().len())
     })
 }
 
 #[test]
-fn nodes_without_reports_or_without_detours_are_noticed() {
-    assert!(!serves(1, Some("health")));
-    assert!(!serves(3, Some("forward")));
+fn a_full_disk_stops_the_others_if_its_node_keeps_its_leads() {
+    assert_eq!(serves(6, &[Repair::HandOver]), None);
+}
+
+#[test]
+fn a_node_behind_a_firewall_stops_the_others_without_their_reports() {
+    assert_eq!(serves(1, &[Repair::Reports]), None);
+}
+
+#[test]
+fn one_cut_link_stops_a_healthy_node_without_detours() {
+    assert_eq!(serves(3, &[Repair::Detours]), None);
+}
+
+#[test]
+fn a_slow_link_stops_the_others_under_fixed_deadlines() {
+    assert_eq!(serves(5, &[Repair::HandOver, Repair::Deadlines]), None);
 }
 
 #[test]
 fn two_healthy_nodes_serve_while_the_third_stays_sick() {
-    let first = crate::number("CNOSDB_SIM_FIRST", 1).max(1);
-    for seed in first..first + crate::number("CNOSDB_LASTING_SEEDS", FAULTS.len() as u64) {
-        assert!(serves(seed, None), "seed {seed}");
-    }
+    on_all_cores(crate::number("CNOSDB_LASTING_SEEDS", FAULTS.len() as u64), 1, |seeds| {
+        serves(seeds.start, &[]).expect("the healthy nodes serve")
+    });
 }

@@ -1,11 +1,15 @@
-//! Three whole nodes, catalog included, on the simulated network and clock. Rows are on simulated disks.
+//! Three whole nodes, catalog included, on the simulated network, disks and clock.
+
+// The simulation of `cold` includes this file by its path, which changes where modules are looked for.
+#[path = "catalog_engine.rs"]
+pub(super) mod catalog_engine;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Cluster, ClusterConfig, ClusterNode};
-use meta::{Command, Formats, LeaderSettings, MetaClient, MetaNode, NewNode, NodeRoles};
+use meta::{Command, Formats, LeaderSettings, MetaClient, MetaNode, MetaStore, NewNode, NodeRoles};
 use model::NodeId;
 use model::clock::SetClock;
 use parking_lot::Mutex;
@@ -18,6 +22,7 @@ use tskv::wal::{WalConfig, WalWriter};
 
 use crate::trace::Trace;
 use crate::wire::{Power, Wire, Wires};
+use catalog_engine::CatalogEngine;
 
 pub(super) const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -30,7 +35,6 @@ pub(super) struct Nodes {
     equip: Option<Equip>,
     pub(super) wires: Arc<Wires>,
     pub(super) clock: Arc<SetClock>,
-    catalogs: tempfile::TempDir,
     running: Mutex<BTreeMap<NodeId, Running>>,
 }
 
@@ -53,7 +57,6 @@ impl Nodes {
             equip,
             wires: Arc::new(Wires::new(seed, trace)),
             clock: Arc::new(SetClock::new(0)),
-            catalogs: tempfile::tempdir().unwrap(),
             running: Mutex::default(),
         };
         nodes.start(ALL[0], SimDisk::default()).await;
@@ -114,18 +117,11 @@ impl Nodes {
         let wire = Wire { wires: Arc::clone(&self.wires), node: id, power: power.clone() };
         let network = NodeNetwork::new(Arc::new(wire), services.clone());
         self.wires.plug_in(id, services.clone(), power.clone());
-        let folder = self.catalogs.path().join(id.to_string());
         let never = Duration::from_secs(3_600);
         let settings = LeaderSettings { lost_after: never, default_replicas: 1 };
-        let meta = loop {
-            match MetaNode::open_member(&folder, id, id == ALL[0], &network, settings).await {
-                // A task of its last life still holds the store.
-                Err(error) if error.to_string().contains("LOCK") => {
-                    sleep(Duration::from_secs(1)).await
-                }
-                opened => break opened.unwrap(),
-            }
-        };
+        let store = MetaStore::from_engine(Arc::new(CatalogEngine::open(&disk).unwrap())).unwrap();
+        let meta = MetaNode::open_member_on(store, id, id == ALL[0], &network, settings);
+        let meta = meta.await.unwrap();
         let (bases, start) = self
             .equip
             .as_ref()
