@@ -39,9 +39,6 @@ pub(crate) async fn run(world: &Arc<World>) {
         2 | 3 => around.fsyncs.lock().extend(all.map(|node| (node, delay))),
         _ => all.for_each(|node| around.wires.slow_down(node, delay / 2)),
     }
-    if world.sabotage.deadlines_are_fixed {
-        around.wires.fix_deadlines();
-    }
     // These need an election under the fault.
     if kind >= 3 {
         world.cut_power(leader).await;

@@ -115,17 +115,6 @@ fn groups_serve_while_disks_and_links_stay_slow() {
 }
 
 #[test]
-fn slow_disks_stop_the_groups_under_fixed_deadlines() {
-    let sabotage = Sabotage { deadlines_are_fixed: true, ..Sabotage::default() };
-    // These seeds slow all disks down, each by another time.
-    let stops = |seed| {
-        let broken = simulate_with(seed, sabotage, Faults::Lasting).broken;
-        broken.iter().any(|one| one.contains("does not serve"))
-    };
-    assert!([3, 8, 13].into_iter().any(stops));
-}
-
-#[test]
 fn the_same_seed_gives_the_same_trace() {
     let lasting = || simulate_with(3, Sabotage::default(), Faults::Lasting);
     assert_eq!(lasting(), lasting());

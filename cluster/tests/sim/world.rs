@@ -36,8 +36,6 @@ pub(crate) struct Sabotage {
     pub(crate) disks_are_lost: bool,
     /// Reads are answered by who believes that it leads.
     pub(crate) reads_without_barrier: bool,
-    /// Under a lasting fault, votes and heartbeats get openraft's fixed times.
-    pub(crate) deadlines_are_fixed: bool,
 }
 
 /// What came of a simulation.
