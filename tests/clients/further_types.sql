@@ -194,7 +194,22 @@ UPDATE copied SET b = 10
 UPDATE copied SET c = NULL
 CREATE TEMP TABLE brief AS SELECT few, c FROM listed GROUP BY ROLLUP (few, c)
 UPDATE brief SET few = 10
-DROP TABLE copied, brief
+CREATE TABLE shifted AS SELECT lag(b) OVER w AS earlier, lead(b, k) OVER w AS later, lag(b, 1, b) OVER w AS kept, lag(b, 1, 20) OVER w AS filled, lag(b, k, 20) OVER w AS far, first_value(a) OVER w AS head, nth_value(b, 2) OVER w AS second, max(b) OVER w AS most, (SELECT b FROM orders LIMIT 1) AS chosen, b FROM orders WINDOW w AS (ORDER BY k)
+CREATE TABLE written AS VALUES (1::amount, 1::amount, 'A'::code), (2::amount, 2, 'B'::code)
+SELECT table_name, column_name, domain_name FROM information_schema.columns WHERE table_name IN ('shifted', 'written') ORDER BY 1, 2
+UPDATE shifted SET earlier = 10
+UPDATE written SET column1 = -1
+UPDATE written SET column3 = NULL
+CREATE FUNCTION absent() RETURNS sign LANGUAGE sql AS 'SELECT c FROM listed LIMIT 1'
+CREATE FUNCTION fetched() RETURNS sign LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT c FROM listed LIMIT 1); END'
+CREATE FUNCTION blank(t text) RETURNS sign LANGUAGE plpgsql AS 'BEGIN RETURN t; END'
+SELECT absent(), fetched(), blank('A')
+SELECT blank(NULL)
+SELECT blank('a')
+DO 'DECLARE s sign := ''A''; BEGIN s := (SELECT c FROM listed LIMIT 1); END'
+DO 'DECLARE s sign := ''A''; BEGIN s := (SELECT c::varchar FROM listed LIMIT 1); END'
+DROP FUNCTION absent, fetched, blank
+DROP TABLE copied, brief, shifted, written
 DROP FUNCTION padded, stripped, looped, signs, signed
 DROP VIEW grouped, listed
 

@@ -248,12 +248,26 @@ impl<'a> Frame<'a> {
         let step = PreparedStep::from_expression(self.session, expression, ty, &self.variables)?;
         let mut value =
             self.compute(&step.statement, &step.parameters(&self.variables)?, ty).await?;
-        if value.is_null()
-            && let Some(variable) = self.variables.scalar(expression)
-        {
+        if !value.is_null() {
+            return Ok(value);
+        }
+        if let Some(variable) = self.variables.scalar(expression) {
             value.domain.clone_from(&variable.domain);
+        } else if ty.is_some() && self.has_domain() {
+            value.domain = Box::pin(self.domain_of(expression)).await;
         }
         Ok(value)
+    }
+
+    /// Returns the domain that an expression has before it is converted. A NULL whose domain cannot
+    /// be told is checked like any other.
+    async fn domain_of(&self, expression: &Tree<Expr>) -> Option<ast::ObjectName> {
+        let step =
+            PreparedStep::from_expression(self.session, expression, None, &self.variables).ok()?;
+        let params = step.parameters(&self.variables).ok()?;
+        let _imposed = self.session.impose(Dialect::Postgresql);
+        let domain = self.session.domains_of(&step.statement, &params).await.ok()?.pop()??;
+        Some(domain.name())
     }
 
     pub(crate) async fn converted(

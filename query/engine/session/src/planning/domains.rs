@@ -1,13 +1,16 @@
 //! Finds the domains of a query's columns, whose values have the base types in its plan.
 //!
-//! A column has one if it hands on a table's column of a domain, or a cast to one.
+//! A column has one if it hands on a table's column of a domain, or a cast to one. VALUES and
+//! the window functions that pick the value of another row hand it on too.
 
 use analyzer::Parameters;
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::utils::{grouping_set_to_exprlist, split_conjunction};
-use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::keys::FIRST_OF_EQUAL;
+use expressions::functions::maybe_null::is_scalar_value;
 use expressions::functions::record_input::DOMAIN_CHECK;
 use futures::future::BoxFuture;
 use model::user_type::UserType;
@@ -88,6 +91,14 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
         }
         LogicalPlan::Distinct(Distinct::On(node)) => {
             of_value(session, &node.input, node.select_expr.get(at))
+        }
+        LogicalPlan::Values(node) => {
+            common(node.values.iter().map(|row| of_value(session, plan, row.get(at))))
+        }
+        LogicalPlan::Window(node)
+            if let Some(call) = at.checked_sub(node.input.schema().fields().len()) =>
+        {
+            of_value(session, &node.input, node.window_expr.get(call))
         }
         LogicalPlan::SubqueryAlias(node) => of_column(session, &node.input, at),
         LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
@@ -171,6 +182,13 @@ fn of_value(
         Some(Expr::ScalarSubquery(inner)) => {
             Ok(of_column(session, &inner.subquery, 0)?.map(|own| own.padded_if(true)))
         }
+        Some(subquery @ Expr::ScalarFunction(call)) if is_scalar_value(subquery) => {
+            of_value(session, input, call.args.first())
+        }
+        Some(Expr::WindowFunction(call)) => {
+            let picked = picked_values(call).map(|one| of_value(session, input, Some(one)));
+            Ok(common(picked)?.map(|own| own.padded_if(true)))
+        }
         Some(Expr::Case(case)) => {
             let results = case.when_then_expr.iter().map(|(_, then)| Some(&**then));
             common(
@@ -184,6 +202,19 @@ fn of_value(
         }
         _ => Ok(None),
     }
+}
+
+/// Returns the arguments that a window function picks its result from: the value, and the default
+/// of `lag` and `lead`. A function that computes its result has none.
+fn picked_values(call: &WindowFunction) -> impl Iterator<Item = &Expr> {
+    let arguments = &call.params.args;
+    let (name, count) = match call.fun.name().split_once("_by_row_") {
+        // Its written arguments are followed by a filter that is `true`, and by keys.
+        Some((name, _)) => (name, arguments.iter().rposition(|one| *one == lit(true))),
+        None => (call.fun.name(), Some(arguments.len())),
+    };
+    let picks = matches!(name, "lag" | "lead" | "first_value" | "last_value" | "nth_value");
+    arguments.iter().take(count.filter(|_| picks).unwrap_or(0)).step_by(2)
 }
 
 /// Returns the name of the domain that a value is cast to.
