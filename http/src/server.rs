@@ -34,7 +34,7 @@ use crate::prometheus::api;
 use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Routes};
 use crate::slots::Slot;
-use crate::sockets::{NewestTls, Port, accept};
+use crate::sockets::{Admission, NewestTls, Port, accept};
 use crate::{
     console, cors, flight, flux, http2, import, influx3, influxql, login, metrics, opentsdb, otlp,
     pack, ping, profile, prometheus, request_id, route, script, sql, write,
@@ -223,6 +223,11 @@ impl HttpServer {
             console,
         });
         config.metrics.attach(&shared);
+        let admission = Admission {
+            connections_max: config.connections_max,
+            wait_max: SLOT_TIMEOUT,
+            runtime: Some(Arc::clone(&shared.database)),
+        };
         let routes = routes
             .into_iter()
             .fold(Router::new(), |all, (path, .., route)| all.route(path, route))
@@ -232,7 +237,7 @@ impl HttpServer {
             .layer(from_fn(login::omit_challenge))
             .layer(from_fn(request_id::name))
             .with_state(shared);
-        Self(Port::open(|stop| serve(listener, routes, config, stop)))
+        Self(Port::open(|stop| serve(listener, routes, admission, config.tls, stop)))
     }
 
     /// Takes no more requests, and waits for those that were begun.
@@ -241,12 +246,18 @@ impl HttpServer {
     }
 }
 
-async fn serve(listener: TcpListener, routes: Router, config: HttpConfig, stop: CancellationToken) {
+async fn serve(
+    listener: TcpListener,
+    routes: Router,
+    admission: Admission,
+    tls: Option<NewestTls>,
+    stop: CancellationToken,
+) {
     let connections = TaskTracker::new();
-    accept(listener, config.connections_max, SLOT_TIMEOUT, &stop, |tcp, peer, slot| {
+    accept(listener, admission, &stop, |tcp, peer, slot| {
         let connection =
             Connection { peer, certified: None, routes: routes.clone(), slot: Arc::clone(slot) };
-        connections.track_future(connection.open(tcp, config.tls.clone()))
+        connections.track_future(connection.open(tcp, tls.clone()))
     })
     .await;
     connections.close();

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use query::QueryRuntime;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
@@ -46,12 +47,20 @@ impl Port {
     }
 }
 
+/// How many clients a port takes.
+pub(crate) struct Admission {
+    pub(crate) connections_max: usize,
+    /// How long one client too many waits for a slot, before it is closed.
+    pub(crate) wait_max: Duration,
+    /// Lists such a refusal in `problems`.
+    pub(crate) runtime: Option<Arc<QueryRuntime>>,
+}
+
 /// Accepts until `stop` is cancelled, and serves each connection beside the others: a slow client holds up
-/// nobody. One too many waits up to `wait_max` for a slot, and is then closed.
+/// nobody.
 pub(crate) async fn accept<F>(
     listener: TcpListener,
-    connections_max: usize,
-    wait_max: Duration,
+    Admission { connections_max, wait_max, runtime }: Admission,
     stop: &CancellationToken,
     mut serve: impl FnMut(TcpStream, SocketAddr, &Arc<Slot>) -> F,
 ) where
@@ -76,7 +85,11 @@ pub(crate) async fn accept<F>(
             tracing::warn!(%peer, ?local, connections_max, "too many connections");
             next_warning = Instant::now() + WARNING_INTERVAL;
         }
-        let Some(Some(slot)) = stop.run_until_cancelled(slots.acquire(wait_max)).await else {
+        let Some(slot) = stop.run_until_cancelled(slots.acquire(wait_max)).await else { return };
+        let Some(slot) = slot else {
+            if let Some(runtime) = &runtime {
+                runtime.cluster().health.note_refused_client();
+            }
             continue;
         };
         // Otherwise the end of a streamed answer waits 40 ms for the client's delayed ACK.
@@ -101,7 +114,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stop, mut is_immediate) = (CancellationToken::new(), false);
-        accept(listener, 1, Duration::ZERO, &stop, |tcp, _, _| {
+        let admission = Admission { connections_max: 1, wait_max: Duration::ZERO, runtime: None };
+        accept(listener, admission, &stop, |tcp, _, _| {
             is_immediate = tcp.nodelay().unwrap();
             stop.cancel();
             async {}

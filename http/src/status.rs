@@ -26,7 +26,7 @@ use tower::ServiceExt;
 
 use crate::failure::Failure;
 use crate::metrics::HttpMetrics;
-use crate::sockets::{NewestTls, accept};
+use crate::sockets::{Admission, NewestTls, accept};
 
 /// Connections at once.
 const CONNECTIONS_MAX: usize = 256;
@@ -81,28 +81,24 @@ pub async fn refuse_while_starting(listener: TcpListener, tls: Option<NewestTls>
 }
 
 async fn serve(listener: TcpListener, routes: Router, tls: Option<NewestTls>) {
-    accept(
-        listener,
-        CONNECTIONS_MAX,
-        CONNECTION_TIMEOUT,
-        &CancellationToken::new(),
-        |tcp, peer, slot| {
-            let busy = slot.mark_busy();
-            let (routes, tls) = (routes.clone(), tls.clone());
-            let served = async move {
-                let Some(tls) = tls else { return answer_once(tcp, peer, routes).await };
-                if let Ok(stream) = tls().accept(tcp).await {
-                    answer_once(stream, peer, routes).await;
-                }
-            };
-            async move {
-                let _busy = busy;
-                if tokio::time::timeout(CONNECTION_TIMEOUT, Box::pin(served)).await.is_err() {
-                    tracing::debug!(%peer, "a connection took too long");
-                }
+    let admission =
+        Admission { connections_max: CONNECTIONS_MAX, wait_max: CONNECTION_TIMEOUT, runtime: None };
+    accept(listener, admission, &CancellationToken::new(), |tcp, peer, slot| {
+        let busy = slot.mark_busy();
+        let (routes, tls) = (routes.clone(), tls.clone());
+        let served = async move {
+            let Some(tls) = tls else { return answer_once(tcp, peer, routes).await };
+            if let Ok(stream) = tls().accept(tcp).await {
+                answer_once(stream, peer, routes).await;
             }
-        },
-    )
+        };
+        async move {
+            let _busy = busy;
+            if tokio::time::timeout(CONNECTION_TIMEOUT, Box::pin(served)).await.is_err() {
+                tracing::debug!(%peer, "a connection took too long");
+            }
+        }
+    })
     .await;
 }
 

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::sockets::{Port, accept};
+use crate::sockets::{Admission, Port, accept};
 
 /// The longest line that is waited for.
 const LINE_BYTES_MAX: usize = 16 << 10;
@@ -71,7 +71,12 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let connections = TaskTracker::new();
-    accept(listener, config.connections_max, Duration::ZERO, &stop, |tcp, peer, slot| {
+    let admission = Admission {
+        connections_max: config.connections_max,
+        wait_max: Duration::ZERO,
+        runtime: Some(Arc::clone(&database)),
+    };
+    accept(listener, admission, &stop, |tcp, peer, slot| {
         // Lines are not acknowledged, so a sender would lose some if it had to give up its slot.
         let busy = slot.mark_busy();
         let (database, config, stop) = (Arc::clone(&database), Arc::clone(&config), stop.clone());

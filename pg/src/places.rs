@@ -36,8 +36,10 @@ impl Places {
         let is_admin = catalog.user_by_id(who.user).is_some_and(|user| user.admin);
         let take = |places: &Arc<Semaphore>| Arc::clone(places).try_acquire_owned().ok();
         let shared = take(&self.all).or_else(|| is_admin.then(|| take(&self.admins))?);
-        let full = || Error::new(TOO_MANY_CONNECTIONS, "sorry, too many clients already");
-        let shared = shared.ok_or_else(full)?;
+        let Some(shared) = shared else {
+            session.database().cluster().health.note_refused_client();
+            return Err(Error::new(TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
+        };
         if is_admin {
             return Ok(Place { _shared: shared, _of_tenant: None });
         }

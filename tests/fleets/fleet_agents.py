@@ -15,6 +15,7 @@ import unittest
 
 import clusters
 import node
+import psycopg
 import remote
 import requests
 from clusters import until
@@ -87,12 +88,32 @@ class Agents(unittest.TestCase):
             self.agent().connect()
         self.node.post(204, "/write?db=public", "cpu v=1")
 
-    def test_300_senders_of_opentsdb_write(self):
+    def full_ports(self):
+        return self.query("SELECT state FROM cluster_schema.problems WHERE detail LIKE 'a port is full%'")
+
+    def test_a_refused_sender_of_opentsdb_is_a_problem(self):
+        address = self.start_opentsdb("connections_max = 1")
+        first = self.enterContext(socket.create_connection(address, 120))
+        first.sendall(b"version\n")
+        self.assertEqual((first.recv(6), self.full_ports()), (b"CnosDB", []))
+        self.assertEqual(self.enterContext(socket.create_connection(address, 120)).recv(1), b"")
+        until(lambda: self.full_ports() == [("rejecting",)])
+
+    def test_a_refused_client_of_postgresql_is_a_problem(self):
+        self.start("[pg]\nconnections_max = 1\nadmin_connections = 0")
+        self.assertRaisesRegex(psycopg.OperationalError, "too many clients", self.node.connect)
+        until(lambda: self.full_ports() == [("rejecting",)])
+
+    def start_opentsdb(self, settings=""):
         reserved = self.enterContext(socket.socket())
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("127.0.0.1", 0))
-        self.start(f"[opentsdb]\naddr = '127.0.0.1:{reserved.getsockname()[1]}'")
-        senders = [self.enterContext(socket.create_connection(reserved.getsockname(), 120)) for _ in range(300)]
+        self.start(f"[opentsdb]\naddr = '127.0.0.1:{reserved.getsockname()[1]}'\n{settings}")
+        return reserved.getsockname()
+
+    def test_300_senders_of_opentsdb_write(self):
+        address = self.start_opentsdb()
+        senders = [self.enterContext(socket.create_connection(address, 120)) for _ in range(300)]
         for host, sender in enumerate(senders):
             sender.sendall(b"put cpu 1700000000 1 host=%d\nversion\n" % host)
         self.assertEqual({sender.recv(6) for sender in senders}, {b"CnosDB"})

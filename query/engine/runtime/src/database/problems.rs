@@ -207,6 +207,7 @@ async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
         let troubles = [
             (is_silent, State::Failing, "it does not answer"),
             (is_full, State::Rejecting, "its disk is full"),
+            (load.refuses_clients, State::Rejecting, "a port is full: raise its connections_max"),
             (load.failed_compactions > 0, State::Failing, "a compaction has failed: see its log"),
             (load.clock_in_doubt, State::Held, "nothing expires until ALTER SYSTEM CONFIRM CLOCK"),
         ];
