@@ -1,5 +1,5 @@
 # The things one does with this repository. Long steps show their progress.
-.PHONY: run dev cluster test test-all release print-target-dir
+.PHONY: run dev cluster dev-cluster test test-all release print-target-dir
 
 # Builds and starts the database: singleton, data in ./data, loopback. Prints how to connect.
 run:
@@ -12,6 +12,10 @@ dev:
 # Builds and starts three nodes of one cluster on loopback; Ctrl-C stops them.
 cluster:
 	@scripts/cluster.sh
+
+# The same with the debug build.
+dev-cluster:
+	@scripts/cluster.sh dev
 
 # Runs the core tests: storage, the catalog, replication, SQL and three nodes. They need only what the build needs.
 test:

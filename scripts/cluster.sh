@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Builds the database and starts three nodes of one cluster on loopback; Ctrl-C stops them.
+# `cluster.sh dev` uses the debug build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/build.sh
-. scripts/env.sh
+scripts/build.sh "${1:-release}"
+server=$(dirname "$(readlink cnosdb-cli)")/cnosdb
 folder=${CNOSDB_DATA_DIR:-./data/cluster}
 mkdir -p "$folder"
 if [ ! -f "$folder/secret" ]; then
@@ -14,11 +15,12 @@ trap 'exit 0' INT TERM
 for node in 1 2 3; do
   join=()
   if [ "$node" -gt 1 ]; then join=(--join 127.0.0.1:8911); fi
-  "$CARGO_TARGET_DIR/release/cnosdb" run --data-dir "$folder/node$node" --pg-addr "127.0.0.1:543$((1 + node))" \
+  "$server" run --data-dir "$folder/node$node" --pg-addr "127.0.0.1:543$((1 + node))" \
     --http-addr "127.0.0.1:892$node" --rpc-addr "127.0.0.1:891$node" --cluster-secret-file "$folder/secret" \
     "${join[@]}" 2> "$folder/node$node.log" &
+  echo $! > "$folder/node$node.pid"
 done
-echo "Starting three nodes on the ports 5432 to 5434, with their data and logs in $folder; Ctrl-C stops them."
+echo "Starting three nodes on the ports 5432 to 5434, with their data, logs and pids in $folder; Ctrl-C stops them."
 echo "Connect from another terminal with: ./cnosdb-cli -p 5432"
 echo "Then try: CREATE DATABASE d WITH REPLICA 3 SHARD 2;"
 wait
