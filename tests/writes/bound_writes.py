@@ -159,6 +159,12 @@ class Values(Case):
         setup = ["SET TIME ZONE 'Asia/Tokyo'", f"CREATE TABLE t ({TIME}, s text) STORAGE"]
         self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, "DROP TABLE t")
 
+    def test_a_write_in_the_mode_takes_a_string_for_an_address_as_released(self):
+        db = self.mode
+        db.execute("CREATE TABLE hosts (s text, ip inet, within bool); INSERT INTO hosts VALUES ('10.1.2.3/8', '10.0.0.1')")
+        updated = db.execute("UPDATE hosts SET s = host(s), within = ip << s RETURNING s, within")
+        self.assertEqual(updated.fetchall(), [("10.1.2.3", True)])
+
     def test_a_written_value_follows_the_mode_and_the_extensions_as_a_query_does(self):
         db = self.mode
         db.execute("CREATE TABLE meant (at timestamptz, s text); INSERT INTO meant VALUES ('2026-01-01')")

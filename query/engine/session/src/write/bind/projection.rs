@@ -14,6 +14,7 @@ use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::UserId;
+use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::assignments::continues_row;
 use sql::ast::quoted;
 use sql::normalize::is_still;
@@ -43,6 +44,7 @@ pub(crate) type NamedSchema = (ast::Ident, SchemaRef);
 
 /// What the names and parameters of an expression mean. It has no object of the catalog, because
 /// compiled expressions are cached across changes of that.
+#[derive(Clone)]
 pub(super) struct Scope<'a> {
     pub(super) session: &'a Session,
     /// Their timestamps are in the session's zone.
@@ -51,6 +53,7 @@ pub(super) struct Scope<'a> {
     pub(super) zone: Zone,
     pub(super) dialect: Dialect,
     session_dialect: Dialect,
+    is_postgres_mode: bool,
     /// The extensions of the tenant, which decide what some functions mean.
     extensions: Vec<String>,
 }
@@ -136,6 +139,7 @@ impl Binder<'_> {
             zone,
             dialect: session.dialect(),
             session_dialect,
+            is_postgres_mode: session.is_postgres_mode(),
             extensions: extensions.unwrap_or_default(),
         };
         // Making the session's state takes longer than most compilations.
@@ -205,9 +209,17 @@ impl Scope<'_> {
         else {
             return None;
         };
-        let analyzed =
-            analyzer::analyze(&query, (state, self), self.dialect, Parameters::Types(input_types))
-                .ok()?;
+        let analyze = |scope: &Self| {
+            analyzer::analyze(&query, (state, scope), self.dialect, Parameters::Types(input_types))
+        };
+        let analyzed = match analyze(self) {
+            // Released writes call functions that the mode does not have, such as `host(text)`.
+            Err(error) if self.is_postgres_mode && error.sqlstate == UNDEFINED_FUNCTION => {
+                analyze(&Self { is_postgres_mode: false, ..self.clone() })
+            }
+            analyzed => analyzed,
+        }
+        .ok()?;
         let [column] = &analyzed.columns.fields()[..] else { return None };
         // Only a query gives an OID its name, which a column of strings gets.
         let needs_name = reads_otherwise(pg_type::type_oid(column))
@@ -245,7 +257,7 @@ impl Catalog for Scope<'_> {
     }
 
     fn is_postgres_mode(&self) -> bool {
-        self.session.is_postgres_mode()
+        self.is_postgres_mode
     }
 
     fn has_extension(&self, name: &str) -> bool {
