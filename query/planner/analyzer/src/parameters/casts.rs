@@ -57,8 +57,8 @@ pub fn cast_selected(query: &mut DfStatement, oids: &[u32]) {
         Some(cast_to(expr.clone(), data_type))
     };
     for item in &mut select.projection {
-        if let ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } =
-            item
+        if let ast::SelectItem::UnnamedExpr(expr)
+        | ast::SelectItem::ExprWithAlias { expr, alias: _ } = item
             && let Some(cast) = cast(expr)
         {
             *expr = cast;
@@ -83,7 +83,14 @@ impl VisitorMut for ParameterCasts<'_> {
 
     /// Other arrays stay as they are, but `unnest` must know the type of its column.
     fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
-        let ast::TableFactor::UNNEST { array_exprs, .. } = factor else {
+        let ast::TableFactor::UNNEST {
+            array_exprs,
+            alias: _,
+            with_offset: _,
+            with_offset_alias: _,
+            with_ordinality: _,
+        } = factor
+        else {
             return ControlFlow::Continue(());
         };
         for array in array_exprs {

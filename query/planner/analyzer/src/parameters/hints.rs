@@ -241,7 +241,9 @@ impl ast::Visitor for HintCollector {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
-        if let Some(ast::LimitClause::LimitOffset { limit, offset, .. }) = &query.limit_clause {
+        if let Some(ast::LimitClause::LimitOffset { limit, offset, limit_by: _ }) =
+            &query.limit_clause
+        {
             self.note_written(limit.as_ref(), Some(pg::INT8));
             self.note_written(offset.as_ref().map(|offset| &offset.value), Some(pg::INT8));
         }
@@ -255,7 +257,7 @@ impl ast::Visitor for HintCollector {
     fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
         for item in &select.projection {
             if let ast::SelectItem::UnnamedExpr(expr)
-            | ast::SelectItem::ExprWithAlias { expr, .. } = item
+            | ast::SelectItem::ExprWithAlias { expr, alias: _ } = item
             {
                 self.arithmetic(expr, pg::INT4);
             }
@@ -264,7 +266,19 @@ impl ast::Visitor for HintCollector {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
-        if let ast::TableFactor::Table { name, args: Some(args), .. } = factor {
+        if let ast::TableFactor::Table {
+            name,
+            args: Some(args),
+            alias: _,
+            with_hints: _,
+            version: _,
+            with_ordinality: _,
+            partitions: _,
+            json_path: _,
+            sample: _,
+            index_hints: _,
+        } = factor
+        {
             self.call(name, &args.args);
         }
         ControlFlow::Continue(())
@@ -272,11 +286,11 @@ impl ast::Visitor for HintCollector {
 
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
         match expr {
-            ast::Expr::Cast { expr, data_type, array: false, .. } => {
+            ast::Expr::Cast { expr, data_type, array: false, kind: _, format: _ } => {
                 self.note_written(Some(expr), type_oid(data_type))
             }
             ast::Expr::Function(function) => self.arguments(function),
-            ast::Expr::Like { expr, pattern, .. }
+            ast::Expr::Like { expr, pattern, negated: _, any: _, escape_char: _ }
             | ast::Expr::BinaryOp {
                 left: expr,
                 op: ast::BinaryOperator::PGRegexMatch,
@@ -297,7 +311,13 @@ impl ast::Visitor for HintCollector {
                 self.note(Some(left), Some(pg::FLOAT8));
                 self.note(Some(right), Some(pg::FLOAT8));
             }
-            ast::Expr::Case { operand: None, conditions, .. } => {
+            ast::Expr::Case {
+                operand: None,
+                conditions,
+                else_result: _,
+                case_token: _,
+                end_token: _,
+            } => {
                 conditions.iter().for_each(|when| self.note(Some(&when.condition), Some(pg::BOOL)));
             }
             ast::Expr::BinaryOp { .. } => self.arithmetic(expr, WIDE_INT4),
@@ -324,7 +344,7 @@ fn is_int4(expr: &ast::Expr) -> bool {
                 && is_int4(left)
                 && is_int4(right)
         }
-        ast::Expr::Cast { data_type, .. } => {
+        ast::Expr::Cast { data_type, expr: _, kind: _, array: _, format: _ } => {
             matches!(
                 data_type,
                 ast::DataType::Int(_) | ast::DataType::Integer(_) | ast::DataType::Int4(_)
@@ -342,7 +362,14 @@ fn is_int4(expr: &ast::Expr) -> bool {
 fn is_interval(expr: &ast::Expr) -> bool {
     matches!(
         expr,
-        ast::Expr::Interval(_) | ast::Expr::Cast { data_type: ast::DataType::Interval { .. }, .. }
+        ast::Expr::Interval(_)
+            | ast::Expr::Cast {
+                data_type: ast::DataType::Interval { .. },
+                expr: _,
+                kind: _,
+                array: _,
+                format: _
+            }
     )
 }
 
@@ -351,7 +378,14 @@ fn is_of_time(expr: &ast::Expr) -> bool {
     use ast::DataType::{Interval, Timestamp};
     matches!(
         expr,
-        ast::Expr::Interval(_) | ast::Expr::Cast { data_type: Interval { .. } | Timestamp(..), .. }
+        ast::Expr::Interval(_)
+            | ast::Expr::Cast {
+                data_type: Interval { .. } | Timestamp(..),
+                expr: _,
+                kind: _,
+                array: _,
+                format: _
+            }
     )
 }
 
