@@ -29,7 +29,8 @@ const OTHER_TESTS: &str = "These were the core tests. `make test-all` adds the o
 const SLOWEST_SHOWN: usize = 20;
 /// Most black-box tests wait for elections and leases, so several of them share a processor.
 const JOBS_PER_PROCESSOR_MAX: usize = 3;
-const JOB_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+/// Only ends a job that hangs. The SQL cases on three nodes take over 20 minutes on a slow machine.
+const JOB_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 
 /// Builds and runs the tests that the arguments select. Returns whether all of them passed.
 pub(crate) fn run(arguments: &[String]) -> Result<bool> {
