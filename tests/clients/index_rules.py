@@ -126,6 +126,9 @@ class Upgrade(WithChecks):
         for is_first in True, False:
             server.start()
             self.addCleanup(server.process.kill)
+            # A start waits for ten seconds at most, which a busy debug build can exceed.
+            if is_first and "rebuilt while clients are served" in server.log():
+                clusters.until(lambda: "has duplicates" in server.log() and 'index="old.flags"' in server.log(), 300)
             self.assertEqual('unique index "old.one_a_day" has duplicates' in server.log(), is_first)
             self.assertEqual(server.log().count('"one_a_day" now computes its keys in UTC'), is_first)
             with server.connect() as db:
