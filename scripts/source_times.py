@@ -33,6 +33,23 @@ def save() -> None:
     SAVED.with_suffix(".new").replace(SAVED)
 
 
+def move_paths(fingerprint: Path, earlier_root: str) -> None:
+    """Lets a fingerprint name the files of this clone, or removes it if it names anything else of the earlier one."""
+    earlier, present = os.fsencode(earlier_root + "/"), os.fsencode(os.getcwd() + "/")
+    content, *rests = fingerprint.read_bytes().split(earlier)
+    for rest in rests:
+        # Each path follows its length, which has four bytes.
+        name_length = int.from_bytes(content[-4:], "little") - len(earlier)
+        if not (0 < name_length <= len(rest) and os.path.isfile(rest[:name_length])):
+            fingerprint.unlink()
+            return
+        content = content[:-4] + (len(present) + name_length).to_bytes(4, "little") + present + rest
+    if rests:
+        status = fingerprint.stat()
+        fingerprint.write_bytes(content)
+        os.utime(fingerprint, ns=(status.st_atime_ns, status.st_mtime_ns))
+
+
 def restore() -> None:
     fingerprints = list(TARGET.glob("*/.fingerprint/*/*"))
     # A later build may have compiled other sources.
@@ -42,8 +59,8 @@ def restore() -> None:
     # Cargo has the full path of a file outside of a crate, and would look for its changes in the earlier clone.
     if saved["root"] != os.getcwd():
         for one in fingerprints:
-            if one.name.startswith("dep-") and os.fsencode(saved["root"] + "/") in one.read_bytes():
-                one.unlink()
+            if one.name.startswith("dep-"):
+                move_paths(one, saved["root"])
     for path, digest in digests().items():
         match saved["sources"].get(path):
             case [earlier, time] if earlier == digest:
