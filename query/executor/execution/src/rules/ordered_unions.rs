@@ -25,7 +25,7 @@ use crate::append::AppendExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Replaces such unions by [`AppendExec`].
+/// Replaces such unions by `AppendExec`.
 pub fn append_branches(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
     if !plan.exists(|node| Ok(node.is::<UnionExec>()))? {
         return Ok(plan);
