@@ -441,7 +441,7 @@ impl Connection {
         let style = Style::of(session);
         let settings = decode::InputSettings {
             encoding: style.encoding,
-            zone: style.zone.clone(),
+            zone: query::parameter_zone(session, Some(&**statement)),
             now_ns: session.now_ns(),
         };
         let types = prepared.parameters.iter().zip(&portal.statement.statement.parameters);

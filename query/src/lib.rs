@@ -72,7 +72,9 @@ pub use statements::execute::execute;
 pub use statements::iceberg::listing as iceberg;
 pub use statements::ingest::{IfExists, Ingest, IngestTarget};
 pub use statements::output::Output;
-pub use statements::parameters::input::{array_parameter, parameter_of_text, parameter_of_value};
+pub use statements::parameters::input::{
+    array_parameter, parameter_of_text, parameter_of_value, parameter_zone,
+};
 pub use statements::parameters::{number_placeholders, without_iox};
 pub use statements::parsing::parse;
 pub use statements::prepare::prepare;

@@ -43,12 +43,14 @@ pub(crate) fn bind(
         let message = format!("{given} parameters are bound, but the statement requires {wanted}");
         return Err(Error::new(sqlstate::PROTOCOL_VIOLATION, message));
     }
+    let zone = query::parameter_zone(session, prepared.statement.as_deref());
     let value = |(at, (values, wanted)): (usize, (&ArrayRef, &DataType))| {
-        parameter_of_value(&values.slice(row, 1), wanted, &session.zone(), session.now_ns())
-            .map_err(|mut error| {
+        parameter_of_value(&values.slice(row, 1), wanted, &zone, session.now_ns()).map_err(
+            |mut error| {
                 error.message = format!("{} (parameter ${})", error.message, at + 1);
                 error
-            })
+            },
+        )
     };
     columns.iter().zip(&prepared.parameters).enumerate().map(value).collect()
 }

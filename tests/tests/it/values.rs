@@ -21,3 +21,8 @@ fn parameters_portals_and_errors_are_those_of_postgresql() {
 fn rows_of_a_repeated_time_belong_to_one_meter() {
     unittest("values/repeated_times.py", &[]);
 }
+
+#[test]
+fn assignments_and_parameters_have_the_casts_of_postgresql() {
+    unittest("values/casts.py", &[]);
+}

@@ -91,7 +91,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
         ],
     ),
-    ("table_definitions", &["geography", "model", "meta", "values", "sql"]),
+    ("table_definitions", &["geography", "model", "meta", "values", "sql", "typing"]),
     ("ordinary_tables", &["cluster", "execution", "expressions", "model", "sql", "values"]),
     (
         "stored_views",
@@ -118,6 +118,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "ordinary_tables",
             "sql",
             "table_definitions",
+            "typing",
             "values",
         ],
     ),

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use catalog::pg_catalog::prepared::CursorText;
+use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -26,10 +27,14 @@ use crate::functions::compute_calls;
 use crate::output::Output;
 
 /// Opens a cursor, takes or passes over its rows, or closes it.
-pub(crate) async fn run(session: &Arc<Session>, statement: &Statement) -> Result<Output> {
+pub(crate) async fn run(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Output> {
     match statement {
         Statement::Declare(name, options, query, text) => {
-            declare(session, name, *options, query, text).await
+            declare(session, name, *options, query, params, text).await
         }
         Statement::Fetch(name, count) => fetch(session, name, *count).await.map(Output::Fetched),
         Statement::Move(name, count) => {
@@ -64,6 +69,7 @@ async fn declare(
     name: &str,
     CursorOptions { is_held, scrolls }: CursorOptions,
     query: &Statement,
+    params: &[ScalarValue],
     text: &Arc<str>,
 ) -> Result<Output> {
     if !is_held && !session.is_in_block() {
@@ -91,7 +97,7 @@ async fn declare(
         }
         _ => Scrolling::Never,
     };
-    let mut stream = planning::answer(session, query, &[]).await?;
+    let mut stream = planning::answer(session, query, params).await?;
     compute_calls(session, &mut stream).await?;
     let stream = counted(session, stream)?;
     let (schema, validity) = (stream.schema(), validity(session, query)?);

@@ -336,7 +336,7 @@ async fn run_by_kind(
         Statement::Declare(..)
         | Statement::Fetch(..)
         | Statement::Move(..)
-        | Statement::Close(_) => Box::pin(cursors::run(session, statement)).await,
+        | Statement::Close(_) => Box::pin(cursors::run(session, statement, params)).await,
         Statement::DiscardAll => discard_all(session),
         Statement::Set(..) | Statement::Use(_) | Statement::SetLocal(..) | Statement::ResetAll => {
             change_setting(session, statement)

@@ -18,7 +18,7 @@ use model::TableSchema;
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use sql::statement::routines::RoutineStatement;
-use values::error::Result;
+use values::error::{Error, Result};
 use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
 
@@ -123,6 +123,16 @@ pub(crate) async fn prepare_statement(
     if let Some(delete) = crate::sealing::deletion::ViewDelete::try_from(session, &statement)? {
         let prepared = Box::pin(prepare_statement(session, delete.query(), declared)).await?;
         return Ok(Prepared { statement: Some(Arc::new(statement)), columns: None, ..prepared });
+    }
+    if let Statement::Declare(name, options, query, text) = &statement
+        && has_parameters(query)
+    {
+        let prepared =
+            Box::pin(prepare_statement(session, Statement::clone(query), declared)).await?;
+        let query = prepared.statement.as_deref().cloned();
+        let query = Box::new(query.ok_or_else(|| Error::internal("a query was expected"))?);
+        let declare = Statement::Declare(name.clone(), *options, query, Arc::clone(text));
+        return Ok(Prepared { statement: Some(Arc::new(declare)), columns: None, ..prepared });
     }
     let _preview = undecided::preview_decision(session, &statement)?;
     Box::pin(guessed_types::prepare(session, statement, declared)).await
@@ -290,8 +300,13 @@ fn is_planned(statement: &Statement) -> bool {
         | Statement::Delete(_)
         | Statement::Update(_)
         | Statement::Compound(_) => true,
+        Statement::Declare(_, _, query, _) => has_parameters(query),
         _ => false,
     }
+}
+
+fn has_parameters(query: &Statement) -> bool {
+    !statement_hints(query, false).is_empty()
 }
 
 /// Returns the columns of a statement that needs no planning.

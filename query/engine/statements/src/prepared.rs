@@ -17,7 +17,7 @@ use values::wire_type::{Codec, WireType};
 
 use crate::output::Output;
 use crate::parameters::declared::with_declared_types;
-use crate::parameters::input::parameter_of_value;
+use crate::parameters::input::{parameter_of_value, parameter_zone};
 use crate::parsing::parse_one;
 use crate::prepare;
 use session::Session;
@@ -146,7 +146,7 @@ pub(crate) async fn to_execute(
     let arguments: Vec<_> = pairs.map(|(argument, oid)| typed(argument, oid)).collect();
     let mut rows = planning::query(session, &select_values(&arguments), &[]).await?;
     let batch = rows.next().await.ok_or_else(|| Error::internal("a row was expected"))??;
-    let (zone, now_ns) = (session.zone(), session.now_ns());
+    let (zone, now_ns) = (parameter_zone(session, Some(&*statement)), session.now_ns());
     let pairs = batch.columns().iter().zip(&prepared.parameters);
     let params = pairs.map(|(value, wanted)| parameter_of_value(value, wanted, &zone, now_ns));
     Ok((statement, params.collect::<Result<_>>()?))

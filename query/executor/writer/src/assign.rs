@@ -1,6 +1,7 @@
 //! Assignment casts: values of any type become those of a column, or fail as in PostgreSQL.
 //!
-//! Unlike there, a computed text is read like a literal: `uuid`, `json` and untyped parameters are texts to the planner.
+//! The table of `typing` decides whether there is a cast, and its method. This module takes arrays
+//! and records apart, and has the conversions of physical types and the input of each column type.
 
 pub(super) mod lenient;
 mod records;
@@ -67,11 +68,21 @@ struct Scaled {
     is_exact: bool,
 }
 
-/// Converts values to the type of a column.
+/// Converts values whose physical type tells their SQL type. A string is read as a quoted literal is.
 pub(super) fn assign(values: &ArrayRef, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
+    assign_from(values, None, column, zone)
+}
+
+/// Converts values to the type of a column. `from` is their SQL type, if that is known.
+fn assign_from(
+    values: &ArrayRef,
+    from: Option<&SqlType>,
+    column: &OrdinaryColumn,
+    zone: &Zone,
+) -> Result<ArrayRef> {
     let converted = match column.is_lenient {
-        true => lenient::as_by_cast(values, &column.column_type, zone)?,
-        false => convert(values, &column.column_type, zone)?,
+        true => lenient::as_by_cast(values, from, &column.column_type, zone)?,
+        false => convert(values, from, &column.column_type, zone)?,
     };
     let converted = converted.ok_or_else(|| mismatch(column, &type_name(values.data_type())))?;
     match column.second_digits {
@@ -167,6 +178,11 @@ pub fn is_text(column_type: &ColumnType) -> bool {
     matches!(column_type, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
 }
 
+/// Returns whether a type is one of those, or `citext`.
+fn is_string(column_type: &ColumnType) -> bool {
+    is_text(column_type) || *column_type == ColumnType::Extension(ExtensionType::Citext)
+}
+
 fn type_name(data_type: &DataType) -> String {
     match data_type {
         DataType::List(item) => format!("{}[]", type_name(item.data_type())),
@@ -184,30 +200,68 @@ fn mismatch(column: &OrdinaryColumn, given: &str) -> Error {
 }
 
 /// Returns `None` if there is no assignment cast between the types.
-fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
+fn convert(
+    values: &ArrayRef,
+    from: Option<&SqlType>,
+    to: &ColumnType,
+    zone: &Zone,
+) -> Result<Option<ArrayRef>> {
+    use ColumnType as To;
+    use DataType as From;
+    let composite = if let To::Enum(own) = to { own.fields() } else { None };
+    match (values.data_type(), to) {
+        (From::Null, _) => Ok(Some(new_null_array(&arrow_type(to), values.len()))),
+        (form, _) if values::named::is_named(form) => {
+            let (held, shown) = (values.as_struct().column(0), values.as_struct().column(1));
+            let takes_text = match (held.data_type(), to) {
+                (From::List(_), To::Array(element)) => {
+                    is_string(element) && from.is_some_and(|from| !from.is_vector())
+                }
+                _ => is_string(to),
+            };
+            if takes_text { convert(shown, None, to, zone) } else { convert(held, from, to, zone) }
+        }
+        (form @ From::Struct(_), _)
+            if let Some(fields) = composite
+                && !is_free(form) =>
+        {
+            records::of_records(values.as_struct(), from, fields, zone)
+        }
+        (_, To::Native(form)) => lenient::native(values, form, zone).map(Some),
+        (From::Dictionary(_, plain), _) => convert(&cast(values, plain)?, from, to, zone),
+        (From::LargeUtf8 | From::Utf8View, _) => {
+            convert(&cast(values, &From::Utf8)?, from, to, zone)
+        }
+        (From::Utf8, _) if let Some(fields) = composite => {
+            records::of_texts(values.as_string(), from, fields, zone).map(Some)
+        }
+        // The text of a record has an array as its text.
+        (From::Utf8, To::Array(_)) if from.is_some_and(SqlType::is_array) => {
+            convert(&lists(values.as_string(), &To::Text, zone)?, from, to, zone)
+        }
+        (From::Utf8, _) if from.is_none_or(SqlType::is_array) => {
+            read(values.as_string(), to, zone).map(Some)
+        }
+        (From::LargeList(item) | From::FixedSizeList(item, _), To::Array(_)) => {
+            convert(&cast(values, &From::List(Arc::clone(item)))?, from, to, zone)
+        }
+        (From::List(item), To::Array(_)) if matches!(item.data_type(), From::List(_)) => {
+            Err(several_dimensions())
+        }
+        (From::List(_), To::Array(element)) => {
+            let item = from.and_then(|_| typed::type_of(values, from).item());
+            convert_lists(values.as_list(), item.as_ref(), element, zone)
+        }
+        _ => typed::apply_cast(values, &typed::type_of(values, from), to, zone),
+    }
+}
+
+/// Converts values that are no strings to a type that is none; `None` if there is no conversion.
+fn convert_physical(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
     use ColumnType as To;
     use DataType as From;
     let wanted = arrow_type(to);
     Ok(Some(match (values.data_type(), to) {
-        (From::Null, _) => new_null_array(&wanted, values.len()),
-        (form, _) if values::named::is_named(form) => {
-            return convert(values.as_struct().column(usize::from(is_text(to))), to, zone);
-        }
-        (From::Struct(_), To::Enum(own))
-            if let Some(fields) = own.fields()
-                && !is_free(values.data_type()) =>
-        {
-            return records::of_records(values.as_struct(), fields, zone);
-        }
-        (_, To::Native(form)) => lenient::native(values, form, zone)?,
-        (From::Dictionary(_, plain), _) => return convert(&cast(values, plain)?, to, zone),
-        (From::Utf8 | From::LargeUtf8 | From::Utf8View, _) => {
-            read(cast(values, &From::Utf8)?.as_string(), to, zone)?
-        }
-        (From::Boolean, _) if is_text(to) => {
-            read(cast(values, &From::Utf8)?.as_string(), to, zone)?
-        }
-        _ if is_text(to) => read(&texts(values, zone)?, to, zone)?,
         (from, To::FreeNumeric(digits)) if from.is_numeric() || is_free(from) => {
             free_numerics(values, *digits)?
         }
@@ -219,8 +273,9 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
             let hex = |bytes: Option<&[u8]>| values::extension_types::from_binary(bytes?, *own);
             read(&values.as_binary::<i32>().iter().map(hex).collect(), to, zone)?
         }
-        (From::Time64(_) | From::Timestamp(_, Some(_)), To::Extension(ExtensionType::TimeTz))
-        | (_, To::Extension(ExtensionType::Citext)) => read(&texts(values, zone)?, to, zone)?,
+        (From::Time64(_) | From::Timestamp(_, Some(_)), To::Extension(ExtensionType::TimeTz)) => {
+            read(&texts(values, zone)?, to, zone)?
+        }
         (from, To::Oid) if from.is_integer() => read(&texts(values, zone)?, to, zone)?,
         (from, To::F32 | To::F64) if from.is_numeric() => floats(values, to, zone)?,
         (from, To::Numeric(_)) if from.is_numeric() => {
@@ -241,23 +296,19 @@ fn convert(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<Option<Arr
         {
             times(values, &wanted, zone)?
         }
-        (From::LargeList(item) | From::FixedSizeList(item, _), To::Array(_)) => {
-            return convert(&cast(values, &From::List(Arc::clone(item)))?, to, zone);
-        }
-        (From::List(item), To::Array(_)) if matches!(item.data_type(), From::List(_)) => {
-            return Err(several_dimensions());
-        }
-        (From::List(_), To::Array(element)) => {
-            return convert_lists(values.as_list(), element, zone);
-        }
         _ => return Ok(None),
     }))
 }
 
-fn convert_lists(lists: &ListArray, element: &ColumnType, zone: &Zone) -> Result<Option<ArrayRef>> {
+fn convert_lists(
+    lists: &ListArray,
+    item: Option<&SqlType>,
+    element: &ColumnType,
+    zone: &Zone,
+) -> Result<Option<ArrayRef>> {
     let offsets = lists.value_offsets();
     let (start, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
-    let elements = convert(&lists.values().slice(start, end - start), element, zone)?;
+    let elements = convert(&lists.values().slice(start, end - start), item, element, zone)?;
     let Some(elements) = elements else { return Ok(None) };
     let lengths = offsets.windows(2).map(|pair| (pair[1] - pair[0]) as usize);
     list_of(elements, lengths.collect(), lists.nulls().cloned()).map(Some)
@@ -279,7 +330,7 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
             mapped(texts, |text| Ok(fitted(text, *length, to)?.trim_end_matches(' ').into()))
         }
         ColumnType::Enum(own) if let Some(fields) = own.fields() => {
-            records::of_texts(texts, fields, zone)
+            records::of_texts(texts, None, fields, zone)
         }
         ColumnType::Enum(own) => {
             mapped(texts, |text| match own.labels.iter().any(|label| label == text) {

@@ -25,8 +25,10 @@ pub(super) enum Cell<'a> {
     Text(&'a str),
     /// The digits of a literal.
     Number(&'a str),
-    /// An array of one value, unless a function has returned a set.
+    /// An array of one value, whose physical type tells its SQL type.
     Typed(ArrayRef),
+    /// One value, unless a function has returned a set.
+    Computed(&'a TypedArray),
 }
 
 impl Context<'_> {
@@ -35,7 +37,7 @@ impl Context<'_> {
         &self,
         value: &'v BoundValue,
         column: &OrdinaryColumn,
-        computed: &[TypedArray],
+        computed: &'v [TypedArray],
         params: &'v [ScalarValue],
     ) -> Result<Cell<'v>> {
         Ok(match value {
@@ -52,9 +54,7 @@ impl Context<'_> {
                     lenient_parameter(value, column).as_ref().unwrap_or(value).to_array()?,
                 ),
             },
-            BoundValue::Computed(position) => {
-                Cell::Typed(computed[*position].input_for(&column.column_type, &self.clock.zone)?)
-            }
+            BoundValue::Computed(position) => Cell::Computed(&computed[*position]),
             BoundValue::Column { .. } => {
                 return Err(Error::internal("a column is no single value"));
             }
@@ -85,6 +85,7 @@ impl Context<'_> {
     ) -> Result<ArrayRef> {
         match cells {
             [Cell::Typed(only)] => assign(only, column, &self.clock.zone),
+            [Cell::Computed(only)] => only.assign(column, &self.clock.zone),
             [Cell::Text(only)] => {
                 let text: ArrayRef = Arc::new(StringArray::from_iter_values([only]));
                 assign(&text, column, &self.clock.zone)
@@ -129,6 +130,11 @@ impl Context<'_> {
                 Cell::Typed(value) => {
                     places.push((sources.len(), 0));
                     sources.push(assign(value, column, zone)?);
+                    continue;
+                }
+                Cell::Computed(value) => {
+                    places.push((sources.len(), 0));
+                    sources.push(value.assign(column, zone)?);
                     continue;
                 }
             };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::physical_plan::PhysicalExpr;
@@ -20,13 +21,14 @@ use model::ordinary::{Index, KeySettings};
 use parking_lot::Mutex;
 use sql::dialect_marks::unmarked;
 use table_definitions::define::RowsChange;
+use typing::{SqlType, source_type};
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 
 use crate::bound::Subplan;
 use crate::expression::ExpressionCache;
-use crate::{Context, Table, batch_of, with_zone};
+use crate::{Context, Table, TypedArray, batch_of, with_zone};
 
 /// The most expressions that a session keeps.
 const KEPT_MAX: usize = 256;
@@ -36,7 +38,7 @@ pub(super) const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
 /// The expressions that a session keeps.
 #[derive(Debug, Default)]
 pub struct Compiled {
-    of_tables: Mutex<HashMap<Meaning, Option<Arc<dyn PhysicalExpr>>>>,
+    of_tables: Mutex<HashMap<Meaning, Option<Planned>>>,
     pub of_statements: ExpressionCache,
 }
 
@@ -49,6 +51,15 @@ pub enum TableExpression<'a> {
     AsJson(&'a str),
     /// The USING at a position, of a change of types.
     Conversion(&'a RowsChange, usize),
+}
+
+/// Such an expression, as the only column of an analyzed query.
+pub struct AnalyzedExpression {
+    /// The functions and the settings that it was analyzed with.
+    pub state: SessionState,
+    pub plan: LogicalPlan,
+    /// That column, with its SQL type.
+    pub columns: SchemaRef,
 }
 
 /// All that decides what an expression computes.
@@ -85,17 +96,28 @@ impl Styles {
 }
 
 /// An expression, and whether later statements can use it.
+#[derive(Clone, Debug)]
 pub(super) struct Planned {
     pub(super) expression: Arc<dyn PhysicalExpr>,
+    /// `None` if its physical type tells it.
+    ty: Option<Arc<SqlType>>,
     is_reusable: bool,
 }
 
+impl Planned {
+    /// Computes it over some rows.
+    pub(super) fn evaluate(&self, rows: &RecordBatch) -> Result<TypedArray> {
+        let values = evaluated(&self.expression, rows)?;
+        Ok(TypedArray { values, ty: self.ty.as_deref().cloned() })
+    }
+}
+
 impl Compiled {
-    fn get(&self, meaning: &Meaning) -> Option<Option<Arc<dyn PhysicalExpr>>> {
+    fn get(&self, meaning: &Meaning) -> Option<Option<Planned>> {
         self.of_tables.lock().get(meaning).cloned()
     }
 
-    fn keep(&self, meaning: Meaning, expression: Option<Arc<dyn PhysicalExpr>>) {
+    fn keep(&self, meaning: Meaning, expression: Option<Planned>) {
         let mut kept = self.of_tables.lock();
         if kept.len() >= KEPT_MAX {
             kept.clear();
@@ -106,11 +128,7 @@ impl Compiled {
 
 impl Context<'_> {
     /// Returns the expression of a generated column, for rows [`Self::in_zone`].
-    pub(super) async fn expression(
-        &self,
-        table: &Table<'_>,
-        text: &str,
-    ) -> Result<Arc<dyn PhysicalExpr>> {
+    pub(super) async fn expression(&self, table: &Table<'_>, text: &str) -> Result<Planned> {
         self.compile(table, text, Styles::of_dialect(text)).await
     }
 
@@ -127,7 +145,7 @@ impl Context<'_> {
             (Some(_), _) => Styles::Stored(KeySettings::default()),
         };
         let rows = self.in_zone_of(&styles, rows)?;
-        Ok((self.compile(table, text, styles).await?, rows))
+        Ok((self.compile(table, text, styles).await?.expression, rows))
     }
 
     fn in_zone_of(&self, styles: &Styles, rows: &RecordBatch) -> Result<RecordBatch> {
@@ -142,16 +160,16 @@ impl Context<'_> {
         table: &Table<'_>,
         text: &str,
         styles: Styles,
-    ) -> Result<Arc<dyn PhysicalExpr>> {
+    ) -> Result<Planned> {
         let meaning = self.meaning(text, Arc::clone(&table.columns), styles.clone());
         if let Some(Some(kept)) = self.compiled.get(&meaning) {
             return Ok(kept);
         }
         let planned = self.plan_over(table, TableExpression::Stored(text), styles).await?;
         if planned.is_reusable {
-            self.compiled.keep(meaning, Some(Arc::clone(&planned.expression)));
+            self.compiled.keep(meaning, Some(planned.clone()));
         }
-        Ok(planned.expression)
+        Ok(planned)
     }
 
     /// Evaluates the condition of a check.
@@ -167,7 +185,7 @@ impl Context<'_> {
                 let condition = self.host.bind_check(table, text)?;
                 return Box::pin(self.test(&condition, std::slice::from_ref(rows), &[])).await;
             }
-            compiled => compiled?,
+            compiled => compiled?.expression,
         };
         truth_values(&evaluated(&condition, &self.in_zone(rows)?)?)
     }
@@ -197,21 +215,20 @@ impl Context<'_> {
         text: &str,
         subplan: &dyn Subplan,
         count: usize,
-    ) -> Result<ArrayRef> {
+    ) -> Result<TypedArray> {
         let nothing = Arc::new(Schema::empty());
         let meaning = self.meaning(text, Arc::clone(&nothing), Styles::Session);
         let mut kept = self.compiled.get(&meaning);
         if kept.is_none() {
             let planned = self.plan(None, TableExpression::Stored(text), Styles::Session).await?;
-            let reusable =
-                planned.filter(|planned| planned.is_reusable).map(|planned| planned.expression);
+            let reusable = planned.filter(|planned| planned.is_reusable);
             self.compiled.keep(meaning, reusable.clone());
             kept = Some(reusable);
         }
         let rows = batch_of(nothing, Vec::new(), count)?;
         match kept.flatten() {
-            Some(expression) => evaluated(&expression, &rows),
-            None => Ok(Arc::clone(self.collect(subplan, &[rows], &[]).await?.column(0))),
+            Some(expression) => expression.evaluate(&rows),
+            None => Ok(TypedArray::from_column(&self.collect(subplan, &[rows], &[]).await?, 0)),
         }
     }
 
@@ -234,7 +251,8 @@ impl Context<'_> {
         expression: TableExpression<'_>,
         styles: Styles,
     ) -> Result<Option<Planned>> {
-        let (state, plan) = self.host.plan(relation, expression, styles).await?;
+        let AnalyzedExpression { state, plan, columns } =
+            self.host.plan(relation, expression, styles).await?;
         let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
         let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
         let (LogicalPlan::SubqueryAlias(_) | LogicalPlan::EmptyRelation(_), [expression]) =
@@ -265,7 +283,8 @@ impl Context<'_> {
         let simplified = simplified(expression.clone().unalias(), simplifying.build())?;
         let guarded = lazy_value(with_float_matches(simplified, schema)?, schema)?;
         let expression = state.create_physical_expr(guarded, schema)?;
-        Ok(Some(Planned { expression, is_reusable: !varies }))
+        let ty = columns.fields().first().and_then(|column| source_type(column)).map(Arc::new);
+        Ok(Some(Planned { expression, ty, is_reusable: !varies }))
     }
 }
 

@@ -14,7 +14,6 @@ use values::error::Result;
 
 use crate::assign::assign;
 use crate::bound::{BoundDefault, BoundValue};
-use crate::compiled::evaluated;
 use crate::projection::join_rows;
 use crate::{Context, Table, stale};
 
@@ -50,19 +49,21 @@ impl Context<'_> {
         count: usize,
     ) -> Result<ArrayRef> {
         let nulls = || Ok(new_null_array(&arrow_type(&column.column_type), count));
-        let values: ArrayRef = match default {
-            _ if count == 0 => return nulls(),
-            BoundDefault::Value(BoundValue::Null) => return nulls(),
-            BoundDefault::Value(value) => return self.repeat_value(value, column, count, &[]),
+        match default {
+            _ if count == 0 => nulls(),
+            BoundDefault::Value(BoundValue::Null) => nulls(),
+            BoundDefault::Value(value) => self.repeat_value(value, column, count, &[]),
             BoundDefault::Sequence(id) => {
                 let sequence = self.catalog.table_by_id(*id).ok_or_else(stale)?;
-                Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?))
+                let numbers: ArrayRef =
+                    Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?));
+                assign(&numbers, column, &self.clock.zone)
             }
             BoundDefault::Expression { text, subplan, .. } => {
-                Box::pin(self.repeat(text, &**subplan, count)).await?
+                let values = Box::pin(self.repeat(text, &**subplan, count)).await?;
+                values.assign(column, &self.clock.zone)
             }
-        };
-        assign(&values, column, &self.clock.zone)
+        }
     }
 
     /// Does [`Self::with_bound_defaults`] for a write that has not bound them.
@@ -125,10 +126,10 @@ impl Context<'_> {
         let mut columns = None;
         for (at, column) in table.definition.columns.iter().enumerate() {
             let Some(text) = column.generated() else { continue };
-            let values =
-                evaluated(&Box::pin(self.expression(table, text)).await?, &self.in_zone(&rows)?)?;
+            let expression = Box::pin(self.expression(table, text)).await?;
+            let values = expression.evaluate(&self.in_zone(&rows)?)?;
             columns.get_or_insert_with(|| rows.columns().to_vec())[at] =
-                assign(&values, column, &self.clock.zone)?;
+                values.assign(column, &self.clock.zone)?;
         }
         let count = rows.num_rows();
         columns.map_or(Ok(rows), |columns| table.batch(columns, count))

@@ -25,10 +25,10 @@ use expressions::rules::float_matches::with_float_matches;
 use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use sql::normalize::is_moving;
+use typing::{SqlType, source_type};
 use values::parameter::placeholder;
 
 pub use self::cache::{ExpressionCache, ExpressionKey};
-use crate::assign::typed::noted_type;
 use crate::compiled::{RANDOM, evaluated};
 use crate::{Clock, TypedArray, batch_of};
 
@@ -63,7 +63,7 @@ pub struct CompiledExpression {
     /// The columns of all relations.
     schema: SchemaRef,
     /// As in [`TypedArray`].
-    type_oid: Option<i32>,
+    ty: Option<SqlType>,
     /// The zone of `now()`, if it calls that. It is the last input.
     now_zone: Option<Arc<str>>,
     /// Whether it rounds doubles. The half of an input would go to even, that of a literal away from 0.
@@ -92,7 +92,7 @@ impl BoundExpression {
             Self::Compiled { code, inputs } => (code, inputs),
             Self::Input(input) => {
                 let values = input.value(params, clock)?.to_array_of_size(count).ok()?;
-                return Some(TypedArray { values, type_oid: None });
+                return Some(TypedArray { values, ty: None });
             }
         };
         let inputs =
@@ -107,7 +107,7 @@ impl BoundExpression {
             true => Arc::clone(&code.physical),
             false => with_constants(&code.physical, &code.schema, &inputs).ok()?,
         };
-        Some(TypedArray { values: evaluated(&physical, &rows).ok()?, type_oid: code.type_oid })
+        Some(TypedArray { values: evaluated(&physical, &rows).ok()?, ty: code.ty.clone() })
     }
 }
 
@@ -204,8 +204,8 @@ impl CompiledExpression {
         let planning = PhysicalPlanningContext::default();
         let physical =
             create_physical_expr(&expression, schema, state.execution_props(), &planning).ok()?;
-        let (schema, type_oid) = (Arc::clone(schema.inner()), noted_type(column));
-        Some(Self { logical, physical, schema, type_oid, now_zone, rounds })
+        let (schema, ty) = (Arc::clone(schema.inner()), source_type(column));
+        Some(Self { logical, physical, schema, ty, now_zone, rounds })
     }
 
     /// Returns whether the rules treat a literal of this value otherwise than an input.

@@ -69,9 +69,8 @@ use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryReservation;
-use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Catalog;
@@ -91,7 +90,7 @@ pub use assign::{Clock, bare_name, is_text, texts};
 pub use binary::series_binary_reader;
 use bound::{BoundAction, BoundDefault, BoundWrite, Projection, Subplan};
 use change::ChangeRun;
-pub use compiled::{Compiled, Styles, TableExpression};
+pub use compiled::{AnalyzedExpression, Compiled, Styles, TableExpression};
 pub use conflict::ConflictAction;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use explain::Explanation;
@@ -136,7 +135,7 @@ pub trait Host: Send + Sync {
         relation: Option<(&'a str, RecordBatch)>,
         expression: TableExpression<'a>,
         styles: Styles,
-    ) -> BoxFuture<'a, Result<(SessionState, LogicalPlan)>>;
+    ) -> BoxFuture<'a, Result<AnalyzedExpression>>;
 
     /// Reads the distinct keys that a hypertable refers to, of those that begin with one of `firsts`.
     fn child_keys<'a>(

@@ -236,7 +236,7 @@ impl Context<'_> {
         let column = |(at, first): (usize, &TypedArray)| {
             let values: Vec<&dyn Array> =
                 parts.iter().map(|part| part[at].values.as_ref()).collect();
-            Ok(TypedArray { values: concat(&values)?, type_oid: first.type_oid })
+            Ok(TypedArray { values: concat(&values)?, ty: first.ty.clone() })
         };
         parts[0].iter().enumerate().map(column).collect::<Result<_>>().map(Some)
     }

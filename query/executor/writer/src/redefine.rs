@@ -17,7 +17,6 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::PhysicalExpr;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::Formats;
@@ -29,14 +28,15 @@ use model::sqlstate;
 use ordinary_tables::access::{Access, Cursor};
 use ordinary_tables::key::{sequence_key, space_prefix};
 use ordinary_tables::row::{RowId, StoredRow, cell_of};
+use typing::source_type;
 use values::error::{Error, Result};
 
 use crate::assign::{assign, texts};
-use crate::compiled::evaluated;
+use crate::compiled::Planned;
 use crate::redefine::pause::Pause;
 use crate::rows::{Found, Writer, first_false, first_null, further_entry};
 use crate::violations::{self, Shown};
-use crate::{Context, Styles, Table, TableExpression};
+use crate::{Context, Styles, Table, TableExpression, TypedArray};
 use table_definitions::define::{RowsChange, Step, define_as, follow_reservation};
 
 /// The most bytes of a default that the catalog keeps for older rows.
@@ -49,7 +49,7 @@ const PART_BYTES: usize = 16 << 20;
 struct Work<'a> {
     old: Table<'a>,
     new: Table<'a>,
-    using: Vec<(ColumnId, Arc<dyn PhysicalExpr>)>,
+    using: Vec<(ColumnId, Planned)>,
     rewrites: bool,
     not_null: Vec<usize>,
     checks: Vec<&'a Check>,
@@ -192,7 +192,7 @@ impl<'a> Work<'a> {
         for (position, (column, _)) in using.iter().enumerate() {
             let expression = TableExpression::Conversion(change, position);
             let planned = ctx.plan_over(&self.old, expression, Styles::Session).await?;
-            self.using.push((*column, planned.expression));
+            self.using.push((*column, planned));
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl<'a> Work<'a> {
             let using = self.using.iter().find(|(id, _)| *id == column.id);
             let values = match (using, self.old.definition.position(column.id)) {
                 (Some((_, expression)), _) => {
-                    assign(&evaluated(expression, &ctx.in_zone(rows)?)?, column, &ctx.clock.zone)
+                    expression.evaluate(&ctx.in_zone(rows)?)?.assign(column, &ctx.clock.zone)
                 }
                 (None, None) => ctx.defaults(column, rows.num_rows()).await,
                 (None, Some(at))
@@ -319,7 +319,11 @@ impl<'a> Work<'a> {
                     let digits: ArrayRef = Arc::new(texts(rows.column(at), &ctx.clock.zone)?);
                     assign(&digits, column, &ctx.clock.zone)
                 }
-                (None, Some(at)) => assign(rows.column(at), column, &ctx.clock.zone),
+                (None, Some(at)) => {
+                    let ty = source_type(self.old.columns.field(at));
+                    let old = TypedArray { values: Arc::clone(rows.column(at)), ty };
+                    old.assign(column, &ctx.clock.zone)
+                }
             };
             columns.push(values.map_err(|error| {
                 if error.sqlstate == sqlstate::DATATYPE_MISMATCH {

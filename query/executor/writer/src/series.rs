@@ -127,7 +127,7 @@ pub async fn check_rows(
     let columns = &table.schema.columns;
     for check in &table.definition.checks {
         let read = collect_columns(
-            &Box::pin(ctx.compile(&table, &check.condition, Styles::Session)).await?,
+            &Box::pin(ctx.compile(&table, &check.condition, Styles::Session)).await?.expression,
         );
         let fields = || read.iter().map(|one| &columns[one.index()]).filter(|one| !is_key(one));
         if let Some(field) = fields().filter(|one| is_unknown(one)).min_by_key(|one| one.id)

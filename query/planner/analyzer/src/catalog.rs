@@ -62,6 +62,12 @@ pub trait Catalog {
         false
     }
 
+    /// Returns whether calls may have the released signatures that PostgreSQL and TimescaleDB lack:
+    /// a `text` for an address, as in `host(text)`, and a fraction as the offset of integer windows.
+    fn has_released_signatures(&self) -> bool {
+        !self.is_postgres_mode()
+    }
+
     /// Returns whether `CREATE EXTENSION` has created an extension in the tenant.
     fn has_extension(&self, _name: &str) -> bool {
         false

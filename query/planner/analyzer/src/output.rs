@@ -13,7 +13,7 @@ use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use model::sqlstate::UNDEFINED_COLUMN;
-use typing::{Detail, Dialect, Reach, SqlType};
+use typing::{Detail, Dialect, Reach, SqlType, with_field_types};
 use values::error::{Error, Result};
 use values::named::is_named;
 use values::pg_type::{INT4, pg_metadata, with_modifier};
@@ -155,7 +155,9 @@ impl Analyzer<'_> {
         let fields = columns.iter().zip(&types).map(|(column, ty)| {
             let composite = self.composite_field(&column.name, ty);
             let composite = composite.filter(|own| *own.data_type() == column.ty.form);
-            composite.unwrap_or_else(|| self.with_row_type(field(&column.name, &column.ty), ty))
+            composite.unwrap_or_else(|| {
+                with_field_types(self.with_row_type(field(&column.name, &column.ty), ty), ty)
+            })
         });
         Ok((plan, Arc::new(Schema::new(Vec::from_iter(fields)))))
     }

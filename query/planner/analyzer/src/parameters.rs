@@ -259,10 +259,22 @@ impl Analyzer<'_> {
             _ if pg::is_always_told(ty.base) => true,
             pg::UUID | pg::JSON | pg::JSONB => self.is_postgresql(),
             // A `varchar` is compared as a `text`, and the value of a `regclass` is a name.
-            _ if matches!(ty.base, pg::TEXT | pg::VARCHAR | pg::CHAR) || is_reg(ty.base) => false,
+            _ if matches!(ty.base, pg::TEXT | pg::VARCHAR) || is_reg(ty.base) => false,
             _ => self.catalog.is_postgres_mode(),
         };
         is_told.then(|| ty.field("", Dialect::Postgresql))
+    }
+
+    /// In PostgreSQL mode, describes a parameter that has no type yet by the type that PostgreSQL
+    /// gives its place. It is still read as that place wants it here, such as a subscript in 64 bits.
+    pub(crate) fn describe_as(&mut self, value: &Typed, oid: i32) {
+        if let Origin::Parameter(number) = value.origin
+            && let Some(found @ Parameter { form: None, told: None, .. }) =
+                self.parameters.types.get_mut(number - 1)
+            && self.catalog.is_postgres_mode()
+        {
+            found.told = Some(pg::pg_field("", oid, true));
+        }
     }
 
     /// Gives a parameter that has no type yet the type of its place. Any other value stays as it is.
@@ -297,7 +309,7 @@ impl Analyzer<'_> {
                 }
                 false => wanted.form.clone(),
             });
-            found.told = told;
+            found.told = found.told.take().or(told);
         }
         match (&found.form, &value.expr) {
             (Some(form), Expr::Placeholder(_)) if value.ty.is_unknown() => {

@@ -1,12 +1,12 @@
-//! PostgreSQL's implicit casts, operators and functions, read once from its catalog.
+//! PostgreSQL's operators and functions, read once from its catalog.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use values::export::{array_of, element_of, number, rows, type_row};
-use values::pg_type::{GEOGRAPHY, GEOMETRY};
+use values::export::{number, rows, type_row};
 
 use crate::UNKNOWN;
+use crate::casts::{CastContext, find_cast};
 
 /// `typcategory` of strings.
 pub(crate) const STRINGS: u8 = b'S';
@@ -24,7 +24,6 @@ pub(crate) struct Signature {
 }
 
 pub(crate) struct Signatures {
-    implicit_casts: HashSet<(i32, i32)>,
     pub(crate) operators: HashMap<&'static str, Vec<Signature>>,
     /// The operators, by the names of their functions.
     pub(crate) symbols: HashMap<&'static str, &'static str>,
@@ -33,10 +32,6 @@ pub(crate) struct Signatures {
 
 impl Signatures {
     fn read() -> Self {
-        let implicit = rows("pg_cast", 5).filter(|row| row[4] == "i");
-        let implicit = implicit.map(|row| (number(row[1]), number(row[2])));
-        let implicit_casts = implicit.chain([(GEOMETRY, GEOGRAPHY)]).collect();
-
         let mut operators: HashMap<_, Vec<_>> = HashMap::new();
         let (mut by_code, mut symbols) = (HashMap::new(), HashMap::new());
         for row in rows("pg_operator", 13) {
@@ -57,7 +52,7 @@ impl Signatures {
                 defaults: row[17].parse().unwrap_or_default(),
             });
         }
-        Self { implicit_casts, operators, symbols, functions }
+        Self { operators, symbols, functions }
     }
 
     pub(crate) fn category(&self, oid: i32) -> u8 {
@@ -70,18 +65,6 @@ impl Signatures {
 
     /// Returns whether a value becomes one of another type without a written cast.
     pub(crate) fn is_implicit(&self, from: i32, to: i32) -> bool {
-        if from == to || from == UNKNOWN || self.implicit_casts.contains(&(from, to)) {
-            return true;
-        }
-        if from == values::pg_type::CITEXT {
-            return matches!(to, values::pg_type::TEXT | values::pg_type::VARCHAR);
-        }
-        match (element_of(from), element_of(to)) {
-            // Nothing becomes an `oidvector`.
-            (Some(from), Some(element)) if array_of(element) == Some(to) => {
-                self.is_implicit(from, element)
-            }
-            _ => false,
-        }
+        from == UNKNOWN || find_cast(from, to, CastContext::Implicit).is_some()
     }
 }

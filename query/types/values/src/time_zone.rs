@@ -382,6 +382,7 @@ pub fn parse_time_of_day(text: &str, zone: &Zone, now_ns: i64) -> Result<i64, Fa
         return Ok(0);
     }
     if text.trim().eq_ignore_ascii_case("now") {
+        let now_ns = zone.now_ns().unwrap_or(now_ns);
         let offset = i64::from(zone.offset_at(now_ns)) * 1_000_000_000;
         return Ok(now_ns.saturating_add(offset).rem_euclid(DAY_NS));
     }
@@ -474,8 +475,10 @@ fn with_date(text: &str, zone: &Zone, now_ns: i64) -> Option<String> {
     Some(format!("{date} {}", text.replacen(word, "", 1)))
 }
 
-/// Reads `now`, `epoch`, `today`, `tomorrow`, `yesterday`.
+/// Reads `now`, `epoch`, `today`, `tomorrow`, `yesterday`. They count from the start of the
+/// transaction if the zone has one, and otherwise from `now_ns`.
 fn special(text: &str, zone: &Zone, now_ns: i64) -> Option<i64> {
+    let now_ns = zone.now_ns().unwrap_or(now_ns);
     let day = |days: i64| {
         let wall = now_ns.checked_add(i64::from(zone.offset_at(now_ns)) * 1_000_000_000)?;
         let midnight = wall.div_euclid(DAY_NS).checked_add(days)?.checked_mul(DAY_NS)?;

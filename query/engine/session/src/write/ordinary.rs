@@ -8,7 +8,7 @@ pub mod load;
 use std::sync::Arc;
 use std::time::Duration;
 
-use analyzer::{Dialect, Parameters};
+use analyzer::{Analyzed, Dialect, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
 use catalog::settings::SavedSettings;
@@ -16,9 +16,8 @@ use cluster::{LockMode, RowChanges, RunningJob, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
@@ -42,7 +41,10 @@ use values::bytes::ByteaOutput;
 use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
-use writer::{Clock, Context, Firing, Host, Styles, Table, TableDefinition, TableExpression};
+use writer::{
+    AnalyzedExpression, Clock, Context, Firing, Host, Styles, Table, TableDefinition,
+    TableExpression,
+};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
@@ -501,7 +503,7 @@ impl Host for Writing<'_> {
         relation: Option<(&'a str, RecordBatch)>,
         expression: TableExpression<'a>,
         styles: Styles,
-    ) -> BoxFuture<'a, Result<(SessionState, LogicalPlan)>> {
+    ) -> BoxFuture<'a, Result<AnalyzedExpression>> {
         Box::pin(async move {
             let expression = read_table_expression(expression)?;
             // The keys of an index and the meaning of a constraint must not depend on who writes.
@@ -531,8 +533,8 @@ impl Host for Writing<'_> {
                 options.insert(ByteaOutput::Hex);
             }
             let analyzed = session.analyze(&state, &query, dialect, Parameters::Values(&[]));
-            let plan = Box::pin(analyzed).await?.plan;
-            Ok((state, plan))
+            let Analyzed { plan, columns, .. } = Box::pin(analyzed).await?;
+            Ok(AnalyzedExpression { state, plan, columns })
         })
     }
 

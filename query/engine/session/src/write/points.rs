@@ -86,7 +86,9 @@ impl Target {
 
     /// Returns what times mean that name no zone or unit.
     pub fn calendar(&self) -> Calendar {
-        self.intake.zone.clone().calendar(self.intake.now_ns, self.database.options.precision.ns())
+        // With the time of BEGIN, the rows of a transaction at `now` would overwrite each other.
+        let zone = self.intake.zone.clone().with_now(None);
+        zone.calendar(self.intake.now_ns, self.database.options.precision.ns())
     }
 
     /// Names columns of a table, all of them where `names` is empty.

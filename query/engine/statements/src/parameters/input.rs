@@ -13,6 +13,8 @@ use datafusion::common::ScalarValue;
 use datafusion::common::utils::base_type;
 use expressions::functions::text_input;
 use model::sqlstate::{INVALID_DATETIME_FORMAT, INVALID_TEXT_REPRESENTATION};
+use session::Session;
+use sql::statement::Statement;
 use values::array::{ArrayText, parse_nested};
 use values::error::{Error, Result};
 use values::interval::in_words;
@@ -22,6 +24,22 @@ use values::numeric::Numeric;
 use values::numeric::arrays::{self as numerics, by_arrow, is_free};
 use values::time_zone::{Zone, parse_any_date, parse_wall, parse_zoned_timestamp};
 use values::types::NUMERIC;
+
+/// Returns the zone in which the parameters of a statement are read. For a write to a series table
+/// it lacks the time of BEGIN, at which the rows of a transaction would overwrite each other.
+pub fn parameter_zone(session: &Session, statement: Option<&Statement>) -> Zone {
+    let zone = session.zone();
+    let may_write_series = |statement: &Statement| match statement {
+        Statement::Insert(_) | Statement::Update(_) => {
+            session::write::table_of(session, statement).is_ok_and(|table| table.is_plain_series())
+        }
+        other => matches!(other, Statement::Compound(_)) && !session.is_postgres_mode(),
+    };
+    match zone.now_ns().is_some() && statement.is_some_and(may_write_series) {
+        true => zone.with_now(None),
+        false => zone,
+    }
+}
 
 /// Reads the text of a parameter as the type that the statement wants, or as a wider one.
 ///

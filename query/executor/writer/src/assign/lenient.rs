@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 use datafusion::common::ScalarValue;
 use expressions::functions::text_input;
 use model::ordinary::{ColumnType, OrdinaryColumn};
+use typing::SqlType;
 use values::array::parse_nested;
 use values::column_types::{NUMERIC_DIGITS, arrow_type};
 use values::error::Result;
@@ -31,13 +32,14 @@ pub fn lenient_parameter(value: &ScalarValue, column: &OrdinaryColumn) -> Option
 /// Converts as a cast does: it keeps nanoseconds, rounds numerics, and takes numbers for times.
 pub(super) fn as_by_cast(
     values: &ArrayRef,
+    source: Option<&SqlType>,
     to: &ColumnType,
     zone: &Zone,
 ) -> Result<Option<ArrayRef>> {
     use ColumnType as To;
     let (from, wanted) = (values.data_type(), arrow_type(to));
     if numerics::is_free(from) && (wanted.is_temporal() || *to == To::Bool) {
-        return as_by_cast(&numerics::cast(values, &DataType::Float64)?, to, zone);
+        return as_by_cast(&numerics::cast(values, &DataType::Float64)?, None, to, zone);
     }
     Ok(match (from, to) {
         (DataType::Timestamp(..), To::Time | To::Timestamp | To::TimestampTz) => {
@@ -63,20 +65,24 @@ pub(super) fn as_by_cast(
             Some(cast(&ns.map_err(|_| out_of_range(to))?, &wanted)?)
         }
         (_, To::WideTimestamp | To::WideTimestampTz) if from.is_numeric() => {
-            as_by_cast(values, &to.narrow(), zone)?
+            as_by_cast(values, None, &to.narrow(), zone)?
                 .map(|times| cast(&times, &wanted))
                 .transpose()?
         }
         (_, To::Time | To::Timestamp | To::TimestampTz) if from.is_integer() => {
             Some(cast(&integers(values, &To::I64, zone)?, &wanted)?)
         }
-        (DataType::Utf8, To::Array(_)) => convert(&as_arrays(values.as_string()), to, zone)?,
-        (DataType::Time64(_), _) if is_text(to) => convert(&cast(values, &wanted)?, to, zone)?,
+        (DataType::Utf8, To::Array(_)) => convert(&as_arrays(values.as_string()), None, to, zone)?,
+        (DataType::Time64(_), _) if is_text(to) => {
+            convert(&cast(values, &wanted)?, None, to, zone)?
+        }
         _ if *from == wanted && has_nanoseconds(from) => Some(Arc::clone(values)),
-        (_, To::Numeric(None)) => as_by_cast(values, &To::Numeric(Some(NUMERIC_DIGITS)), zone)?,
-        _ => match (convert(values, to, zone)?, to) {
+        (_, To::Numeric(None)) => {
+            as_by_cast(values, source, &To::Numeric(Some(NUMERIC_DIGITS)), zone)?
+        }
+        _ => match (convert(values, source, to, zone)?, to) {
             (None, To::Array(_)) => match numerics::cast(values, &wanted) {
-                Ok(near) => convert(&near, to, zone)?,
+                Ok(near) => convert(&near, None, to, zone)?,
                 Err(_) => None,
             },
             (None, _) if wanted.is_primitive() || *to == To::Bool => {
@@ -124,7 +130,7 @@ pub(super) fn native(values: &ArrayRef, form: &DataType, zone: &Zone) -> Result<
             .then_some(ColumnType::Numeric(Some((DIGITS_MAX as u8, 0)))),
         _ => return numerics::cast(values, form),
     };
-    let near = near.map_or(Ok(None), |near| as_by_cast(values, &near, zone))?;
+    let near = near.map_or(Ok(None), |near| as_by_cast(values, None, &near, zone))?;
     let options = CastOptions { safe: false, ..CastOptions::default() };
     cast_with_options(near.as_ref().unwrap_or(values), form, &options)
         .map_err(|_| out_of_range(&to))

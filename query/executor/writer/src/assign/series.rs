@@ -144,10 +144,11 @@ fn time_array(array: &ArrayRef, clock: &Clock) -> Result<ArrayRef> {
         let message = format!("invalid input syntax for type timestamp with time zone: \"{text}\"");
         Error::new("22007", message)
     };
+    // With the time of BEGIN, the rows of a transaction at `now` would overwrite each other.
+    let zone = clock.zone.clone().with_now(None);
     let read = |text: Option<&str>| {
-        let instant = |text| {
-            parse_zoned_timestamp(text, &clock.zone, clock.now_ns).ok_or_else(|| invalid(text))
-        };
+        let instant =
+            |text| parse_zoned_timestamp(text, &zone, clock.now_ns).ok_or_else(|| invalid(text));
         text.map(instant).transpose()
     };
     let times: TimestampNanosecondArray = match array.as_string_opt::<i32>() {

@@ -1,35 +1,35 @@
-//! Assignment casts from the types that Arrow holds as strings, whose result is not that string.
+//! Computed values with their SQL types, and the methods of the table of casts for arrays.
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray};
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, StringBuilder};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
-use model::extension_type::ExtensionType;
-use model::ordinary::ColumnType;
+use expressions::functions::size_limits::check_batch;
+use model::ordinary::{ColumnType, OrdinaryColumn};
+use typing::{CastContext, CastMethod, Detail, SqlType, TypeModifier, find_cast, source_type};
 use values::address::Address;
 use values::error::Result;
-use values::export::array_of;
 use values::named;
-use values::pg_type as pg;
-use values::sql_type::SqlType;
+use values::pg_type::BPCHAR;
 use values::time_zone::Zone;
 
-use super::{is_text, mapped};
+use super::{assign_from, convert_physical, is_string, mapped, read, texts};
 use crate::{Context, Table};
 
 /// Computed values with their SQL type.
 #[derive(Clone, Debug)]
 pub struct TypedArray {
     pub values: ArrayRef,
-    /// The type of the values or of their elements; `None` if their physical type tells it.
-    pub type_oid: Option<i32>,
+    /// `None` if their physical type tells it.
+    pub ty: Option<SqlType>,
 }
 
 impl TypedArray {
     pub(crate) fn from_column(rows: &RecordBatch, position: usize) -> Self {
-        let type_oid = noted_type(rows.schema_ref().field(position));
-        Self { values: Arc::clone(rows.column(position)), type_oid }
+        let ty = source_type(rows.schema_ref().field(position));
+        Self { values: Arc::clone(rows.column(position)), ty }
     }
 
     /// Returns the first columns of some rows.
@@ -37,19 +37,14 @@ impl TypedArray {
         (0..count).map(|position| Self::from_column(rows, position)).collect()
     }
 
-    /// Returns the values as the input of a column's type.
-    pub(crate) fn input_for(&self, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
-        match self.type_oid {
-            Some(from @ (pg::BPCHAR | pg::INET | pg::TID | pg::TSTZRANGE)) => {
-                cast_strings(&self.values, from, to, zone)
-            }
-            _ => Ok(Arc::clone(&self.values)),
-        }
+    /// Converts the values to the type of a column.
+    pub(crate) fn assign(&self, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
+        assign_from(&self.values, self.ty.as_ref(), column, zone)
     }
 }
 
 impl Context<'_> {
-    /// Converts computed values to the type of a column.
+    /// Converts computed values to the type of a column, by the rules of its table.
     pub(crate) fn assign_typed(
         &self,
         table: &Table<'_>,
@@ -60,42 +55,81 @@ impl Context<'_> {
         if table.cast_column(at).is_some() {
             return self.assign(table, at, &values.values);
         }
-        let to = &table.definition.columns[at].column_type;
-        self.assign(table, at, &values.input_for(to, &self.clock.zone)?)
+        values.assign(&table.definition.columns[at], &self.clock.zone)
     }
 }
 
-/// Returns [`TypedArray::type_oid`] for a column of a query.
-pub(crate) fn noted_type(field: &Field) -> Option<i32> {
-    (!field.metadata().is_empty()).then(|| SqlType::of_field(field).base)
+/// Returns the type of some values, with the physical type that they have now.
+pub(super) fn type_of(values: &ArrayRef, known: Option<&SqlType>) -> SqlType {
+    let form = values.data_type().clone();
+    match known {
+        Some(known) => SqlType { form, ..known.clone() },
+        None => SqlType::of_form(form),
+    }
 }
 
-fn cast_strings(values: &ArrayRef, from: i32, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
-    if let (Some(lists), ColumnType::Array(element)) = (values.as_list_opt::<i32>(), to) {
-        let (_, offsets, elements, nulls) = lists.clone().into_parts();
-        let elements = cast_strings(&elements, from, element, zone)?;
-        let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
-        return Ok(Arc::new(ListArray::try_new(item, offsets, elements, nulls)?));
-    }
-    let is_string = is_text(to) || *to == ColumnType::Extension(ExtensionType::Citext);
+/// Converts values as a whole by the table of casts; `None` if that has no cast for them.
+pub(super) fn apply_cast(
+    values: &ArrayRef,
+    from: &SqlType,
+    to: &ColumnType,
+    zone: &Zone,
+) -> Result<Option<ArrayRef>> {
+    let Some(method) = find_cast(from.oid(), SqlType::of_stored(to).oid(), CastContext::Write)
+    else {
+        return Ok(None);
+    };
+    let input = match (method, values.as_string_opt::<i32>()) {
+        (CastMethod::TrimPadding, Some(strings)) => {
+            mapped(strings, |text| Ok(text.trim_end_matches(' ').into()))?
+        }
+        (CastMethod::ShowPrefix, Some(strings)) => {
+            mapped(strings, |text| Ok(Address::parse(text)?.with_prefix().into()))?
+        }
+        (CastMethod::TakeNetwork, Some(strings)) => {
+            mapped(strings, |text| Ok(Address::parse(text)?.network().with_prefix().into()))?
+        }
+        (CastMethod::SpellBoolean, None) if is_string(to) => cast(values, &DataType::Utf8)?,
+        _ if is_string(to) => output(values, from, zone)?,
+        (_, Some(_)) => Arc::clone(values),
+        (_, None) => return convert_physical(values, to, zone),
+    };
+    read(input.as_string(), to, zone).map(Some)
+}
+
+/// Returns the texts that a query shows of some values.
+fn output(values: &ArrayRef, from: &SqlType, zone: &Zone) -> Result<ArrayRef> {
     // A `tid` is held with leading zeros, and a `tstzrange` in UTC.
-    let shown = match values.data_type() {
-        DataType::Utf8 => Some(from),
-        DataType::List(item) if *item.data_type() == DataType::Utf8 => array_of(from),
+    if from.element().form == DataType::Utf8 && named::reads_otherwise(from.oid()) {
+        return Ok(Arc::new(named::texts(values, from.oid(), None, zone)?));
+    }
+    if from.form == DataType::Utf8 {
+        return Ok(Arc::clone(values));
+    }
+    let width = match (from.base, from.detail, from.modifier) {
+        _ if !zone.is_strict() => None,
+        (BPCHAR, Detail::Width(width), _) => Some(width),
+        (BPCHAR, _, TypeModifier::Length(width)) => Some(width.unsigned_abs()),
         _ => None,
     };
-    if let Some(shown) = shown.filter(|oid| is_string && named::reads_otherwise(*oid)) {
-        return Ok(Arc::new(named::texts(values, shown, None, zone)?));
+    Ok(Arc::new(match width {
+        Some(width) => texts(&padded(values, width as usize)?, zone)?,
+        None => texts(values, zone)?,
+    }))
+}
+
+/// Gives the elements of arrays of `char(n)` the padding that they are held without.
+fn padded(values: &ArrayRef, width: usize) -> Result<ArrayRef> {
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        let (item, offsets, items, nulls) = lists.clone().into_parts();
+        return Ok(Arc::new(ListArray::try_new(item, offsets, padded(&items, width)?, nulls)?));
     }
     let Some(strings) = values.as_string_opt::<i32>() else { return Ok(Arc::clone(values)) };
-    match from {
-        pg::BPCHAR if is_string => mapped(strings, |text| Ok(text.trim_end_matches(' ').into())),
-        pg::INET if is_string => {
-            mapped(strings, |text| Ok(Address::parse(text)?.with_prefix().into()))
-        }
-        pg::INET if *to == ColumnType::Cidr => {
-            mapped(strings, |text| Ok(Address::parse(text)?.network().with_prefix().into()))
-        }
-        _ => Ok(Arc::clone(values)),
+    let mut results = StringBuilder::new();
+    for text in strings {
+        let padding = text.map_or(0, |text| width.saturating_sub(text.chars().count()));
+        check_batch(results.values_slice().len() + padding, padding)?;
+        results.append_option(text.map(|text| text.to_owned() + &" ".repeat(padding)));
     }
+    Ok(Arc::new(results.finish()))
 }

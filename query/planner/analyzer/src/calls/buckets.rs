@@ -116,7 +116,8 @@ impl Analyzer<'_> {
     }
 
     fn integer(&mut self, name: &str, value: &Typed) -> Result<Expr> {
-        if self.follows_timescale() && !is_text(value) && !value.ty.form.is_integer() {
+        let needs_integer = self.follows_timescale() && !self.catalog.has_released_signatures();
+        if needs_integer && !is_text(value) && !value.ty.form.is_integer() {
             return Err(misuse(name));
         }
         self.argument_as(name, value, &DataType::Int64)

@@ -294,9 +294,7 @@ impl Analyzer<'_> {
                 rest
             }
             ("pg_typeof", [value]) => self.type_of(value)?,
-            ("substring", [text, pattern])
-                if pattern.ty.form.is_string() && !pattern.is_parameter() =>
-            {
+            ("substring", [text, pattern]) if pattern.ty.form.is_string() => {
                 let both = vec![text.clone(), self.in_dialect(pattern.clone())?];
                 self.expand("(regexp_match($1, $2))[1]", both)?
             }

@@ -50,9 +50,9 @@ impl Analyzer<'_> {
         }
         let types: Vec<i32> = arguments.iter().map(|one| one.ty.oid()).collect();
         let is_pattern = |value: &Typed| {
-            !value.is_parameter()
-                && (self.is_postgresql()
-                    || value.text().is_some_and(|text| text.trim().parse::<i64>().is_err()))
+            value.is_parameter()
+                || self.is_postgresql()
+                || value.text().is_some_and(|text| text.trim().parse::<i64>().is_err())
         };
         let text = match (name, types.as_slice()) {
             ("enum_first" | "enum_last" | "enum_range", _) => {

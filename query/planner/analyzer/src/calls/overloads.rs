@@ -157,6 +157,9 @@ impl Analyzer<'_> {
             if declared == ANY && reads_otherwise(value.ty.oid()) && resolved.returns == pg::TEXT {
                 return self.text_of(value);
             }
+            if attempt == Attempt::All && matches!(declared, pg::INT4 | pg::OID | pg::VARCHAR) {
+                self.describe_as(&value, declared);
+            }
             // Functions look the name of an object up themselves, and read a path as a text.
             let names_object = self.supported(declared).is_some_and(|ty| ty.is_object())
                 && value.ty.form == DataType::Utf8;

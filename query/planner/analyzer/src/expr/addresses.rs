@@ -4,7 +4,7 @@
 //! versions. So a string is read as an address wherever one is expected.
 
 use expressions::functions::arrays::WITHOUT;
-use typing::SqlType;
+use typing::{CastContext, CastMethod, SqlType, find_cast};
 use values::address::{canonical, is_address, is_ip};
 use values::error::Result;
 use values::pg_type::{self as pg, BOOL, CIDR, INET, INT4, INT8, MACADDR, TEXT};
@@ -51,16 +51,17 @@ impl Analyzer<'_> {
     /// Converts a value to or from an address; `None` if neither type is one.
     pub(super) fn convert_address(&self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
         let from = if value.ty.is_unknown() { TEXT } else { value.ty.oid() };
-        let name = match (from, to.oid()) {
-            (from, to) if !is_address(from) && !is_address(to) => return Ok(None),
-            (CIDR, INET) => "__inet",
-            (INET, CIDR) => "__inet_network",
-            (INET, to) if is_text(to) => "__inet_text",
-            (_, to) if is_text(to) => return Ok(None),
-            (from, INET) if is_text(from) => "__inet",
-            (from, CIDR) if is_text(from) => "__cidr",
-            (from, MACADDR) if is_text(from) => "__macaddr",
-            _ => return Err(no_cast(&value.ty, to)),
+        if !is_address(from) && !is_address(to.oid()) {
+            return Ok(None);
+        }
+        let method = find_cast(from, to.oid(), CastContext::Explicit);
+        let name = match (method.ok_or_else(|| no_cast(&value.ty, to))?, to.oid()) {
+            (CastMethod::TakeNetwork, _) => "__inet_network",
+            (CastMethod::ShowPrefix, _) => "__inet_text",
+            (_, INET) => "__inet",
+            (_, CIDR) => "__cidr",
+            (_, MACADDR) => "__macaddr",
+            _ => return Ok(None),
         };
         self.implementation(name, vec![value.clone()]).map(Some)
     }
@@ -149,7 +150,7 @@ impl Analyzer<'_> {
             CIDR => value.ty.is(CIDR),
             _ if value.ty.is_unknown() => true,
             INT8 => value.ty.form.is_integer(),
-            _ => value.ty.is_ip() || (value.ty.is(TEXT) && !self.catalog.is_postgres_mode()),
+            _ => value.ty.is_ip() || (value.ty.is(TEXT) && self.catalog.has_released_signatures()),
         };
         let found = CALLS.iter().find(|(known, types, ..)| {
             *known == name

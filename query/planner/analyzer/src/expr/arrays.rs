@@ -194,6 +194,7 @@ impl Analyzer<'_> {
         if !index.ty.is_number() && !index.ty.is_unknown() {
             return Err(Error::new(DATATYPE_MISMATCH, "array subscript must have type integer"));
         }
+        self.describe_as(&index, pg::INT4);
         self.convert(index, &self.usual(pg::INT8))
     }
 

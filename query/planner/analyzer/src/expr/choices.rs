@@ -287,6 +287,10 @@ impl Analyzer<'_> {
         if !self.is_postgresql() && self.as_released(&mut values, &common, choice)? {
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
+        // The second argument of `nullif` is only compared, and so is a `text`.
+        if common.is(pg::VARCHAR) && choice != Choice::List("NULLIF") {
+            values.iter().for_each(|value| self.describe_as(value, pg::VARCHAR));
+        }
         let reach = choice.reach(&common, &values);
         let are_positions =
             !types.is_empty() && types.iter().all(|ty| ty.detail == Detail::LogPosition);

@@ -485,6 +485,10 @@ impl Analyzer<'_> {
         if values[0].is_parameter() && values[0].ty.is_unknown() {
             self.leave_texts(&mut values);
         }
+        // PostgreSQL makes an array of several items, and compares a single one as a `text`.
+        if values[0].ty.is(pg::VARCHAR) && list.len() > 1 {
+            values.iter().for_each(|value| self.describe_as(value, pg::VARCHAR));
+        }
         // A label that an enum lacks matches nothing. Where that may choose all rows, it stays an error.
         let excludes =
             negated || self.context.levels.last().is_some_and(|level| level.nesting.may_be_negated);

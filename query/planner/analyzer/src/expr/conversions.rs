@@ -10,6 +10,7 @@ use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::objects::{self, TextOfObject};
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::round_numeric;
+use sql::normalize::is_moving;
 use typing::{BPCHAR, Detail, ENUM, Reach, SqlType};
 use values::error::Result;
 use values::named::reads_otherwise;
@@ -175,6 +176,15 @@ impl Analyzer<'_> {
 
     /// Makes a value one of another type where Arrow's cast would give another result.
     fn by_function(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
+        // A time of day arrives as a text, and a cast of that would read the clock again.
+        if value.is_parameter()
+            && self.is_postgresql()
+            && matches!(to.oid(), pg::TIME | pg::TIMETZ)
+            && let Some(text) = value.text().filter(|text| is_moving(text))
+        {
+            self.is_specific = true;
+            return self.input(text, to).map(Some);
+        }
         if let Some(converted) = self.convert_extension(value, to)? {
             return Ok(Some(converted));
         }

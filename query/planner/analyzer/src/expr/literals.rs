@@ -7,7 +7,7 @@ use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use typing::Reach;
 use values::error::{Error, Result};
 use values::numeric::Numeric;
-use values::pg_type::{INT4, NUMERIC};
+use values::pg_type::{BPCHAR, INT4, NUMERIC};
 
 use crate::analyzer::Analyzer;
 use crate::typed::{Origin, Typed};
@@ -51,6 +51,15 @@ impl Analyzer<'_> {
             ast::Value::Boolean(value) => Ok(Typed::literal(*value)),
             ast::Value::Number(digits, _is_long) => self.number(digits),
             ast::Value::Placeholder(name) => self.parameter(name),
+            // Only its padding tells a `bpchar` from a quoted literal, which released versions read
+            // as any type.
+            ast::Value::NationalStringLiteral(text)
+                if text.ends_with(' ')
+                    && self.is_postgresql()
+                    && self.catalog.is_postgres_mode() =>
+            {
+                Ok(Typed::literal(text.as_str()).with_type(self.usual(BPCHAR)))
+            }
             ast::Value::SingleQuotedString(text)
             | ast::Value::DoubleQuotedString(text)
             | ast::Value::EscapedStringLiteral(text)

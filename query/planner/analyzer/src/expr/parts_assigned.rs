@@ -91,6 +91,7 @@ impl Analyzer<'_> {
     fn array_with(&mut self, array: Typed, chain: &[AccessExpr], value: Typed) -> Result<Typed> {
         let mut bound = |tree: Option<&Expr>, otherwise: i64| -> Result<Typed> {
             let bound = tree.map_or(Ok(Typed::literal(otherwise)), |tree| self.expr(tree))?;
+            self.describe_as(&bound, pg::INT4);
             self.convert(bound, &self.usual(pg::INT8))
         };
         let (first, last, new) = match chain {

@@ -118,7 +118,7 @@ pub fn type_hints(node: &impl SyntaxNode, is_postgres_mode: bool) -> Vec<TypeHin
     (1..=count).map(|number| found.types.get(&number).copied().unwrap_or_default()).collect()
 }
 
-/// Does [`type_hints`] for a statement. Only queries and writes have any.
+/// Does [`type_hints`] for a statement. Only queries, cursors and writes have any.
 pub fn statement_hints(statement: &Statement, is_postgres_mode: bool) -> Vec<TypeHint> {
     match statement {
         Statement::Query(query) => query_hints(query, is_postgres_mode),
@@ -126,6 +126,7 @@ pub fn statement_hints(statement: &Statement, is_postgres_mode: bool) -> Vec<Typ
         Statement::Insert(insert) => type_hints(insert.as_ref(), is_postgres_mode),
         Statement::Update(update) => type_hints(update.as_ref(), is_postgres_mode),
         Statement::Delete(delete) => type_hints(delete.as_ref(), is_postgres_mode),
+        Statement::Declare(_, _, query, _) => statement_hints(query, is_postgres_mode),
         _ => Vec::new(),
     }
 }
@@ -166,8 +167,9 @@ impl HintCollector {
         };
         if let Some(number) = number {
             hint.has_earlier_place = self.types.contains_key(&number);
-            hint.is_guess |=
-                hint.has_earlier_place && matches!(hint.oid, Some(pg::INT2 | pg::INT4 | pg::INT8));
+            // An earlier place may keep the fraction or the time of day that these types lack.
+            let is_coarse = matches!(hint.oid, Some(pg::INT2 | pg::INT4 | pg::INT8 | pg::DATE));
+            hint.is_guess |= hint.has_earlier_place && is_coarse;
             let known = self.types.entry(number).or_default();
             if known.oid.is_none() {
                 *known = hint;

@@ -8,6 +8,7 @@ use model::ordinary::ColumnType;
 use model::user_type::UserType;
 use sql::statement::ordinary::FREE_NUMERIC;
 use sql::statement::ordinary::NewColumn;
+use typing::{CastContext, find_cast};
 use values::column_types::arrow_type;
 use values::error::{Error, Result};
 use values::pg_type::type_oid;
@@ -91,43 +92,28 @@ pub(super) fn built_in(written: &ColumnType, enums: &[UserType]) -> ColumnType {
     }
 }
 
-fn is_number(of: &ColumnType) -> bool {
-    of.is_integer()
-        || matches!(
-            of,
-            ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)
-        )
-}
-
 fn is_text(of: &ColumnType) -> bool {
     matches!(of, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
 }
 
-/// Returns whether PostgreSQL has an assignment cast.
+/// Returns whether there is an assignment cast. Only their names tell users' types apart.
 pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
-    use ColumnType::{Array, Date, Interval, Json, Jsonb, Time, Timestamp, TimestampTz};
-    match (&from.narrow(), &to.narrow()) {
+    use ColumnType::{Array, Enum, Extension, Native};
+    match (from, to) {
         (Array(from), Array(to)) => is_assignable(from, to),
-        (ColumnType::Native(_), _) | (_, ColumnType::Native(_)) => true,
-        (ColumnType::Enum(from), ColumnType::Enum(to)) => {
-            (&from.database, &from.name) == (&to.database, &to.name)
+        (Native(_), _) | (_, Native(_)) => true,
+        (Enum(from), Enum(to)) => (&from.database, &from.name) == (&to.database, &to.name),
+        (Enum(_), _) | (_, Enum(_)) => is_text(to),
+        // Released versions assign among all types of one extension.
+        (Extension(from), Extension(to))
+            if !from.is_built_in() && from.extension() == to.extension() =>
+        {
+            true
         }
-        (Date | Timestamp | TimestampTz, Date | Timestamp | TimestampTz)
-        | (Timestamp | TimestampTz | Interval, Time)
-        | (Time, Interval)
-        | (Time | TimestampTz, ColumnType::Extension(ExtensionType::TimeTz))
-        | (ColumnType::Extension(ExtensionType::TimeTz), Time)
-        | (ColumnType::Inet, ColumnType::Cidr)
-        | (ColumnType::Cidr, ColumnType::Inet)
-        | (Json | Jsonb, Json | Jsonb) => true,
-        (ColumnType::Extension(from), ColumnType::Extension(to)) => {
-            from == to || (!from.is_built_in() && from.extension() == to.extension())
+        _ => {
+            let [from, to] = [from, to].map(|stored| SqlType::of_stored(stored).oid());
+            find_cast(from, to, CastContext::Assignment).is_some()
         }
-        (from, ColumnType::Extension(ExtensionType::Geometry(_) | ExtensionType::Citext)) => {
-            is_text(from)
-        }
-        (ColumnType::Oid, other) | (other, ColumnType::Oid) if other.is_integer() => true,
-        _ => from == to || is_text(to) || (is_number(from) && is_number(to)),
     }
 }
 

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use catalog::pg_catalog::objects::storage_id;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr};
-use model::TableId;
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
+use model::{Dialect, TableId};
 use sql::assignments::is_default;
-use sql::ast::{element_type, literal_text, parts};
+use sql::ast::{bare, element_type, literal_text, parts};
+use sql::dialect_marks::{marked, unmarked};
 use sql::visit::visit_expressions;
 use sql::written::read_expression;
 use values::column_types::arrow_type;
@@ -91,9 +92,13 @@ impl Binder<'_> {
         let expression = read_expression(text)?;
         Ok(match self.bind_constant(&expression, column)? {
             None | Some(BoundValue::Default | BoundValue::Parameter(_)) => {
+                let text = match self.session.is_postgres_mode() && is_typed_string(&expression) {
+                    true => marked(unmarked(text).1, Dialect::Postgresql),
+                    false => text.clone(),
+                };
                 BoundDefault::Expression {
                     text: text.clone(),
-                    subplan: Arc::new(DefaultQuery { session: self.link(), text: text.clone() }),
+                    subplan: Arc::new(DefaultQuery { session: self.link(), text }),
                     sequences: self.find_sequence_use(&[&expression]),
                 }
             }
@@ -151,6 +156,24 @@ impl Binder<'_> {
             }
             BoundValue::Default | BoundValue::Column { .. } | BoundValue::Computed(_) => false,
         }
+    }
+}
+
+/// Returns whether a default is a literal of a type that the dialect `cnosdb` takes for `text`. Such
+/// a default is stored without its dialect, because the catalog lists every literal with a cast.
+fn is_typed_string(default: &Expr) -> bool {
+    match bare(default) {
+        Expr::Value(literal) => matches!(literal.value, ast::Value::NationalStringLiteral(_)),
+        Expr::Cast { expr, data_type, .. } if literal_text(expr).is_some() => {
+            let element = match data_type {
+                ast::DataType::Array(of) => element_type(of),
+                scalar => Some(scalar),
+            };
+            let Some(ast::DataType::Custom(name, _)) = element else { return false };
+            let name = parts(name).unwrap_or_default().pop();
+            matches!(name.as_deref(), Some("bpchar" | "cidr" | "inet"))
+        }
+        _ => false,
     }
 }
 

@@ -57,6 +57,7 @@ struct Describer<'a> {
     alone: Vec<(usize, &'a ColumnType)>,
     /// Whether queries tell all types, as clients of series expect.
     is_planned: bool,
+    is_postgres_mode: bool,
 }
 
 /// Describes a statement that changes a table. `declared` are the types that the client gave.
@@ -78,8 +79,14 @@ pub fn describe(
         Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
     let is_insert = matches!(statement, Statement::Insert(_));
     let is_planned = table.schema.is_plain_series() || (table.schema.is_series() && !is_insert);
-    let mut describer =
-        Describer { table: &table, name, description, alone: Vec::new(), is_planned };
+    let mut describer = Describer {
+        table: &table,
+        name,
+        description,
+        alone: Vec::new(),
+        is_planned,
+        is_postgres_mode,
+    };
     match statement {
         Statement::Insert(insert) => describer.insert(insert)?,
         other => describer.change(&Change::of(&table, other)?),
@@ -109,6 +116,7 @@ pub fn describe_merge(
         description,
         alone: Vec::new(),
         is_planned: false,
+        is_postgres_mode,
     };
     describer.description.readings.push(merge.join.query());
     for clause in &merge.clauses {
@@ -189,7 +197,7 @@ impl<'a> Describer<'a> {
             computed.retain(|expression| !mentioned(*expression).is_empty());
             let selection = selection.filter(|condition| !mentioned(*condition).is_empty());
             // There a parameter that stands alone is a truth value.
-            let condition = selection.filter(|_| self.is_planned).cloned();
+            let condition = selection.filter(|_| self.is_planned || self.is_postgres_mode).cloned();
             computed.extend(selection);
             if !computed.is_empty() {
                 let from = vec![self.relation(&insert.alias), self.relation(&quoted(EXCLUDED))];

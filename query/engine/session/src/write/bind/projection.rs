@@ -14,7 +14,6 @@ use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::UserId;
-use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::assignments::continues_row;
 use sql::ast::quoted;
 use sql::normalize::is_still;
@@ -44,7 +43,6 @@ pub(crate) type NamedSchema = (ast::Ident, SchemaRef);
 
 /// What the names and parameters of an expression mean. It has no object of the catalog, because
 /// compiled expressions are cached across changes of that.
-#[derive(Clone)]
 pub(super) struct Scope<'a> {
     pub(super) session: &'a Session,
     /// Their timestamps are in the session's zone.
@@ -209,17 +207,8 @@ impl Scope<'_> {
         else {
             return None;
         };
-        let analyze = |scope: &Self| {
-            analyzer::analyze(&query, (state, scope), self.dialect, Parameters::Types(input_types))
-        };
-        let analyzed = match analyze(self) {
-            // Released writes call functions that the mode does not have, such as `host(text)`.
-            Err(error) if self.is_postgres_mode && error.sqlstate == UNDEFINED_FUNCTION => {
-                analyze(&Self { is_postgres_mode: false, ..self.clone() })
-            }
-            analyzed => analyzed,
-        }
-        .ok()?;
+        let parameters = Parameters::Types(input_types);
+        let analyzed = analyzer::analyze(&query, (state, self), self.dialect, parameters).ok()?;
         let [column] = &analyzed.columns.fields()[..] else { return None };
         // Only a query gives an OID its name, which a column of strings gets.
         let needs_name = reads_otherwise(pg_type::type_oid(column))
@@ -258,6 +247,11 @@ impl Catalog for Scope<'_> {
 
     fn is_postgres_mode(&self) -> bool {
         self.is_postgres_mode
+    }
+
+    /// Released writes call them in PostgreSQL mode too.
+    fn has_released_signatures(&self) -> bool {
+        true
     }
 
     fn has_extension(&self, name: &str) -> bool {

@@ -17,6 +17,7 @@ use sql::statement::Statement;
 use values::error::{Error, Result};
 use values::named::reads_otherwise;
 use values::pg_type;
+use values::sql_type::{Detail, SqlType};
 use writer::Table;
 use writer::bound::{DIVIDER, Projection, Returning};
 use writer::expression::{BoundExpression, CompiledExpression, Input};
@@ -45,7 +46,8 @@ impl Binder<'_> {
         let mut names = vec![target.0.clone()];
         others.iter().for_each(|other| add_names(other, &mut names));
         let is_padded = |at: &usize| {
-            pg_type::modifier(table.columns.field(*at)).is_some() && self.session.zone().is_strict()
+            let ty = SqlType::of_field(table.columns.field(*at));
+            matches!(ty.detail, Detail::Width(_)) && self.session.zone().is_strict()
         };
         if !table.schema.is_series()
             && let Some(PlainColumns { positions, schema }) =
