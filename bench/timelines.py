@@ -4,6 +4,7 @@
     bench/timelines.py CNOSDB_BINARY [--rows 50000000]
 
 Each machine has a reading about every ten seconds. DuckDB holds the same rows in memory, and answers are compared.
+The last lines time `consumption` with `max_rate` beside the plain call, also for readings with a few zeros.
 """
 
 import argparse
@@ -46,6 +47,28 @@ THEIRS = """
     SELECT machine, start, {1} AS value FROM parts GROUP BY 1, 2
 """
 DIGEST = "SELECT machine, sum(value * value) FROM ({}) AS windows GROUP BY 1 ORDER BY 1"
+#: The counters gain about 585 in an hour.
+LIMITED = "consumption(time, kwh, max_rate => 1000)"
+#: One reading in 10,000 is 0, and none of these is the first or the last.
+SPOILED = "CASE WHEN n % 10000 = 5000 AND n < {1} THEN 0 ELSE (n * 13 + n * {0} % 11) / 8::float8 END"
+
+
+def time_max_rate(db: psycopg.Connection, rows: int) -> None:
+    run(db, "CREATE TABLE spoiled (kwh double, TAGS(machine))")
+    for machine in range(MACHINES):
+        values = f"to_timestamp(1704067200 + 10 * n + n * n % 7), 'm{machine}', {SPOILED.format(machine, rows // MACHINES)}"
+        run(db, f"INSERT INTO spoiled (time, machine, kwh) SELECT {values} FROM generate_series(1::bigint, {rows // MACHINES}) AS numbers (n)")
+    run(db, "COMPACT DATABASE public")
+    ask, totals = functools.partial(run, db), "SELECT machine, {} FROM {} GROUP BY 1 ORDER BY 1"
+    truth = ask(totals.format("consumption(time, kwh)", "readings")).fetchall()
+    print(f"{'ms, consumption':44}{'plain':>8}{'max_rate':>10}{'ratio':>7}")
+    for table in "readings", "spoiled":
+        assert agree(ask(totals.format(LIMITED, table)).fetchall(), truth), f"another total of {table}"
+        for name, width in ("days", 86_400), ("hours", 3_600):
+            calls = "consumption(time, kwh)", LIMITED
+            queries = [DIGEST.format(OURS.format(call, width, "").replace("FROM readings", f"FROM {table}")) for call in calls]
+            plain_ms, limited_ms = (best_ms(ask, query) for query in queries)
+            print(f"{f'{table}, by machine and {name}':44}{plain_ms:8.0f}{limited_ms:10.0f}{limited_ms / plain_ms:7.2f}", flush=True)
 
 
 def main() -> None:
@@ -73,6 +96,7 @@ def main() -> None:
                 theirs_ms = best_ms(lambda text: answers.append(duckdb.sql(text).fetchall()), theirs)
                 assert agree(ask(query).fetchall(), answers[-1]), f"another answer: {query}"
                 print(f"{call:44}{best_ms(ask, query):8.0f}{best_ms(ask, plain):8.0f}{theirs_ms:8.0f}{best_ms(ask, day):9.0f}", flush=True)
+        time_max_rate(db, wanted.rows)
 
 
 if __name__ == "__main__":

@@ -318,6 +318,10 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         ),
         (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
         (Formats::OBJECT_IDS, keeps_object_ids),
+        (
+            Formats::DECLARED_SERIES,
+            excerpt.tables.iter().any(|one| one.declared_series().is_some()),
+        ),
         (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
     ];
     needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()

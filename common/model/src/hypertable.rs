@@ -45,6 +45,10 @@ pub struct Hypertable {
     pub layout: Layout,
     /// The columns of `segmentby`; `None` if that is not set.
     pub segment_by: Option<Vec<ColumnId>>,
+    /// The columns of the option `series`, which name a device.
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<Vec<ColumnId>>,
     /// The length of a chunk, which is only a name for an interval with rows.
     pub chunk_ns: i64,
     /// The interval after which its retention policy drops a chunk.
@@ -72,6 +76,7 @@ impl Hypertable {
             is_implied: false,
             layout,
             segment_by: None,
+            series: None,
             chunk_ns: DEFAULT_CHUNK_NS,
             drop_after: None,
             options,

@@ -173,7 +173,7 @@ pub struct TableSchema {
     pub rules: SeriesRules,
 }
 
-/// Which rows a series table takes, and how long it keeps them.
+/// Which rows a series table takes, how long it keeps them, and what names a device.
 // FORMAT: docs/formats/meta.md, version 6
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -184,6 +184,10 @@ pub struct SeriesRules {
     pub chunk_ns: Option<i64>,
     /// The interval after which its retention policy drops a chunk.
     pub drop_after: Option<String>,
+    /// The columns of the option `series`, which name a device.
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub series: Option<Vec<String>>,
 }
 
 impl SeriesRules {
@@ -271,6 +275,12 @@ impl TableSchema {
     /// Returns the age at which its retention policy drops a chunk, if it has a policy.
     pub fn drop_after(&self) -> Option<&str> {
         self.hypertable().map_or(&self.rules.drop_after, |table| &table.drop_after).as_deref()
+    }
+
+    /// Returns the columns that name a series in `consumption` and its relatives, if it declares them.
+    pub fn declared_series(&self) -> Option<Vec<String>> {
+        let Some(table) = self.hypertable() else { return self.rules.series.clone() };
+        Some(table.names(table.series.as_ref()?).into_iter().map(str::to_owned).collect())
     }
 
     /// Sets what it is. The columns of a hypertable follow from that.

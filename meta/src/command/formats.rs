@@ -119,6 +119,8 @@ impl Formats {
     pub const DEFERRED_SYNC: u32 = 7;
     /// The first version in which a table keeps its object id through a rewrite.
     pub const OBJECT_IDS: u32 = 7;
+    /// The first version in which a table declares the columns that name its series.
+    pub const DECLARED_SERIES: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

@@ -19,3 +19,11 @@ fn a_series_table_stores_its_rules_as_the_command_has_them() {
     let table = catalog.table_by_id(TableId(1)).unwrap();
     assert_eq!(serde_json::to_value(&**table).unwrap()["rules"], rules);
 }
+
+#[test]
+fn the_columns_that_name_a_device_are_stored_by_their_names() {
+    let stored = json!({"checks": [], "chunk_ns": null, "drop_after": null, "series": ["meter"]});
+    let rules: model::schema::SeriesRules = serde_json::from_value(stored.clone()).unwrap();
+    assert_eq!(rules.series, Some(vec!["meter".to_owned()]));
+    assert_eq!(serde_json::to_value(&rules).unwrap(), stored);
+}

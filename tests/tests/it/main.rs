@@ -45,6 +45,7 @@ mod kill9;
 mod linear;
 mod manual;
 mod memory;
+mod meters;
 mod moving;
 mod nodes;
 mod power_cut;

@@ -57,7 +57,8 @@ impl Restore {
             {
                 return Err(Error::NotUpgraded);
             }
-            if has_newer_rules(old) && !job.cluster.enable_formats(meta::Formats::TABLE_RULES).await
+            if let Some(version) = formats_of_rules(old)
+                && !job.cluster.enable_formats(version).await
             {
                 return Err(Error::NotUpgraded);
             }
@@ -93,6 +94,12 @@ impl Restore {
             }
         })
     }
+}
+
+/// Returns the version that the rules and options of a table need, if older nodes would lose them.
+fn formats_of_rules(table: &Table) -> Option<u32> {
+    let of_series = table.declared_series().map(|_| meta::Formats::DECLARED_SERIES);
+    of_series.or(has_newer_rules(table).then_some(meta::Formats::TABLE_RULES))
 }
 
 /// Returns whether a table needs `Formats::TABLE_RULES`.

@@ -24,6 +24,7 @@ pub mod integers;
 pub mod measurement;
 mod origins;
 pub mod parameters;
+pub mod pivots;
 pub mod plan_cache;
 mod relations;
 mod skip_locked;

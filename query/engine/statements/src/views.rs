@@ -354,6 +354,7 @@ pub(super) async fn view_commands(
         session.check(Need::own_view(old))?;
     }
     session::planning::files::refuse_in_view(query)?;
+    session::planning::pivots::refuse_in_view(query)?;
     let mut query = query.clone();
     if qualify(session, &mut query, None)? && !is_temporary {
         return Err(

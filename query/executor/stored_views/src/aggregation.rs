@@ -51,7 +51,8 @@ pub struct Aggregation {
 }
 
 impl Aggregation {
-    /// Returns the aggregation in the analyzed plan of a view. Of several it takes the first with a window.
+    /// Returns the aggregation in the analyzed plan of a view. Of several it takes the first with a window,
+    /// and a copy of a lower view last.
     pub fn find(plan: &LogicalPlan, state: &SessionState) -> Option<Self> {
         let mut all = Vec::new();
         let is_uncorrelated = |node: &LogicalPlan, _| {
@@ -89,7 +90,7 @@ impl Aggregation {
                 all.push(Self { window: found.find_window(state), is_additive, ..found });
             }
         }
-        all.into_iter().min_by_key(|found| found.window.is_none())
+        all.into_iter().min_by_key(|found| (found.is_copy(), found.window.is_none()))
     }
 
     /// Returns the key with the shortest windows.

@@ -4,6 +4,7 @@
 //! |---------------|--------------------------------------------------------------------|
 //! | `aggregation` | the part of a view's plan that is stored                           |
 //! | `additive`    | which views of views can take a backfill into dropped windows      |
+//! | `copies`      | the aggregation of a view on top of one of `consumption`           |
 //! | `history`     | a lower view with final rows, as the source of that part           |
 //! | `window`      | the group key that rounds the time                                 |
 //! | `ranges`      | sets of windows                                                    |
@@ -22,6 +23,7 @@ mod additive;
 mod aggregation;
 pub mod block;
 mod changes;
+mod copies;
 mod definition;
 mod history;
 mod node;

@@ -6,6 +6,7 @@
 mod bounds;
 mod line;
 mod markers;
+mod outages;
 mod windows;
 
 use std::fmt;
@@ -22,6 +23,7 @@ pub use bounds::{Bounds, TimeLimits};
 pub use line::{finite_times, line};
 pub(crate) use markers::misplaced;
 pub use markers::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, marker};
+pub use outages::is_short_outage;
 pub use windows::{Calendar, Windows, null_argument};
 
 /// What a column of the aggregation is to gap filling.
@@ -54,7 +56,7 @@ pub enum Role {
 /// Returns the functions of gap filling for the registry of a session.
 pub(crate) fn scalars() -> Vec<Arc<ScalarUDF>> {
     let markers = [TIME_BUCKET_GAPFILL, LOCF, INTERPOLATE].map(|name| marker(name, DataType::Null));
-    markers.into_iter().chain([line()]).map(Arc::new).collect()
+    markers.into_iter().chain([line(), is_short_outage()]).map(Arc::new).collect()
 }
 
 /// Makes the rows of windows that are missing.

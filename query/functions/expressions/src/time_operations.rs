@@ -121,6 +121,23 @@ pub fn time_of_window(key: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalEx
     (is_window && variables.all(|argument| Arc::ptr_eq(argument, time))).then_some(time)
 }
 
+/// Returns the day, the hour or the minute within which a pattern of `to_char` gives one text; `None`
+/// if it has any but the usual parts.
+pub fn pattern_unit(pattern: &str) -> Option<Unit> {
+    let mut units = Vec::new();
+    for word in pattern.split("\"T\"").flat_map(|half| half.split([' ', '-', '/', '.', ':', ','])) {
+        units.push(match word.to_ascii_uppercase().trim_start_matches("FM") {
+            "YYYY" | "YY" | "IYYY" | "Q" | "MM" | "MON" | "MONTH" | "IW" | "WW" | "DD" | "DY"
+            | "D" | "ID" | "DDD" | "DAY" | "YYYYMM" | "YYYYMMDD" => Unit::Day,
+            "HH24" | "HH12" | "HH" | "AM" | "PM" => Unit::Hour,
+            "MI" => Unit::Minute,
+            _ if word.bytes().all(|byte| byte == b'0') => continue,
+            _ => return None,
+        });
+    }
+    units.into_iter().min_by_key(|unit| unit.longest_ns())
+}
+
 /// Returns the operands of `later - earlier`, if an expression is its length in nanoseconds.
 pub fn length_of_difference(expr: &Expr) -> Option<(&Expr, &Expr)> {
     let Shape::Call(length, [interval, ..]) = expr.shape() else { return None };

@@ -19,6 +19,7 @@ use datafusion::physical_expr::expressions::Literal;
 use expressions::registry::{self, AggregateProperties, PartialState, declare};
 
 use crate::calendar::ticks;
+use crate::events::event_type;
 use crate::options::{self, INPUT, Input, RULE, SERIES, TIME, VALUE, misuse};
 use crate::run::Rule;
 use crate::summary;
@@ -28,8 +29,10 @@ use crate::track::Track;
 pub const READINGS: &str = "__readings";
 /// The name of a call that stands for a result until the analyzer has seen the whole query.
 pub const MARKER: &str = "__across_windows";
+/// The name of such a call whose result is a list of events.
+pub const EVENTS_MARKER: &str = "__events_across_windows";
 
-/// Returns both for the registry of a session.
+/// Returns all three for the registry of a session.
 pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
     let function =
         |name| Function { name, signature: Signature::variadic_any(Volatility::Immutable) };
@@ -41,6 +44,7 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
     vec![
         Arc::new(declare(function(READINGS).into(), properties)),
         Arc::new(function(MARKER).into()),
+        Arc::new(function(EVENTS_MARKER).into()),
     ]
 }
 
@@ -74,8 +78,14 @@ impl AggregateUDFImpl for Function {
         &self.signature
     }
 
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(if self.name == READINGS { DataType::LargeBinary } else { DataType::Float64 })
+    fn return_type(&self, forms: &[DataType]) -> Result<DataType> {
+        Ok(match self.name {
+            READINGS => DataType::LargeBinary,
+            EVENTS_MARKER => {
+                DataType::new_list(event_type(forms.get(TIME).ok_or_else(misuse)?), true)
+            }
+            _ => DataType::Float64,
+        })
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
@@ -115,6 +125,8 @@ struct Summaries {
     rule: Rule,
     input: Input,
     groups: Vec<Group>,
+    /// The group and the series of the last row, if a series may return to a group.
+    last_row: Option<(usize, Vec<u8>)>,
     heap_bytes: usize,
 }
 
@@ -141,11 +153,26 @@ impl Group {
 
 impl Summaries {
     fn new(rule: Rule, input: Input) -> Self {
-        Self { rule, input, groups: Vec::new(), heap_bytes: 0 }
+        Self { rule, input, groups: Vec::new(), last_row: None, heap_bytes: 0 }
+    }
+
+    /// Notes the group of some rows. Returns whether their series may have been in another one since
+    /// its last row in this.
+    fn enter(&mut self, group: usize, series: &[u8]) -> bool {
+        if !self.input.may_return {
+            return false;
+        }
+        let (last_group, last_series) = self.last_row.get_or_insert((usize::MAX, Vec::new()));
+        let is_same = *last_group == group && last_series.as_slice() == series;
+        *last_group = group;
+        series.clone_into(last_series);
+        !is_same
     }
 
     fn emit(&mut self, which: EmitTo, complete: fn(&mut Track, &Self)) -> Result<ArrayRef> {
         let (mut summaries, mut bytes) = (LargeBinaryBuilder::new(), Vec::new());
+        // The groups that stay get other numbers.
+        self.last_row = None;
         for mut group in which.take_needed(&mut self.groups) {
             values::token::check()?;
             self.heap_bytes -= group.heap_bytes;
@@ -227,8 +254,11 @@ impl GroupsAccumulator for Summaries {
         for_each_series(&arguments[SERIES..], group_of_row.len(), &mut |series, rows| {
             let mut start = rows.start;
             for same in group_of_row[rows].chunk_by(usize::eq) {
-                let end = start + same.len();
+                let (end, has_moved) = (start + same.len(), self.enter(same[0], series));
                 self.heap_bytes += self.groups[same[0]].change(series, |track| {
+                    if has_moved {
+                        track.close();
+                    }
                     track.add(
                         &times.values()[start..end],
                         &values[start..end],
@@ -266,7 +296,7 @@ impl GroupsAccumulator for Summaries {
     }
 
     fn evaluate(&mut self, which: EmitTo) -> Result<ArrayRef> {
-        self.emit(which, |track, own| track.finish(&own.rule, &own.input.cuts))
+        self.emit(which, |track, own| track.finish(&own.rule, &own.input))
     }
 
     fn convert_to_state(

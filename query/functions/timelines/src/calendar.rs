@@ -69,6 +69,11 @@ impl Calendar {
         Self { schema, roundings, cuts, pages: BTreeMap::new() }
     }
 
+    /// Returns whether a cut lies after one time, and not after another.
+    pub(crate) fn has_cut(&self, from: i64, to: i64) -> bool {
+        first_after(&self.cuts, from).is_some_and(|cut| cut <= to)
+    }
+
     /// Returns the first edge after a time. It may return `i64::MAX` for one beyond the horizon.
     pub(crate) fn edge_after(&mut self, mut time: i64, horizon: i64) -> Result<i64> {
         while time < horizon {

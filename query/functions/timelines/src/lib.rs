@@ -8,11 +8,15 @@
 //! |-------------|------------------------------------------------------------|
 //! | `curve`     | the value of a series between two readings                 |
 //! | `run`       | consecutive readings, folded by a rule                     |
+//! | `steps`     | resets, exchanges and other steps that end a run           |
 //! | `track`     | the readings and runs of one series in one group           |
 //! | `summary`   | the tracks of a group as bytes                             |
 //! | `options`   | the constant arguments of the aggregate                    |
 //! | `aggregate` | the aggregate that makes summaries                         |
 //! | `calendar`  | the times at which the windows of a query end              |
+//! | `detours`   | the readings that a counter with a largest rate skips      |
+//! | `events`    | resets, exchanges and skipped readings, as a column        |
+//! | `doubts`    | the signs that a total without a largest rate is wrong     |
 //! | `pieces`    | the runs of a series, joined and cut at those times        |
 //! | `node`      | the logical node that makes pieces of summaries            |
 //! | `scalars`   | the functions for the bounds of periods, and for durations |
@@ -20,11 +24,15 @@
 pub mod aggregate;
 pub mod calendar;
 pub mod curve;
+pub mod detours;
+pub mod doubts;
+pub mod events;
 pub mod node;
 pub mod options;
 pub mod pieces;
 pub mod run;
 pub mod scalars;
+pub mod steps;
 pub mod summary;
 mod track;
 

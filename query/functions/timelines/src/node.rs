@@ -2,7 +2,7 @@
 //!
 //! Its input has a row for each group: keys, other aggregates, a time within the group's window,
 //! and a summary for each *measure*. It yields these rows without their summaries, and a row for
-//! each piece, which has the keys of its group and its own time.
+//! each piece, which has the keys of its group and its own time. An event has such a row too.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -13,12 +13,28 @@ use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 use values::error::Error;
 
+use crate::events::event_type;
+
 /// The column of the time. It is NULL for the groups outside the range of the query.
 pub const TIME: &str = "?time?";
 /// The columns of a piece, which are NULL in the row of a group.
 pub const MEASURE: &str = "?measure?";
 pub const AMOUNT: &str = "?amount?";
 pub const COVERED: &str = "?covered?";
+/// The column of an event, in whose row the amount and the covered time are NULL.
+pub const EVENT: &str = "?event?";
+/// The columns that the node adds, in their order.
+pub const OWN_COLUMNS: [&str; 4] = [MEASURE, AMOUNT, COVERED, EVENT];
+
+/// What the node tells beside its pieces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd)]
+pub struct Reports {
+    pub lists_events: bool,
+    /// Whether it warns of a series that has several values of a key.
+    pub warns_of_moves: bool,
+    /// Whether it warns of series that seem to be one counter.
+    pub warns_of_turns: bool,
+}
 
 /// All of the node but its input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd)]
@@ -32,6 +48,7 @@ pub struct Spreading {
     /// What the [calendar](crate::calendar) is made of.
     pub roundings: Vec<Expr>,
     pub cuts: Vec<i64>,
+    pub reports: Reports,
 }
 
 /// Spreads the steps of each series over windows.
@@ -57,11 +74,9 @@ impl Spread {
         let fields = input.schema().fields();
         let kept = fields[..fields.len() - how.measures.len()].iter();
         let kept = kept.map(|field| Field::clone(field).with_nullable(true));
-        let own = [
-            (MEASURE, DataType::UInt64),
-            (AMOUNT, DataType::Float64),
-            (COVERED, DataType::Float64),
-        ];
+        let event = event_type(input.schema().field_with_unqualified_name(TIME)?.data_type());
+        let forms = [DataType::UInt64, DataType::Float64, DataType::Float64, event];
+        let own = OWN_COLUMNS.into_iter().zip(forms);
         let fields = kept.chain(own.map(|(name, form)| Field::new(name, form, true))).collect();
         let schema = Arc::new(DFSchema::from_unqualified_fields(fields, Default::default())?);
         Ok(Self { input, how, schema })

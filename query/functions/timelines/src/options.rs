@@ -33,6 +33,13 @@ pub struct Input {
     pub is_ordered: bool,
     /// Present if only the readings next to the range matter.
     pub side: Option<Side>,
+    /// Present if a series may move between groups. It has the columns of the table that decide this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moves_by: Option<Vec<String>>,
+    /// Whether it may also return to a group. A run then has only readings that came one after the
+    /// other, so each reading that is out of order is a run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_return: bool,
 }
 
 /// Returns the first of some sorted times that lies after another.

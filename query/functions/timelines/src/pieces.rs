@@ -36,17 +36,49 @@ pub struct Piece {
     pub covered: f64,
 }
 
-/// Returns the pieces of a series, whose last value holds `until` a time.
+/// Puts the runs of a series into the order of time.
+pub fn sort_runs(runs: &mut [GroupRun]) {
+    let times = |one: &GroupRun| (one.run.first.time, one.run.last.time);
+    runs.sort_by_key(times);
+    // A series that moves may have a reading of one time in both groups. That of the old one is first.
+    for at in 1..runs.len() {
+        let group = |place: Option<usize>| Some(runs.get(place?)?.group);
+        if times(&runs[at - 1]) == times(&runs[at])
+            && (group(at.checked_sub(2)) == group(Some(at))
+                || group(Some(at + 1)) == group(Some(at - 1)))
+        {
+            runs.swap(at - 1, at);
+        }
+    }
+}
+
+/// Joins the neighbouring runs of one group, which breaks or possible moves have kept apart.
+fn join_runs(runs: &mut Vec<GroupRun>, rule: &Rule, calendar: &Calendar) {
+    runs.dedup_by(|next, kept| {
+        let (from, to) = (kept.run.last.time, next.run.first.time);
+        let joins = next.group == kept.group
+            && from < to
+            && !rule.is_gap(from, to)
+            && !calendar.has_cut(from, to);
+        if joins {
+            rule.step(&mut kept.run, next.run.first);
+            rule.quantity.extend(&mut kept.run, &next.run);
+        }
+        joins
+    });
+}
+
+/// Returns the pieces of the sorted runs of a series, whose last value holds `until` a time.
 ///
 /// # Errors
 /// 0A000 if the runs do not fit together; 54000 for a step across too many windows.
 pub fn pieces(
-    runs: &mut [GroupRun],
+    mut runs: Vec<GroupRun>,
     rule: Rule,
     until: Option<i64>,
     calendar: &mut Calendar,
 ) -> Result<Vec<Piece>> {
-    runs.sort_by_key(|one| (one.run.first.time, one.run.last.time));
+    join_runs(&mut runs, &rule, calendar);
     let Some((first, last)) = runs.first().zip(runs.last()) else { return Ok(Vec::new()) };
     let end = Reading { time: last.run.last.time.max(until.unwrap_or(i64::MIN)), ..last.run.last };
     let start = first.run.first;
@@ -59,7 +91,7 @@ pub fn pieces(
         edge: i64::MIN,
         pieces: Vec::with_capacity(2 * runs.len()),
     };
-    for next in runs {
+    for next in &runs {
         walk.step_to(next.run.first)?;
         walk.pass(next)?;
     }
@@ -118,10 +150,10 @@ impl Walk<'_> {
         if to.time < from.time {
             let message = "the readings of one series alternate between several groups";
             let hint = "if a column of GROUP BY tells series apart, add it to series => (…); \
-                for the time in a state, write time_in(time, state = 'on')";
+                if it is a state or a tariff, add by_step => true";
             return Err(Error::new(FEATURE_NOT_SUPPORTED, message).hint(hint).into());
         }
-        self.rule.quantity.step(&mut self.past, to);
+        self.rule.step(&mut self.past, to);
         if to.time == from.time {
             return Ok(());
         }

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::curve::{Method, Reading};
+use crate::steps::Rate;
 
 /// What is added up over the steps of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,9 @@ pub struct Rule {
     pub quantity: Quantity,
     /// A longer step is a *gap*, and counts nothing.
     pub max_gap: Option<u64>,
+    /// A counter that moves faster has a bad reading, or was exchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_rate: Option<Rate>,
 }
 
 /// Readings without a gap between them.
@@ -34,7 +38,7 @@ pub struct Run {
     /// The quantity. That of a counter counts only from its first reset on, because the readings
     /// before the run decide what the rise to `peak` gains.
     pub amount: f64,
-    /// A counter's highest value before its first reset.
+    /// A counter's highest value before its first reset or exchange.
     pub peak: f64,
     /// Its highest value since its last reset, if it has had one.
     pub mark: Option<f64>,
@@ -61,19 +65,22 @@ impl Quantity {
         matches!(self, Self::Gain { tolerance, .. } if tolerance > 0.0)
     }
 
+    /// Returns whether a counter falls by its tolerance or more.
+    #[inline]
+    pub(crate) fn is_reset(self, from: Reading, to: Reading) -> bool {
+        let fall = from.value - to.value;
+        matches!(self, Self::Gain { tolerance, .. }
+            if fall > 0.0 && fall / from.value.abs() >= tolerance)
+    }
+
     /// Adds the step to the next reading.
     #[inline]
     pub(crate) fn step(self, run: &mut Run, next: Reading) {
         let change = next.value - run.last.value;
         match self {
             Self::Area(method) => run.amount += method.area(run.last, next),
-            Self::Change { wraps_at: None } => run.amount += change,
-            Self::Change { wraps_at: Some(size) } => {
-                run.amount += change - (change / size).round_ties_even() * size;
-            }
-            Self::Gain { tolerance, wraps_at }
-                if change < 0.0 && -change / run.last.value.abs() >= tolerance =>
-            {
+            Self::Change { wraps_at } => run.amount += shorter_way(change, wraps_at),
+            Self::Gain { wraps_at, .. } if self.is_reset(run.last, next) => {
                 run.rise_to(wraps_at.unwrap_or(f64::MIN));
                 run.amount += next.value.max(0.0);
                 run.mark = Some(next.value);
@@ -92,6 +99,12 @@ impl Quantity {
         run.amount += next.amount;
         run.last = next.last;
     }
+}
+
+/// Returns a change as the shorter way around a register that wraps.
+#[inline]
+pub(crate) fn shorter_way(change: f64, wraps_at: Option<f64>) -> f64 {
+    wraps_at.map_or(change, |size| change - (change / size).round_ties_even() * size)
 }
 
 impl Rule {

@@ -2,10 +2,14 @@
 //!
 //! Of several readings at one time the greatest counts. Another batch may have such a tie, so the
 //! first and the last of some ordered readings stay out of their run until the group is complete.
+//! A run ends at a gap, at a cut, and at a break of `steps`.
 
 use crate::curve::Reading;
 use crate::options::{Input, first_after};
 use crate::run::{Rule, Run};
+
+/// Without a largest rate, breaks serve only warnings, so a track ends no more runs at them.
+const DOUBTFUL_BREAKS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Track {
@@ -24,6 +28,7 @@ struct OpenRun {
     inner: Option<Run>,
     last: Reading,
     cut: i64,
+    ends_at_breaks: bool,
 }
 
 impl OpenRun {
@@ -32,6 +37,7 @@ impl OpenRun {
         self.last.time < next.time
             && next.time < self.cut
             && !rule.is_gap(self.last.time, next.time)
+            && !(self.ends_at_breaks && rule.is_break(self.last, next))
     }
 
     /// Takes readings, and returns the first that it does not admit.
@@ -59,6 +65,10 @@ impl OpenRun {
     }
 }
 
+fn ends_at_breaks(rule: &Rule, runs_count: usize) -> bool {
+    rule.max_rate.is_some() || runs_count < DOUBTFUL_BREAKS_MAX
+}
+
 /// Keeps the greater of two readings of one time, and returns whether they differ.
 fn break_tie(kept: &mut Reading, other: Reading) -> bool {
     let differs = kept.value != other.value;
@@ -79,27 +89,64 @@ impl Track {
                 Some(open) => open.fold(&mut readings, rule),
                 None => readings.next(),
             };
-            let Some(next) = next else { return };
+            let Some(mut next) = next else { return };
             if let Some(open) = self.open.as_mut().filter(|open| open.last.time == next.time) {
                 self.has_ties |= break_tie(&mut open.last, next);
-            } else {
-                self.close();
-                let cut = first_after(&input.cuts, next.time).unwrap_or(i64::MAX);
-                self.open = Some(OpenRun { first: next, inner: None, last: next, cut });
+                // The greater reading may make a break of a step that was admitted.
+                let before = open.inner.map(|run| run.last).filter(|_| open.ends_at_breaks);
+                if !before.is_some_and(|before| rule.is_break(before, open.last)) {
+                    continue;
+                }
+                next = open.last;
             }
+            self.close();
+            let cut = first_after(&input.cuts, next.time).unwrap_or(i64::MAX);
+            let ends_at_breaks = ends_at_breaks(rule, self.readings.len() / 2);
+            self.open = Some(OpenRun { first: next, inner: None, last: next, cut, ends_at_breaks });
         }
     }
 
     /// Moves all that it knows into `readings` and `runs`.
     pub(crate) fn close(&mut self) {
-        if let Some(OpenRun { first, inner, last, cut: _ }) = self.open.take() {
+        if let Some(OpenRun { first, inner, last, cut: _, ends_at_breaks: _ }) = self.open.take() {
             self.readings.extend([first, last]);
             self.runs.extend(inner);
         }
     }
 
-    /// Makes as few runs as gaps and cuts allow. The group must have all its readings.
-    pub(crate) fn finish(&mut self, rule: &Rule, cuts: &[i64]) {
+    /// Makes as few runs as gaps, cuts and breaks allow. The group must have all its readings.
+    pub(crate) fn finish(&mut self, rule: &Rule, input: &Input) {
+        let mut parts = self.take_in_order().peekable();
+        if input.may_return {
+            // Other groups may have readings between these.
+            return self.runs.extend(parts);
+        }
+        let mut cut = i64::MAX;
+        while let Some(next) = parts.next() {
+            let ends_at_breaks = ends_at_breaks(rule, self.runs.len());
+            let continues = |from: Reading, to: Reading| {
+                (from.time..cut).contains(&to.time)
+                    && !rule.is_gap(from.time, to.time)
+                    && !(ends_at_breaks && rule.is_break(from, to))
+            };
+            // With a largest rate the last reading stays a run of its own, which can be skipped.
+            let may_join = rule.max_rate.is_none()
+                || parts.peek().is_some_and(|after| continues(next.last, after.first));
+            match self.runs.last_mut() {
+                Some(run) if may_join && continues(run.last, next.first) => {
+                    rule.quantity.step(run, next.first);
+                    rule.quantity.extend(run, &next);
+                }
+                _ => {
+                    cut = first_after(&input.cuts, next.first.time).unwrap_or(i64::MAX);
+                    self.runs.push(next);
+                }
+            }
+        }
+    }
+
+    /// Takes all readings and runs, in the order of time and without ties.
+    fn take_in_order(&mut self) -> impl Iterator<Item = Run> + use<> {
         self.close();
         let (mut readings, mut runs) =
             (std::mem::take(&mut self.readings), std::mem::take(&mut self.runs));
@@ -109,27 +156,13 @@ impl Track {
             later.time == kept.time
         });
         runs.sort_by_key(|run| run.first.time);
-        let (mut runs, mut cut) = (runs.into_iter().peekable(), i64::MAX);
-        let mut append = |next: Run| match self.runs.last_mut() {
-            Some(run)
-                if (run.last.time..cut).contains(&next.first.time)
-                    && !rule.is_gap(run.last.time, next.first.time) =>
-            {
-                rule.quantity.step(run, next.first);
-                rule.quantity.extend(run, &next);
-            }
-            _ => {
-                cut = first_after(cuts, next.first.time).unwrap_or(i64::MAX);
-                self.runs.push(next);
-            }
-        };
-        for reading in readings {
-            while let Some(run) = runs.next_if(|run| run.first.time < reading.time) {
-                append(run);
-            }
-            append(Run::of(reading));
-        }
-        runs.for_each(append);
+        let (mut readings, mut runs) =
+            (readings.into_iter().peekable(), runs.into_iter().peekable());
+        std::iter::from_fn(move || {
+            let next = readings.peek().map(|reading| reading.time);
+            runs.next_if(|run| next.is_none_or(|time| run.first.time < time))
+                .or_else(|| readings.next().map(Run::of))
+        })
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {

@@ -135,6 +135,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) unfilled_forms: HashSet<DataType>,
     /// Whether the statement so far has a call of `drop_chunks`.
     pub(crate) drops_chunks: bool,
+    /// The plans of the views that it has read so far.
+    pub(crate) view_plans: Vec<datafusion::logical_expr::LogicalPlan>,
     pub(crate) warning: Option<String>,
     names: UniqueNames,
     depths: [usize; 4],
@@ -231,6 +233,7 @@ impl<'a> Analyzer<'a> {
             readings: Vec::new(),
             unfilled_forms: HashSet::new(),
             drops_chunks: false,
+            view_plans: Vec::new(),
             warning: None,
             names: UniqueNames::default(),
             depths: [0; 4],

@@ -11,7 +11,10 @@ use datafusion::sql::sqlparser::ast;
 use model::user_type::UserType;
 use model::{TableId, UserId};
 use typing::Dialect;
-use values::error::Result;
+use values::error::{Error, Result};
+
+/// For each new column of a PIVOT, its value of each key as a string.
+pub type PivotValues = Vec<Vec<Option<String>>>;
 
 /// The objects that a session sees.
 pub trait Catalog {
@@ -99,6 +102,25 @@ pub trait Catalog {
     /// It may return those too. A tag that is added later comes last.
     fn series_key(&self, _table: &dyn TableProvider, _time: &[&str]) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the columns that a table has declared as the name of its series.
+    fn declared_series(&self, _table: &dyn TableProvider) -> Option<Vec<String>> {
+        None
+    }
+
+    /// Returns the tags and the time of a series table, by which storage orders its rows.
+    fn stored_order(&self, _table: &dyn TableProvider) -> Option<Vec<String>> {
+        None
+    }
+
+    /// Returns the rows of a query of strings, which name the columns of a PIVOT. `pivot` tells that
+    /// PIVOT from the others of the statement.
+    ///
+    /// # Errors
+    /// The query cannot run here, or has not run yet.
+    fn pivot_values(&self, _pivot: String, _query: LogicalPlan) -> Result<PivotValues> {
+        Err(Error::unsupported("PIVOT without a list of values").hint("list them"))
     }
 
     /// Returns a table of timestamps, whose rows are made as they are read.

@@ -359,6 +359,7 @@ impl Analyzer<'_> {
             rows.plan = plan;
             self.is_specific |= is_specific;
         }
+        self.view_plans.push(rows.plan.clone());
         if has_early_wildcards && rows.columns.len() != columns.len() {
             // A table has got or lost a column, perhaps in the middle.
             let (values, mut places) = (rows.values(), Vec::new());

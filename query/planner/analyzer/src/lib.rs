@@ -35,7 +35,9 @@ pub use calls::analytics::has_function as is_analytic;
 pub use calls::geography::{extension_functions, has_function as is_extension_function};
 pub use calls::routines::yields_to_users;
 pub use calls::sets::returns_set;
-pub use catalog::{Callable, Catalog, Mention, PlannedView, Relation, Resolved, TimeSteps, View};
+pub use catalog::{
+    Callable, Catalog, Mention, PivotValues, PlannedView, Relation, Resolved, TimeSteps, View,
+};
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::casts::{cast_parameters, cast_selected, with_types, without_decimals};
 pub use parameters::hints::{

@@ -8,6 +8,7 @@
 //! | `storage`     | which kind of table CREATE TABLE makes                      |
 //! | `series`      | ALTER TABLE of plain series tables                          |
 //! | `series_columns` | their types and tags                                     |
+//! | `declared_series` | the option `series`, which names a device               |
 //! | `like`        | CREATE TABLE with LIKE                                      |
 //! | `columns`     | columns and their defaults                                  |
 //! | `constraints` | keys, checks, foreign keys and indexes                      |
@@ -26,6 +27,7 @@
 mod columns;
 mod constraints;
 mod conversions;
+mod declared_series;
 mod draft;
 mod exclusions;
 mod expressions;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use analyzer::{
-    Analyzed, Callable, Catalog, Dialect, Parameters, PlannedView, Relation, Resolved, TimeSteps,
+    Analyzed, Callable, Catalog, Dialect, Parameters, PivotValues, PlannedView, Relation, Resolved,
+    TimeSteps,
 };
 use catalog::routines::Callee;
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
@@ -30,6 +31,7 @@ use values::error::{Error, Result};
 
 use crate::partitions;
 use crate::planning::files::FILES;
+use crate::planning::pivots::{self, PivotQueries};
 use crate::planning::uses::Report;
 use crate::planning::views;
 use crate::state::Session;
@@ -48,6 +50,7 @@ pub(super) struct Relations<'a> {
     catalogs: &'a dyn CatalogProviderList,
     found: Mutex<HashMap<Key, Found>>,
     pending: Mutex<Option<(Key, Lookup)>>,
+    pivots: PivotQueries,
     /// The histories of its materialized views. They need no privilege: the query of each view is checked.
     histories: Mutex<Vec<[String; 3]>>,
     /// Whether ordinary tables show `ctid`.
@@ -86,6 +89,7 @@ impl<'a> Relations<'a> {
             catalogs,
             found: Mutex::default(),
             pending: Mutex::default(),
+            pivots: PivotQueries::default(),
             histories: Mutex::default(),
             has_ctid: AtomicBool::new(false),
             report: None,
@@ -100,13 +104,16 @@ impl<'a> Relations<'a> {
         dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<Analyzed> {
-        // Each round finds one more table, and their number has a limit.
+        // Each round finds one more table or the values of a PIVOT, and both have a limit.
         loop {
             let error = match analyzer::analyze(query, (state, self), dialect, parameters) {
                 Ok(analyzed) => return Ok(analyzed),
                 Err(error) => error,
             };
-            if !self.add_ctid(&error) && !self.wait().await? {
+            if !self.add_ctid(&error)
+                && !self.wait().await?
+                && !self.pivots.run_pending(self.session).await?
+            {
                 return Err(error);
             }
         }
@@ -391,6 +398,23 @@ impl Catalog for Relations<'_> {
         let mut columns = rows.table().ordinary().into_iter().flat_map(|table| &table.columns);
         let is_generated = columns.any(|one| one.default.is_some() && others.contains(&one.name));
         if times.is_empty() || is_generated { Vec::new() } else { others }
+    }
+
+    fn declared_series(&self, table: &dyn TableProvider) -> Option<Vec<String>> {
+        table.downcast_ref::<TskvTable>()?.definition().declared_series()
+    }
+
+    fn stored_order(&self, table: &dyn TableProvider) -> Option<Vec<String>> {
+        let table = table.downcast_ref::<TskvTable>()?.definition();
+        let tags = table.tags().map(|tag| tag.name.as_str());
+        Some(tags.chain([table.time_name()]).map(str::to_owned).collect())
+    }
+
+    fn pivot_values(&self, pivot: String, query: LogicalPlan) -> Result<PivotValues> {
+        match self.report {
+            Some(_) => Err(pivots::in_definition()),
+            None => self.pivots.values(pivot, query),
+        }
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Found {

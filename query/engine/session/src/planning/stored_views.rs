@@ -64,7 +64,10 @@ impl Session {
             && let Some(rows) = self.rows_of_view(&planned, state)?
             && (rows.has_store || is_needed)
         {
-            let scan = Arc::clone(&rows).into_plan(&database.name)?;
+            let mut scan = Arc::clone(&rows).into_plan(&database.name)?;
+            if planned.is_nested && rows.aggregation.needs_copy(&planned.plan) {
+                scan = rows.aggregation.copy_of(scan, state)?;
+            }
             return Ok((
                 rows.aggregation.replace_in(planned.plan, scan)?,
                 !is_immutable(&LogicalPlan::Aggregate(rows.aggregation.node.clone()))?,

@@ -134,6 +134,9 @@ async fn check_definition(
     old: Option<&TableSchema>,
     new: &TableSchema,
 ) -> Result<()> {
+    if new.declared_series().is_some() {
+        require_formats(session, Formats::DECLARED_SERIES, "the option series of a table").await?;
+    }
     if let Some(table) = new.definition() {
         if !table.triggers.is_empty() || table.columns.iter().any(|one| one.generated().is_some()) {
             let what = "a trigger or a generated column of a hypertable";

@@ -28,7 +28,8 @@ impl Followers {
         };
         let has_using = matches!(&step.rows, Some(RowsChange::Keep(using)) if !using.is_empty());
         let has_same_tags = old.tags().map(|tag| tag.id).eq(new.tags().map(|tag| tag.id));
-        if !has_using && !has_new_type(old, new) && has_same_tags {
+        let has_same_series = has_same_tags && series_ids(old) == series_ids(new);
+        if !has_using && !has_new_type(old, new) && has_same_series {
             return Ok(Self::default());
         }
         let all = Self::of(session, old.id).await?;
@@ -114,6 +115,12 @@ pub(crate) async fn check_new_order(session: &Session, enum_name: &str) -> Resul
         }
     }
     Ok(())
+}
+
+/// Returns the columns that a table declares as the name of its series, whatever their names.
+fn series_ids(table: &TableSchema) -> Option<Vec<model::ColumnId>> {
+    let names = table.declared_series()?;
+    Some(names.iter().filter_map(|name| Some(table.column(name)?.id)).collect())
 }
 
 fn has_new_type(old: &TableSchema, new: &TableSchema) -> bool {

@@ -24,7 +24,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use timelines::calendar::Calendar;
-use timelines::node::{Spread, TIME};
+use timelines::node::{Reports, Spread, TIME};
 use timelines::options;
 use timelines::run::Rule;
 
@@ -44,6 +44,7 @@ pub(super) struct SpreadExec {
     /// The rule of each summary, and the time until which its last values hold.
     pub(super) measures: Vec<(Rule, Arc<dyn PhysicalExpr>)>,
     pub(super) calendar: Calendar,
+    pub(super) reports: Reports,
     pub(super) notices: ScanNotices,
     properties: Arc<PlanProperties>,
 }
@@ -72,6 +73,7 @@ pub(crate) fn plan(
         time,
         measures: measures.collect::<Result<_>>()?,
         calendar: Calendar::new(only_time, roundings, how.cuts.clone()),
+        reports: how.reports,
         notices: scans.map(|scans| scans.notices.clone()).unwrap_or_default(),
         properties: Arc::new(PlanProperties::new(
             EquivalenceProperties::new(schema),

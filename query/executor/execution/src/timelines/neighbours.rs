@@ -42,6 +42,9 @@ struct Outside<'a> {
     keys: Vec<Expr>,
     /// The value of each summary, and whether its rows before the nearest one may matter.
     values: Vec<(&'a Expr, bool)>,
+    /// Whether no probe can tell that the nearest rows are enough: they may be skipped, or the
+    /// earlier rows of a counter lie in several groups.
+    needs_all_rows: bool,
 }
 
 /// Returns an optimized plan that reads less; `None` if it has no such summaries.
@@ -108,20 +111,23 @@ impl<'a> Outside<'a> {
             _ => None,
         });
         let first = summaries.clone().next()?;
-        let side = options::read::<Input>(first.get(INPUT)?.as_literal()).ok()?.side?;
+        let input: Input = options::read(first.get(INPUT)?.as_literal()).ok()?;
+        let (side, mut needs_all_rows) = (input.side?, false);
         let value = |arguments: &'a Vec<Expr>| {
             let rule: Rule = options::read(arguments.get(RULE)?.as_literal()).ok()?;
-            Some((unaliased(&arguments[VALUE]), side == Side::Before && rule.quantity.has_memory()))
+            let has_memory = side == Side::Before && rule.quantity.has_memory();
+            needs_all_rows |= rule.max_rate.is_some() || (has_memory && input.may_return);
+            Some((unaliased(&arguments[VALUE]), has_memory))
         };
         let keys = node.group_expr.iter().chain(&first[SERIES..]).map(unaliased).cloned().collect();
         let values = summaries.map(value).collect::<Option<_>>()?;
-        Some(Self { node, side, time: unaliased(&first[TIME]), keys, values })
+        Some(Self { node, side, time: unaliased(&first[TIME]), keys, values, needs_all_rows })
     }
 
     async fn narrowed(&self, state: &SessionState) -> Result<Option<LogicalPlan>> {
         // The input of a nested summary is narrowed by itself.
-        let is_unfit =
-            self.node.input.exists(|node| Ok(matches!(node, LogicalPlan::Extension(_))))?;
+        let is_unfit = self.needs_all_rows
+            || self.node.input.exists(|node| Ok(matches!(node, LogicalPlan::Extension(_))))?;
         let nearest = with_ends(
             &self.node.input,
             &self.keys,

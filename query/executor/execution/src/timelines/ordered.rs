@@ -63,6 +63,11 @@ fn folding(aggregate: &AggregateExec) -> Option<AggregateExec> {
         }
         let constant = arguments[INPUT].downcast_ref::<Literal>().map(Literal::value);
         let mut input = Input { is_ordered: true, ..options::read(constant).ok()? };
+        // Storage yields the rows of each value of a tag apart, so their order hides these moves.
+        if input.may_return && input.moves_by.iter().flatten().any(|name| table.tags.contains(name))
+        {
+            return None;
+        }
         // A partition of this node has consecutive buckets. One of a stage may lack some.
         if scan.rows_elsewhere() > 0 {
             let tick_ns =

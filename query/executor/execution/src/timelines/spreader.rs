@@ -11,12 +11,17 @@ use datafusion::arrow::array::{
     new_null_array,
 };
 use datafusion::arrow::compute::{cast, interleave, partition};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_plan::ExecutionPlan;
 use timelines::calendar::ticks;
-use timelines::pieces::{GroupRun, Piece, pieces};
+use timelines::detours::skip_detours;
+use timelines::doubts::{are_one_counter, has_bad_reading};
+use timelines::events::{Event, event_column};
+use timelines::pieces::{GroupRun, Piece, RowId, pieces, sort_runs};
+use timelines::run::Quantity;
 use timelines::summary::entries;
 
 use super::exec::SpreadExec;
@@ -27,7 +32,13 @@ const BATCH_ROWS: usize = 8_192;
 const TIES: &str = "a series has different readings at the same time, of which only the greatest \
     counts: if they come from different sources, name these with series => column";
 const MOVES: &str = "a series has several values in a column of GROUP BY, and each step counts for its \
-    earlier one: if that column tells series apart, add it to series => (…)";
+    earlier one: if that column tells series apart, add it to series => (…); if it is a state, \
+    declare what names a series with ALTER TABLE … SET (series = '…')";
+const TURNS: &str = "several series seem to be one counter, whose gain then counts twice or in part: \
+    name only the device with series => column, or with ALTER TABLE … SET (series = '…')";
+const BAD_READING: &str = "a counter seems to have a bad reading, or its meter was exchanged: give \
+    consumption the most that it can gain in an hour, as in max_rate => 50, and list such readings \
+    with consumption_events";
 
 pub(super) struct Spreader {
     node: SpreadExec,
@@ -41,6 +52,7 @@ pub(super) struct Spreader {
     /// Complete series and their pieces, each with its measure.
     complete: VecDeque<(usize, Vec<GroupRun>)>,
     pieces: VecDeque<(usize, Piece)>,
+    events: VecDeque<(usize, Event)>,
     runs_count: usize,
     memory: MemoryReservation,
 }
@@ -55,6 +67,7 @@ impl Spreader {
             open_keys: None,
             complete: VecDeque::new(),
             pieces: VecDeque::new(),
+            events: VecDeque::new(),
             runs_count: 0,
             memory,
         }
@@ -117,13 +130,20 @@ impl Spreader {
 
     fn complete_open_series(&mut self) {
         for (measure, open) in self.open.iter_mut().enumerate() {
+            let is_counter =
+                matches!(self.node.measures[measure].0.quantity, Quantity::Gain { .. });
+            if self.node.reports.warns_of_turns && is_counter && are_one_counter(open.values()) {
+                self.node.notices.add_late(TURNS.to_owned());
+            }
             self.complete.extend(std::mem::take(open).into_values().map(|runs| (measure, runs)));
         }
     }
 
     fn reserve(&self) -> Result<()> {
         let pieces_bytes = self.pieces.capacity() * size_of::<(usize, Piece)>();
-        self.memory.try_resize(self.runs_count * size_of::<GroupRun>() + pieces_bytes)
+        let events_bytes = self.events.capacity() * size_of::<(usize, Event)>();
+        let runs_bytes = self.runs_count * size_of::<GroupRun>();
+        self.memory.try_resize(runs_bytes + pieces_bytes + events_bytes)
     }
 
     /// Notes that no more groups come, and returns the next pieces.
@@ -132,7 +152,7 @@ impl Spreader {
         self.next_pieces()
     }
 
-    /// Returns pieces of the series that are complete, if any are left.
+    /// Returns pieces or events of the series that are complete, if any are left.
     pub(super) fn next_pieces(&mut self) -> Result<Option<RecordBatch>> {
         let ends =
             self.node.measures.iter().map(|(_, until)| {
@@ -140,19 +160,42 @@ impl Spreader {
             });
         let ends = ends.collect::<Result<Vec<_>>>()?;
         while self.pieces.len() < BATCH_ROWS
-            && let Some((measure, mut runs)) = self.complete.pop_front()
+            && let Some((measure, runs)) = self.complete.pop_front()
         {
-            if self.moves(&runs)? {
-                self.node.notices.add_late(MOVES.to_owned());
-            }
-            let rule = self.node.measures[measure].0;
-            let found = pieces(&mut runs, rule, ends[measure], &mut self.node.calendar)?;
-            self.pieces.extend(found.into_iter().map(|piece| (measure, piece)));
-            self.runs_count -= runs.len();
+            self.spread(measure, runs, ends[measure])?;
         }
         self.reserve()?;
+        if !self.events.is_empty() {
+            let next = Vec::from_iter(self.events.drain(..BATCH_ROWS.min(self.events.len())));
+            return self.batch_of_events(&next).map(Some);
+        }
         let next = Vec::from_iter(self.pieces.drain(..BATCH_ROWS.min(self.pieces.len())));
-        (!next.is_empty()).then(|| self.batch_of(&next)).transpose()
+        (!next.is_empty()).then(|| self.batch_of_pieces(&next)).transpose()
+    }
+
+    /// Makes the pieces and the events of one series.
+    fn spread(
+        &mut self,
+        measure: usize,
+        mut runs: Vec<GroupRun>,
+        until: Option<i64>,
+    ) -> Result<()> {
+        let (rule, reports) = (self.node.measures[measure].0, self.node.reports);
+        self.runs_count -= runs.len();
+        if reports.warns_of_moves && self.moves(&runs)? {
+            self.node.notices.add_late(MOVES.to_owned());
+        }
+        sort_runs(&mut runs);
+        if has_bad_reading(&runs, &rule) {
+            self.node.notices.add_late(BAD_READING.to_owned());
+        }
+        let events = skip_detours(&mut runs, rule);
+        if reports.lists_events {
+            self.events.extend(events.into_iter().map(|event| (measure, event)));
+        }
+        let found = pieces(runs, rule, until, &mut self.node.calendar)?;
+        self.pieces.extend(found.into_iter().map(|piece| (measure, piece)));
+        Ok(())
     }
 
     /// Returns whether the runs of a series differ in a key.
@@ -170,24 +213,58 @@ impl Spreader {
         Ok(false)
     }
 
-    fn batch_of(&self, measured: &[(usize, Piece)]) -> Result<RecordBatch> {
+    fn batch_of_pieces(&self, measured: &[(usize, Piece)]) -> Result<RecordBatch> {
         let (schema, pieces) = (self.node.schema(), || measured.iter().map(|(_, piece)| piece));
+        let place = |(measure, piece): &(usize, Piece)| Place {
+            measure: *measure,
+            group: piece.group,
+            time: piece.time,
+        };
+        let mut columns = self.columns_of(&Vec::from_iter(measured.iter().map(place)))?;
+        let events = new_null_array(schema.field(columns.len() + 2).data_type(), measured.len());
+        columns.push(Arc::new(Float64Array::from_iter_values(pieces().map(|one| one.amount))));
+        columns.push(Arc::new(Float64Array::from_iter_values(pieces().map(|one| one.covered))));
+        columns.push(events);
+        Ok(RecordBatch::try_new(schema, columns)?)
+    }
+
+    fn batch_of_events(&self, measured: &[(usize, Event)]) -> Result<RecordBatch> {
+        let (schema, events) =
+            (self.node.schema(), Vec::from_iter(measured.iter().map(|(_, event)| *event)));
+        let place = |(measure, event): &(usize, Event)| Place {
+            measure: *measure,
+            group: event.group,
+            time: event.reading.time,
+        };
+        let mut columns = self.columns_of(&Vec::from_iter(measured.iter().map(place)))?;
+        let nulls = new_null_array(&DataType::Float64, events.len());
+        let events = event_column(&events, schema.field(self.node.time).data_type())?;
+        columns.extend([Arc::clone(&nulls), nulls, events]);
+        Ok(RecordBatch::try_new(schema, columns)?)
+    }
+
+    /// Returns the columns that pieces and events share, up to that of the measure.
+    fn columns_of(&self, places: &[Place]) -> Result<Vec<ArrayRef>> {
+        let (schema, mut columns) = (self.node.schema(), Vec::new());
         let groups =
-            Vec::from_iter(pieces().map(|one| (one.group.0 - self.first_batch, one.group.1)));
-        let mut columns = Vec::new();
+            Vec::from_iter(places.iter().map(|one| (one.group.0 - self.first_batch, one.group.1)));
         for at in 0..self.node.keys_count {
             let keys = Vec::from_iter(self.keys.iter().map(|batch| batch[at].as_ref()));
             columns.push(interleave(&keys, &groups)?);
         }
         let aggregates = schema.fields()[self.node.keys_count..self.node.time].iter();
         columns.extend(aggregates.map(|field| new_null_array(field.data_type(), groups.len())));
-        let times = Int64Array::from_iter_values(pieces().map(|piece| piece.time));
-        columns.extend([
-            cast(&times, schema.field(self.node.time).data_type())?,
-            Arc::new(UInt64Array::from_iter_values(measured.iter().map(|(at, _)| *at as u64))),
-            Arc::new(Float64Array::from_iter_values(pieces().map(|piece| piece.amount))),
-            Arc::new(Float64Array::from_iter_values(pieces().map(|piece| piece.covered))),
-        ]);
-        Ok(RecordBatch::try_new(schema, columns)?)
+        let times = Int64Array::from_iter_values(places.iter().map(|one| one.time));
+        let measures = UInt64Array::from_iter_values(places.iter().map(|one| one.measure as u64));
+        columns.push(cast(&times, schema.field(self.node.time).data_type())?);
+        columns.push(Arc::new(measures));
+        Ok(columns)
     }
+}
+
+/// Where a piece or an event belongs.
+struct Place {
+    measure: usize,
+    group: RowId,
+    time: i64,
 }

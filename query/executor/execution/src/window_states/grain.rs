@@ -6,10 +6,10 @@ use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
-use expressions::time_operations::{Operation, operation};
+use expressions::time_operations::{Operation, operation, pattern_unit};
 use expressions::wide_times::Unit;
 use model::TimeRange;
-use model::time::{DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS};
+use model::time::{DAY_NS, SECOND_NS};
 use values::moment::{Moment, is_zoned};
 use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::Zone;
@@ -81,7 +81,7 @@ impl Grain {
             Operation::Part { unit, zone } => {
                 by_the_clock(unit_step(unit.constant_within()?)?, zone)
             }
-            Operation::Format(pattern) => by_the_clock(pattern_step(pattern)?, None),
+            Operation::Format(pattern) => by_the_clock(pattern_unit(pattern)?.longest_ns()?, None),
             // Grafana's `$__timeGroup`. Arrow's quotient of decimals has too few digits.
             Operation::Floor => {
                 let (Operation::Divide(width), seconds) = operation(time)? else { return None };
@@ -224,20 +224,6 @@ fn zone_step(zone: &Zone, times: TimeRange) -> i64 {
 /// Returns a step that divides all windows of a unit of `date_trunc`.
 fn unit_step(unit: Unit) -> Option<i64> {
     unit.min(Unit::Day).longest_ns()
-}
-
-/// Returns a step within which a pattern of `to_char` gives one text; `None` if it has any but the usual parts.
-fn pattern_step(pattern: &str) -> Option<i64> {
-    let step = |word: &str| match word.to_ascii_uppercase().trim_start_matches("FM") {
-        "YYYY" | "YY" | "IYYY" | "Q" | "MM" | "MON" | "MONTH" | "IW" | "WW" | "DD" | "DY" | "D"
-        | "ID" | "DDD" | "DAY" | "YYYYMM" | "YYYYMMDD" => Some(DAY_NS),
-        "HH24" | "HH12" | "HH" | "AM" | "PM" => Some(HOUR_NS),
-        "MI" => Some(MINUTE_NS),
-        _ => word.bytes().all(|byte| byte == b'0').then_some(0),
-    };
-    let mut words =
-        pattern.split("\"T\"").flat_map(|half| half.split([' ', '-', '/', '.', ':', ',']));
-    words.try_fold(0, |all, word| Some(gcd(all, step(word)?))).filter(|step| *step > 0)
 }
 
 /// Returns the nanoseconds of a constant that is a whole number of seconds.

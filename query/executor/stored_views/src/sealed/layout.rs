@@ -23,7 +23,7 @@ use model::time::{DAY_NS, SECOND_NS};
 use model::{TimeRange, sqlstate};
 use serde::{Deserialize, Serialize};
 use timelines::aggregate::is_summary;
-use timelines::options::SERIES;
+use timelines::options::{self, INPUT, Input, SERIES};
 use values::error::{Error, Result};
 use values::numeric::arrays::{cast, is_free};
 use values::time_zone::Zone;
@@ -95,7 +95,7 @@ impl Sealed {
         let mut edit = self.table.edit();
         let Some(old) = self.layout().await? else { return Ok(edit) };
         if let Some((own, other)) = self.series_names().zip(new.series_names())
-            && own != other
+            && (own != other || self.moving_columns() != new.moving_columns())
         {
             let error = self.cannot_follow("other columns would name the series of their readings");
             return Err(error.hint("name the present ones in the view's query, with series => (…)"));
@@ -168,6 +168,12 @@ impl Sealed {
             _ => tag.try_as_col().map(|column| column.name()),
         });
         Some(names.collect())
+    }
+
+    /// Returns the columns of those keys that name no series, if its summaries have such keys.
+    fn moving_columns(&self) -> Option<Vec<String>> {
+        let summary = self.measures.calls.iter().find(|call| is_summary(&call.func))?;
+        options::read::<Input>(summary.params.args.get(INPUT)?.as_literal()).ok()?.moves_by
     }
 
     /// Returns the stored layout, unless nothing is sealed.

@@ -143,6 +143,8 @@ enum Kind {
     DateBinGapFill,
 }
 
+/// The name of the function that gives the window of an instant.
+pub const TIME_WINDOW: &str = "time_window";
 /// The names of the functions that the analyzer replaces to fill gaps.
 pub const TIME_WINDOW_GAPFILL: &str = "time_window_gapfill";
 pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
@@ -150,7 +152,7 @@ pub const DATE_BIN_GAPFILL: &str = "date_bin_gapfill";
 impl Kind {
     fn name(self) -> &'static str {
         match self {
-            Self::Window => "time_window",
+            Self::Window => TIME_WINDOW,
             Self::Windows => "time_windows",
             Self::GapFill => TIME_WINDOW_GAPFILL,
             Self::DateBinGapFill => DATE_BIN_GAPFILL,

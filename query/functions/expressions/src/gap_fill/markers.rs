@@ -12,10 +12,11 @@ use crate::functions::time_window::TIME_WINDOW_GAPFILL;
 
 /// Its arguments are the width, the time, the zone, the start and the finish.
 pub const TIME_BUCKET_GAPFILL: &str = "time_bucket_gapfill";
-/// Its arguments are the value, the value before the range, whether NULL is filled too, and the lookback.
+/// Its arguments are the value, the value before the range, whether NULL is filled too, whether it
+/// fills backwards, the longest outage, and the lookback.
 pub const LOCF: &str = "locf";
 /// Its arguments are the value, the time and the value of a point before the range and of one after it,
-/// and the lookback.
+/// the longest outage, and the lookback.
 pub const INTERPOLATE: &str = "interpolate";
 
 /// Returns one of these functions with a type of result. An argument that was not given is NULL without a type.

@@ -40,8 +40,10 @@ fn misuse(name: &str) -> Error {
     let arguments = match name {
         TIME_BUCKET => "width, time [, zone | origin | offset]",
         TIME_BUCKET_GAPFILL => "width, time [, zone] [, start, finish]",
-        LOCF => "value [, prev | lookback => interval] [, treat_null_as_missing]",
-        _ => "value [, prev [, next] | lookback => interval]",
+        LOCF => {
+            "value [, prev | lookback => interval] [, treat_null_as_missing] [, max_gap => interval] [, backward => true]"
+        }
+        _ => "value [, prev [, next] | lookback => interval] [, max_gap => interval]",
     };
     unfit(name).hint(format!("write {name}({arguments})"))
 }
@@ -89,8 +91,8 @@ impl Analyzer<'_> {
             (TIME_BUCKET_GAPFILL, [width, time, rest @ ..]) if rest.len() <= 3 => {
                 self.filled_bucket(width, time, rest)
             }
-            (LOCF, [value, rest @ ..]) if rest.len() <= 3 => self.carried(value, rest),
-            (INTERPOLATE, [value, rest @ ..]) if rest.len() <= 3 => self.interpolated(value, rest),
+            (LOCF, [value, rest @ ..]) if rest.len() <= 5 => self.carried(value, rest),
+            (INTERPOLATE, [value, rest @ ..]) if rest.len() <= 4 => self.interpolated(value, rest),
             (TIME_BUCKET | TIME_BUCKET_GAPFILL | LOCF | INTERPOLATE, _) => Err(misuse(name)),
             _ => return Ok(None),
         };
@@ -313,6 +315,28 @@ impl Analyzer<'_> {
         }
     }
 
+    /// Returns the `max_gap` of `locf` or `interpolate`: a `bigint` for integers, or else a duration.
+    fn longest_outage(&mut self, options: &[Typed]) -> Result<Expr> {
+        let Some(gap) = given(options, 3) else { return Ok(Expr::default()) };
+        let length = self.constant_length("max_gap", gap.clone(), &gap.ty.form)?;
+        Ok(match length.map(|length| i64::try_from(length).unwrap_or(i64::MAX)) {
+            None => Expr::default(),
+            Some(count) if gap.ty.form.is_integer() => lit(count),
+            ns => lit(ScalarValue::DurationNanosecond(ns)),
+        })
+    }
+
+    /// Returns the `backward` of `locf`, which is false while the statement is only described.
+    fn is_backward(&mut self, options: &[Typed]) -> Result<bool> {
+        let Some(flag) = given(options, 4) else { return Ok(false) };
+        if flag.ty.form.is_numeric() || flag.expr.any_column_refs() {
+            return Err(misuse(LOCF));
+        }
+        let flag = self.convert(flag.clone(), &self.usual(pg::BOOL))?.expr;
+        self.is_specific |= flag.as_literal().is_none();
+        Ok(self.evaluated(&flag)? == Some(true.into()))
+    }
+
     /// `locf`.
     fn carried(&mut self, value: &Typed, rest: &[Typed]) -> Result<Typed> {
         let (value, earlier) = match given(rest, 0) {
@@ -337,8 +361,15 @@ impl Analyzer<'_> {
             None => lit(!self.follows_timescale()),
         };
         let form = value.ty.form.clone();
-        let all =
-            vec![value.expr.clone(), earlier.expr, fills_nulls, self.lookback(LOCF, rest, 1)?];
+        let mut all = vec![value.expr.clone(), earlier.expr, fills_nulls];
+        let is_backward = self.is_backward(rest)?;
+        if given(rest, 0).is_some() && (is_backward || given(rest, 3).is_some()) {
+            return Err(
+                unfit(LOCF).hint("with backward or max_gap, write lookback instead of prev")
+            );
+        }
+        all.push(lit(is_backward));
+        all.extend([self.longest_outage(rest)?, self.lookback(LOCF, rest, 1)?]);
         let call = marker(LOCF, form.clone()).call(all);
         Ok(Self::inherit(Typed::of_form(call, form), &value.ty))
     }
@@ -375,7 +406,7 @@ impl Analyzer<'_> {
             }
             all.extend([time.expr.clone(), self.argument_as(INTERPOLATE, value, &form)?]);
         }
-        all.push(self.lookback(INTERPOLATE, points, 2)?);
+        all.extend([self.longest_outage(points)?, self.lookback(INTERPOLATE, points, 2)?]);
         let line = Typed::of_form(marker(INTERPOLATE, form.clone()).call(all), form);
         if line.ty.form == ty.form { Ok(line) } else { self.convert(line, &ty) }
     }

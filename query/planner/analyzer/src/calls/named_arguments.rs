@@ -12,8 +12,11 @@ const OF_PATHS: &str = "target, path, vars = '{}', silent = false";
 
 /// Functions whose implementations do not name their arguments: the names, and what stands for one that is left out.
 const DECLARED: [(&str, &str); 13] = [
-    (INTERPOLATE, "value, prev = NULL, next = NULL, lookback = NULL"),
-    (LOCF, "value, prev = NULL, treat_null_as_missing = NULL, lookback = NULL"),
+    (INTERPOLATE, "value, prev = NULL, next = NULL, lookback = NULL, max_gap = NULL"),
+    (
+        LOCF,
+        "value, prev = NULL, treat_null_as_missing = NULL, lookback = NULL, max_gap = NULL, backward = NULL",
+    ),
     ("jsonb_insert", "jsonb_in, path, replacement, insert_after = false"),
     ("jsonb_path_exists", OF_PATHS),
     ("jsonb_path_match", OF_PATHS),

@@ -1,4 +1,4 @@
-//! Calls of `consumption`, `time_avg`, `time_integral`, `time_in` and `time_covered`.
+//! Calls of `consumption`, its events, `time_avg`, `time_integral`, `time_in` and `time_covered`.
 //!
 //! Each becomes an expression of *markers*: aggregates that stand for the sum of a column of the
 //! pieces. `query::timelines` plans them once the groups and conditions are known.
@@ -8,13 +8,14 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit, when};
 use expressions::walk::Walk;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
-use model::time::{DAY_NS, SECOND_NS};
-use timelines::aggregate::MARKER;
+use model::time::{DAY_NS, HOUR_NS, SECOND_NS};
+use timelines::aggregate::{EVENTS_MARKER, MARKER};
 use timelines::calendar::tick_ns;
 use timelines::curve::Method;
-use timelines::node::{AMOUNT, COVERED};
+use timelines::node::{AMOUNT, COVERED, EVENT};
 use timelines::run::{Quantity, Rule};
 use timelines::scalars::Scalar;
+use timelines::steps::Rate;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -25,23 +26,38 @@ use crate::errors::refuse;
 use crate::expr::plain_cast;
 use crate::typed::Typed;
 
-/// The parameters of each function. All end with the same three.
-const FUNCTIONS: [(&str, &str); 5] = [
+const EVENTS: &str = "consumption_events";
+const OF_COUNTERS: &str = "time, value, tolerance = NULL, wraps_at = NULL, signed = NULL, \
+    max_gap = NULL, until = NULL, series = NULL, by_step = NULL, max_rate = NULL, per = NULL";
+
+/// The parameters of each function. All end with the same four, except for the two of a counter's
+/// largest rate, which follow these.
+const FUNCTIONS: [(&str, &str); 6] = [
+    ("consumption", OF_COUNTERS),
+    (EVENTS, OF_COUNTERS),
     (
-        "consumption",
-        "time, value, tolerance = NULL, wraps_at = NULL, signed = NULL, max_gap = NULL, until = NULL, series = NULL",
+        "time_avg",
+        "time, value, method = NULL, max_gap = NULL, until = NULL, series = NULL, by_step = NULL",
     ),
-    ("time_avg", "time, value, method = NULL, max_gap = NULL, until = NULL, series = NULL"),
-    ("time_covered", "time, value = true, max_gap = NULL, until = NULL, series = NULL"),
-    ("time_in", "time, condition, max_gap = NULL, until = NULL, series = NULL"),
+    (
+        "time_covered",
+        "time, value = true, max_gap = NULL, until = NULL, series = NULL, by_step = NULL",
+    ),
+    ("time_in", "time, condition, max_gap = NULL, until = NULL, series = NULL, by_step = NULL"),
     (
         "time_integral",
-        "time, value, unit = NULL, method = NULL, max_gap = NULL, until = NULL, series = NULL",
+        "time, value, unit = NULL, method = NULL, max_gap = NULL, until = NULL, series = NULL, by_step = NULL",
     ),
 ];
 
 /// A counter that falls by less than this share of its value has not been reset.
 const TOLERANCE: f64 = 0.1;
+
+/// The markers of one call.
+struct Sums {
+    amount: Typed,
+    covered: Typed,
+}
 
 pub(super) fn is_aggregate(name: &str) -> bool {
     FUNCTIONS.iter().any(|(known, _)| *known == name)
@@ -72,20 +88,24 @@ impl Analyzer<'_> {
         ])?;
         let misuse =
             || unfit(name).hint(format!("write {name}({})", parameters.replace("= NULL", "=> …")));
-        let arguments = self.by_parameters(name, parameters, given)?;
-        let [time, value, own @ .., max_gap, until, series] = arguments.as_slice() else {
+        let mut arguments = self.by_parameters(name, parameters, given)?;
+        if arguments.len() != parameters.split(',').count() {
+            return Err(misuse());
+        }
+        let rate_options_count = if *parameters == OF_COUNTERS { 2 } else { 0 };
+        let rate = arguments.split_off(arguments.len() - rate_options_count);
+        let [time, value, own @ .., max_gap, until, series, by_step] = arguments.as_slice() else {
             return Err(misuse());
         };
         let tick_ns = tick_ns(&time.ty.form);
-        if arguments.len() != parameters.split(',').count()
-            || !(tick_ns.is_some() || time.ty.form.is_signed_integer())
-        {
+        if !(tick_ns.is_some() || time.ty.form.is_signed_integer()) {
             return Err(misuse());
         }
         let value = self.measured_value(name, value)?.ok_or_else(misuse)?;
         let max_gap = self.length_option("max_gap", max_gap, tick_ns)?;
         let max_gap = max_gap.map(|length| (length / tick_ns.unwrap_or(1)).unsigned_abs());
-        let rule = Rule { quantity: self.quantity(own)?, max_gap };
+        let max_rate = self.max_rate(name, &rate, tick_ns)?;
+        let rule = Rule { quantity: self.quantity(own)?, max_gap, max_rate };
         if series.is_quoted() {
             return Err(invalid("series", "a column, without quotes"));
         }
@@ -94,16 +114,31 @@ impl Analyzer<'_> {
         }
         let until = self.convert(until.clone(), &time.ty)?;
         let until = Typed::new(plain_cast(until, &time.ty.form), time.ty.clone());
+        let by_step = self.constant_option("by_step", by_step, pg::BOOL)?;
+        let by_step = Typed::literal(by_step.unwrap_or(ScalarValue::Boolean(None)));
         let unit =
             if let [unit, _] = own { self.length_option("unit", unit, tick_ns)? } else { None };
-        let mut sum_of = |column: &str| {
+        let mut total_of = |marker: &str, column: &str| {
             let [rule, column] = [rule.constant(), column.into()].map(Typed::literal);
-            let all =
-                vec![time.clone(), value.clone(), rule, column, until.clone(), series.clone()];
-            self.library_aggregate(MARKER, all, clauses)
+            let mut all = vec![time.clone(), value.clone(), rule, column];
+            all.extend([until.clone(), series.clone(), by_step.clone()]);
+            self.library_aggregate(marker, all, clauses)
         };
-        let (amount, covered) = (sum_of(AMOUNT)?, sum_of(COVERED)?);
-        Ok(Some(match name {
+        if name == EVENTS {
+            return total_of(EVENTS_MARKER, EVENT).map(Some);
+        }
+        let sums = Sums { amount: total_of(MARKER, AMOUNT)?, covered: total_of(MARKER, COVERED)? };
+        self.result_of_sums(name, sums, unit, tick_ns).map(Some)
+    }
+
+    fn result_of_sums(
+        &mut self,
+        name: &str,
+        Sums { amount, covered }: Sums,
+        unit: Option<i64>,
+        tick_ns: Option<i64>,
+    ) -> Result<Typed> {
+        Ok(match name {
             "time_avg" => self.expand("$1 / nullif($2, 0)", vec![amount, covered])?,
             "time_in" => self.duration_of_ticks(amount, tick_ns)?,
             "time_covered" => {
@@ -116,7 +151,32 @@ impl Analyzer<'_> {
                 Typed::of_form(area, DataType::Float64)
             }
             _ => amount,
-        }))
+        })
+    }
+
+    /// Reads `max_rate` and `per`, if the function has them.
+    fn max_rate(
+        &mut self,
+        name: &str,
+        options: &[Typed],
+        tick_ns: Option<i64>,
+    ) -> Result<Option<Rate>> {
+        let [amount, per] = options else { return Ok(None) };
+        if amount.is_null() && (name == EVENTS || !per.is_null()) {
+            return Err(invalid("max_rate", "given").hint(
+                "write the most that the counter can gain in an hour, as in max_rate => 50",
+            ));
+        }
+        let per = self.length_option("per", per, tick_ns)?;
+        let per = per.unwrap_or(tick_ns.map_or(1, |_| HOUR_NS));
+        let amount = self.constant_option("max_rate", amount, pg::FLOAT8)?;
+        match amount.map(f64::try_from).transpose()? {
+            None => Ok(None),
+            Some(amount) if amount > 0.0 && amount.is_finite() => {
+                Ok(Some(Rate { amount, ticks: per as f64 / tick_ns.unwrap_or(1) as f64 }))
+            }
+            Some(_) => Err(invalid("max_rate", "a positive number")),
+        }
     }
 
     /// Returns the second argument as a double; `None` if it has another type than the function takes.

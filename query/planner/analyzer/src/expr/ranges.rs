@@ -1,7 +1,9 @@
 //! Operators and functions of ranges. Their implementations take and give elements as digits.
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, cast};
+use expressions::time_operations::{Operation, operation};
 use model::extension_type::{ExtensionType, RangeKind};
 use typing::{Reach, SqlType, common_type};
 use values::error::Result;
@@ -25,6 +27,10 @@ fn kind_of(value: &Typed) -> Option<RangeKind> {
         ExtensionType::Range(kind) if !value.ty.is_array() => Some(kind),
         _ => None,
     }
+}
+
+fn uncast(expr: &Expr) -> Option<&Expr> {
+    operation(expr).and_then(|(how, operand)| matches!(how, Operation::Cast(_)).then_some(operand))
 }
 
 impl Analyzer<'_> {
@@ -74,6 +80,32 @@ impl Analyzer<'_> {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Returns comparisons with the bounds of a range, if an expression is `range @> element` of
+    /// times or integers. They take each range for half-open, which changes no length of time.
+    pub(crate) fn containment_by_bounds(&mut self, expr: &Expr) -> Result<Option<Expr>> {
+        const WITHIN: &str = "NOT isempty($1) AND (lower($1) IS NULL OR $2 >= lower($1)) \
+            AND (upper($1) IS NULL OR $2 < upper($1))";
+        let Expr::ScalarFunction(call) = expr else { return Ok(None) };
+        let [Expr::Literal(ScalarValue::Int64(Some(type_oid)), _), range, digits] = &call.args[..]
+        else {
+            return Ok(None);
+        };
+        if !call.name().contains("__range_has_") {
+            return Ok(None);
+        }
+        let range = Typed::new(range.clone(), self.usual(*type_oid as i32));
+        let Some(kind) = kind_of(&range).filter(|kind| *kind != RangeKind::Numeric) else {
+            return Ok(None);
+        };
+        let ty = self.element_type(kind);
+        let element = match uncast(digits) {
+            Some(count) if ty.form.is_temporal() => uncast(count),
+            integer => integer,
+        };
+        let Some(element) = element else { return Ok(None) };
+        Ok(Some(self.expand(WITHIN, vec![range, Typed::new(element.clone(), ty)])?.expr))
     }
 
     fn range_of(&mut self, kind: RangeKind, arguments: &[Typed]) -> Result<Option<Typed>> {

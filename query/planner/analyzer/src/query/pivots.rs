@@ -2,6 +2,8 @@
 //!
 //! Both keep the columns that they do not read. Names and order of the columns are DuckDB's.
 
+mod from_data;
+
 use std::collections::HashSet;
 
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -108,13 +110,14 @@ impl Analyzer<'_> {
                 table: _,
                 aggregate_functions: aggregates,
                 value_column: keys,
-                value_source: ast::PivotValueSource::List(categories),
+                value_source,
                 default_on_null,
                 alias: _,
-            } => own.pivot(
-                plan,
-                &Pivot { aggregates, keys, categories, default: default_on_null.as_ref() },
-            ),
+            } => {
+                let categories = own.categories(factor, &plan, keys, value_source)?;
+                let default = default_on_null.as_ref();
+                own.pivot(plan, &Pivot { aggregates, keys, categories: &categories, default })
+            }
             ast::TableFactor::Unpivot {
                 table: _,
                 value: ast::Expr::Identifier(value),
@@ -125,10 +128,6 @@ impl Analyzer<'_> {
             } => {
                 let keeps_nulls = *null_inclusion == Some(ast::NullInclusion::IncludeNulls);
                 own.unpivot(plan, &Unpivot { value, name, columns, keeps_nulls })
-            }
-            ast::TableFactor::Pivot { .. } => {
-                Err(Error::unsupported("PIVOT without a list of values")
-                    .hint("list them, or collect them with jsonb_object_agg"))
             }
             _ => Err(Error::unsupported("UNPIVOT into several columns of values")
                 .hint("write CROSS JOIN LATERAL (VALUES …)")),
@@ -160,6 +159,10 @@ impl Analyzer<'_> {
                 }
                 cells.push(Item::of(name, value));
             }
+        }
+        // Data without any value gives no cell, but the columns of the aggregates are still no keys.
+        for aggregate in pivot.aggregates.iter().filter(|_| pivot.categories.is_empty()) {
+            read.push(self.expr(&aggregate.expr)?);
         }
         let mut block = self.unread_columns(&read)?;
         let places = (1..=block.items.len() as u64).map(number).collect();

@@ -22,16 +22,19 @@ use datafusion::logical_expr::{
 };
 use expressions::walk::Walk;
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
-use timelines::node::{AMOUNT, COVERED, MEASURE};
+use timelines::node::{MEASURE, OWN_COLUMNS, Reports};
 use values::error::{Error, Result};
 
 use self::conditions::Conditions;
 use self::outputs::{Marker, Output, is_marker};
-use self::readings::{Readings, Usage};
+use self::readings::{Naming, Readings, Usage};
 use self::roundings::Roundings;
 use self::spread::{Measure, Summaries, Times};
 use super::select::filtered;
 use crate::analyzer::Analyzer;
+
+const CHOOSES_READINGS: &str = "FILTER chooses readings, so a step runs from one chosen reading to the \
+    next, across all others: for the steps that begin in a state add by_step => true, or else by_step => false";
 
 /// Returns whether an aggregation has such a call.
 pub(super) fn has_timelines(node: &Aggregate) -> bool {
@@ -71,13 +74,20 @@ impl Analyzer<'_> {
             ));
         };
         let readings = Readings::of(&node.input, time, series, self.catalog)?;
+        let lifted = readings.with_inner_ranges_lifted(&self.view_plans)?;
+        let readings = match &lifted {
+            Some(input) => Readings::of(input, time, series, self.catalog)?,
+            None => readings,
+        };
+        readings.check_subqueries()?;
         let mut planner = Planner {
-            conditions: Conditions::of(&readings)?,
+            conditions: Conditions::of(&readings, self)?,
             roundings: Roundings::new(self, &readings)?,
             readings: &readings,
             outputs,
             times: Times::default(),
             measured_fields: Vec::new(),
+            step_terms: Vec::new(),
         };
         let (pieces, shares) = planner.pieces()?;
         outputs::merged(node, &planner.outputs, pieces, shares, state)
@@ -102,8 +112,10 @@ struct Planner<'r, 'a> {
     roundings: Roundings<'r, 'a>,
     outputs: Vec<Output>,
     times: Times,
-    /// The traced columns that are the only input of a value, and so name no series.
+    /// The traced columns that choose steps, or are the only input of a value. They name no series.
     measured_fields: Vec<Column>,
+    /// The terms of a FILTER that choose steps. Each is a key of the summaries.
+    step_terms: Vec<Expr>,
 }
 
 impl Planner<'_, '_> {
@@ -139,8 +151,12 @@ impl Planner<'_, '_> {
                 Output::Key(key @ Expr::Column(_)) => {
                     explained.extend(self.readings.usage(key)?.fields)
                 }
-                Output::Sum(marker) => explained
-                    .extend(self.readings.usage(&marker.measure.value).unwrap_or_default().fields),
+                Output::Sum(marker) => {
+                    let of_steps = marker.terms.iter().filter(|_| marker.by_step == Some(true));
+                    for expr in of_steps.chain([&marker.measure.value]) {
+                        explained.extend(self.readings.usage(expr).unwrap_or_default().fields);
+                    }
+                }
                 _ => {}
             }
         }
@@ -163,21 +179,30 @@ impl Planner<'_, '_> {
     /// Returns the distinct measures. The terms of a FILTER that choose readings become part of a value.
     fn measures(&mut self, joins_pieces: bool) -> Result<Vec<Measure>> {
         let (readings, mut measures) = (self.readings, Vec::new());
-        for Marker { measure, terms, .. } in markers(&mut self.outputs) {
+        for Marker { measure, terms, by_step, .. } in markers(&mut self.outputs) {
             if measure.value.exists(|part| Ok(*part == readings.time))? {
                 let hint = "a value holds until the next reading: choose times with FILTER (WHERE …), or with GROUP BY";
                 return Err(refusal("take a value or a condition that names the time", hint));
             }
             let mut fields = readings.usage(&measure.value).unwrap_or_default().fields;
             fields.dedup();
-            self.measured_fields.extend(fields.pop().filter(|_| fields.is_empty()));
+            self.measured_fields.extend(fields.first().filter(|_| fields.len() == 1).cloned());
             for term in std::mem::take(terms) {
                 let usage = readings.usage(&term)?;
                 if usage.has_time || (usage.has_partners && joins_pieces) {
                     terms.push(
                         self.roundings.for_pieces(term, &|part| Ok(readings.usage(part)?.expr))?,
                     );
+                } else if *by_step == Some(true) {
+                    self.measured_fields.extend(usage.fields);
+                    push_new(&mut self.step_terms, term.clone());
+                    terms.push(term);
                 } else {
+                    let reads_state = usage.fields.iter().any(|field| !fields.contains(field))
+                        && !matches!(term, Expr::IsNotNull(_));
+                    if by_step.is_none() && reads_state && !readings.series.is_empty() {
+                        self.roundings.analyzer.warning = Some(CHOOSES_READINGS.to_owned());
+                    }
                     measure.value = when(term, measure.value.clone()).end()?;
                 }
             }
@@ -186,12 +211,36 @@ impl Planner<'_, '_> {
         Ok(measures)
     }
 
-    /// Returns whether a series may have several values of a key. Without tags, the keys name the series.
-    fn may_move(&self, key: &Usage) -> bool {
+    /// Returns the columns of the readings that a key reads, if a series may have several values of
+    /// that key. Without tags, the keys name the series.
+    fn moves_by(&self, key: &Usage) -> Option<Vec<String>> {
         let terms = self.conditions.terms.iter().map(|term| &term.usage);
         let links = terms.filter(|term| term.has_partners && key.has_partners);
-        let mut fields = links.chain([key]).flat_map(|usage| &usage.fields);
-        fields.any(|field| !self.readings.series.is_empty() || self.measured_fields.contains(field))
+        let fields = Vec::from_iter(links.chain([key]).flat_map(|usage| &usage.fields).cloned());
+        let may_move = fields
+            .iter()
+            .any(|field| !self.readings.series.is_empty() || self.measured_fields.contains(field));
+        may_move.then(|| self.readings.names_of(&fields))
+    }
+
+    fn is_by_step(&self) -> bool {
+        self.outputs
+            .iter()
+            .any(|one| matches!(one, Output::Sum(call) if call.by_step == Some(true)))
+    }
+
+    /// Returns whether a series may return to a group of some summaries, whose rows lie at a depth of FROM.
+    fn may_return(&self, summaries: &Summaries, depth: usize) -> bool {
+        let catalog = self.roundings.analyzer.catalog;
+        self.is_by_step() || self.readings.may_return(&summaries.moving_columns, depth, catalog)
+    }
+
+    fn reports(&self) -> Reports {
+        Reports {
+            lists_events: self.outputs.iter().any(Output::lists_events),
+            warns_of_moves: self.readings.naming != Naming::Declared && !self.is_by_step(),
+            warns_of_turns: self.readings.naming == Naming::Inferred,
+        }
     }
 
     /// The usual plan: no join asks for the time, so all of FROM lies below the summaries.
@@ -199,7 +248,8 @@ impl Planner<'_, '_> {
         let readings = self.readings;
         self.conditions.terms.retain(|term| !term.usage.has_time);
         let rows = self.conditions.above(readings.spine[readings.item()].plan.clone())?;
-        let (mut summaries, mut windows) = (Summaries::of(rows, measures), Vec::new());
+        let (mut summaries, mut windows) =
+            (Summaries::of(rows, measures, self.reports()), Vec::new());
         for output in &self.outputs {
             let usage = output
                 .of_pieces()
@@ -209,7 +259,7 @@ impl Planner<'_, '_> {
                 .unwrap_or_default();
             match output {
                 Output::Key(_) | Output::Spelling(_) if usage.has_time => windows.push(usage.expr),
-                Output::Key(key) => summaries.add_key(key.clone(), self.may_move(&usage)),
+                Output::Key(key) => summaries.add_key(key.clone(), self.moves_by(&usage)),
                 Output::Spelling(call) => {
                     summaries.spellings.push(Expr::AggregateFunction(call.clone()))
                 }
@@ -217,7 +267,13 @@ impl Planner<'_, '_> {
                 Output::Sum(_) => {}
             }
         }
-        if !self.times.roundings.iter().all(|rounding| windows.contains(rounding)) {
+        for term in &self.step_terms {
+            summaries.add_key(term.clone(), self.moves_by(&readings.usage(term)?));
+        }
+        summaries.may_return = self.may_return(&summaries, 0);
+        let has_same_groups = self.step_terms.is_empty()
+            && self.times.roundings.iter().all(|rounding| windows.contains(rounding));
+        if !has_same_groups {
             summaries.others.clear();
         }
         let of_piece = |expr: &Expr| {
@@ -259,8 +315,8 @@ impl Planner<'_, '_> {
         }
         let needed =
             self.conditions.needed_columns(self.outputs.iter().flat_map(Output::of_pieces))?;
-        let mut summaries =
-            Summaries::of(filtered(item.plan.clone(), conjunction(filters))?, measures);
+        let rows = filtered(item.plan.clone(), conjunction(filters))?;
+        let mut summaries = Summaries::of(rows, measures, self.reports());
         let mut columns = Vec::new();
         for column in item.plan.schema().columns().into_iter().filter(|one| needed.contains(one)) {
             let own = Expr::Column(column.clone());
@@ -272,17 +328,18 @@ impl Planner<'_, '_> {
                 refusal("join by this time", "make it a column of its own in a subquery")
             })?;
             if !usage.has_time {
-                summaries.add_key(own.clone(), self.may_move(&usage));
+                summaries.add_key(own.clone(), self.moves_by(&usage));
             }
             columns.push((column, own, usage.expr));
         }
+        summaries.may_return = self.may_return(&summaries, readings.item());
         let list = columns.into_iter().map(|(column, own, of_time)| {
             summaries
                 .column_of(&own)
                 .unwrap_or(of_time)
                 .alias_qualified(column.relation, column.name)
         });
-        let list = list.chain([MEASURE, AMOUNT, COVERED].map(ident)).collect();
+        let list = list.chain(OWN_COLUMNS.map(ident)).collect();
         let pieces =
             projected(summaries.spread(readings, &self.times, &mut self.roundings)?, list)?;
         Ok((self.conditions.above(pieces)?, self.shares(&summaries, &|expr| Ok(expr.clone()))?))

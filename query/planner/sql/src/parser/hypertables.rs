@@ -32,7 +32,7 @@ const KEPT: [&str; 16] = [
 ];
 
 /// The options that series tables have too. They need no prefix.
-pub(super) const RETENTION: [&str; 3] = ["chunk_interval", "drop_after", "ttl"];
+pub(super) const OF_SERIES_TABLES: [&str; 4] = ["chunk_interval", "drop_after", "series", "ttl"];
 
 /// What the options are read for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(super) fn follow_next_word(p: &Parser<'_>) -> bool {
         let prefix = name.split('.').next().unwrap_or_default();
         ["timescaledb", "tsdb", UPSERT]
             .iter()
-            .chain(&RETENTION)
+            .chain(&OF_SERIES_TABLES)
             .any(|known| known.eq_ignore_ascii_case(prefix))
     };
     p.peek_nth_token_ref(1).token == Token::LParen
@@ -64,7 +64,7 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
         let whole = object_name(p)?.join(".");
         let option = ["timescaledb.", "tsdb."].iter().find_map(|prefix| whole.strip_prefix(prefix));
         let value = if verb == Verb::Reset { None } else { Some(value(p)?) };
-        let is_bare = whole == UPSERT || RETENTION.contains(&whole.as_str());
+        let is_bare = whole == UPSERT || OF_SERIES_TABLES.contains(&whole.as_str());
         match (option.unwrap_or(if is_bare { whole.as_str() } else { "" }), value) {
             (UPSERT, value) => {
                 let is_set = value.as_deref().map_or(Ok(false), is_true)?;
@@ -81,6 +81,9 @@ pub(super) fn options(p: &mut Parser<'_>, verb: Verb) -> Parsed<(HypertableOptio
             }
             ("segmentby" | "segment_by" | "compress_segmentby", columns) => {
                 options.segment_by = Some(columns.as_deref().map(column_list).transpose()?);
+            }
+            ("series", columns) => {
+                options.series = Some(columns.as_deref().map(column_list).transpose()?);
             }
             ("indexed_series", column) if verb == Verb::With => options.indexed_series = column,
             ("drop_after", age) => options.drop_after = Some(age),

@@ -69,7 +69,7 @@ pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<Create
     let mut has_stray_options = false;
     if hypertables::follow_next_word(p) && take(p, "WITH") {
         let begins_with_retention =
-            hypertables::RETENTION.contains(&word(p, 1).to_lowercase().as_str());
+            hypertables::OF_SERIES_TABLES.contains(&word(p, 1).to_lowercase().as_str());
         let (options, is_hypertable) = hypertables::options(p, Verb::With)?;
         if begins_with_retention && is_hypertable != Some(true) {
             retention = Some(options);

@@ -347,6 +347,8 @@ pub struct HypertableOptions {
     pub chunk_interval: Option<String>,
     /// The columns of `segmentby`, or `Some(None)` to reset it.
     pub segment_by: Option<Option<Vec<String>>>,
+    /// The columns of `series`, or `Some(None)` to reset it.
+    pub series: Option<Option<Vec<String>>>,
     /// The tag that an index gave to a dumped table. The index itself follows the rows.
     pub indexed_series: Option<String>,
     /// The interval of the retention policy, or `Some(None)` to remove it.

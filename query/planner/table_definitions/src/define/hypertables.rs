@@ -8,6 +8,7 @@ use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKi
 use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
 
+use super::declared_series::{check_series_stay, series_ids};
 use super::draft::{Draft, Table};
 use crate::listed_options::{
     COMPRESS, DIMENSIONS, ORDER_BY, check_dimensions_stay, check_order, check_resets,
@@ -54,6 +55,7 @@ impl Draft<'_> {
             let mut hypertable = Hypertable::new(declared, ColumnId::TIME);
             hypertable.chunk_ns = found.chunk_ns();
             hypertable.drop_after.clone_from(&found.rules.drop_after);
+            hypertable.series = series_ids(&hypertable.definition, found.rules.series.as_deref());
             self.define(found.id, Relation::Hypertable(hypertable))?;
             self.add_constraints(found.id, &Vec::from_iter(key_of(&found)))?;
         }
@@ -105,6 +107,9 @@ impl Draft<'_> {
     }
 
     pub(super) fn set_options(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
+        if let Some(columns) = &options.series {
+            self.declare_series(id, columns.as_deref())?;
+        }
         if self.get(id)?.is_plain_series()
             && options.segment_by.is_none()
             && options.others.is_empty()
@@ -207,6 +212,7 @@ impl Draft<'_> {
             return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
         self.check_references(&table, &hypertable)?;
+        check_series_stay(&table.name, &hypertable, old)?;
         super::user_types::check_series_fields(&table)?;
         let time = hypertable.time;
         for column in hypertable.definition.columns.iter_mut().filter(|one| one.id == time) {

@@ -15,6 +15,7 @@ use sql::statement::ordinary::{
 use sql::statement::routines::TriggerAction;
 use values::error::{Error, Result};
 
+use super::declared_series::names_series;
 use super::draft::Draft;
 use super::expressions::{names_column, renamed};
 use super::series_columns::{
@@ -95,13 +96,20 @@ impl Draft<'_> {
             TableAction::DropColumn { name, if_exists, .. }
                 if !if_exists || old.column(name).is_some() =>
             {
+                if old.rules.series.iter().flatten().any(|column| column == name) {
+                    return Err(names_series(&old.name, name));
+                }
                 let new = self.change_column(old, AlterTable::Drop(name.clone()))?;
                 new.rules.checks.retain(|check| !names_column(&check.condition, name));
             }
             TableAction::RenameColumn(from, to) => {
                 let change = AlterTable::RenameColumn { from: from.clone(), to: to.clone() };
-                for check in &mut self.change_column(old, change)?.rules.checks {
+                let rules = &mut self.change_column(old, change)?.rules;
+                for check in &mut rules.checks {
                     check.condition = renamed(&check.condition, from, to)?;
+                }
+                for column in rules.series.iter_mut().flatten().filter(|one| *one == from) {
+                    column.clone_from(to);
                 }
             }
             TableAction::AlterColumn(column, action) => {

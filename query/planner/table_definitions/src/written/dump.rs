@@ -111,10 +111,12 @@ pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
         ("partition_column", table.names(&[table.time]).concat()),
         ("chunk_interval", length),
     ];
-    options.extend(table.segment_by.as_ref().map(|ids| {
-        let names: Vec<String> = table.names(ids).into_iter().map(quoting::name).collect();
-        ("segmentby", names.join(", "))
-    }));
+    for (option, ids) in [("segmentby", &table.segment_by), ("series", &table.series)] {
+        options.extend(ids.as_ref().map(|ids| {
+            let names: Vec<String> = table.names(ids).into_iter().map(quoting::name).collect();
+            (option, names.join(", "))
+        }));
+    }
     options
         .extend(crate::define::indexed_tag(table).map(|tag| ("indexed_series", tag.name.clone())));
     options.extend(table.drop_after.clone().map(|age| ("drop_after", age)));

@@ -52,7 +52,12 @@ fn with_kind(table: &TableSchema) -> String {
         .chunk_ns
         .map(|ns| format!("chunk_interval = '{} microseconds'", ns / MICROSECOND_NS));
     let age = table.drop_after().map(|age| format!("drop_after = {}", quoting::text(age)));
-    let options = length.into_iter().chain(age).reduce(|all, next| format!("{all}, {next}"));
+    let series = table.rules.series.as_ref().map(|names| {
+        let names = Vec::from_iter(names.iter().map(|name| quoting::name(name)));
+        format!("series = {}", quoting::text(&names.join(", ")))
+    });
+    let options =
+        length.into_iter().chain(age).chain(series).reduce(|all, next| format!("{all}, {next}"));
     let with = options.map(|options| format!(" WITH ({options})")).unwrap_or_default();
     format!("({}) USING series{with}", elements(table))
 }

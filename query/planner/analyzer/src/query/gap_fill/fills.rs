@@ -7,7 +7,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, ident, lit, when};
-use expressions::gap_fill::{INTERPOLATE, LOCF, Role, line};
+use expressions::gap_fill::{INTERPOLATE, LOCF, Role, is_short_outage, line};
 use expressions::walk::Walk;
 use model::sqlstate::{FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_PARAMETER_VALUE};
 use values::error::{Error, Result};
@@ -35,6 +35,11 @@ pub(super) fn as_call(expr: &Expr) -> Option<&ScalarFunction> {
 
 pub(super) fn is_given(argument: &Expr) -> bool {
     !argument.as_literal().is_some_and(ScalarValue::is_null)
+}
+
+/// Returns whether a call is one of `locf` that takes the next value instead of the last.
+pub(super) fn is_backward(call: &ScalarFunction) -> bool {
+    call.name() == LOCF && call.args.get(3) == Some(&lit(true))
 }
 
 fn name_of(at: usize) -> String {
@@ -75,19 +80,73 @@ impl<'s> Fills<'s> {
     }
 
     fn filled(&mut self, call: &ScalarFunction) -> Result<Expr> {
-        match call.args.as_slice() {
-            [value, _, fills_nulls, lookback] if is_given(lookback) => {
-                let earlier = self.column(Role::BeforeRange, value);
-                self.carried(value, &earlier, fills_nulls)
-            }
-            [value, earlier, fills_nulls, _] => self.carried(value, earlier, fills_nulls),
-            [value, .., lookback] if is_given(lookback) => self.on_line_across_range(value),
-            [value, start, low, end, high, _] => {
-                let (start, end) = (self.as_window(start)?, self.as_window(end)?);
-                self.on_line(value, [&start, low], [&end, high])
-            }
-            _ => Err(Error::internal("a call of gap filling lacks arguments")),
+        let lacks_arguments = || Error::internal("a call of gap filling lacks arguments");
+        let [value, options @ .., max_gap, lookback] = call.args.as_slice() else {
+            return Err(lacks_arguments());
+        };
+        // The times of the values that the call finds before the range, and after it.
+        let mut outer_times = [Expr::default(), Expr::default()];
+        if is_given(lookback) && is_given(max_gap) {
+            let time = self.window_with(value)?;
+            outer_times =
+                [Role::BeforeRange, Role::AfterRange].map(|role| self.column(role, &time));
         }
+        let filled = match options {
+            [_, fills_nulls, _] if is_backward(call) => {
+                self.carried_back(value, fills_nulls, is_given(lookback))?
+            }
+            [_, fills_nulls, _] if is_given(lookback) => {
+                let earlier = self.column(Role::BeforeRange, value);
+                self.carried(value, &earlier, fills_nulls)?
+            }
+            [earlier, fills_nulls, _] => self.carried(value, earlier, fills_nulls)?,
+            _ if is_given(lookback) => self.on_line_across_range(value)?,
+            [start, low, end, high] => {
+                outer_times = [self.as_window(start)?, self.as_window(end)?];
+                self.on_line(value, [&outer_times[0], low], [&outer_times[1], high])?
+            }
+            _ => return Err(lacks_arguments()),
+        };
+        match max_gap.as_literal().filter(|length| !length.is_null()) {
+            Some(length) => {
+                Ok(when(self.is_short_outage(value, length, outer_times)?, filled).end()?)
+            }
+            None => Ok(filled),
+        }
+    }
+
+    /// Returns the window of a row that has a value.
+    fn window_with(&self, value: &Expr) -> Result<Expr> {
+        Ok(when(value.clone().is_not_null(), self.window.clone()).end()?)
+    }
+
+    /// Returns whether the windows with a value on both sides of a row are at most `longest` apart.
+    fn is_short_outage(
+        &mut self,
+        value: &Expr,
+        longest: &ScalarValue,
+        outer_times: [Expr; 2],
+    ) -> Result<Expr> {
+        let longest = match (longest, self.window.get_type(self.schema)?.is_integer()) {
+            (ScalarValue::Int64(count), true) | (ScalarValue::DurationNanosecond(count), false) => {
+                lit(ScalarValue::Int64(*count))
+            }
+            _ => {
+                let message =
+                    "max_gap must be an integer for windows of integers, and else an interval";
+                return Err(Error::new(INVALID_PARAMETER_VALUE, message));
+            }
+        };
+        let (time, mut arguments) = (self.window_with(value)?, vec![self.window.clone()]);
+        for (role, outer) in [Role::PreviousValue, Role::NextValue].into_iter().zip(outer_times) {
+            let within = self.column(role, &time);
+            arguments.push(match is_given(&outer) {
+                true => when(within.clone().is_null(), outer).otherwise(within)?,
+                false => within,
+            });
+        }
+        arguments.push(longest);
+        Ok(is_short_outage().call(arguments))
     }
 
     fn column(&mut self, role: Role, value: &Expr) -> Expr {
@@ -99,18 +158,42 @@ impl<'s> Fills<'s> {
         ident(name_of(at))
     }
 
-    fn carried(&mut self, value: &Expr, earlier: &Expr, fills_nulls: &Expr) -> Result<Expr> {
-        let fills_nulls = match fills_nulls {
+    /// Reads `treat_null_as_missing`.
+    fn fills_nulls(&self, argument: &Expr) -> Result<bool> {
+        match argument {
             Expr::Literal(ScalarValue::Boolean(flag), _) => {
-                *flag == Some(true) || self.has_empty_windows
+                Ok(*flag == Some(true) || self.has_empty_windows)
             }
             // The statement is only described.
-            Expr::Placeholder(_) => false,
+            Expr::Placeholder(_) => Ok(false),
             _ => {
                 let message = "invalid locf argument: treat_null_as_missing must be a BOOL literal";
-                return Err(Error::new(FEATURE_NOT_SUPPORTED, message));
+                Err(Error::new(FEATURE_NOT_SUPPORTED, message))
             }
+        }
+    }
+
+    fn carried_back(
+        &mut self,
+        value: &Expr,
+        fills_nulls: &Expr,
+        looks_ahead: bool,
+    ) -> Result<Expr> {
+        let (role, time) = match self.fills_nulls(fills_nulls)? {
+            true => (Role::NextValue, self.window_with(value)?),
+            false => (Role::Next, self.window.clone()),
         };
+        let carried = self.column(role, value);
+        if !looks_ahead {
+            return Ok(carried);
+        }
+        let (is_missing, later) =
+            (self.column(role, &time).is_null(), self.column(Role::AfterRange, value));
+        Ok(when(is_missing, later).otherwise(carried)?)
+    }
+
+    fn carried(&mut self, value: &Expr, earlier: &Expr, fills_nulls: &Expr) -> Result<Expr> {
+        let fills_nulls = self.fills_nulls(fills_nulls)?;
         let role = if fills_nulls { Role::PreviousValue } else { Role::Previous };
         let carried = self.column(role, value);
         if !is_given(earlier) {
@@ -141,7 +224,7 @@ impl<'s> Fills<'s> {
     }
 
     fn on_line_across_range(&mut self, value: &Expr) -> Result<Expr> {
-        let time = when(value.clone().is_not_null(), self.window.clone()).end()?;
+        let time = self.window_with(value)?;
         let [[start, low], [end, high]] = [Role::BeforeRange, Role::AfterRange]
             .map(|role| [self.column(role, &time), self.column(role, value)]);
         let line = self.on_line(value, [&start, &low], [&end, &high])?;

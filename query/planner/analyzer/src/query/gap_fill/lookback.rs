@@ -15,7 +15,7 @@ use expressions::gap_fill::{Bounds, INTERPOLATE};
 use expressions::walk::Walk;
 use values::error::{Error, Result};
 
-use super::fills::{as_call, is_given};
+use super::fills::{as_call, is_backward, is_given};
 use super::{Arguments, bounds};
 use crate::analyzer::Analyzer;
 use crate::query::select::{Block, filtered};
@@ -37,7 +37,9 @@ impl Lookback {
                     && let Some(reach) = call.args.last().filter(|reach| is_given(reach))
                 {
                     reaches.push(reach.clone());
-                    looks_ahead |= call.name() == INTERPOLATE;
+                    // The length of an outage depends on its end.
+                    let has_max_gap = call.args.iter().nth_back(1).is_some_and(is_given);
+                    looks_ahead |= call.name() == INTERPOLATE || is_backward(call) || has_max_gap;
                 }
                 Ok(TreeNodeRecursion::Continue)
             })?;

@@ -5,16 +5,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::common::Column;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::utils::conjunction;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan, ident};
 use expressions::functions::asof_match::MATCH_FUNCTION;
 use expressions::walk::Walk;
-use timelines::node::{AMOUNT, COVERED, MEASURE};
+use timelines::node::OWN_COLUMNS;
 use values::error::Result;
 
 use super::readings::{Readings, Usage, terms_of};
 use super::{projected, refusal};
+use crate::analyzer::Analyzer;
 use crate::query::select::filtered;
 use crate::scope::{outer_columns, subquery_of};
 
@@ -48,8 +49,16 @@ fn add_columns(expr: &Expr, all: &mut HashSet<Column>) -> Result<()> {
     Ok(())
 }
 
+/// Returns the terms of a condition in which comparisons take the place of each `range @> time`.
+fn with_bounds_of_ranges(condition: Expr, analyzer: &mut Analyzer<'_>) -> Result<Vec<Expr>> {
+    let rewritten = condition.transform_up(|part| {
+        Ok(analyzer.containment_by_bounds(&part)?.map_or(Transformed::no(part), Transformed::yes))
+    })?;
+    Ok(split_conjunction_owned(rewritten.data))
+}
+
 impl<'r> Conditions<'r> {
-    pub(super) fn of(readings: &'r Readings<'r>) -> Result<Self> {
+    pub(super) fn of(readings: &'r Readings<'r>, analyzer: &mut Analyzer<'_>) -> Result<Self> {
         let mut own = Self {
             readings,
             terms: Vec::new(),
@@ -61,7 +70,15 @@ impl<'r> Conditions<'r> {
                 LogicalPlan::Join(join) => own.add_join(join, depth)?,
                 _ => true,
             };
-            for expr in terms_of(place.plan) {
+            let mut terms = Vec::new();
+            for term in terms_of(place.plan) {
+                let usage = readings.usage_at(place, &term)?;
+                terms.extend(match usage.has_time && usage.has_partners {
+                    true => with_bounds_of_ranges(term, analyzer)?,
+                    false => vec![term],
+                });
+            }
+            for expr in terms {
                 own.terms.push(Term {
                     depth,
                     usage: readings.usage_at(place, &expr)?,
@@ -149,8 +166,7 @@ impl<'r> Conditions<'r> {
                     )?)
                 }
                 LogicalPlan::Projection(list) => {
-                    let all =
-                        list.expr.iter().cloned().chain([MEASURE, AMOUNT, COVERED].map(ident));
+                    let all = list.expr.iter().cloned().chain(OWN_COLUMNS.map(ident));
                     let is_known = |expr: &Expr| {
                         expr.column_refs().iter().all(|one| rows.schema().has_column(one))
                     };

@@ -3,25 +3,28 @@
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::execution::FunctionRegistry;
+use datafusion::functions::core::expr_fn::get_field;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, ExprFunctionExt, LogicalPlan, ident, lit, when};
 use expressions::functions::keys::FIRST_OF_EQUAL;
-use timelines::aggregate::MARKER;
-use timelines::node::MEASURE;
+use timelines::aggregate::{EVENTS_MARKER, MARKER};
+use timelines::events::EVENT_TIME;
+use timelines::node::{EVENT, MEASURE};
 use timelines::options::misuse;
 use values::error::Result;
 
 use super::readings::written_out;
 use super::spread::Measure;
-use super::{column_at, null_like, projected, united};
+use super::{column_at, projected, united};
 
 /// The column that tells the rows with other aggregates from the pieces.
 const IS_GROUP: &str = "?is group?";
 
-/// A call that stands for the sum of a column of the pieces.
+/// A call that stands for the sum of a column of the pieces, or for the list of their events.
 pub(super) struct Marker {
     pub(super) time: Expr,
     pub(super) series: Expr,
@@ -29,6 +32,8 @@ pub(super) struct Marker {
     pub(super) column: String,
     /// The terms of its FILTER.
     pub(super) terms: Vec<Expr>,
+    /// Whether these choose steps by their first reading, and not readings; `None` if the call does not say.
+    pub(super) by_step: Option<bool>,
 }
 
 pub(super) enum Output {
@@ -42,7 +47,8 @@ pub(super) enum Output {
 pub(super) fn is_marker(call: &Expr) -> bool {
     match call {
         Expr::Alias(alias) => is_marker(&alias.expr),
-        other => matches!(other, Expr::AggregateFunction(call) if call.func.name() == MARKER),
+        Expr::AggregateFunction(call) => [MARKER, EVENTS_MARKER].contains(&call.func.name()),
+        _ => false,
     }
 }
 
@@ -64,8 +70,16 @@ impl Output {
         let terms =
             call.params.filter.iter().flat_map(|all| split_conjunction(all)).cloned().collect();
         match call.params.args.try_into() {
-            Ok::<[Expr; 6], _>(
-                [time, value, Expr::Literal(rule, _), Expr::Literal(column, _), until, series],
+            Ok::<[Expr; 7], _>(
+                [
+                    time,
+                    value,
+                    Expr::Literal(rule, _),
+                    Expr::Literal(column, _),
+                    until,
+                    series,
+                    by_step,
+                ],
             ) => {
                 let measure = Measure { value, rule, until };
                 Ok(Self::Sum(Box::new(Marker {
@@ -74,10 +88,26 @@ impl Output {
                     measure,
                     column: column.to_string(),
                     terms,
+                    by_step: by_step
+                        .as_literal()
+                        .and_then(|flag| bool::try_from(flag.clone()).ok()),
                 })))
             }
             _ => Err(misuse()),
         }
+    }
+
+    pub(super) fn lists_events(&self) -> bool {
+        matches!(self, Self::Sum(marker) if marker.column == EVENT)
+    }
+
+    /// Returns the share of a row that adds nothing to it, given the type of its result.
+    fn no_share(&self, result: &DataType) -> Result<Expr> {
+        let form = match result {
+            DataType::List(event) if self.lists_events() => event.data_type(),
+            other => other,
+        };
+        Ok(lit(ScalarValue::try_new_null(form)?))
     }
 
     /// Returns the expressions that are computed for each piece.
@@ -95,6 +125,13 @@ fn share_name(at: usize) -> String {
     format!("?share {at}?")
 }
 
+fn events_in_order(at: usize, functions: &dyn FunctionRegistry) -> Result<Expr> {
+    let event = ident(share_name(at));
+    let order = vec![get_field(event.clone(), EVENT_TIME).sort(true, false)];
+    let all = functions.udaf("array_agg")?.call(vec![event.clone()]);
+    Ok(all.order_by(order).filter(event.is_not_null()).build()?)
+}
+
 /// Returns a plan with the columns of an aggregation. `shares` has what a row of `pieces` adds to
 /// each of them; `None` for an aggregate that needs a pass of its own over the rows.
 pub(super) fn merged(
@@ -105,11 +142,9 @@ pub(super) fn merged(
     functions: &dyn FunctionRegistry,
 ) -> Result<LogicalPlan> {
     let part = |rows: LogicalPlan, shares: Vec<Option<Expr>>, is_group: Expr| {
-        let columns = shares.into_iter().zip(node.schema.columns()).enumerate();
-        let list = columns.map(|(at, (share, own))| {
-            Ok(share
-                .map_or_else(|| null_like(&Expr::Column(own), &node.schema), Ok)?
-                .alias(share_name(at)))
+        let list = shares.into_iter().enumerate().map(|(at, share)| {
+            let nothing = || outputs[at].no_share(node.schema.field(at).data_type());
+            Ok(share.map_or_else(nothing, Ok)?.alias(share_name(at)))
         });
         projected(rows, list.chain([Ok(is_group.alias(IS_GROUP))]).collect::<Result<_>>()?)
     };
@@ -138,6 +173,7 @@ pub(super) fn merged(
                 continue;
             }
             Output::Spelling(call) => call.func.call(share),
+            Output::Sum(_) if output.lists_events() => events_in_order(at, functions)?,
             Output::Sum(_) => functions.udaf("sum")?.call(share),
             // One row of a group has the value, and `max` is the fastest way to it.
             Output::Other(_) if form.is_integer() || *form == DataType::Float64 => {

@@ -3,6 +3,9 @@
 //! An expression is *traced* through projections and joins to the *leaves* of FROM. A column of a
 //! leaf is qualified by the path to that leaf, and named by its place.
 
+mod epochs;
+mod inner_ranges;
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
@@ -29,6 +32,17 @@ pub(super) struct Place<'a> {
     path: String,
 }
 
+/// What has said which columns name the series.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Naming {
+    /// The tags or the keys of the rows.
+    Inferred,
+    /// The option `series` of their table.
+    Declared,
+    /// The argument `series`.
+    Given,
+}
+
 /// The rows whose time the aggregates name.
 pub(super) struct Readings<'a> {
     /// The nodes from the input of the aggregation down to the leaf.
@@ -36,7 +50,8 @@ pub(super) struct Readings<'a> {
     /// The time and the names of the series, as that input has them.
     pub(super) time: Expr,
     pub(super) series: Vec<Expr>,
-    /// The one of `series` that is the tag [`OCCURRENCE`], unless the query names the series.
+    pub(super) naming: Naming,
+    /// The one of `series` that is the tag [`OCCURRENCE`], unless the query or the table names the series.
     pub(super) occurrence: Option<Expr>,
     pub(super) form: DataType,
     traced_time: Expr,
@@ -96,6 +111,12 @@ pub(super) fn terms_of(plan: &LogicalPlan) -> Vec<Expr> {
     equalities
         .chain(condition.into_iter().map(written_out).flat_map(split_conjunction_owned))
         .collect()
+}
+
+/// Returns the columns that the table of a scan has declared as the name of its series.
+fn declared_series(plan: &LogicalPlan, catalog: &dyn Catalog) -> Option<Vec<String>> {
+    let LogicalPlan::TableScan(scan) = plan else { return None };
+    catalog.declared_series(source_as_provider(&scan.source).ok()?.as_ref())
 }
 
 fn path_of(column: &Column) -> &str {
@@ -198,14 +219,21 @@ impl<'a> Readings<'a> {
             spine,
             time,
             series: Vec::new(),
+            naming: Naming::Given,
             occurrence: None,
             form,
             traced_time,
             traced_series: Vec::new(),
         };
-        own.check_subqueries()?;
         own.series = match series {
-            Expr::Literal(value, _) if value.is_null() => own.series_of_leaf(catalog)?,
+            Expr::Literal(value, _) if value.is_null() => {
+                let declared = declared_series(own.leaf().plan, catalog);
+                own.naming = if declared.is_some() { Naming::Declared } else { Naming::Inferred };
+                match declared {
+                    Some(columns) if columns.is_empty() => vec![lit(1_i64)],
+                    _ => own.series_of_leaf(catalog)?,
+                }
+            }
             Expr::ScalarFunction(row) if row.name() == "named_struct" => {
                 row.args.iter().skip(1).step_by(2).cloned().collect()
             }
@@ -213,7 +241,7 @@ impl<'a> Readings<'a> {
         };
         let columns = own.series.iter().filter(|one| one.any_column_refs());
         own.traced_series = columns.map(|one| top.traced(one)).collect::<Result<_>>()?;
-        if series.as_literal().is_some()
+        if own.naming == Naming::Inferred
             && let Some((at, field)) = own.leaf().plan.schema().fields().find(OCCURRENCE)
             && *field.data_type() == DataType::Int64
         {
@@ -246,6 +274,7 @@ impl<'a> Readings<'a> {
         let time = leaf.untraced(self.traced_time.clone())?;
         let time = Vec::from_iter(time.column_refs().into_iter().map(Column::name));
         let of_table = |node: &LogicalPlan| match node {
+            _ if let Some(columns) = declared_series(node, catalog) => Ok(columns),
             LogicalPlan::TableScan(scan) => source_as_provider(&scan.source)
                 .map(|table| catalog.series_key(table.as_ref(), &time)),
             _ => Ok(Vec::new()),
@@ -269,14 +298,15 @@ impl<'a> Readings<'a> {
         };
         // A key that is a time is a window, in which each series has one row.
         let names_series = |at: &usize| {
-            !time.contains(&fields[*at].name().as_str()) && !fields[*at].data_type().is_temporal()
+            !time.contains(&fields[*at].name().as_str())
+                && (self.naming == Naming::Declared || !fields[*at].data_type().is_temporal())
         };
         let places = places.into_iter().filter(names_series);
         places.map(|at| visible(at).ok_or_else(hidden)).collect()
     }
 
     /// Refuses a subquery or a view that leaves out the readings around its own range.
-    fn check_subqueries(&self) -> Result<()> {
+    pub(super) fn check_subqueries(&self) -> Result<()> {
         let choosing = |plan: &LogicalPlan| {
             terms_of(plan).into_iter().filter(|term| !matches!(term, Expr::IsNotNull(_)))
         };
@@ -310,6 +340,7 @@ impl<'a> Readings<'a> {
     pub(super) fn usage_at(&self, place: &Place<'_>, expr: &Expr) -> Result<Usage> {
         let (time, mut usage) = (ident(TIME), Usage::default());
         let expr = replaced(place.traced(expr)?, &self.traced_time, &time)?;
+        let expr = self.with_epochs_as_times(expr)?;
         expr.apply(|part| {
             match part {
                 _ if *part == time => usage.has_time = true,
@@ -327,6 +358,47 @@ impl<'a> Readings<'a> {
             return Err(refusal("relate a condition or a group to their time", hint));
         }
         Ok(Usage { expr, ..usage })
+    }
+
+    /// Returns whether a series may return to a group, though no call has `by_step`. That costs memory
+    /// for each reading unless storage yields them in order, so only a table that declares its series
+    /// pays it, and not for a tag, which seldom changes. The rows to sum up lie at a `depth` of the spine.
+    pub(super) fn may_return(
+        &self,
+        moves_by: &[String],
+        depth: usize,
+        catalog: &dyn Catalog,
+    ) -> bool {
+        let LogicalPlan::TableScan(scan) = self.leaf().plan else { return false };
+        let table = source_as_provider(&scan.source).ok();
+        let Some(order) = table.and_then(|table| catalog.stored_order(table.as_ref())) else {
+            return false;
+        };
+        let keys = self.traced_series.iter().chain([&self.traced_time]);
+        let keys = self.names_of(&Vec::from_iter(keys.filter_map(Expr::try_as_col).cloned()));
+        let is_in_order = order.iter().all(|column| keys.contains(column))
+            && self.occurrence.is_none()
+            && self.spine[depth..].iter().all(|one| !matches!(one.plan, LogicalPlan::Join(_)));
+        (is_in_order || self.naming == Naming::Declared)
+            && moves_by.iter().all(|column| !order.contains(column))
+    }
+
+    /// Returns the type of a traced expression that reads one leaf.
+    fn form_of(&self, traced: &Expr) -> Option<DataType> {
+        let leaf = self.spine[0].clone().spine_of(traced)?.pop()?;
+        leaf.untraced(traced.clone()).ok()?.get_type(leaf.plan.schema()).ok()
+    }
+
+    /// Returns whether a traced expression is a string that reads one leaf.
+    pub(super) fn is_string(&self, traced: &Expr) -> bool {
+        self.form_of(traced).is_some_and(|form| form.is_string())
+    }
+
+    /// Returns the names that some traced columns of the readings have in their leaf.
+    pub(super) fn names_of(&self, traced: &[Column]) -> Vec<String> {
+        let fields = self.leaf().plan.schema().fields();
+        let name = |column: &Column| Some(fields.get(column.name.parse::<usize>().ok()?)?.name());
+        traced.iter().filter_map(name).cloned().collect()
     }
 
     /// Returns the one leaf that a traced expression reads, and the expression of its columns.

@@ -3,6 +3,8 @@
 //!
 //! Invariant: an expression is constant while its roundings are. Any other use of the time is refused.
 
+mod zones;
+
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -13,8 +15,9 @@ use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable, LogicalPlanBuilder, Operator, binary_expr, ident, lit,
     scalar_subquery,
 };
+use expressions::functions::time_window::TIME_WINDOW;
 use expressions::rules::timestamps::zone_named;
-use expressions::time_operations::{self, Operation};
+use expressions::time_operations::{self, Operation, pattern_unit};
 use expressions::walk::Walk;
 use model::time::{DAY_NS, SECOND_NS};
 use timelines::calendar::tick_ns;
@@ -87,6 +90,10 @@ fn operation(expr: &Expr) -> Option<(Operation<'_>, &Expr)> {
     fits.then_some((outer, operand))
 }
 
+fn has_months(constant: &ScalarValue) -> bool {
+    matches!(constant, ScalarValue::IntervalMonthDayNano(Some(span)) if span.months != 0)
+}
+
 fn is_cast(operation: &Operation<'_>) -> bool {
     matches!(operation, Operation::Cast(_) | Operation::CastInZone(..) | Operation::Convert)
 }
@@ -117,7 +124,6 @@ impl<'r, 'a> Roundings<'r, 'a> {
         let constants =
             operands(expr).into_iter().filter_map(|one| self.analyzer.evaluated(one).ok()?);
         let constants = Vec::from_iter(constants);
-        let has_months = |one: &ScalarValue| matches!(one, ScalarValue::IntervalMonthDayNano(Some(span)) if span.months != 0);
         let rounds = match operation {
             Operation::Part { .. } | Operation::Format(_) => return None,
             // The last days of a month all lead to the last of a shorter one.
@@ -171,8 +177,18 @@ impl<'r, 'a> Roundings<'r, 'a> {
     }
 
     /// Adds the roundings of a traced expression to a list.
-    #[recursive::recursive]
     pub(super) fn collect(&mut self, expr: &Expr, found: &mut Vec<Expr>) -> Result<()> {
+        let mut own = Vec::new();
+        if let Err(refusal) = self.collect_parts(expr, &mut own) {
+            own = vec![self.rounding_for_all_zones(expr)?.ok_or(refusal)?];
+        }
+        own.into_iter().for_each(|rounding| push_new(found, rounding));
+        Ok(())
+    }
+
+    /// Does that for an expression whose zones are constants.
+    #[recursive::recursive]
+    fn collect_parts(&mut self, expr: &Expr, found: &mut Vec<Expr>) -> Result<()> {
         if !has_time(expr)
             || matches!(expr, Expr::IsNull(one) | Expr::IsNotNull(one) if **one == ident(TIME))
         {
@@ -194,18 +210,49 @@ impl<'r, 'a> Roundings<'r, 'a> {
                 return self.collect_bound(time, op, bound, found);
             }
         }
-        if let Some((Operation::Part { unit, .. }, instant)) = operation(expr)
+        let constant_within = operation(expr).and_then(|(how, instant)| match how {
+            Operation::Part { unit, .. } => Some((unit.constant_within()?, instant)),
+            Operation::Format(pattern) => Some((pattern_unit(pattern)?, instant)),
+            _ => None,
+        });
+        if let Some((window, instant)) = constant_within
             && self.is_steady_timestamp(instant)
-            && let Some(window) = unit.constant_within()
         {
             return self.collect_unit(&format!("{window:?}").to_lowercase(), instant, found);
+        }
+        if let Some(start) = self.start_of_window(expr)? {
+            return self.collect_parts(&start, found);
         }
         if *expr == ident(TIME) {
             let hint =
                 "round the time with time_bucket, date_bin, date_trunc, ::date or extract first";
             return Err(refusal("tell where the windows of a group or a condition end", hint));
         }
-        operands(expr).into_iter().try_for_each(|operand| self.collect(operand, found))
+        operands(expr).into_iter().try_for_each(|operand| self.collect_parts(operand, found))
+    }
+
+    /// Returns the start of a `time_window`, if its windows follow each other without overlap.
+    fn start_of_window(&mut self, expr: &Expr) -> Result<Option<Expr>> {
+        let (time, shape) = match expr {
+            Expr::ScalarFunction(call) if call.name() == TIME_WINDOW && !call.args.is_empty() => {
+                (&call.args[0], &call.args[1..])
+            }
+            _ => return Ok(None),
+        };
+        let shape = shape.iter().map(|one| self.analyzer.evaluated(one));
+        let Some(shape) = shape.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
+        let (start, constants) = match shape.as_slice() {
+            _ if !self.is_steady_timestamp(time) => return Ok(None),
+            [width] => ("date_bin($2, $1)", vec![width]),
+            [width, slide] if width == slide => ("date_bin($2, $1)", vec![width]),
+            [width, slide, origin] if width == slide && !has_months(width) => {
+                ("date_bin($2, $1, $3)", vec![width, origin])
+            }
+            _ => return Ok(None),
+        };
+        let mut arguments = vec![Typed::of_form(time.clone(), time.get_type(&self.schema)?)];
+        arguments.extend(constants.into_iter().cloned().map(Typed::literal));
+        Ok(Some(self.analyzer.expand(start, arguments)?.expr))
     }
 
     fn is_steady_timestamp(&mut self, expr: &Expr) -> bool {
@@ -224,7 +271,7 @@ impl<'r, 'a> Roundings<'r, 'a> {
         let instant = Typed::of_form(instant.clone(), instant.get_type(&self.schema)?);
         let start =
             self.analyzer.expand("date_trunc($1, $2)", vec![Typed::literal(unit), instant])?;
-        self.collect(&start.expr, found)
+        self.collect_parts(&start.expr, found)
     }
 
     /// Adds what tells whether a time has reached a bound, and if need be whether it has passed it.

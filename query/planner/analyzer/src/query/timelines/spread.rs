@@ -8,7 +8,7 @@ use datafusion::execution::FunctionRegistry;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Aggregate, Expr, Extension, LogicalPlan, ident, lit, when};
 use timelines::aggregate::READINGS;
-use timelines::node::{MEASURE, Spread, Spreading, TIME};
+use timelines::node::{MEASURE, Reports, Spread, Spreading, TIME};
 use timelines::options::{Input, Side};
 use values::error::Result;
 
@@ -40,11 +40,16 @@ pub(super) struct Summaries {
     /// The keys that tell series apart, and those between whose values a series may move.
     pub(super) series_keys: Vec<Expr>,
     pub(super) moving_keys: Vec<Expr>,
+    /// The columns of the readings that the latter read.
+    pub(super) moving_columns: Vec<String>,
+    /// Whether a series may return to a value of theirs.
+    pub(super) may_return: bool,
     /// The aggregates that only spell a key, which each piece needs too.
     pub(super) spellings: Vec<Expr>,
     /// The query's other aggregates, if it has the same groups.
     pub(super) others: Vec<Expr>,
     pub(super) measures: Vec<Measure>,
+    reports: Reports,
 }
 
 impl Times {
@@ -93,13 +98,27 @@ fn column_name(at: usize) -> String {
 }
 
 impl Summaries {
-    pub(super) fn of(rows: LogicalPlan, measures: Vec<Measure>) -> Self {
+    pub(super) fn of(rows: LogicalPlan, measures: Vec<Measure>, reports: Reports) -> Self {
         let [series_keys, moving_keys, spellings, others] = [const { Vec::new() }; 4];
-        Self { rows, series_keys, moving_keys, spellings, others, measures }
+        let (moving_columns, may_return) = (Vec::new(), false);
+        Self {
+            rows,
+            series_keys,
+            moving_keys,
+            moving_columns,
+            may_return,
+            spellings,
+            others,
+            measures,
+            reports,
+        }
     }
 
-    pub(super) fn add_key(&mut self, key: Expr, may_move: bool) {
-        push_new(if may_move { &mut self.moving_keys } else { &mut self.series_keys }, key);
+    /// Adds a key. If a series may move between its values, `moves_by` has the columns that it reads.
+    pub(super) fn add_key(&mut self, key: Expr, moves_by: Option<Vec<String>>) {
+        let keys = if moves_by.is_some() { &mut self.moving_keys } else { &mut self.series_keys };
+        push_new(keys, key);
+        self.moving_columns.extend(moves_by.into_iter().flatten());
     }
 
     fn keys(&self) -> impl Iterator<Item = &Expr> {
@@ -126,8 +145,11 @@ impl Summaries {
             let windows = windows.into_iter().map(of_rows).collect::<Result<_>>()?;
             self.aggregated(rows, windows, readings, &input, roundings.analyzer.state)
         };
+        let moves_by = (!self.moving_keys.is_empty()).then(|| self.moving_columns.clone());
+        let may_return = self.may_return && moves_by.is_some();
+        let of_any_rows = Input { moves_by, may_return, ..Input::default() };
         let (within, windows) =
-            (Input { cuts: cuts.clone(), ..Input::default() }, times.roundings.clone());
+            (Input { cuts: cuts.clone(), ..of_any_rows.clone() }, times.roundings.clone());
         let mut parts = Vec::new();
         // A view stores and seals one aggregation, which must therefore have all rows.
         if roundings.analyzer.context.is_materialized {
@@ -146,7 +168,7 @@ impl Summaries {
                     parts.push(summed_up(
                         condition,
                         Vec::new(),
-                        Input { side: Some(side), ..Input::default() },
+                        Input { side: Some(side), ..of_any_rows.clone() },
                     )?);
                 }
             }
@@ -161,6 +183,7 @@ impl Summaries {
                 .collect(),
             roundings: edges,
             cuts,
+            reports: self.reports,
         };
         let node = Arc::new(Spread::new(united(parts)?, how)?);
         filtered(LogicalPlan::Extension(Extension { node }), times.condition(roundings)?)
