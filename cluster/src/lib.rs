@@ -10,7 +10,7 @@
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
 //! | `rpc`          | the framing and routing of all subsystems' requests          |
-//! | `coordination` | advisory locks, and messages between sessions                |
+//! | `coordination` | locks of tables and keys, and messages between sessions      |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
 //! | `backup`       | files pinned for a backup, and staged for a restore          |
 //!
@@ -58,10 +58,12 @@ pub use change_log::stream::{Cut, CutStream, SetRecords};
 pub use change_log::{ChangeLog, changes_of};
 use coordination::Coordination;
 pub use coordination::lock_table::{
-    ADVISORY_LOCKS_MAX, Claim, LockKey, LockMode, LockOutcome, LockOwner,
+    ADVISORY_LOCKS_MAX, Claim, LockKey, LockMode, LockOutcome, LockOwner, SessionWait,
 };
 pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
+pub use coordination::table_locks::{Confirmation, ListedTableLock, TableLock, TableLocks};
+pub use coordination::table_queues::{LockedTable, TableRequest};
 pub use error::{Error, Result, SentFailure};
 pub use health::{Ailment, Health};
 use maintenance::disk_space;

@@ -29,6 +29,10 @@ pub struct Commit {
     /// The replica sets that have prepared it. Older nodes ignore them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<ReplicaSetId>,
+    /// The term of the leader that keeps its table locks; a leader of another term refuses it. It is
+    /// sent only with `Formats::TABLE_LOCKS`, and is not logged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_term: Option<u64>,
 }
 
 /// The records of one session.

@@ -362,7 +362,8 @@ impl MetaService {
             return Response::Answer(Answer { outcome: Err(error), version: 0 });
         }
         let catalog = self.catalog.borrow().clone();
-        if let Err(error) = self.admit_node(&catalog, &command) {
+        let admitted = self.admit_node(&catalog, &command);
+        if let Err(error) = admitted.and_then(|()| self.take_lock_term(&mut command)) {
             return Response::Answer(Answer { outcome: Err(error), version: 0 });
         }
         let placed = match &mut command {
@@ -395,6 +396,17 @@ impl MetaService {
                 Err(error) => Response::Unknown(error.to_string()),
             },
         }
+    }
+
+    /// Refuses a commit whose table locks an earlier leader has granted, because this one may have
+    /// let writers in. If the earlier one has logged the commit, `Settle` tells its sender so.
+    fn take_lock_term(&self, command: &mut Command) -> Result<()> {
+        let Command::Commit(commit) = command else { return Ok(()) };
+        if commit.lock_term.take().is_some_and(|term| Some(term) != self.group.leading_term()) {
+            let message = "the table locks of the transaction ended with the catalog's last leader";
+            return Err(Error::refused(ErrorKind::Conflict, message));
+        }
+        Ok(())
     }
 
     /// Lets no node replace one that is alive.

@@ -234,7 +234,7 @@ def a_locked_row_makes_others_wait(one, other):
         for waiter in ("DELETE FROM counter", "INSERT INTO counter VALUES (3, 0); SELECT 1", "SELECT * FROM counter FOR UPDATE NOWAIT; SELECT 1"):
             with fails("55P03"):
                 other.execute(waiter)
-        assert rows(other, "SELECT * FROM pg_locks") == []
+        assert rows(other, "SELECT locktype, mode FROM pg_locks") == [("relation", "RowExclusiveLock")]
         other.execute("UPDATE counter SET n = n + 1 WHERE id = 2")
         one.execute("ROLLBACK")
     other.execute("RESET lock_timeout; DELETE FROM counter")

@@ -6,6 +6,7 @@ partitions.py CNOSDB_BINARY [CLASS]…
 import pathlib
 import sys
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import node
 import postgres_mode
@@ -23,6 +24,17 @@ CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (10);
 CREATE TABLE high PARTITION OF t FOR VALUES FROM (10) TO (MAXVALUE);
 INSERT INTO t VALUES (1, 1), (11, 2)
 """
+
+
+def after_commit(writer, db, change):
+    """Returns the outcome of a change that waits for the open transaction of a writer."""
+    with ThreadPoolExecutor(1) as pool:
+        changed = pool.submit(outcome, db, change)
+        try:
+            until(lambda: outcome(writer, f"SELECT cardinality(pg_blocking_pids({db.info.backend_pid}))") == [(1,)])
+        finally:
+            writer.execute("COMMIT")
+        return changed.result()
 
 
 class BesidePostgresql(unittest.TestCase):
@@ -64,9 +76,8 @@ class OneNode(WithApplication):
         writer = self.connect("app")
         for k, change in enumerate(["CREATE UNIQUE INDEX ON rest (v) WHERE k = 0", "ALTER TABLE u ATTACH PARTITION one FOR VALUES IN (1)"]):
             writer.execute(f"BEGIN; INSERT INTO u VALUES ({k}, 1), ({k}, 1)")
-            self.app.execute(change)
-            self.assertEqual(outcome(writer, "COMMIT"), "40001")
-        self.app.execute("CREATE TABLE known (v int PRIMARY KEY)")
+            self.assertEqual(after_commit(writer, self.app, change), "23505" if k == 0 else "23514")
+        self.app.execute(f"DELETE FROM u; {change}; CREATE TABLE known (v int PRIMARY KEY)")
         self.assertEqual(outcome(self.app, "ALTER TABLE one ADD FOREIGN KEY (v) REFERENCES known ON DELETE CASCADE"), "0A000")
         self.assertEqual(outcome(self.app, "CREATE SCHEMA s; ALTER TABLE u SET SCHEMA s"), "0A000")
 
@@ -225,7 +236,8 @@ class ThreeNodes(PodTest):
             settings.write_text(MODE + settings.read_text())
         start(*pods)
         owner, writer, reader = (pod.connect(user="postgres", dbname="postgres") for pod in pods)
-        writer.execute("SET lock_timeout = '200ms'")
+        for db in owner, writer:
+            until(lambda db=db: outcome(db, "SELECT pg_blocking_pids(1)") != "0A000")
         for kind in "USING series", "USING heap":
             owner.execute(TABLES.format(kind))
             writer.execute("BEGIN; INSERT INTO t VALUES (2, 0)")
@@ -233,16 +245,16 @@ class ThreeNodes(PodTest):
             writer.execute("INSERT INTO t VALUES (-1, 0); COMMIT")
 
             writer.execute("BEGIN; INSERT INTO t VALUES (3, 0)")
-            owner.execute("ALTER TABLE t DETACH PARTITION low")
-            self.assertEqual(outcome(writer, "COMMIT"), "40001", kind)
+            self.assertIsNone(after_commit(writer, owner, "ALTER TABLE t DETACH PARTITION low"), kind)
             self.assertEqual(outcome(writer, "INSERT INTO t VALUES (3, 0)"), "23514", kind)
-            self.assertEqual(outcome(reader, "SELECT ts FROM low ORDER BY 1"), [(1,), (2,)], kind)
+            self.assertEqual(outcome(reader, "SELECT ts FROM low ORDER BY 1"), [(1,), (2,), (3,)], kind)
 
             # The second row needs a new bucket.
             for change, ts in ("ALTER TABLE t DETACH PARTITION below", -2), ("DROP TABLE high", 2**60):
                 owner.execute("BEGIN; " + change)
-                outcomes = outcome(writer, f"INSERT INTO t VALUES ({ts}, 0)"), outcome(owner, "COMMIT")
-                self.assertIn(outcomes, [(None, "40001"), ("55P03", None)], kind)
+                insert = f"SET LOCAL lock_timeout = '200ms'; INSERT INTO t VALUES ({ts}, 0)"
+                outcomes = outcome(writer, insert), outcome(owner, "COMMIT")
+                self.assertEqual(outcomes, ("55P03", None), kind)
             owner.execute("DROP TABLE IF EXISTS t, low, below")
             self.assertEqual(outcome(reader, "SELECT * FROM high"), "42P01")
 

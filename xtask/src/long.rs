@@ -100,6 +100,7 @@ const RUNS: &[&str] = &[
     "clients/expiry.py Upgrade",
     "fleets/fleet_agents.py Upgrade",
     "rewrites/table_identity.py Upgrade",
+    "locks/table_locks.py Upgrade",
     "health/long_runs.py Upgrade",
     "clients/guarantees.py RollingUpgrade",
     "clients/encryption.py Upgrade",

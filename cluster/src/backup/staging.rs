@@ -349,8 +349,8 @@ impl Staging {
     /// After `CommitUnknown` it may have committed; after any other error it has not.
     pub async fn commit(&self, catalog: Vec<Command>) -> Result<()> {
         let transaction = self.cluster.restore_id(self.session);
-        let commit =
-            Commit { transaction, catalog, next: 1, unfinished: vec![0], sets: Vec::new() };
+        let (unfinished, sets) = (vec![0], Vec::new());
+        let commit = Commit { transaction, catalog, next: 1, unfinished, sets, lock_term: None };
         let meta = &self.cluster.meta;
         let (outcome, reason) = match meta.submit(&Command::Commit(commit)).await {
             // The request may have been sent twice, and the other copy may fare better.

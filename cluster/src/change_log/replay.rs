@@ -14,6 +14,7 @@ use super::rounds::probe_all;
 use super::{ChangeLog, sets_of};
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::transaction::commit::Decision;
 use crate::transaction::spill::{SpillFile, SpilledPart};
 use crate::transaction::write_set::{Encoded, Placed, changes_of};
 
@@ -108,9 +109,9 @@ impl StandbyCommit {
             for database in databases {
                 tables.extend(catalog.tables(database).map(|table| table.id));
             }
-            Box::pin(cluster.attempt(&tables, &self.placed, &[Command::Role(step)], None))
-                .await
-                .map(drop)
+            let ddl = [Command::Role(step)];
+            let decision = Decision { ddl: &ddl, lock_term: None };
+            Box::pin(cluster.attempt(&tables, &self.placed, decision, None)).await.map(drop)
         })
     }
 }

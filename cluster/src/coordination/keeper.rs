@@ -1,9 +1,10 @@
-//! The leading meta member keeps all advisory locks in memory, on leases (Gray and Cheriton, 1989).
+//! The leading meta member keeps all locks in memory, on leases (Gray and Cheriton, 1989).
 //!
 //! Invariant: a lock goes to another session only after its holder's node has given it up or has seen its lease end.
 //! So a lease is renewed only while a majority confirms the leader, and a new leader first lets all leases run out.
 //! Meanwhile, nodes whose lease still runs reclaim their locks from it, as in the grace period of NFS.
 //! Locks of rows are exempt and granted at once: they only make writers wait, and commits check the rows in any case.
+//! Table locks are not reclaimed: a commit that relies on one names the keeper's term.
 // FORMAT: docs/formats/rpc.md, v1
 
 use std::sync::Arc;
@@ -20,7 +21,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::coordination::lock_table::{Claim, LockKey, LockOutcome, LockTable, Renewal};
+use crate::coordination::lock_table::{
+    Claim, LockKey, LockOutcome, LockTable, Renewal, SessionWait,
+};
+use crate::coordination::table_queues::{NodeView, Report, TableQueues};
 use crate::rpc::{decode, encode};
 
 /// The service's name.
@@ -31,6 +35,10 @@ pub(super) const ROUND: Duration = Duration::from_secs(1);
 pub(super) const LEASE: Duration = Duration::from_secs(5);
 /// The keeper honours a lease for so long: the node needs a round to notice its end, and time to end sessions.
 const LEASE_KEPT: Duration = Duration::from_secs(7);
+/// A report without news is answered after so long, which renews the lease of the node's writers.
+const REPORT_HELD: Duration = Duration::from_millis(500);
+/// How often the requests of a held report are decided again, because some waits are bounded.
+const DECIDE_AFTER: Duration = Duration::from_millis(25);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
@@ -41,6 +49,9 @@ pub(super) enum Request {
     List(TenantId),
     /// Open a lease with the locks that an earlier keeper has granted. Nodes up to 0.4.0 refuse it.
     Reclaim(Renewal, Vec<Claim>),
+    /// Replace the table locks of a node. This and the next need `Formats::TABLE_LOCKS`.
+    Tables(Report),
+    Waits(TenantId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,6 +65,12 @@ pub(super) enum Response {
     Claims(Vec<(Claim, bool)>),
     /// The lease is open, with all locks but these.
     Reclaimed(Vec<Claim>),
+    Tables {
+        view: NodeView,
+        term: u64,
+        catalog_version: u64,
+    },
+    Waits(Vec<SessionWait>),
     NotLeader,
 }
 
@@ -64,6 +81,7 @@ pub(super) struct Keeper {
     pub(super) meta: MetaClient,
     state: Mutex<State>,
     released: Notify,
+    tables_changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -85,7 +103,8 @@ impl Drop for Waiting<'_> {
 
 impl Keeper {
     pub(super) fn new(node: NodeId, meta: MetaClient) -> Self {
-        Self { node, meta, state: Mutex::default(), released: Notify::new() }
+        let (state, released, tables_changed) = Default::default();
+        Self { node, meta, state, released, tables_changed }
     }
 
     pub(super) fn is_alone(&self) -> bool {
@@ -111,14 +130,18 @@ impl Keeper {
         }
         let mut state = self.state.lock();
         if term > state.term {
-            let grants_from = (!self.is_alone()).then(|| Instant::now() + LEASE_KEPT);
-            *state = State { term, grants_from, table: LockTable::default() };
+            let (catalog, now) = (self.meta.catalog(), Instant::now());
+            let grants_from = (!self.is_alone()).then(|| now + LEASE_KEPT);
+            let nodes = catalog.nodes().map(|node| node.id).filter(|_| grants_from.is_some());
+            let table = LockTable::new(TableQueues::after_election(nodes, now));
+            *state = State { term, grants_from, table };
         }
         state.table.expire(Instant::now());
         true
     }
 
     pub(super) async fn answer(&self, request: &Request) -> Response {
+        let arrived = Instant::now();
         if !self.confirm_term().await {
             return Response::NotLeader;
         }
@@ -127,7 +150,44 @@ impl Keeper {
             Request::Reclaim(renewal, claims) => self.reclaim(renewal, claims),
             Request::Wait(claim) => self.wait(*claim).await,
             Request::List(tenant) => Response::Claims(self.state.lock().table.claims(*tenant)),
+            Request::Tables(report) => self.answer_report(report, arrived + REPORT_HELD).await,
+            Request::Waits(tenant) => Response::Waits(self.state.lock().table.waits(*tenant)),
         }
+    }
+
+    async fn answer_report(&self, report: &Report, deadline: Instant) -> Response {
+        let received = Instant::now();
+        let kept_until = (report.node != self.node).then(|| received + LEASE_KEPT);
+        if !self.state.lock().table.tables.apply(report, received, kept_until) {
+            return Response::LeaseLost;
+        }
+        self.tables_changed.notify_waiters();
+        let has_waiters = report.claims.iter().any(|claim| !claim.status.is_held());
+        loop {
+            // Made before the check, so that no change is missed.
+            let changed = self.tables_changed.notified();
+            if let Some(response) = self.news_for(report, deadline) {
+                return response;
+            }
+            let next = if has_waiters { Instant::now() + DECIDE_AFTER } else { deadline };
+            timeout_at(next, changed).await.unwrap_or_default();
+        }
+    }
+
+    /// Returns the answer to a report, unless it has no news and may still be held.
+    fn news_for(&self, report: &Report, deadline: Instant) -> Option<Response> {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        if state.table.advance_tables(now) {
+            self.tables_changed.notify_waiters();
+        }
+        let Some((view, term)) = state.table.tables.view(report).zip(state.term) else {
+            return Some(Response::LeaseLost);
+        };
+        (report.is_urgent || deadline <= now || !report.knows(&view)).then(|| Response::Tables {
+            view,
+            term,
+            catalog_version: self.meta.catalog().version(),
+        })
     }
 
     fn renew(&self, renewal: &Renewal, claim: Option<Claim>) -> Response {

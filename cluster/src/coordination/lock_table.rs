@@ -1,14 +1,16 @@
-//! Who holds and who awaits which advisory lock. It reads no clock and sends nothing.
-//! Invariant: a lock has one holder, or all its holders share it.
+//! Who holds and who awaits which lock. It reads no clock and sends nothing. Table locks have their
+//! own part, `table_queues`; deadlocks are found among the waits of both.
+//! Invariant: the lock of a key has one holder, or all its holders share it.
 // FORMAT: docs/formats/rpc.md, v1
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use model::{NodeId, TableId, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::coordination::Stamp;
+use crate::coordination::table_queues::{TableQueues, Waits};
 
 /// The most keys that one tenant locks at once.
 pub const ADVISORY_LOCKS_MAX: usize = 1 << 18;
@@ -24,7 +26,7 @@ pub enum LockKey {
     Row(u64),
     /// A materialized view: any number of dumps hold it in one mode, or of seals in the other.
     View(TableId),
-    /// A table, by LOCK TABLE.
+    /// A table, by LOCK TABLE while some nodes take no table locks.
     Table(TableId),
 }
 
@@ -72,6 +74,15 @@ pub enum LockOutcome {
     Full,
 }
 
+/// A session that waits for another, by their process ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionWait {
+    /// The one that waits.
+    pub waiter: i32,
+    /// The one that holds a conflicting lock, or is ahead in the queue for one.
+    pub blocker: i32,
+}
+
 /// Renews the lease of a node and releases some of its locks.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Renewal {
@@ -94,11 +105,35 @@ struct Lease {
 #[derive(Debug, Default)]
 pub(super) struct LockTable {
     leases: HashMap<NodeId, Lease>,
-    held: HashMap<TenantId, HashMap<LockKey, Vec<Claim>>>,
+    held: Holders,
     awaited: HashMap<LockOwner, Claim>,
+    pub(super) tables: TableQueues,
+}
+
+type Holders = HashMap<TenantId, HashMap<LockKey, Vec<Claim>>>;
+
+fn blockers(held: &Holders, claim: Claim) -> impl Iterator<Item = LockOwner> {
+    let conflicts = move |held: &&Claim| {
+        let are_opposed = match claim.key {
+            LockKey::View(_) => held.mode != claim.mode,
+            _ => [held.mode, claim.mode].contains(&LockMode::Exclusive),
+        };
+        held.owner != claim.owner && are_opposed
+    };
+    let holders = held.get(&claim.tenant).and_then(|keys| keys.get(&claim.key));
+    holders.into_iter().flatten().filter(conflicts).map(|held| held.owner)
+}
+
+/// Returns the sessions in the way of the claim that a session awaits, if there is one.
+fn key_waits(held: &Holders, awaited: Option<&Claim>) -> Vec<LockOwner> {
+    awaited.map_or_else(Vec::new, |claim| blockers(held, *claim).collect())
 }
 
 impl LockTable {
+    pub(super) fn new(tables: TableQueues) -> Self {
+        Self { tables, ..Self::default() }
+    }
+
     /// Applies a renewal. Returns false, and changes nothing, if its lease is gone or a later one has overtaken it.
     pub(super) fn renew(&mut self, renewal: &Renewal, until: Option<Instant>) -> bool {
         let Renewal { node, stamp, opened, released } = renewal;
@@ -153,19 +188,7 @@ impl LockTable {
     }
 
     pub(super) fn is_blocked(&self, claim: Claim) -> bool {
-        self.blockers(claim).next().is_some()
-    }
-
-    fn blockers(&self, claim: Claim) -> impl Iterator<Item = LockOwner> {
-        let conflicts = move |held: &&Claim| {
-            let are_opposed = match claim.key {
-                LockKey::View(_) => held.mode != claim.mode,
-                _ => [held.mode, claim.mode].contains(&LockMode::Exclusive),
-            };
-            held.owner != claim.owner && are_opposed
-        };
-        let holders = self.held.get(&claim.tenant).and_then(|keys| keys.get(&claim.key));
-        holders.into_iter().flatten().filter(conflicts).map(|held| held.owner)
+        blockers(&self.held, claim).next().is_some()
     }
 
     pub(super) fn begin_wait(&mut self, claim: Claim) {
@@ -180,12 +203,30 @@ impl LockTable {
 
     /// Returns whether the sessions in the way of a claim wait for its owner, directly or through others.
     pub(super) fn is_deadlocked(&self, claim: Claim) -> bool {
-        let (mut seen, mut next) = (HashSet::new(), vec![claim]);
-        while let Some(wanted) = next.pop() {
-            let new = self.blockers(wanted).filter(|owner| seen.insert(*owner));
-            next.extend(new.filter_map(|owner| self.awaited.get(&owner)));
+        let of_keys = |owner: LockOwner| key_waits(&self.held, self.awaited.get(&owner));
+        let first = blockers(&self.held, claim).collect();
+        self.tables.leads_to(first, claim.owner, Waits::Unbounded, &of_keys)
+    }
+
+    /// Decides the requests for table locks. Returns whether anything changed.
+    pub(super) fn advance_tables(&mut self, now: Instant) -> bool {
+        let Self { held, awaited, tables, .. } = self;
+        tables.advance(now, &|owner: LockOwner| key_waits(held, awaited.get(&owner)))
+    }
+
+    /// Lists who waits for whom in a tenant.
+    pub(super) fn waits(&self, tenant: TenantId) -> Vec<SessionWait> {
+        let for_keys = self.awaited.values().filter(|claim| claim.tenant == tenant);
+        let for_keys = for_keys.map(|claim| (claim.owner, key_waits(&self.held, Some(claim))));
+        let for_tables = self.tables.waiters(tenant);
+        let for_tables = for_tables.map(|owner| (owner, self.tables.blockers(owner, Waits::All)));
+        let mut waits = Vec::new();
+        for (waiter, blockers) in for_keys.chain(for_tables) {
+            let wait =
+                |blocker: &LockOwner| SessionWait { waiter: waiter.pid, blocker: blocker.pid };
+            waits.extend(blockers.iter().map(wait));
         }
-        seen.contains(&claim.owner)
+        waits
     }
 
     /// Lists the claims of a tenant, and whether each is granted.

@@ -6,34 +6,25 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use model::{NodeId, TenantId};
+use model::TenantId;
 use parking_lot::Mutex;
-use replication::transport::Transport;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::coordination::Stamp;
-use crate::coordination::keeper::{Keeper, LEASE, LOCKS, ROUND, Request, Response};
+use crate::coordination::keeper::{LEASE, ROUND, Request, Response};
+use crate::coordination::link::{KeeperLink, RETRY_DELAY, TIMEOUT, until_answered};
 use crate::coordination::lock_table::{Claim, LockOutcome, LockOwner, Renewal};
-use crate::error::{Error, Result};
-use crate::rpc::{decode, encode};
-
-/// How long one request to the keeper may take.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a statement waits for a keeper, and the pause between its attempts.
-const DEADLINE: Duration = Duration::from_secs(30);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+use crate::error::Result;
 
 /// Is called when a lock is lost with its lease.
 pub type OnLockLost = Arc<dyn Fn() + Send + Sync>;
 
 /// Takes and releases advisory locks for the sessions of this node.
 pub struct AdvisoryLocks {
-    here: Arc<Keeper>,
-    transport: Option<Arc<dyn Transport>>,
+    link: Arc<KeeperLink>,
     state: Mutex<State>,
     /// Held during a renewal: the keeper applies them in order.
     turn: tokio::sync::Mutex<()>,
@@ -43,8 +34,6 @@ pub struct AdvisoryLocks {
 #[derive(Default)]
 struct State {
     stamp: Stamp,
-    /// The node that last answered as keeper.
-    keeper: Option<NodeId>,
     /// The stamp that opened the lease, and its end.
     lease: Option<(Stamp, Instant)>,
     held: HashMap<Claim, OnLockLost>,
@@ -72,18 +61,14 @@ impl Debug for AdvisoryLocks {
 }
 
 impl AdvisoryLocks {
-    pub(super) fn new(
-        here: Arc<Keeper>,
-        stamp: Stamp,
-        transport: Option<Arc<dyn Transport>>,
-    ) -> Self {
+    pub(super) fn new(link: Arc<KeeperLink>, stamp: Stamp) -> Self {
         let state = Mutex::new(State { stamp, ..State::default() });
-        Self { here, transport, state, turn: Default::default(), has_released: Notify::new() }
+        Self { link, state, turn: Default::default(), has_released: Notify::new() }
     }
 
     /// Makes the identity under which a session takes locks.
     pub fn new_owner(&self, pid: i32) -> LockOwner {
-        LockOwner { node: self.here.node, id: self.state.lock().stamp.advance(), pid }
+        LockOwner { node: self.link.here.node, id: self.state.lock().stamp.advance(), pid }
     }
 
     /// Takes a lock that its owner does not hold yet, unless another session is in the way.
@@ -113,7 +98,7 @@ impl AdvisoryLocks {
                 if outcome != LockOutcome::Busy {
                     return Ok(outcome);
                 }
-                let waited = self.ask(&Request::Wait(claim)).await;
+                let waited = self.link.ask(&Request::Wait(claim)).await;
                 if matches!(waited, Some(Response::Waited { is_deadlocked: true })) {
                     return Ok(LockOutcome::Deadlock);
                 }
@@ -148,7 +133,7 @@ impl AdvisoryLocks {
     pub fn claims(&self, tenant: TenantId) -> BoxFuture<'_, Result<Vec<(Claim, bool)>>> {
         Box::pin(until_answered(move || async move {
             self.flush().await;
-            match self.ask(&Request::List(tenant)).await? {
+            match self.link.ask(&Request::List(tenant)).await? {
                 Response::Claims(claims) => Some(claims),
                 _ => None,
             }
@@ -159,10 +144,7 @@ impl AdvisoryLocks {
     pub(super) async fn renew(self: Arc<Self>) {
         loop {
             // The lease runs out while a new keeper is looked for.
-            let is_searching = {
-                let state = self.state.lock();
-                state.keeper.is_none() && !state.held.is_empty()
-            };
+            let is_searching = !self.link.knows_keeper() && !self.state.lock().held.is_empty();
             tokio::select! {
                 () = sleep(if is_searching { RETRY_DELAY } else { ROUND }) => {}
                 () = self.has_released.notified() => {}
@@ -176,7 +158,9 @@ impl AdvisoryLocks {
         loop {
             sleep(ROUND).await;
             let mut state = self.state.lock();
-            if state.lease.is_some_and(|(_, end)| end <= Instant::now()) && !self.here.is_alone() {
+            if state.lease.is_some_and(|(_, end)| end <= Instant::now())
+                && !self.link.here.is_alone()
+            {
                 state.lose_lease();
             }
         }
@@ -189,7 +173,7 @@ impl AdvisoryLocks {
         let renewal = self.next_renewal(claim)?;
         let (opened, released) = (renewal.opened, renewal.released.clone());
         let end = Instant::now() + LEASE;
-        let response = self.ask(&Request::Renew(renewal, claim)).await?;
+        let response = self.link.ask(&Request::Renew(renewal, claim)).await?;
         let Response::Renewed(outcome) = response else {
             if Box::pin(self.reclaim()).await.is_none() {
                 self.state.lock().lose_lease();
@@ -218,9 +202,11 @@ impl AdvisoryLocks {
             let (_, end) = state.lease.filter(|_| !state.held.is_empty())?;
             (state.stamp.advance(), end, state.held.keys().copied().collect())
         };
-        let renewal = Renewal { node: self.here.node, stamp, opened: stamp, released: Vec::new() };
+        let renewal =
+            Renewal { node: self.link.here.node, stamp, opened: stamp, released: Vec::new() };
         let end = Instant::now() + LEASE;
-        let Response::Reclaimed(lost) = self.ask(&Request::Reclaim(renewal, held)).await? else {
+        let Response::Reclaimed(lost) = self.link.ask(&Request::Reclaim(renewal, held)).await?
+        else {
             return None;
         };
         let mut state = self.state.lock();
@@ -244,47 +230,6 @@ impl AdvisoryLocks {
         let released = state.released.iter().copied().collect();
         // Until the answer has come.
         state.released.extend(claim);
-        Some(Renewal { node: self.here.node, stamp, opened, released })
+        Some(Renewal { node: self.link.here.node, stamp, opened, released })
     }
-
-    /// Asks the keeper once. Returns `None` if none answers.
-    async fn ask(&self, request: &Request) -> Option<Response> {
-        let answered = timeout(TIMEOUT, self.ask_leader(request)).await.ok().flatten();
-        let answered = answered.filter(|(_, response)| !matches!(response, Response::NotLeader));
-        let (keeper, response) = answered.unzip();
-        self.state.lock().keeper = keeper;
-        response
-    }
-
-    async fn ask_leader(&self, request: &Request) -> Option<(NodeId, Response)> {
-        let known = self.state.lock().keeper;
-        let leader = match known {
-            Some(leader) => leader,
-            None => self.here.meta.nodes().await.ok()?.0,
-        };
-        let Some(transport) = self.transport.as_ref().filter(|_| leader != self.here.node) else {
-            return Some((leader, self.here.answer(request).await));
-        };
-        let answer = tokio::select! {
-            answer = transport.call(leader, LOCKS, encode(request, &[]), TIMEOUT) => answer,
-            // The keeper may be cut off, or stand still.
-            () = Box::pin(self.here.meta.wait_for_other_leader(leader)) => return None,
-        };
-        let answer = answer.and_then(|answer| decode(&answer));
-        let logged = answer.inspect_err(|error| tracing::debug!(%error, "no answer about locks"));
-        Some((leader, logged.ok()?.0))
-    }
-}
-
-async fn until_answered<T, F: Future<Output = Option<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let attempts = async {
-        loop {
-            match attempt().await {
-                Some(answer) => return answer,
-                None => sleep(RETRY_DELAY).await,
-            }
-        }
-    };
-    let message = "advisory locks are unavailable: no leader of the catalog answers for them";
-    timeout(DEADLINE, attempts).await.map_err(|_| Error::Unanswered(message.to_owned()))
 }

@@ -50,6 +50,15 @@ pub struct Transaction {
     pub made_for: Vec<Arc<TableSchema>>,
     /// Anything less than `All` means `Quorum`.
     pub consistency: Consistency,
+    /// If it relies on table locks, the term of their keeper. It commits in no other.
+    pub lock_term: Option<u64>,
+}
+
+/// What the catalog decides together with the outcome of a transaction.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Decision<'a> {
+    pub(crate) ddl: &'a [Command],
+    pub(crate) lock_term: Option<u64>,
 }
 
 /// The log index at which each replica set applied a transaction; missing if it has not confirmed that yet.
@@ -104,7 +113,8 @@ impl Cluster {
     }
 
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
-        let Transaction { changes, rows, mut lock, catalog, made_for, consistency } = transaction;
+        let Transaction { changes, rows, mut lock, catalog, made_for, consistency, lock_term } =
+            transaction;
         let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
         if !changes.is_empty() || rows.iter().any(|(_, rows)| !rows.writes.is_empty()) {
             check_writable(&self.meta.catalog())?;
@@ -143,10 +153,7 @@ impl Cluster {
                 // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
                 lock.add_unwritten(&catalog, &mut placed);
             }
-            if placed.values().any(|changes| changes.memory_bytes() > COMMITTED_MIB_MAX << 20) {
-                let (action, max_mib) = ("commit", COMMITTED_MIB_MAX);
-                return Err(Error::TransactionTooLarge { action, max_mib });
-            }
+            check_size(&placed)?;
             if attempt > UNLOCKED_ATTEMPTS {
                 lock = Some(self.lock_sets(&[], &placed, None).await?);
                 // It may have waited for DDL, and under a lock no leader checks its catalog.
@@ -157,7 +164,8 @@ impl Cluster {
             if replaceable.iter().any(|table| was_replaced(&self.meta.catalog(), *table)) {
                 break;
             }
-            match Box::pin(self.attempt(&tables, &placed, &ddl, lock.take())).await {
+            let decision = Decision { ddl: &ddl, lock_term };
+            match Box::pin(self.attempt(&tables, &placed, decision, lock.take())).await {
                 Ok(applied) if consistency == Consistency::All => {
                     self.check_not_replaced(&replaceable).await?;
                     return self.wait_for_replicas(&placed, applied).await;
@@ -182,7 +190,7 @@ impl Cluster {
         &self,
         tables: &BTreeSet<TableId>,
         placed: &Placed,
-        ddl: &[Command],
+        decision: Decision<'_>,
         lock: Option<ChangeLock>,
     ) -> Result<Applied> {
         if let Some(lock) = &lock {
@@ -194,12 +202,13 @@ impl Cluster {
             (only.commands.len() == 1 || only.bytes() <= PART_BYTES)
                 && lock.as_ref().is_none_or(|lock| lock.holds(only.set.id))
         };
+        let needs_catalog = !decision.ddl.is_empty() || decision.lock_term.is_some();
         match placed.values().next() {
-            None if ddl.is_empty() => Ok(Applied::new()),
-            Some(only) if ddl.is_empty() && placed.len() == 1 && is_one_entry(only) => {
+            None if decision.ddl.is_empty() => Ok(Applied::new()),
+            Some(only) if !needs_catalog && placed.len() == 1 && is_one_entry(only) => {
                 self.commit_one_entry(only, lock.as_ref()).await
             }
-            _ => self.commit_two_phases(placed, ddl, lock.as_ref()).await,
+            _ => self.commit_two_phases(placed, decision, lock.as_ref()).await,
         }
     }
 
@@ -284,6 +293,13 @@ fn replaceable_tables(
         | RowChange::Fill { .. } => false,
     });
     replaceable.map(UncommittedChange::table).filter(|table| !is_new(*table)).collect()
+}
+
+fn check_size(placed: &Placed) -> Result<()> {
+    if placed.values().any(|changes| changes.memory_bytes() > COMMITTED_MIB_MAX << 20) {
+        return Err(Error::TransactionTooLarge { action: "commit", max_mib: COMMITTED_MIB_MAX });
+    }
+    Ok(())
 }
 
 fn partial(changes: &SetChanges, first: String) -> Error {

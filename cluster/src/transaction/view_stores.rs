@@ -17,6 +17,7 @@ use rowstore::{Condition, KeyRange, RowChanges, VIEW_STORES};
 use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
+use crate::transaction::commit::Decision;
 use crate::transaction::write_set::Placed;
 
 /// Attempts of a write that meets prepared transactions.
@@ -128,7 +129,8 @@ async fn commit(cluster: &Cluster, database: DatabaseId, changes: RowChanges) ->
     let (rows, mut placed) = (vec![(database, parts)], Placed::new());
     cluster.place_rows(&rows, &mut placed).await?;
     for _ in 0..ATTEMPTS_MAX {
-        match Box::pin(cluster.attempt(&BTreeSet::new(), &placed, &[], None)).await {
+        match Box::pin(cluster.attempt(&BTreeSet::new(), &placed, Decision::default(), None)).await
+        {
             Ok(_) => return Ok(true),
             Err(Error::ConditionFailed) => return Ok(false),
             Err(Error::Busy | Error::LockLost) => {}

@@ -198,6 +198,7 @@ async fn an_outcome_stays_the_same_under_late_and_repeated_commands_and_restarts
             catalog,
             next,
             unfinished: unfinished.to_vec(),
+            lock_term: None,
         })
     };
     let steps = [

@@ -30,6 +30,7 @@
 //! | `calendar`   | how a session reads times                                         |
 //! | `declared`   | the stored spelling of UUIDs and dates                            |
 //! | `dialect`    | the two dialects of SQL, which the catalog stores                 |
+//! | `lock_mode`  | the modes of table locks, and their conflicts                     |
 //! | `input_error` | why input is refused                                              |
 //! | `sqlstate`   | the names of SQLSTATEs                                            |
 //! | `clock`      | wall time, system or set by a test                                |
@@ -50,6 +51,7 @@ pub mod hypertable;
 pub mod ids;
 pub mod input_error;
 pub mod labels;
+pub mod lock_mode;
 pub mod lossy;
 pub mod ordinary;
 pub mod partitions;
@@ -77,6 +79,7 @@ pub use ids::{
     BaseId, BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, SeriesId,
     TableId, TenantId, TransactionId, UserId, VnodeId,
 };
+pub use lock_mode::TableLockMode;
 pub use points::Points;
 pub use row_batch::RowBatch;
 pub use schema::{Column, ColumnKind, DeclaredType, TableSchema, ValueType};

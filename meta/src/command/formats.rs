@@ -119,6 +119,8 @@ impl Formats {
     pub const DEFERRED_SYNC: u32 = 7;
     /// The first version in which a table keeps its object id through a rewrite.
     pub const OBJECT_IDS: u32 = 7;
+    /// The first version whose nodes take table locks.
+    pub const TABLE_LOCKS: u32 = 7;
     /// The first version in which a table declares the columns that name its series.
     pub const DECLARED_SERIES: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects

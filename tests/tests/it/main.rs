@@ -43,6 +43,7 @@ mod job_queue;
 mod kept_plans;
 mod kill9;
 mod linear;
+mod locks;
 mod manual;
 mod memory;
 mod meters;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tskv::{Prepare, Resolve, encode_prepare, encode_resolve};
 
-use super::{Applied, PART_BYTES};
+use super::{Applied, Decision, PART_BYTES};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::transaction::change_locks::ChangeLock;
@@ -97,16 +97,17 @@ impl Coordinator {
         &self,
         transaction: TransactionId,
         sets: &[ReplicaSetId],
-        ddl: &[Command],
+        decision: Decision<'_>,
     ) -> Command {
         let state = self.0.lock();
         let unfinished = state.unfinished.keys().copied().collect();
         Command::Commit(Commit {
             transaction,
-            catalog: ddl.to_vec(),
+            catalog: decision.ddl.to_vec(),
             next: state.next,
             unfinished,
             sets: sets.to_vec(),
+            lock_term: decision.lock_term,
         })
     }
 }
@@ -126,7 +127,7 @@ impl Cluster {
     pub(super) async fn commit_two_phases(
         &self,
         placed: &Placed,
-        ddl: &[Command],
+        decision: Decision<'_>,
         lock: Option<&ChangeLock>,
     ) -> Result<Applied> {
         // Prepared changes that cannot be decided would block the readers of their tables.
@@ -138,7 +139,7 @@ impl Cluster {
         let running = self.coordinator.begin(sets.clone())?;
         let transaction = self.transaction_id(running.number);
         let decided = match self.prepare(transaction, placed, lock).await {
-            Ok(()) => self.decide(transaction, &sets, ddl).await,
+            Ok(()) => self.decide(transaction, &sets, decision).await,
             Err(error) => Err(error),
         };
         match decided {
@@ -212,9 +213,9 @@ impl Cluster {
         &self,
         transaction: TransactionId,
         sets: &[ReplicaSetId],
-        ddl: &[Command],
+        decision: Decision<'_>,
     ) -> Result<Reply> {
-        let request = self.coordinator.request(transaction, sets, ddl);
+        let request = self.coordinator.request(transaction, sets, decision);
         let (outcome, reason) = match self.meta.submit(&request).await {
             // The request may have been sent twice, and the other copy may fare better.
             Err(refusal @ meta::Error::Refused { .. }) => {

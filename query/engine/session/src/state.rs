@@ -15,6 +15,7 @@ pub mod notice;
 pub(crate) mod outliving_views;
 pub mod prepared;
 pub mod routines;
+pub mod table_locks;
 pub mod transaction;
 
 use std::sync::atomic::AtomicU64;

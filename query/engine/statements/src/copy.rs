@@ -15,7 +15,7 @@ use values::error::{Error, Result};
 use writer::CopiedRows;
 
 use crate::output::Output;
-use crate::transaction;
+use crate::{table_locks, transaction};
 use model::calendar::Calendar;
 use runtime::access::Need;
 use session::Session;
@@ -68,6 +68,7 @@ pub(crate) async fn copy(
     };
     let name = sql::ast::parts(table_name)?;
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
+    let locks = table_locks::lock_loaded(session, &name).await?;
     if let Some(table) = table_named(session, &name) {
         let mut options = options;
         refuse_value_options(&options.reading)?;
@@ -80,10 +81,11 @@ pub(crate) async fn copy(
         if let Some(condition) = filter {
             copy.set_filter(condition)?;
         }
-        return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy))))));
+        return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy)), locks))));
     }
     let (database, table) = session.user_table(&name)?;
     transaction::begin_load(session, &table).await?;
+    let locks = session.keep_until_commit(locks);
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::insert(target.object()))?;
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
@@ -100,7 +102,7 @@ pub(crate) async fn copy(
     rows.undecided = undecided;
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
-    Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows))))))
+    Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows)), locks))))
 }
 
 /// Refuses WHERE for a plain series table, whose rows are checked while they are read.

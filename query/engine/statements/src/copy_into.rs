@@ -50,11 +50,16 @@ pub(crate) async fn copy_from(
     {
         listed = Some(create_table(session, copy, table, uploaded.clone()).await?);
     }
-    if let CopyIntoWhat::Table { table, .. } = &copy.what
-        && let Ok((_, table)) = session.user_table(table)
-    {
-        transaction::begin_load(session, &table).await?;
-    }
+    let _locks = match &copy.what {
+        CopyIntoWhat::Table { table, .. } => {
+            let locks = crate::table_locks::lock_loaded(session, table).await?;
+            if let Ok((_, table)) = session.user_table(table) {
+                transaction::begin_load(session, &table).await?;
+            }
+            Some(session.keep_until_commit(locks))
+        }
+        _ => None,
+    };
     let threads = session.database().query_threads();
     let (session, copy) = (Arc::clone(session), copy.clone());
     let run = async move {

@@ -14,7 +14,7 @@ pub(crate) mod partitions;
 pub(crate) mod replacement;
 pub(crate) mod restore;
 pub mod retention;
-mod series;
+pub(crate) mod series;
 pub(crate) mod tables;
 pub(crate) mod tenants;
 pub(crate) mod undecided;

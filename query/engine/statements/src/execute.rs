@@ -260,6 +260,7 @@ pub(crate) async fn run(
     }
     let narrowed = session::timescale::only::narrowed(session, statement)?;
     let statement = narrowed.as_deref().unwrap_or(statement);
+    let _locks = crate::table_locks::lock_targets(session, statement).await?;
     let of_table = views::write_of_table(session, statement)?;
     let (written, statement) = (statement, of_table.as_ref().unwrap_or(statement));
     let permit = write::privileges::permit(session, written, statement)?;

@@ -15,6 +15,7 @@
 //! | `batches`     | rows that a front end has decoded                                        |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `sealing`     | what materialized views keep of expired rows                             |
+//! | `table_locks` | which tables a statement locks, and in which modes                       |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
 //!
@@ -68,6 +69,7 @@ mod show;
 pub mod snapshots;
 pub mod sources;
 pub mod supervision;
+mod table_locks;
 mod temporary;
 mod text_parameters;
 pub mod timescale;

@@ -1,6 +1,6 @@
 //! LOCK TABLE; and VACUUM and ANALYZE, which only check that their tables can be read.
 //!
-//! Readers hold no locks: a table that is dropped later fails the statement that reads it. Compaction frees space by
+//! Queries hold no locks: a table that is dropped later fails the statement that reads it. Compaction frees space by
 //! itself, and the planner asks storage how many rows there are.
 
 use std::sync::Arc;
@@ -8,8 +8,10 @@ use std::sync::Arc;
 use cluster::{LockKey, LockMode};
 use datafusion::common::TableReference;
 use meta::Privileges;
+use model::{TableLockMode, TableSchema};
 use runtime::database::advisory_locks::{IfBusy, Until};
-use sql::statement::{LockLevel, TableLock};
+use session::state::table_locks::{LockPurpose, not_available};
+use sql::statement::TableLock;
 use values::error::{Error, Result};
 
 use crate::ddl::tables;
@@ -19,64 +21,80 @@ use runtime::access::{Need, Object};
 use session::Session;
 
 pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Output> {
-    let privileges: &[_] = match asked.level {
-        LockLevel::Reader => &[Privileges::SELECT],
-        LockLevel::Writer => {
-            &[Privileges::INSERT, Privileges::UPDATE, Privileges::DELETE, Privileges::TRUNCATE]
-        }
-        _ => &[Privileges::UPDATE, Privileges::DELETE, Privileges::TRUNCATE],
-    };
-    for name in &asked.tables {
-        let object = relation_object(session, name)?;
-        privileges
-            .iter()
-            .map(|one| session.check(Need::Hold(object, *one)))
-            .reduce(Result::or)
-            .transpose()?;
-    }
+    let TableLock { tables, mode, is_nowait } = asked;
+    tables.iter().try_for_each(|name| check_privileges(session, name, *mode))?;
     if !session.is_in_block() {
         return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
     }
-    for name in &asked.tables {
-        if asked.level != LockLevel::Reader && !session.is_temporary(name) {
-            lock_table(session, name, asked).await?;
+    let is_reader = *mode == TableLockMode::AccessShare;
+    // Dumps ask for the first mode, and keep out DDL only if their sessions are strict.
+    if is_reader && !(session.has_strict_transactions() && session.has_table_locks()) {
+        return Ok(Output::Done("LOCK TABLE"));
+    }
+    for name in tables.iter().filter(|name| !session.is_temporary(name)) {
+        if !session.has_table_locks() {
+            lock_beside_older_nodes(session, name, asked).await?;
+            continue;
         }
+        let find = || -> Result<Vec<Arc<TableSchema>>> {
+            check_privileges(session, name, *mode)?;
+            match session.relation_named(name).filter(|table| table.sequence().is_none()) {
+                None if !is_reader => Err(unsupported(name, "is no table")),
+                table => Ok(Vec::from_iter(table)),
+            }
+        };
+        let purpose = LockPurpose::Explicit { mode: *mode, is_nowait: *is_nowait };
+        // The transaction has the lock.
+        drop(session.lock_tables(purpose, &find).await?);
     }
     Ok(Output::Done("LOCK TABLE"))
 }
 
-async fn lock_table(session: &Arc<Session>, name: &[String], asked: &TableLock) -> Result<()> {
-    let stored =
-        |one: Arc<model::TableSchema>| session.catalog().parent_of(&one).cloned().unwrap_or(one);
-    let table = session.relation_named(name).map(stored).filter(|one| {
-        one.ordinary().is_some() || (one.is_series() && asked.level != LockLevel::Exclusive)
-    });
-    let table = table.ok_or_else(|| {
-        Error::unsupported(format!(
-            "this LOCK of \"{}\", which is no ordinary table,",
-            name.join(".")
-        ))
+fn check_privileges(session: &Session, name: &[String], mode: TableLockMode) -> Result<()> {
+    let privileges: &[_] = match mode {
+        TableLockMode::AccessShare => &[Privileges::SELECT],
+        TableLockMode::RowShare | TableLockMode::RowExclusive => {
+            &[Privileges::INSERT, Privileges::UPDATE, Privileges::DELETE, Privileges::TRUNCATE]
+        }
+        _ => &[Privileges::UPDATE, Privileges::DELETE, Privileges::TRUNCATE],
+    };
+    let object = relation_object(session, name)?;
+    let checked = privileges.iter().map(|one| session.check(Need::Hold(object, *one)));
+    checked.reduce(Result::or).unwrap_or(Ok(()))
+}
+
+fn unsupported(name: &[String], reason: &str) -> Error {
+    Error::unsupported(format!("this LOCK of \"{}\", which {reason},", name.join(".")))
         .hint("use pg_advisory_xact_lock")
-    })?;
+}
+
+/// Locks as nodes up to 0.4.0 do, whose writers heed only the fence of an ordinary table.
+async fn lock_beside_older_nodes(
+    session: &Arc<Session>,
+    name: &[String],
+    asked: &TableLock,
+) -> Result<()> {
+    let excludes_writers = asked.mode.excludes_writers();
+    let stored = |one: Arc<TableSchema>| session.catalog().parent_of(&one).cloned().unwrap_or(one);
+    let table = session.relation_named(name).map(stored);
+    let table =
+        table.filter(|one| one.ordinary().is_some() || (one.is_series() && !excludes_writers));
+    let table = table.ok_or_else(|| unsupported(name, "is no ordinary table"))?;
     crate::nodes::require_formats(session, meta::Formats::POSTGRES_MODE, "this mode of LOCK")
         .await?;
     let (owner, limit) = (&session.actor.owner, session.settings.lock().lock_timeout());
     let if_busy = if asked.is_nowait { IfBusy::GiveUp } else { IfBusy::Wait(limit) };
-    if asked.level > LockLevel::Writer
+    if !asked.mode.is_weak()
         && !owner
             .lock(LockKey::Table(table.id), LockMode::Exclusive, Until::BlockEnds, if_busy)
             .await?
     {
-        return Err(Error::new(
-            model::sqlstate::LOCK_NOT_AVAILABLE,
-            format!("could not obtain lock on relation \"{}\"", table.name),
-        ));
+        return Err(not_available(&table));
     }
-    let mode =
-        if asked.level == LockLevel::Exclusive { LockMode::Exclusive } else { LockMode::Shared };
+    let mode = if excludes_writers { LockMode::Exclusive } else { LockMode::Shared };
     let limit = if asked.is_nowait { Some(std::time::Duration::ZERO) } else { limit };
     owner.lock_rows(&[cluster::fence_key(table.id)], mode, limit, false).await?;
-    if asked.level == LockLevel::Exclusive {
+    if excludes_writers {
         session::write::ordinary::pause_writers(session, &table).await?;
     }
     Ok(())

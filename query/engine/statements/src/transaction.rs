@@ -314,7 +314,7 @@ fn change(statement: &Statement) -> Option<&'static str> {
         Statement::CreateTemporary(_) => "CREATE TABLE",
         Statement::Backup(backup) if !backup.action.only_reads() => backup.action.tag(),
         Statement::Compact(_) => "COMPACT",
-        Statement::Lock(lock) if lock.level > sql::statement::LockLevel::Writer => "LOCK TABLE",
+        Statement::Lock(lock) if !lock.mode.is_weak() => "LOCK TABLE",
         Statement::Show(sql::statement::Show::Slot(_)) => "a change of a replication slot",
         Statement::Nodes(_) => "a change of nodes",
         _ => return None,

@@ -170,6 +170,9 @@ pub trait Host: Send + Sync {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>>;
 
+    /// Takes the writers' lock of a table that the action of a foreign key changes.
+    fn lock_child<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<()>>;
+
     /// Returns the work that warns of a change of a table, if views may not follow it.
     fn warn_of_change<'a>(&'a self, table: &'a TableSchema) -> Option<BoxFuture<'a, Result<()>>>;
 

@@ -243,6 +243,7 @@ impl<'a> Writer<'a> {
     /// Ends a statement: runs the actions, checks the foreign keys, and leaves those that are deferred to COMMIT.
     pub(super) async fn finish(mut self) -> Result<()> {
         while let Some(orphans) = self.orphans.pop_front() {
+            self.ctx.host.lock_child(orphans.child.schema).await?;
             Box::pin(self.act(orphans)).await?;
         }
         self.finish_references().await?;

@@ -142,21 +142,8 @@ pub enum Statement {
 #[derive(Clone, Debug)]
 pub struct TableLock {
     pub tables: Vec<Vec<String>>,
-    pub level: LockLevel,
+    pub mode: model::TableLockMode,
     pub is_nowait: bool,
-}
-
-/// What a mode of LOCK TABLE keeps out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LockLevel {
-    /// ACCESS SHARE: nothing.
-    Reader,
-    /// ROW SHARE and ROW EXCLUSIVE: those who would keep out writers.
-    Writer,
-    /// SHARE UPDATE EXCLUSIVE: also others of this level.
-    Maintainer,
-    /// SHARE and above: all writers.
-    Exclusive,
 }
 
 /// What is done with a channel of notifications.

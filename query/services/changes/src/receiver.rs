@@ -67,6 +67,7 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     let Origins { reports: warnings, stored_count, narrowed, .. } =
         prepare(session, &database, &body.sender.name, &mut body.tables, &memory).boxed().await?;
     let mut rejects_count = stored_count + warnings.len() as u64;
+    let _locks = session.lock_for_writing(database.id, table_names(&body)).await?;
     let (mut tables, mut deletes) = (Vec::new(), Vec::new());
     for (at, TableChanges { shape, steps }) in body.tables.iter().enumerate() {
         // The steps of an ordinary table have different keys, so foreign keys may choose their order.
@@ -100,6 +101,10 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
     senders::advance(session, &body, rejects_count).await?;
     run(session, Fragment::sql("COMMIT")).await?;
     Ok(Receipt { rejects: stored.rejects + rejects_count, ..body.receipt })
+}
+
+fn table_names(body: &Body) -> Vec<&str> {
+    body.tables.iter().map(|changes| changes.shape.name.as_str()).collect()
 }
 
 /// Makes a body and the tables here fit each other.

@@ -1,24 +1,25 @@
-//! What pg_catalog says of other sessions: their advisory locks, and which of them are idle.
+//! What pg_catalog says of other sessions: their locks, and which of them are idle.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use cluster::{LockKey, LockMode};
+use cluster::{ListedTableLock, LockKey, LockMode};
 use datafusion::catalog::MemTable;
 use execution::storage_error::storage_error;
 use values::error::{Error, Result};
 
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
-use crate::pg_catalog::objects::{tenant_oid, user_oid};
+use crate::pg_catalog::objects::{object_oid, tenant_oid, user_oid};
 use crate::pg_catalog::rows::Rows;
 
 pub(super) const PG_LOCKS: &str = "pg_locks";
 
-/// Returns `pg_locks`: the tenant's advisory locks on all nodes.
+/// Returns `pg_locks`: the tenant's advisory locks and table locks on all nodes.
 pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
     let tenant = system.identity.tenant;
     let claims = system.database.cluster().advisory_locks().claims(tenant).await;
+    let of_tables = system.database.cluster().table_locks().list(tenant).await;
     let table = exported()?.table(PG_CATALOG_OID, PG_LOCKS);
     let table = table.ok_or_else(|| Error::internal("pg_catalog has pg_locks"))?;
     let mut rows = Rows::new(table);
@@ -43,6 +44,21 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
             ("granted", is_granted.into()),
             ("fastpath", false.into()),
         ]);
+    }
+    // A session may hold one mode for several purposes.
+    let mut listed = HashSet::new();
+    for ListedTableLock { request, is_granted, is_local } in of_tables {
+        if listed.insert((request.owner, request.table, request.mode, is_granted)) {
+            rows.add([
+                ("locktype", "relation".into()),
+                ("database", tenant_oid(tenant).into()),
+                ("relation", object_oid(request.table.object_id).into()),
+                ("pid", request.owner.pid.into()),
+                ("mode", request.mode.name().into()),
+                ("granted", is_granted.into()),
+                ("fastpath", is_local.into()),
+            ]);
+        }
     }
     Ok(MemTable::try_new(Arc::clone(&table.schema), vec![vec![rows.finish()?]])?)
 }

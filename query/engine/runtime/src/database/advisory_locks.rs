@@ -70,9 +70,13 @@ impl Owner {
         Self::new(Arc::clone(&self.locks), Arc::clone(&self.backend))
     }
 
+    /// Returns the identity of its locks of all kinds, by which deadlocks are found.
+    pub fn id(&self) -> LockOwner {
+        *self.id.get_or_init(|| self.locks.new_owner(self.backend.pid()))
+    }
+
     fn claim(&self, key: LockKey, mode: LockMode) -> Claim {
-        let owner = *self.id.get_or_init(|| self.locks.new_owner(self.backend.pid()));
-        Claim { tenant: self.backend.who.tenant, key, mode, owner }
+        Claim { tenant: self.backend.who.tenant, key, mode, owner: self.id() }
     }
 
     /// Takes a lock. Returns whether it did.

@@ -1,12 +1,14 @@
-//! Functions that act on other sessions: `pg_advisory_lock` and its kin, `pg_notify`, `pg_cancel_backend` and
-//! `pg_terminate_backend`. Those that wait must do nothing with NULL: see `query/functions/expressions/src/rules/effects.rs`.
+//! Functions that act on other sessions: `pg_advisory_lock` and its kin, `pg_blocking_pids`, `pg_notify`,
+//! `pg_cancel_backend` and `pg_terminate_backend`.
+//! Those that wait must do nothing with NULL: see `query/functions/expressions/src/rules/effects.rs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{LockKey as Key, LockMode as Mode};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StringArray};
-use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, StringArray};
+use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
 use datafusion::common::Result;
 use datafusion::execution::{FunctionRegistry, SessionState};
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
@@ -14,6 +16,7 @@ use datafusion::logical_expr::{
     ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
     Volatility,
 };
+use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -38,6 +41,8 @@ enum Action {
     Try(Mode, Until),
     Unlock(Mode),
     UnlockAll,
+    /// Lists the sessions that one waits for.
+    Blockers,
     Notify,
     Signal(Signal),
 }
@@ -51,14 +56,14 @@ impl Action {
         match self {
             Self::UnlockAll => vec![TypeSignature::Nullary],
             Self::Notify => vec![TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8])],
-            Self::Signal(Signal::Cancel) => numbers(1).into(),
+            Self::Signal(Signal::Cancel) | Self::Blockers => numbers(1).into(),
             // One number of 64 bits or two of 32, as which literals come here too.
             _ => [numbers(1), numbers(2)].concat(),
         }
     }
 }
 
-const FUNCTIONS: [(&str, Action); 14] = [
+const FUNCTIONS: [(&str, Action); 15] = [
     ("pg_advisory_lock", Action::Lock(Mode::Exclusive, Until::SessionEnds)),
     ("pg_advisory_lock_shared", Action::Lock(Mode::Shared, Until::SessionEnds)),
     ("pg_advisory_xact_lock", Action::Lock(Mode::Exclusive, Until::BlockEnds)),
@@ -70,6 +75,7 @@ const FUNCTIONS: [(&str, Action); 14] = [
     ("pg_advisory_unlock", Action::Unlock(Mode::Exclusive)),
     ("pg_advisory_unlock_shared", Action::Unlock(Mode::Shared)),
     ("pg_advisory_unlock_all", Action::UnlockAll),
+    ("pg_blocking_pids", Action::Blockers),
     ("pg_notify", Action::Notify),
     ("pg_cancel_backend", Action::Signal(Signal::Cancel)),
     ("pg_terminate_backend", Action::Signal(Signal::Terminate)),
@@ -129,7 +135,7 @@ pub(crate) fn register(state: &mut SessionState, actor: &Actor) -> Result<()> {
         let signature = Signature::one_of(action.arguments(), Volatility::Volatile);
         let function = Function { name, action, signature, actor: actor.clone() };
         let function = match action {
-            Action::Lock(..) | Action::Try(..) | Action::Signal(_) => {
+            Action::Lock(..) | Action::Try(..) | Action::Blockers | Action::Signal(_) => {
                 AsyncScalarUDF::new(Arc::new(function)).into_scalar_udf()
             }
             _ => ScalarUDF::from(function),
@@ -159,6 +165,7 @@ impl ScalarUDFImpl for Function {
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(match self.action {
             Action::Try(..) | Action::Unlock(_) | Action::Signal(_) => DataType::Boolean,
+            Action::Blockers => DataType::new_list(DataType::Int32, true),
             // PostgreSQL's void, whose text is empty.
             _ => DataType::Utf8,
         })
@@ -182,7 +189,7 @@ impl ScalarUDFImpl for Function {
                 let unlocked: BooleanArray = keys(&arrays)?.into_iter().map(unlock).collect();
                 Arc::new(unlocked)
             }
-            Action::Lock(..) | Action::Try(..) | Action::Signal(_) => {
+            Action::Lock(..) | Action::Try(..) | Action::Blockers | Action::Signal(_) => {
                 return Err(Error::internal(format!("{} is asynchronous", self.name)).into());
             }
         };
@@ -196,11 +203,26 @@ impl AsyncScalarUDFImpl for Function {
 
 impl Function {
     fn check_allowed(&self) -> Result<()> {
-        if !self.actor.settings.lock().is_isolated {
+        if self.action == Action::Blockers || !self.actor.settings.lock().is_isolated {
             return Ok(());
         }
         let message = format!("an isolated request cannot call {}", self.name);
         Err(Error::new("25006", message).hint("run it as a query of your own").into())
+    }
+
+    async fn blockers_of(&self, pids: &ArrayRef) -> Result<ColumnarValue> {
+        let locks = self.actor.database.cluster().table_locks();
+        if !locks.are_enabled() {
+            let what = "pg_blocking_pids while some nodes run an older version";
+            return Err(Error::unsupported(what).hint("upgrade all nodes").into());
+        }
+        let waits = locks.waits(self.actor.backend.who.tenant).await.map_err(storage_error)?;
+        let of_session = |pid: i64| {
+            let own = waits.iter().filter(|wait| i64::from(wait.waiter) == pid);
+            own.map(|wait| Some(wait.blocker)).collect::<BTreeSet<_>>()
+        };
+        let lists = pids.as_primitive::<Int64Type>().iter().map(|pid| pid.map(of_session));
+        Ok(ColumnarValue::Array(Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>(lists))))
     }
 
     async fn signal_each(&self, arrays: &[ArrayRef], signal: Signal) -> Result<ColumnarValue> {
@@ -253,6 +275,7 @@ impl Function {
                     (mode, until, IfBusy::Wait(self.actor.settings.lock().lock_timeout()))
                 }
                 Action::Try(mode, until) => (mode, until, IfBusy::GiveUp),
+                Action::Blockers => return self.blockers_of(&arrays[0]).await,
                 Action::Signal(signal) => return self.signal_each(&arrays, signal).await,
                 _ => return self.invoke_with_args(args),
             };

@@ -33,6 +33,7 @@ use writer::{Postponed, PostponedPosition};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::prepared::SavedCursors;
+use crate::state::table_locks::TransactionLocks;
 use crate::state::transaction::checks::Checks;
 use crate::state::transaction::definitions::Created;
 use crate::state::transaction::held::{Holder, Position, WriteSet};
@@ -76,6 +77,7 @@ pub struct Transaction {
     /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
     first_row_scans: Option<Arc<RowScans>>,
     pub(crate) postponed: Arc<Postponed>,
+    pub(crate) table_locks: TransactionLocks,
     /// Keeps other writers of ordinary tables out until COMMIT.
     pub(crate) tables_lock: Option<ChangeLock>,
     /// Keeps the writers of a table that is being replaced out until COMMIT.
@@ -135,6 +137,7 @@ pub struct Savepoint {
     rows: usize,
     postponed: PostponedPosition,
     locked_rows_count: usize,
+    table_locks_count: usize,
     checks_count: usize,
     created_count: usize,
     notifications_count: usize,
@@ -165,10 +168,11 @@ impl Session {
                 TransactionState::Explicit => {
                     let mut transaction = self.transaction.lock();
                     transaction.state = TransactionState::Failed;
-                    let last = transaction.savepoints.last();
-                    self.actor
-                        .owner
-                        .unlock_rows_after(last.map_or(0, |(_, last)| last.locked_rows_count));
+                    let last = transaction.savepoints.last().map(|(_, last)| last);
+                    let rows_count = last.map_or(0, |last| last.locked_rows_count);
+                    let tables_count = last.map_or(0, |last| last.table_locks_count);
+                    self.actor.owner.unlock_rows_after(rows_count);
+                    transaction.table_locks.truncate(tables_count);
                 }
                 TransactionState::Idle | TransactionState::Failed => {}
             }
@@ -406,6 +410,7 @@ impl Session {
             transaction.savepoints[index].1.clone()
         };
         self.actor.owner.unlock_rows_after(savepoint.locked_rows_count);
+        self.transaction.lock().table_locks.truncate(savepoint.table_locks_count);
         self.drop_created(self.restore(&savepoint)).await;
         Ok(())
     }
@@ -467,6 +472,7 @@ impl Session {
             rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
             postponed: transaction.postponed.position(),
             locked_rows_count: self.actor.owner.rows_count(),
+            table_locks_count: transaction.table_locks.count(),
             checks_count: transaction.checks.all.len(),
             created_count: transaction.created.len(),
             notifications_count: self.actor.mailbox.unsent_count(),

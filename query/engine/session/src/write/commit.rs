@@ -13,7 +13,7 @@ use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
 use meta::{Catalog, Command};
-use model::{DatabaseId, ErrorKind, TableId, TimeRange};
+use model::{DatabaseId, ErrorKind, TableId, TableSchema, TimeRange};
 use runtime::database::row_changes::{is_write, merged, points_of};
 use values::error::{Error, Result};
 
@@ -47,11 +47,11 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
             }
             return Ok(());
         };
-        let mut attempts = 1;
+        let (lock_term, mut attempts) = (Box::pin(session.secure_table_locks()).await?, 1);
         loop {
-            let transaction = session.checked_transaction(&held).await?;
+            let transaction = session.checked_transaction(&held, lock_term).await?;
             session.check_still_allowed()?;
-            let has_definitions = !transaction.catalog.is_empty();
+            let needs_catalog = !transaction.catalog.is_empty() || lock_term.is_some();
             session.refuse_cancel()?;
             session.transaction.lock().may_be_committed = true;
             let error = match session.store_transaction(transaction).await {
@@ -61,7 +61,7 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
                     kind: ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::AlreadyExists,
                     message,
                     ..
-                })) if has_definitions => Some(catalog_conflict(message)),
+                })) if needs_catalog => Some(catalog_conflict(message)),
                 Err(error) => Some(commit_error(error)),
             };
             let is_unknown = error
@@ -119,7 +119,11 @@ impl Session {
         }
     }
 
-    async fn checked_transaction(self: &Arc<Self>, held: &WriteSet) -> Result<Transaction> {
+    async fn checked_transaction(
+        self: &Arc<Self>,
+        held: &WriteSet,
+        lock_term: Option<u64>,
+    ) -> Result<Transaction> {
         let mut read = self.ranges_read();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
@@ -161,6 +165,7 @@ impl Session {
             lock: lock.or(tables_lock),
             catalog,
             consistency: held.consistency(),
+            lock_term,
         })
     }
 
@@ -180,6 +185,7 @@ impl Session {
                 return Err(catalog_conflict(format!("table \"{}\" was dropped", old.name)));
             }
             check_unaltered(&shared, old)?;
+            check_columns_kept(&shared, old)?;
         }
         self.check_none_was_gone(&changes, &shared)?;
         if let Some(deferred) = self.deferred() {
@@ -218,8 +224,9 @@ impl Session {
 
     async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
         let cluster = self.database().cluster();
-        let Transaction { changes, rows, lock, catalog, consistency, made_for } = &mut transaction;
-        if changes.is_empty() && rows.is_empty() && lock.is_none() {
+        let Transaction { changes, rows, lock, catalog, consistency, made_for, lock_term } =
+            &mut transaction;
+        if changes.is_empty() && rows.is_empty() && lock.is_none() && lock_term.is_none() {
             return Ok(self.submit_now(std::mem::take(catalog)).await?);
         }
         if matches!(consistency, Consistency::Any | Consistency::One) {
@@ -243,6 +250,25 @@ impl Session {
             *consistency = Consistency::Quorum;
         }
         cluster.commit(transaction).await
+    }
+}
+
+/// Refuses rows whose table has got a column in place of another. A migration that has passed the
+/// transaction may have moved the values of all other rows there.
+fn check_columns_kept(shared: &Catalog, old: &TableSchema) -> Result<()> {
+    let Some(new) = shared.table_by_id(old.id).filter(|new| new.version != old.version) else {
+        return Ok(());
+    };
+    let ids = |table: &TableSchema| table.columns.iter().map(|it| it.id).collect::<HashSet<_>>();
+    let (old_ids, new_ids) = (ids(old), ids(new));
+    let has_new = !new_ids.is_subset(&old_ids);
+    let mut dropped = old.columns.iter().filter(|column| !new_ids.contains(&column.id));
+    match dropped.find(|column| has_new || new.column(&column.name).is_some()) {
+        Some(column) => Err(catalog_conflict(format!(
+            "column \"{}\" of table \"{}\" was replaced",
+            column.name, old.name
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -21,6 +21,7 @@ use values::time_zone::Zone;
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
+use crate::state::table_locks::StatementLocks;
 use crate::write::new_buckets::make_buckets;
 use crate::write::ordinary::check_points;
 use crate::write::ordinary::load::OrdinaryCopy;
@@ -64,8 +65,8 @@ pub enum CopyFormat {
     Binary,
 }
 
-/// Rows on their way in.
-pub struct CopyIn(pub Destination);
+/// Rows on their way in, and the lock of their table unless a transaction has it.
+pub struct CopyIn(pub Destination, pub StatementLocks);
 
 pub enum Destination {
     Series(Box<SeriesCopy>),
@@ -182,7 +183,7 @@ impl CopyIn {
         let Some((first, redirect)) = copy.undecided.take() else { return Ok(()) };
         if let Some(mut other) = redirect(&first).await? {
             copy.running.take().into_iter().for_each(|running| other.keep_running(running));
-            *self = other;
+            self.0 = other.0;
         }
         self.take(&first).await
     }
@@ -191,9 +192,10 @@ impl CopyIn {
     ///
     /// # Errors
     /// As [`CopyIn::push`]; an unfinished last row.
-    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         let running = self.running();
         Box::pin(async move {
+            let _locks = std::mem::take(&mut self.1);
             let count = as_piece(running.clone(), self.end()).await?;
             running.iter().for_each(|running| running.outcome.add_rows(count));
             Ok(count)

@@ -93,6 +93,7 @@ impl Session {
             }
             self.usage().add(Counted::Writes, 1);
             self.admission().take(RateGroup::CoordWrites, 1).await?;
+            let _locks = self.lock_for_writing(database.id, table_names(batches)).await?;
             let mut left = groups(self, database, batches, &mut written);
             left.reverse();
             let mut halvings = vec![0; batches.len()];
@@ -158,6 +159,7 @@ pub async fn hold_batches(
     if batches.iter().flat_map(|batch| &batch.times).any(|time| *time < oldest) {
         return Err(too_old(&database));
     }
+    let _locks = session.lock_for_writing(database.id, table_names(batches)).await?;
     let (alone, together): (Vec<_>, Vec<_>) =
         batches.iter().partition(|batch| hypertable(session, &database, batch).is_some());
     for group in alone.chunks(1).chain([together.as_slice()]) {
@@ -199,6 +201,12 @@ fn groups(
         room = room.saturating_sub(bytes);
     }
     groups
+}
+
+fn table_names(batches: &[RowBatch]) -> Vec<&str> {
+    let mut names: Vec<&str> = batches.iter().map(|batch| batch.table.as_str()).collect();
+    names.dedup();
+    names
 }
 
 fn is_keyless(session: &Session, database: &meta::Database, batch: &RowBatch) -> bool {

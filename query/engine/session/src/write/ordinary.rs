@@ -48,6 +48,7 @@ use writer::{
 
 use crate::state::Session;
 use crate::state::notice::Notice;
+use crate::state::table_locks::LockPurpose;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
 use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked};
@@ -588,6 +589,10 @@ impl Host for Writing<'_> {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.session.lock_rows(keys, mode, is_alone))
+    }
+
+    fn lock_child<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<()>> {
+        self.session.lock_found(table, LockPurpose::Write)
     }
 
     fn warn_of_change<'a>(&'a self, table: &'a TableSchema) -> Option<BoxFuture<'a, Result<()>>> {

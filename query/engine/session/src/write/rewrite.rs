@@ -1,7 +1,7 @@
 //! Copies the rows of a table into a new series table while others write to it. Those of an ordinary table wait.
 //!
 //! A job fills the copy, which is a table of its own, by many commits. Then the times that were written meanwhile are copied
-//! again, in rounds. Only the last round holds the change locks; it is committed with the swap of the tables.
+//! again, in rounds. Only the last round holds the table's lock and the change locks; it is committed with the swap of the tables.
 //!
 //! Invariant: no row is lost. That commit fails if the table was written after the last round began.
 
@@ -25,7 +25,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use meta::{AlterTable, Command, Formats, JobPhase, NewColumn, Stamp};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnType, Relation};
-use model::{ColumnId, TableId, TableSchema, TimeRange};
+use model::{ColumnId, TableId, TableLockMode, TableSchema, TimeRange};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use table_definitions::define::undecided;
@@ -37,6 +37,7 @@ use writer::hypertable::written_times::WrittenTimes;
 use crate::planning;
 use crate::state::Session;
 use crate::state::hidden_rows::{ReadingExpired, kinds_of_rows};
+use crate::state::table_locks::LockPurpose;
 use crate::write::commit::commit;
 use crate::write::expired::Stamping;
 use crate::write::ordinary::{copy_rows, paused_rows};
@@ -301,6 +302,11 @@ impl Rewrite<'_> {
                 break;
             }
             last = begun.elapsed();
+        }
+        let whole = LockPurpose::Define(TableLockMode::AccessExclusive);
+        tokio::select! {
+            locked = session.lock_found(self.old, whole) => locked?,
+            error = written.follow() => return Err(storage_error(error)),
         }
         let lock = session.lock_sets(&[(database, TimeRange::ALL)], &[]).await?;
         for times in written.take(table_rows).await.map_err(storage_error)? {

@@ -26,6 +26,7 @@ use crate::ddl::undecided::{decide, imply_hypertable, settle_kind};
 use crate::output::Output;
 use crate::sealing::followers::Followers;
 use crate::sealing::swaps::Swap;
+use crate::table_locks::{lock_exclusively, lock_steps};
 use crate::views;
 use catalog::deferred::catalog_conflict;
 use catalog::uses::check_sources;
@@ -220,6 +221,12 @@ pub(crate) async fn truncate_tables(
         name.map(|name| names.push(name)).is_none()
     });
     let has_others = !others.table_names.is_empty();
+    let locked = others.table_names.iter().filter(|_| session.has_strict_transactions());
+    let locked: Vec<_> = locked.filter_map(|table| parts(&table.name).ok()).collect();
+    let _locks = lock_exclusively(session, &locked, |session, table| {
+        session.check(Need::Hold(Object::table(table.database, table.id), Privileges::TRUNCATE))
+    })
+    .await?;
     let others = &Statement::Truncate(Box::new(others));
     if names.is_empty() {
         return change::change(session, others, &[]).await.map(drop);
@@ -281,6 +288,7 @@ pub(crate) fn apply_ddl_needing<'a>(
         }
         let catalog = session.catalog();
         let mut planned = plan_ddl(session, &catalog, ddl, need, UNRESERVED)?;
+        let later_locks = Box::pin(lock_steps(session, ddl, &planned.steps)).await?;
         let mut first = UNRESERVED;
         if planned.ids_count > 0 {
             first = match is_temporary {
@@ -317,6 +325,9 @@ pub(crate) fn apply_ddl_needing<'a>(
             for_views.unwrap_or_default().submit(session, Vec::new()).await?;
             sealed.follow(session).await?;
             Box::pin(swap.follow(session)).await?;
+        }
+        for (table, purpose) in later_locks {
+            session.lock_found(&table, purpose).await?;
         }
         for id in changed {
             planning::uses::submit_record(session, meta::Dependent::Relation(id)).await?;

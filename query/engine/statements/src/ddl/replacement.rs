@@ -196,6 +196,7 @@ async fn copy(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<(TableId, 
 async fn copy_at_once(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<TableId> {
     let Rewrite { old, new, .. } = rewrite;
     session.release_change_locks();
+    crate::table_locks::lock_whole(session, old).await?;
     let id = session.reserve_ids(1).await?;
     let aside = TableSchema { name: format!("__replaced_{id}"), ..old.clone() };
     let mut commands = put_aside(old, &aside.name);

@@ -97,6 +97,19 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     alter_in_place(session, &old, &new, fill, commands).await
 }
 
+/// Returns whether a step may copy the rows of a series table beside its writers.
+pub(crate) fn may_copy(step: &Step) -> bool {
+    let Some((old, new)) = step.old.as_deref().zip(step.new.as_ref()) else { return false };
+    let layouts = [old, new].map(|table| table.hypertable().map(|table| &table.layout));
+    old.is_series()
+        && new.is_series()
+        && !matches!(step.rows, Some(RowsChange::Truncate))
+        && (matches!(&step.rows, Some(RowsChange::Keep(using)) if !using.is_empty())
+            || !keeps_values(old, new)
+            || filled_column(old, new).is_some()
+            || layouts[0] != layouts[1])
+}
+
 /// Refuses new or changed columns of a series table that have a bad default, or that older nodes
 /// would not read.
 pub(super) async fn check_columns(

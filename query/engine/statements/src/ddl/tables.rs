@@ -24,10 +24,12 @@ use crate::ddl::skip;
 use crate::ddl::undecided::settle_kind;
 use crate::external;
 use crate::output::Output;
+use crate::table_locks::lock_exclusively;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
+use session::state::table_locks::StatementLocks;
 use session::view_changes::SourceChange;
 use session::write::ordinary::atomically;
 
@@ -151,6 +153,10 @@ pub(super) async fn drop_tables(
     names: &[Vec<String>],
     (if_exists, cascade): (bool, bool),
 ) -> Result<Output> {
+    let _locks = lock_exclusively(session, names, |session, table| {
+        session.check_drop(Need::Define(Object::table(table.database, table.id)), table.database)
+    })
+    .await?;
     let there = |name: &[String]| session.external(name).is_some();
     // All are there before the first is dropped.
     for name in names.iter().filter(|name| !if_exists && !there(name)) {
@@ -219,6 +225,7 @@ pub(super) async fn alter_table(
     let find = || -> Result<_> {
         session.relation_named(name).map_or_else(|| Ok(session.user_table(name)?.1), Ok)
     };
+    let _locks = lock_for_additions(session, name, actions).await?;
     let table = match find() {
         Err(error) if if_exists && error.sqlstate == sqlstate::UNDEFINED_TABLE => return skipped(),
         found => found?,
@@ -250,6 +257,25 @@ pub(super) async fn alter_table(
         })
     };
     atomically(session, table.database, work).await
+}
+
+/// Locks a table that only gets bare columns. Like line protocol, that needs no lock outside of a
+/// transaction, unless the session is strict.
+async fn lock_for_additions(
+    session: &Session,
+    name: &[String],
+    actions: &[TableAction],
+) -> Result<StatementLocks> {
+    let table = session.relation_named(name);
+    let only_adds =
+        table.is_some_and(|table| matches!(bare_additions(&table, actions), Ok(Some(_))));
+    if !only_adds || !(session.is_in_block() || session.has_strict_transactions()) {
+        return Ok(StatementLocks::default());
+    }
+    lock_exclusively(session, &[name.to_vec()], |session, table| {
+        session.check(Need::Define(Object::table(table.database, table.id)))
+    })
+    .await
 }
 
 pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<Arc<View>>> {

@@ -261,6 +261,9 @@ pub(super) async fn settle_kind(
     let Some(table) = session.relation_named(name) else { return Ok(()) };
     let Some(kind) = undecided::kind_after(&table, actions) else { return Ok(()) };
     session.check(Need::Define(Object::table(table.database, table.id)))?;
+    if kind == NewKind::Ordinary {
+        crate::table_locks::lock_whole(session, &table).await?;
+    }
     if kind == NewKind::HypertableIfEmpty {
         return imply_hypertable(session, name, &table).await.map(drop);
     }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use intake::options::switch;
 use session::Session;
 use session::state::notice::Notice;
+use session::state::table_locks::StatementLocks;
 use session::write::copy::{CopyIn, Destination, FileReceiver};
 use sql::statement::{CopyInto, CopyOption, Statement};
 use values::error::{Error, Result};
@@ -47,7 +48,9 @@ pub(crate) fn begin(
     let upload = Upload::for_table(session, &file, options, &table, is_proposal)?;
     let load = (!is_proposal).then(|| upload.statement(table, columns));
     let receiver = Box::new(WireUpload { upload, load });
-    Ok(Output::CopyIn(Box::new(CopyIn(Destination::File(receiver, None)))))
+    // The table is locked once the file is there.
+    let copy = CopyIn(Destination::File(receiver, None), StatementLocks::default());
+    Ok(Output::CopyIn(Box::new(copy)))
 }
 
 impl WireUpload {

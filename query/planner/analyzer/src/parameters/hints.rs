@@ -41,7 +41,7 @@ const WIDE_INT4: i32 = -pg::INT4;
 
 /// Arguments whose type PostgreSQL's functions leave no choice of: the function, with how many arguments (0 is any
 /// number), the place of the argument, its type.
-const ARGUMENTS: [(&str, usize, usize, i32); 31] = [
+const ARGUMENTS: [(&str, usize, usize, i32); 32] = [
     ("to_char", 2, 1, pg::TEXT),
     ("to_timestamp", 1, 0, pg::FLOAT8),
     ("date_trunc", 0, 1, pg::TIMESTAMPTZ),
@@ -70,6 +70,7 @@ const ARGUMENTS: [(&str, usize, usize, i32); 31] = [
     ("ceil", 1, 0, pg::FLOAT8),
     ("power", 2, 0, pg::FLOAT8),
     ("power", 2, 1, pg::FLOAT8),
+    ("pg_blocking_pids", 1, 0, pg::INT4),
     ("pg_cancel_backend", 1, 0, pg::INT4),
     ("pg_terminate_backend", 0, 0, pg::INT4),
     ("pg_terminate_backend", 2, 1, pg::INT8),

@@ -4,6 +4,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::TableLockMode;
 use values::error::Error;
 
 use crate::ast::{all_rows, parts};
@@ -13,19 +14,17 @@ use crate::parser::ordinary::{self, refused, storage};
 use crate::parser::{Parsed, attempt, expect, name, object_name, take, take_all, temporary, word};
 use crate::statement::definition::{Definition, GrantedOn, TableLike};
 use crate::statement::ordinary::{CreateTable, NewTable, TableKind};
-use crate::statement::{
-    LockLevel, NewTemporary, OnCommit, Statement, TableAs, TableLock, TemporaryContents,
-};
+use crate::statement::{NewTemporary, OnCommit, Statement, TableAs, TableLock, TemporaryContents};
 
-const LOCK_MODES: [(&[&str], LockLevel); 8] = [
-    (&["ACCESS", "SHARE"], LockLevel::Reader),
-    (&["ROW", "SHARE"], LockLevel::Writer),
-    (&["ROW", "EXCLUSIVE"], LockLevel::Writer),
-    (&["SHARE", "UPDATE", "EXCLUSIVE"], LockLevel::Maintainer),
-    (&["SHARE", "ROW", "EXCLUSIVE"], LockLevel::Exclusive),
-    (&["SHARE"], LockLevel::Exclusive),
-    (&["EXCLUSIVE"], LockLevel::Exclusive),
-    (&["ACCESS", "EXCLUSIVE"], LockLevel::Exclusive),
+const LOCK_MODES: [(&[&str], TableLockMode); 8] = [
+    (&["ACCESS", "SHARE"], TableLockMode::AccessShare),
+    (&["ROW", "SHARE"], TableLockMode::RowShare),
+    (&["ROW", "EXCLUSIVE"], TableLockMode::RowExclusive),
+    (&["SHARE", "UPDATE", "EXCLUSIVE"], TableLockMode::ShareUpdateExclusive),
+    (&["SHARE", "ROW", "EXCLUSIVE"], TableLockMode::ShareRowExclusive),
+    (&["SHARE"], TableLockMode::Share),
+    (&["EXCLUSIVE"], TableLockMode::Exclusive),
+    (&["ACCESS", "EXCLUSIVE"], TableLockMode::AccessExclusive),
 ];
 
 /// Reads what stands behind CREATE TABLE.
@@ -248,11 +247,11 @@ pub(super) fn lock(p: &mut Parser<'_>) -> Parsed<Statement> {
     while p.consume_token(&Token::Comma) {
         names.push(object_name(p)?);
     }
-    let mut level = LockLevel::Exclusive;
+    let mut mode = TableLockMode::AccessExclusive;
     if take(p, "IN") {
-        let mode = LOCK_MODES.iter().find(|(words, _)| take_all(p, words));
-        level = mode.ok_or_else(|| Error::syntax("a lock mode is expected after IN"))?.1;
+        let named = LOCK_MODES.iter().find(|(words, _)| take_all(p, words));
+        mode = named.ok_or_else(|| Error::syntax("a lock mode is expected after IN"))?.1;
         expect(p, "MODE")?;
     }
-    Ok(Statement::Lock(TableLock { tables: names, level, is_nowait: take(p, "NOWAIT") }))
+    Ok(Statement::Lock(TableLock { tables: names, mode, is_nowait: take(p, "NOWAIT") }))
 }

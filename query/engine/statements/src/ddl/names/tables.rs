@@ -27,6 +27,10 @@ pub(super) async fn move_table(
 ) -> Result<()> {
     writer::partitions::refuse_partition(old, "SET SCHEMA")
         .map_err(|error| error.hint("detach it first"))?;
+    if !old.is_series() {
+        // A series table is copied beside its writers, and locked for the last round.
+        crate::table_locks::lock_whole(session, old).await?;
+    }
     let catalog = session.catalog();
     if let Some(partition) = catalog
         .partitions_of(old)

@@ -65,8 +65,9 @@ pub(super) async fn rebuild(
     build_own_rules(session, &*current(session, parent)?, table).await
 }
 
-/// Makes new writers of a partitioned table wait, and fails those that follow its former rules.
+/// Locks a partitioned table, and fails the writers that still follow its former rules.
 pub(super) async fn stop_writers(session: &Arc<Session>, parent: &TableSchema) -> Result<()> {
+    crate::table_locks::lock_whole(session, parent).await?;
     pause_writers(session, parent).await?;
     redefine(session, &*current(session, parent)?, |parent| parent.epoch += 1).await
 }

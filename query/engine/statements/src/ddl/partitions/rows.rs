@@ -25,6 +25,7 @@ use super::{apply_directly, current, definition, make_hypertable, path, redefine
 use crate::ddl::undecided::{checked_rows, count_checked};
 use crate::expiry::drop_partition;
 use crate::snapshots::is_subscribed;
+use crate::table_locks::lock_whole;
 
 /// With more rows, a partition of a hypertable is detached as a hypertable, whose rows need not fit in memory.
 const ORDINARY_ROWS_MAX: u32 = 100_000;
@@ -53,6 +54,7 @@ pub(super) async fn move_in(
     table: &TableSchema,
 ) -> Result<bool> {
     let name = path(session, table);
+    lock_whole(session, table).await?;
     pause_writers(session, table).await?;
     let has_rows = exceed(session, table, &Fragment::dotted(&name), 0).await?;
     let open = session.open_partition(parent.id, table.id);
@@ -154,12 +156,13 @@ pub(super) async fn remove(
     delete(session, parent, &source).await
 }
 
-/// Returns the table and the condition of a partition's rows, once the writers of an ordinary table wait.
+/// Returns the table and the condition of a partition's rows, once the writers of its table wait.
 async fn reserve(
     session: &Arc<Session>,
     parent: &TableSchema,
     table: &TableSchema,
 ) -> Result<Fragment> {
+    lock_whole(session, parent).await?;
     if !parent.is_series() {
         pause_writers(session, parent).await?;
     }
