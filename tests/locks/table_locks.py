@@ -217,6 +217,15 @@ class OneNode(Schedules, LockTest):
     def connect(self, _):
         return self.node.connect(options=STRICT)
 
+    def test_for_update_locks_a_row_beyond_the_first_page_of_its_table(self):
+        self.db.execute("CREATE TABLE seats (id int PRIMARY KEY, n int)")
+        self.db.execute("INSERT INTO seats SELECT n, n FROM generate_series(1, 9000) n")
+        lock = "BEGIN; SELECT id FROM seats WHERE n = 9000 FOR UPDATE"
+        self.one.execute(lock)
+        locked = self.blocked(self.two, lock)
+        self.one.execute("COMMIT")
+        self.assertIsNone(locked.result())
+
     def test_line_protocol_waits_for_a_migration(self):
         self.kinds = self.kinds[1:]
         for kind in self.each_kind():

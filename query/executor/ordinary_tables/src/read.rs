@@ -370,16 +370,21 @@ impl OrdinaryRows {
             .await?
             .unchecked();
         access.enter(&self.table).await?;
-        let rows = match lookup::rows(&access, &self.table, filters).await? {
-            Some(found) => found.rows,
-            None => next_rows(&mut access.cursor(&self.all_rows())).await?.unwrap_or_default(),
+        let passing_keys = |rows: &[StoredRow]| -> Result<Vec<Bytes>> {
+            Ok(self.passing(rows, condition.as_ref())?.into_iter().map(|(key, _)| key).collect())
         };
-        let passing = self.passing(&rows, condition.as_ref())?;
-        Ok(if passing.len() > LOCKED_KEYS_MAX {
-            Vec::new()
+        let mut keys = Vec::new();
+        if let Some(found) = lookup::rows(&access, &self.table, filters).await? {
+            keys = passing_keys(&found.rows)?;
         } else {
-            passing.into_iter().map(|(key, _)| key).collect()
-        })
+            let mut cursor = access.cursor(&self.all_rows());
+            while keys.len() <= LOCKED_KEYS_MAX
+                && let Some(rows) = next_rows(&mut cursor).await?
+            {
+                keys.extend(passing_keys(&rows)?);
+            }
+        }
+        Ok(if keys.len() > LOCKED_KEYS_MAX { Vec::new() } else { keys })
     }
 
     /// Returns the rows for which a condition is true, with their keys.
