@@ -45,7 +45,7 @@ def workbook(length):
 
 class LongValues(unittest.TestCase):
     def setUp(self):
-        self.guard = self.enterContext(guard_kit.watched(BINARY, f"[query]\nspill_bytes = {256 << 20}"))
+        self.guard = self.enterContext(guard_kit.watched(BINARY))
         self.db = self.enterContext(self.guard.server.connect())
 
     @contextlib.contextmanager

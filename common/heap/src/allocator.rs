@@ -110,7 +110,7 @@ mod tests {
     fn a_block_beyond_the_ceiling_keeps_its_bytes_in_a_file() {
         let directory = tempfile::tempdir().unwrap();
         let overflow_dir = directory.path().to_owned();
-        crate::set_ceiling(Ceiling { bytes: 8 << 20, overflow_dir, overflow_bytes_max: 1 << 30 });
+        crate::set_ceiling(Ceiling { bytes: 8 << 20, overflow_dir, overflow_bytes_max: 64 << 20 });
         let account = Account::open();
         charge_to(account.id());
         let mut block = vec![1_u8; 2 << 20];
@@ -119,6 +119,9 @@ mod tests {
         block.resize(32 << 20, 3);
         assert_eq!((account.overflow_bytes(), account.heap_bytes() >> 20), (32 << 20, 0));
         assert_eq!([0, 2 << 20, 16 << 20].map(|at| block[at]), [1, 2, 3]);
+        let beyond_the_limit = vec![4_u8; 40 << 20];
+        assert_eq!((account.overflow_bytes(), account.heap_bytes() >> 20), (32 << 20, 40));
+        drop(std::hint::black_box(beyond_the_limit));
         block.truncate(1);
         block.shrink_to_fit();
         assert_eq!((account.overflow_bytes(), block), (0, vec![1]));

@@ -13,7 +13,7 @@ use std::ptr::null_mut;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::accounts::{self, AccountId, allocated_bytes};
 
@@ -39,8 +39,7 @@ pub struct Ceiling {
     pub bytes: usize,
     /// The directory of the files, which have no names.
     pub overflow_dir: PathBuf,
-    /// Beyond so many bytes, the files leave as much of the disk free as they take. Blocks that
-    /// find no room lie in memory.
+    /// The most bytes of all files. Beyond it, and if the disk is full, blocks lie in memory.
     pub overflow_bytes_max: usize,
 }
 
@@ -137,20 +136,12 @@ fn map_large(layout: Layout, replaced: usize) -> Option<*mut u8> {
         || size <= replaced
         || has_room_for(size - replaced)
         || layout.align() > ALIGNMENT_MAX
+        || MAPPED_BYTES.load(Ordering::Acquire).saturating_add(size) > ceiling.overflow_bytes_max
         || mappings().len() >= MAPPINGS_MAX
     {
         return None;
     }
     let file = tempfile::tempfile_in(&ceiling.overflow_dir).ok()?;
-    // The alternative is memory, so a low limit on spilling alone must not refuse the block.
-    let mapped_bytes = MAPPED_BYTES.load(Ordering::Acquire).saturating_add(size);
-    if mapped_bytes > ceiling.overflow_bytes_max {
-        let disk = fstatvfs(&file).ok()?;
-        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free_bytes.saturating_sub(size as u64) < mapped_bytes as u64 {
-            return None;
-        }
-    }
     // A page that the disk has no room for would end the process when it is written.
     fallocate(&file, FallocateFlags::empty(), 0, size as u64).ok()?;
     let (anywhere, access) = (null_mut(), libc::PROT_READ | libc::PROT_WRITE);
