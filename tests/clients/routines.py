@@ -87,6 +87,39 @@ class Routines(Beside):
         self.ours.execute("SET statement_timeout = 200")
         self.assertEqual(outcome(self.ours, "DO 'BEGIN LOOP END LOOP; EXCEPTION WHEN others THEN END'"), "57014")
 
+    def test_what_only_postgresql_has_is_no_error_of_syntax(self):
+        self.both("CREATE TABLE visited (k int)", "INSERT INTO visited VALUES (1)")
+        cursor = "DECLARE c CURSOR FOR SELECT * FROM visited FOR UPDATE;"
+        for body in (
+            "DECLARE x int[]; BEGIN FOREACH x SLICE 1 IN ARRAY ARRAY[[1]] LOOP END LOOP; END",
+            "DECLARE x int[]; BEGIN x[1] := 2; END",
+            "DECLARE r visited[]; BEGIN r[1].k := 1; END",
+            'DECLARE x text COLLATE "C"; BEGIN END',
+            "DECLARE x int ARRAY; BEGIN END",
+            "<<a>> DECLARE x int; BEGIN DECLARE y ALIAS FOR a.x; BEGIN END; END",
+            "DECLARE c refcursor; BEGIN c := 'x'; END",
+            f"<<a>> {cursor} BEGIN OPEN a.c; END",
+            f"{cursor} BEGIN FOR r IN c LOOP UPDATE visited SET k = 2 WHERE CURRENT OF c; END LOOP; END",
+            "#variable_conflict use_column BEGIN END",
+            "#print_strict_params on BEGIN END",
+            "BEGIN $1 := 2; END",
+        ):
+            with self.subTest(body):
+                statements = plpgsql("lacking(int) RETURNS void", body), "SELECT lacking(1)"
+                for statement in statements:
+                    self.judge.execute(statement)
+                self.assertEqual(outcome(self.ours, "; ".join(statements)), "0A000")
+        self.each(*(f"DO $$ {body} $$" for body in (
+            "DECLARE x int; BEGIN FOREACH x SLICE 0 IN ARRAY ARRAY[1] LOOP END LOOP; END",
+            "DECLARE x int; BEGIN FOREACH x SLICE IN ARRAY ARRAY[1] LOOP END LOOP; END",
+            "DECLARE c SCROLL CURSOR FOR SELECT 1; d refcursor; BEGIN OPEN d NO SCROLL FOR SELECT 1; END",
+            "DECLARE c CURSOR FOR SELECT 1; x int; BEGIN OPEN c; FETCH 1 FROM c INTO x; END",
+            "DECLARE c refcursor; BEGIN DECLARE c int; BEGIN c := 1; END; END",
+            "DECLARE get int; BEGIN get := 1; END",
+            "#variable_conflict error BEGIN END",
+            "#variable_conflict none BEGIN END",
+        )))
+
     def test_a_function_has_the_privileges_of_its_caller(self):
         self.ours.execute("CREATE TABLE private (id int PRIMARY KEY); CREATE FUNCTION wipe() RETURNS void LANGUAGE sql AS 'DELETE FROM private'")
         self.ours.execute("CREATE USER guest PASSWORD 'secret'; ALTER TENANT cnosdb ADD USER guest AS member")

@@ -1,6 +1,7 @@
 //! Reads PL/pgSQL. Its expressions and statements are cut out by their tokens, and read as SQL.
 
 mod cursors;
+mod unsupported;
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -32,6 +33,8 @@ struct Reader {
     /// The blocks and loops around the present place, and whether each is a loop.
     labels: Vec<(Label, bool)>,
     cursors: Vec<cursors::Known>,
+    /// The names of the other declarations so far, which may hide a cursor.
+    variables: Vec<String>,
     grammar: Grammar,
     may_end_transaction: bool,
 }
@@ -43,9 +46,11 @@ pub(crate) fn parse(session: &Session, body: &str) -> Result<Block> {
         depth: 0,
         labels: Vec::new(),
         cursors: Vec::new(),
+        variables: Vec::new(),
         grammar: session.grammar(),
         may_end_transaction: false,
     };
+    reader.compiler_options()?;
     let label = reader.label()?;
     let block = reader.block(label)?;
     reader.take(";");
@@ -112,8 +117,11 @@ fn statement(tokens: Tokens, grammar: Grammar) -> Result<Statement> {
 }
 
 fn written(tokens: Tokens, grammar: Grammar) -> Result<Source> {
+    let lacking = unsupported::in_statement(&tokens);
     match statement(tokens, grammar) {
-        Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => Err(error),
+        Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => {
+            lacking.map(|lacking| Source::Written(Err(lacking))).ok_or(error)
+        }
         other => Ok(Source::Written(other.map(Tree::from))),
     }
 }
@@ -207,6 +215,7 @@ impl Reader {
     }
 
     fn target(&mut self) -> Result<Target> {
+        self.refuse_numbered_variable()?;
         self.list(".", Self::name)
     }
 
@@ -327,6 +336,8 @@ impl Reader {
         } else {
             Declared::Type(self.p.parse_data_type().map_err(failed)?)
         };
+        self.refuse_rest_of_declaration()?;
+        self.variables.extend((!matches!(declared, Declared::Cursor(_))).then(|| name.clone()));
         let not_null = self.take("not") && self.take("null");
         let has_default = self.take(":=") || self.take("=") || self.take("default");
         let default = has_default.then(|| self.expression(&[])).transpose()?;
@@ -345,7 +356,7 @@ impl Reader {
         while !["end", "else", "elsif", "elseif", "when", "exception", "EOF"]
             .contains(&self.peek(0).as_str())
         {
-            if self.take("get") {
+            if ![":=", "="].contains(&self.after_name().as_str()) && self.take("get") {
                 self.take("stacked");
                 self.take("current");
                 self.expect("diagnostics")?;
@@ -381,7 +392,8 @@ impl Reader {
         if [":=", "="].contains(&self.after_name().as_str()) {
             let target = self.target()?;
             self.assignment()?;
-            return Ok(Step::Assign(target, self.expression(&[])?));
+            let value = self.expression(&[])?;
+            return Ok(self.assignment_to_cursor(&target).unwrap_or(Step::Assign(target, value)));
         }
         let first = self.peek(0);
         self.p.advance_token();
@@ -427,6 +439,7 @@ impl Reader {
             }
             _ => {
                 self.p.prev_token();
+                self.refuse_subscript()?;
                 self.sql()
             }
         }
@@ -511,6 +524,9 @@ impl Reader {
             "while" => Repetition::While(Some(self.expression(&["loop"])?)),
             _ => {
                 let targets = self.list(",", Self::target)?;
+                if keyword == "foreach" {
+                    self.slice()?;
+                }
                 self.expect("in")?;
                 if keyword == "foreach" {
                     self.expect("array")?;
