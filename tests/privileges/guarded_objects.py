@@ -128,8 +128,23 @@ class Privileges(Case):
             self.assertEqual(outcome(run(db, change), "SELECT public.rate(1)"), [(1919,)], change)
         warnings = []
         db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
-        run(db, "DROP TABLE b.rates", "DROP TABLE b.taxes")
-        self.assertEqual(warnings, ['function rate is bound to "taxes", and fails without it: create the function again'])
+        run(db, "DROP TABLE b.taxes")
+        self.expect(db, [(1907,)], "SELECT public.rate(1)")
+        run(db, "DROP TABLE b.rates")
+        self.assertEqual(warnings, [
+            'function rate now reads "rates" instead of "taxes"',
+            'function rate is bound to "rates", and fails until that exists again',
+        ])
+
+    def test_a_return_body_outlives_the_swap_of_its_table(self):
+        db = run(instance(), "CREATE TABLE rates AS SELECT 1 AS r", "CREATE FUNCTION rate() RETURNS int RETURN (SELECT own.r FROM rates own)")
+        for rate in 2, 3:
+            run(db, f"CREATE TABLE fresh AS SELECT {rate} AS r")
+            with db.transaction():
+                run(db, "ALTER TABLE rates RENAME TO stale", "ALTER TABLE fresh RENAME TO rates")
+                self.expect(db, [(rate - 1,)], "SELECT rate()")
+                run(db, "DROP TABLE stale")
+            self.expect(db, [(rate,)], "SELECT rate()")
 
     def test_a_write_through_a_view_reads_only_its_subqueries_as_the_owner(self):
         db = instance()
@@ -216,6 +231,14 @@ class Concurrency(Case):
                 run(one, "COMMIT")
                 self.assertEqual(waiting.result(), [(2,)])
             run(other, "COMMIT")
+
+    def test_a_source_gives_no_advice_on_its_own_tables(self):
+        db, notices = run(connect(), "CREATE DATABASE quiet", "CREATE TABLE quiet.m (v DOUBLE, TAGS(k))"), []
+        db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        run(db, "CREATE SOURCE s FROM bus INTO quiet.m WITH (topic = 't', format = 'json', enabled = false)")
+        self.assertNotIn("ordinary table", str(notices))
+        run(db, "CREATE TABLE quiet.events (at timestamptz, v int)")
+        self.assertIn('"events" is an ordinary table', notices[-1])
 
     def test_sessions_that_create_a_missing_object_at_once_all_succeed(self):
         sessions = [connect() for _ in range(4)]

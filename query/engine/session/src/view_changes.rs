@@ -184,10 +184,7 @@ impl Session {
             return Ok(all);
         };
         if let Some(SourceChange::Rename(to)) = changes.first().filter(|_| !id.is_temporary()) {
-            all.commands = uses::bodies::rewrite(&catalog, database.tenant, &|kind, path| {
-                uses::bodies::names_only(&catalog, &Used::whole(id), kind, path)
-                    .then(|| vec![database.name.clone(), (*to).to_owned()])
-            });
+            all.commands = uses::bodies::follow(&catalog, database.tenant, id, to);
         }
         for dependent in uses::dependents(&catalog, database.tenant, &Used::whole(id)) {
             if let Some(SourceChange::Rename(to)) = changes.first() {
@@ -242,7 +239,6 @@ impl Session {
             Some(Notice::warning("01000", text))
         };
         let mut warnings: Vec<_> = commands.iter().filter_map(lost).collect();
-        warnings.extend(commands.iter().flat_map(|drop| self.warnings_of_bodies(&catalog, drop)));
         for (database, name) in commands.iter().filter_map(|one| name_given(&catalog, one)) {
             let Some(database) = catalog.database_by_id(database) else { continue };
             for view in self.own_views(&catalog) {
@@ -266,24 +262,6 @@ impl Session {
             }
         }
         warnings
-    }
-
-    /// Returns a warning for each function that is bound to a relation which a command drops.
-    fn warnings_of_bodies(&self, catalog: &Catalog, command: &Command) -> Vec<Notice> {
-        let (Command::DropTable { table: id } | Command::DropView { view: id }) = *command else {
-            return Vec::new();
-        };
-        let Some((_, relation)) = catalog.relation_name(id) else { return Vec::new() };
-        let warning = |function| {
-            let text = format!(
-                "function {function} is bound to \"{relation}\", and fails without it: create the function again"
-            );
-            Notice::warning("01000", text)
-        };
-        uses::bodies::users(catalog, self.identity().tenant, &Used::whole(id))
-            .into_iter()
-            .map(warning)
-            .collect()
     }
 
     fn own_views<'a>(&self, catalog: &'a Catalog) -> impl Iterator<Item = &'a Arc<View>> {

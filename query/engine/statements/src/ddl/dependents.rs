@@ -131,6 +131,7 @@ impl Cascade {
         {
             cascade.commands.push(Command::Uses(UsesCommand::Expect(dropped, known)));
         }
+        cascade.release_bodies(session, drops);
         Ok(cascade)
     }
 
@@ -170,6 +171,15 @@ impl Cascade {
             }
         }
         tables
+    }
+
+    /// Lets the bound bodies of functions leave the relations that are dropped.
+    fn release_bodies(&mut self, session: &Session, drops: &[Command]) {
+        let drops: Vec<&Command> = drops.iter().chain(&self.commands).collect();
+        let release = uses::bodies::release(&session.catalog(), session.identity().tenant, &drops);
+        self.commands.extend(release.commands);
+        let warning = |text: String| Notice::warning(sqlstate::WARNING, text);
+        self.notices.extend(release.warnings.into_iter().map(warning));
     }
 
     fn add_publications(

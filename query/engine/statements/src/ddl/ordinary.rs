@@ -89,9 +89,6 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
                 return Ok(());
             }
             apply_ddl(session, ddl).await?;
-            if !session.is_postgres_mode() {
-                suggest_hypertable(session, ddl);
-            }
             Ok(())
         })
     };
@@ -169,7 +166,7 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
 }
 
 /// Tells of `create_hypertable` where a new ordinary table looks like a series of measurements.
-fn suggest_hypertable(session: &Session, ddl: &Ddl) {
+pub(super) fn suggest_hypertable(session: &Session, ddl: &Ddl) {
     let Ddl::CreateTable(table) = ddl else { return };
     let keys: Vec<_> = table.constraints.iter().filter_map(|one| one.rule.key()).collect();
     let named = table.columns.iter().find(|column| column.name == "time" && keys.is_empty());

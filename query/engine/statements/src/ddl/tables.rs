@@ -17,7 +17,9 @@ use values::error::{Error, Result};
 
 use crate::ddl::comments;
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::ordinary::{apply_ddl, define_ordinary, has_ordinary_tables, in_transaction};
+use crate::ddl::ordinary::{
+    apply_ddl, define_ordinary, has_ordinary_tables, in_transaction, suggest_hypertable,
+};
 use crate::ddl::restore::is_restoring;
 use crate::ddl::series::check_columns;
 use crate::ddl::skip;
@@ -46,7 +48,14 @@ pub(super) async fn create_table(session: &Arc<Session>, create: &CreateTable) -
         KindRule::ByColumns
     };
     match storage::choose(&crate::extensions::in_table(session, create), rule)? {
-        Storage::Defined(ddl) => define_ordinary(session, &ddl).await,
+        Storage::Defined(ddl) => {
+            let output = define_ordinary(session, &ddl).await?;
+            // A statement that names the kind needs no advice. The server's own statements do so.
+            if create.kind.is_none() && !session.is_postgres_mode() {
+                suggest_hypertable(session, &ddl);
+            }
+            Ok(output)
+        }
         Storage::Series(new) => {
             create_series(session, (&create.table.name, create.table.if_not_exists), &new).await
         }
