@@ -208,7 +208,22 @@ SELECT blank(NULL)
 SELECT blank('a')
 DO 'DECLARE s sign := ''A''; BEGIN s := (SELECT c FROM listed LIMIT 1); END'
 DO 'DECLARE s sign := ''A''; BEGIN s := (SELECT c::varchar FROM listed LIMIT 1); END'
-DROP FUNCTION absent, fetched, blank
+DO 'DECLARE s sign := absent(); BEGIN s := absent(); SELECT absent() INTO s; END'
+DO 'DECLARE s sign := ''A''; BEGIN s := absent()::varchar; END'
+CREATE FUNCTION relayed() RETURNS sign LANGUAGE plpgsql AS 'BEGIN RETURN absent(); END'
+CREATE FUNCTION known(s sign) RETURNS boolean LANGUAGE sql AS 'SELECT s IS NOT NULL'
+SELECT relayed(), absent()::sign, known(absent()), (SELECT c FROM orders WHERE false)::sign
+SELECT c::sign, coalesce(c, c)::sign, known(c), (lag(c) OVER ())::sign, 'A'::sign FROM listed
+SELECT p.c::sign, o.c::text::sign, count(*) FROM orders o LEFT JOIN orders p ON false GROUP BY 1, 2
+SELECT c::sign, c::varchar(3)::sign FROM listed
+SELECT known(c::varchar) FROM listed
+SELECT upper(c)::sign FROM listed
+SELECT absent()::varchar::sign
+CREATE SEQUENCE calls
+CREATE FUNCTION counted() RETURNS sign LANGUAGE sql AS 'SELECT chr(64 + nextval(''calls'')::int)'
+SELECT counted()::sign, known(counted()), counted()::sign
+DROP SEQUENCE calls
+DROP FUNCTION absent, fetched, blank, relayed, known, counted
 DROP TABLE copied, brief, shifted, written
 DROP FUNCTION padded, stripped, looped, signs, signed
 DROP VIEW grouped, listed

@@ -3,6 +3,8 @@
 //! A column has one if it hands on a table's column of a domain, or a cast to one. VALUES and
 //! the window functions that pick the value of another row hand it on too.
 
+mod repeated_checks;
+
 use analyzer::Parameters;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::WindowFunction;
@@ -11,7 +13,7 @@ use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::functions::maybe_null::is_scalar_value;
-use expressions::functions::record_input::DOMAIN_CHECK;
+use expressions::functions::record_input::{DOMAIN_CHECK, is_domain_mark};
 use futures::future::BoxFuture;
 use model::user_type::UserType;
 use sql::statement::Statement;
@@ -25,6 +27,8 @@ pub struct ColumnDomain {
     pub domain: UserType,
     /// Whether the column may have NULLs that the domain has not checked, as from an outer join.
     pub is_padded: bool,
+    /// Whether it comes through VALUES, a scalar subquery or a window function.
+    is_indirect: bool,
 }
 
 impl ColumnDomain {
@@ -34,8 +38,18 @@ impl ColumnDomain {
         Vec::from_iter(path.map(|part| sql::ast::quoted(part))).into()
     }
 
+    /// Returns whether a column or a variable that is made after this column gets the domain.
+    /// Outside of PostgreSQL mode, released programs may store values that an indirect one refuses.
+    pub fn is_inherited(&self, session: &Session) -> bool {
+        !self.is_indirect || session.is_postgres_mode()
+    }
+
     fn checked(domain: UserType) -> Self {
-        Self { domain, is_padded: false }
+        Self { domain, is_padded: false, is_indirect: false }
+    }
+
+    fn indirect(self) -> Self {
+        Self { is_indirect: true, ..self }
     }
 
     fn padded_if(self, pads: bool) -> Self {
@@ -93,7 +107,8 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
             of_value(session, &node.input, node.select_expr.get(at))
         }
         LogicalPlan::Values(node) => {
-            common(node.values.iter().map(|row| of_value(session, plan, row.get(at))))
+            let values = node.values.iter().map(|row| of_value(session, plan, row.get(at)));
+            Ok(common(values)?.map(ColumnDomain::indirect))
         }
         LogicalPlan::Window(node)
             if let Some(call) = at.checked_sub(node.input.schema().fields().len()) =>
@@ -127,7 +142,10 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
 fn common(all: impl Iterator<Item = Result<Option<ColumnDomain>>>) -> Result<Option<ColumnDomain>> {
     let mut all = all.collect::<Result<Option<Vec<_>>>>()?.unwrap_or_default();
     let last = all.pop().filter(|last| all.iter().all(|one| one.domain == last.domain));
-    Ok(last.map(|last| last.padded_if(all.iter().any(|one| one.is_padded))))
+    Ok(last.map(|last| ColumnDomain {
+        is_indirect: last.is_indirect || all.iter().any(|one| one.is_indirect),
+        ..last.padded_if(all.iter().any(|one| one.is_padded))
+    }))
 }
 
 /// Returns the group key that an aggregate hands on, if it is made for that.
@@ -164,6 +182,11 @@ fn of_value(
         Some(cast) if let Some(name) = checked_domain(cast) => {
             let mut named = all_domains(session);
             named.retain(|one| one.name == name);
+            // A table that is made of a volatile function's result must take its NULLs.
+            if cast.is_volatile() && domain_check(cast).is_some_and(is_domain_mark) {
+                let own = named.pop().filter(|_| named.is_empty()).map(ColumnDomain::checked);
+                return Ok(own.map(|own| own.padded_if(true)));
+            }
             if named.len() > 1 {
                 let what = format!(
                     "the type of a column that is cast to one of several domains \"{name}\""
@@ -183,11 +206,11 @@ fn of_value(
             Ok(of_column(session, &inner.subquery, 0)?.map(|own| own.padded_if(true)))
         }
         Some(subquery @ Expr::ScalarFunction(call)) if is_scalar_value(subquery) => {
-            of_value(session, input, call.args.first())
+            Ok(of_value(session, input, call.args.first())?.map(ColumnDomain::indirect))
         }
         Some(Expr::WindowFunction(call)) => {
             let picked = picked_values(call).map(|one| of_value(session, input, Some(one)));
-            Ok(common(picked)?.map(|own| own.padded_if(true)))
+            Ok(common(picked)?.map(|own| own.padded_if(true).indirect()))
         }
         Some(Expr::Case(case)) => {
             let results = case.when_then_expr.iter().map(|(_, then)| Some(&**then));
@@ -219,11 +242,13 @@ fn picked_values(call: &WindowFunction) -> impl Iterator<Item = &Expr> {
 
 /// Returns the name of the domain that a value is cast to.
 fn checked_domain(value: &Expr) -> Option<&str> {
+    let Expr::ScalarFunction(call) = domain_check(value)? else { return None };
+    call.args.get(1)?.as_literal()?.try_as_str()?
+}
+
+/// Returns the first check of the domain that a value is cast to.
+fn domain_check(value: &Expr) -> Option<&Expr> {
     let Expr::Case(case) = value else { return None };
-    match split_conjunction(&case.when_then_expr.first()?.0).first()? {
-        Expr::ScalarFunction(call) if call.name() == DOMAIN_CHECK => {
-            call.args.get(1)?.as_literal()?.try_as_str()?
-        }
-        _ => None,
-    }
+    let first = *split_conjunction(&case.when_then_expr.first()?.0).first()?;
+    matches!(first, Expr::ScalarFunction(call) if call.name() == DOMAIN_CHECK).then_some(first)
 }

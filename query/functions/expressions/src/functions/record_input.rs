@@ -1,6 +1,7 @@
 //! The input of users' types: the text of a record, and the constraints of a domain.
 
 use datafusion::arrow::datatypes::DataType::{Boolean, Int64, Utf8};
+use datafusion::logical_expr::{Expr, lit};
 use model::sqlstate::{CHECK_VIOLATION, NOT_NULL_VIOLATION};
 use values::error::{Error, Result};
 
@@ -26,6 +27,12 @@ pub(super) static FIELDS: Definition = Definition {
     takes: Takes::Types(&[Utf8, Int64], 2),
     make: Make::Texts(read),
 };
+
+/// Returns whether an expression is a check that cannot fail, and only names the domain of a value.
+pub fn is_domain_mark(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call)
+        if call.name() == DOMAIN_CHECK && call.args.len() == 2 && call.args[0] == lit(true))
+}
 
 /// Returns the error of a value that a check of a domain refuses, or else its NOT NULL.
 pub fn domain_violation(domain: &str, check: Option<&str>) -> Error {

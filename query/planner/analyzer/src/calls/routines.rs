@@ -114,7 +114,7 @@ impl Analyzer<'_> {
         };
         let Some(all) = all.map(rows_of_texts) else {
             let text = Typed::of_form(result, DataType::Utf8);
-            return self.cast(text, &self.returned_type(&callable.columns[0].1)?).map(Some);
+            return self.returned_value(text, &callable.columns[0].1).map(Some);
         };
         self.returned_row(&callable, all, is_composite)
     }

@@ -56,9 +56,7 @@ impl Analyzer<'_> {
         {
             return self.expr(tree);
         }
-        if let Some(value) =
-            self.cast_to_domain(written, &|own, base| own.written_cast(kind, tree, base))?
-        {
+        if let Some(value) = self.written_cast_to_domain(kind, tree, written)? {
             return Ok(value);
         }
         let target = self.target(written)?;
@@ -70,6 +68,9 @@ impl Analyzer<'_> {
             return self.cast_to(value, &target);
         }
         let mut value = self.operand_of_cast(tree, &target)?;
+        if let Some((_, result)) = super::user_types::split_mark(&value.expr) {
+            value.expr = result.clone();
+        }
         let is_untyped = matches!(value.expr, Expr::Literal(..) | Expr::Placeholder(_));
         if self.parameters.keeps_casts && !is_untyped && value.ty.fields.is_none() {
             value.expr = try_cast(value.expr, value.ty.form.clone());
@@ -110,6 +111,26 @@ impl Analyzer<'_> {
         Ok(Typed::new(try_cast(value.expr, target.ty.form.clone()), target.ty))
     }
 
+    /// Returns `None` if the type is no domain.
+    fn written_cast_to_domain(
+        &mut self,
+        kind: &ast::CastKind,
+        tree: &ast::Expr,
+        written: &ast::DataType,
+    ) -> Result<Option<Typed>> {
+        // A cast to the base type would drop the mark of a function's result.
+        if matches!(super::bare(tree), ast::Expr::Function(_))
+            && matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon)
+            && self
+                .user_type_named(written)
+                .is_some_and(|own| own.domain().is_some_and(|(column, _)| column.not_null))
+        {
+            let value = self.expr(tree)?;
+            return self.cast(value, written).map(Some);
+        }
+        self.cast_to_domain(written, &|own, base| own.written_cast(kind, tree, base))
+    }
+
     /// Analyzes what is cast. The elements of `ARRAY[…]` are cast each, so they need no common type.
     fn operand_of_cast(&mut self, tree: &ast::Expr, target: &Target) -> Result<Typed> {
         let (ast::Expr::Array(ast::Array { elem, named: _ }), true) =
@@ -143,8 +164,11 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn cast(&mut self, value: Typed, written: &ast::DataType) -> Result<Typed> {
+        if let Some(value) = self.result_to_domain(&value, written)? {
+            return Ok(value);
+        }
         if let Some(value) =
-            self.cast_to_domain(written, &|own, base| own.cast(value.clone(), base))?
+            self.cast_to_domain(written, &|own, base| own.cast(own.as_operand(&value), base))?
         {
             return Ok(value);
         }

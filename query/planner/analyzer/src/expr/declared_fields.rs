@@ -99,14 +99,18 @@ impl Analyzer<'_> {
         column: Option<&OrdinaryColumn>,
     ) -> Result<Typed> {
         match column.and_then(|one| one.domain.as_deref()) {
-            Some(domain) => self.checked_once(value, domain),
+            Some(domain) => self.checked_once(self.as_operand(&value), domain),
             None => Ok(value),
         }
     }
 
     /// Casts as an assignment does, which refuses a string that is too long.
     pub(crate) fn assigned(&mut self, value: Typed, to: &ast::DataType) -> Result<Typed> {
-        let of_base = |own: &mut Self, base: &ast::DataType| own.assigned(value.clone(), base);
+        if let Some(result) = self.result_to_domain(&value, to)? {
+            return Ok(result);
+        }
+        let of_base =
+            |own: &mut Self, base: &ast::DataType| own.assigned(own.as_operand(&value), base);
         if let Some(checked) = self.cast_to_domain(to, &of_base)? {
             return Ok(checked);
         }

@@ -5,9 +5,9 @@
 
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, try_cast};
 use datafusion::sql::sqlparser::ast;
-use expressions::functions::record_input::DOMAIN_CHECK;
+use expressions::functions::record_input::{DOMAIN_CHECK, is_domain_mark};
 use expressions::walk::Walk;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::user_type::UserType;
@@ -115,6 +115,50 @@ impl Analyzer<'_> {
         }
     }
 
+    /// Reads the scalar result of a function. That of a NOT NULL domain is marked with the domain,
+    /// because the function may hand on a NULL which no later cast to it refuses.
+    pub(crate) fn returned_value(&mut self, text: Typed, type_name: &str) -> Result<Typed> {
+        let written = read_type(type_name)?;
+        if let Some(domain) = self.user_type_named(&written)
+            && let Some((column, _)) = domain.domain().filter(|(column, _)| column.not_null)
+        {
+            let value = self.cast(text, &base_type(&written, column)?)?;
+            let arguments = vec![Typed::literal(true), Typed::literal(domain.name.as_str())];
+            return Ok(only_if(self.implementation(DOMAIN_CHECK, arguments)?.expr, value));
+        }
+        self.cast(text, &self.returned_type(type_name)?)
+    }
+
+    /// Casts the marked result of a function to its own domain, which takes its NULL. Returns `None`
+    /// for any other value or type.
+    pub(super) fn result_to_domain(
+        &mut self,
+        value: &Typed,
+        written: &ast::DataType,
+    ) -> Result<Option<Typed>> {
+        let Some((name, _)) = split_mark(&value.expr) else { return Ok(None) };
+        let own =
+            self.user_type_named(written).filter(|own| own.name == name && own.domain().is_some());
+        let Some(mut domain) = own else { return Ok(None) };
+        let Some(column) = domain.body.as_mut().and_then(|body| body.table.columns.first_mut())
+        else {
+            return Ok(None);
+        };
+        column.not_null = false;
+        let value = self.cast(value.clone(), &base_type(written, column)?)?;
+        self.checked_once(value, &domain).map(Some)
+    }
+
+    /// Returns a value that is about to get a domain. A plan that keeps casts shows it within one,
+    /// as it shows the operand of a written cast.
+    pub(super) fn as_operand(&self, value: &Typed) -> Typed {
+        let mut value = value.clone();
+        if self.parameters.keeps_casts && !value.is_constant() && value.ty.fields.is_none() {
+            value.expr = try_cast(value.expr, value.ty.form.clone());
+        }
+        value
+    }
+
     /// Checks a value of the base type of a domain, without computing a volatile one twice.
     pub(super) fn checked_once(&mut self, value: Typed, domain: &UserType) -> Result<Typed> {
         self.is_specific = true;
@@ -199,6 +243,14 @@ impl Analyzer<'_> {
         });
         Some(Typed::new(read.ok()?.data, record.ty.clone()))
     }
+}
+
+/// Returns the domain that the result of a function is marked with, and that result.
+pub(super) fn split_mark(value: &Expr) -> Option<(&str, &Expr)> {
+    let Expr::Case(case) = value else { return None };
+    let (mark, result) = case.when_then_expr.first().filter(|(mark, _)| is_domain_mark(mark))?;
+    let Expr::ScalarFunction(call) = &**mark else { return None };
+    Some((call.args.get(1)?.as_literal()?.try_as_str()??, &**result))
 }
 
 /// Returns the base type of a written domain, whose value is a column.
