@@ -106,6 +106,48 @@ class Values(Case):
         statements += ["MERGE INTO t USING generate_series(1, 2) g ON false WHEN NOT MATCHED THEN INSERT (v) VALUES (currval('t_id_seq'))"]
         self.compare([(self.mode, HEAP)], [table], statements, "DROP TABLE t")
 
+    def test_queries_and_returning_read_the_numbers_of_their_own_rows(self):
+        table = f"CREATE TABLE t ({TIME}, id serial, k int NOT NULL, x bigint, y bigint DEFAULT currval('s'), UNIQUE (time, k)) STORAGE"
+        setup, cleanup = ["CREATE SEQUENCE s", "SELECT nextval('s')", table], "DROP TABLE t; DROP SEQUENCE s"
+        own = "RETURNING k, id, currval('t_id_seq'), lastval()"
+        statements = [
+            "SELECT g, currval('s'), nextval('s') + 1, 'n' || currval('s'), lastval() FROM generate_series(1, 3) g",
+            "SELECT n, currval('s') FROM (SELECT nextval('s') AS n FROM generate_series(1, 3)) q",
+            "INSERT INTO t (k, x, y) SELECT g, nextval('s'), currval('s') FROM generate_series(1, 3) g",
+            "INSERT INTO t (k, x) SELECT g, nextval('s') FROM generate_series(4, 6) g ORDER BY g DESC",
+            f"INSERT INTO t (k) SELECT generate_series(7, 9) {own}",
+            f"INSERT INTO t (k) VALUES (10), (11) {own}",
+            f"INSERT INTO t (k) SELECT 0 WHERE false {own}",
+            f"INSERT INTO t (k) VALUES (12), (1), (13), (2) ON CONFLICT DO NOTHING {own}",
+            "SELECT currval('t_id_seq'), lastval()",
+            f"INSERT INTO t (k) VALUES (14), (1), (2) ON CONFLICT (time, k) DO UPDATE SET x = nextval('s') {own}",
+            "UPDATE t SET x = nextval('s') * 0 WHERE k < 4 RETURNING currval('s')",
+            "DELETE FROM t WHERE k < 4 RETURNING nextval('s'), currval('s')",
+        ]
+        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], setup, statements, cleanup)
+        statements += [
+            "INSERT INTO t (k, x) SELECT g, currval('t_id_seq') FROM generate_series(20, 22) g",
+            "INSERT INTO t (k, x) SELECT g, lastval() FROM generate_series(23, 29) g LIMIT 2",
+            "INSERT INTO t (k, x) SELECT g, nextval('t_id_seq') FROM generate_series(30, 32) g",
+            "INSERT INTO t (k, x) VALUES (40, nextval('t_id_seq'))",
+            "INSERT INTO t (k, x) VALUES (41, nextval('t_id_seq')), (42, nextval('t_id_seq'))",
+            "INSERT INTO t (k, y, x) VALUES (43, nextval('s'), nextval('s'))",
+        ]
+        self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, cleanup)
+        series = f"CREATE TABLE t ({TIME}, k text, x bigint, y bigint, PRIMARY KEY (time, k)) STORAGE"
+        statements = [statements[2], statements[10].replace("k < 4", "k < '4'")]
+        self.compare([(self.default, SERIES)], [*setup[:2], series], statements, cleanup)
+
+    def test_only_postgresql_mode_gives_a_new_table_the_domain_behind_values(self):
+        for db, wanted in (self.mode, b"23514"), (self.default, []):
+            db.execute("CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE TABLE t AS SELECT 1::positive AS p")
+            for query in "VALUES (1::positive)", "SELECT (SELECT p FROM t)", "SELECT first_value(p) OVER () FROM t":
+                db.execute(f"CREATE TABLE made (p) AS {query}")
+                self.assertEqual(outcome(db, "UPDATE made SET p = -1"), wanted, query)
+                db.execute("DROP TABLE made")
+            self.assertEqual(outcome(db, "UPDATE t SET p = -1"), b"23514")
+            db.execute("DROP TABLE t; DROP DOMAIN positive")
+
     def test_copy_computes_defaults_of_one_sequence_row_by_row(self):
         db = self.mode
         db.execute("CREATE SEQUENCE c; CREATE TABLE copied (v int, a int DEFAULT nextval('c'), b text DEFAULT 'B' || nextval('c'))")

@@ -22,6 +22,7 @@ pub mod files;
 pub mod fixed_times;
 pub mod integers;
 pub mod measurement;
+mod on_demand;
 mod origins;
 pub mod parameters;
 pub mod pivots;
@@ -50,6 +51,7 @@ use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_s
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::cancellation::{interruptible, unless_stopped};
 use execution::rules::empty_strings::test_lengths;
+use execution::rules::sequence_order::all_row_by_row;
 use execution::scan::turns::with_shared_reading;
 use execution::stages;
 use execution::storage_error::storage_error;
@@ -257,6 +259,9 @@ async fn run_query(
     let Statement::Query(query) = query else {
         return Err(Error::internal("a query was expected"));
     };
+    if session.transaction.lock().is_on_demand {
+        return Box::pin(on_demand::run(session, query, params)).await;
+    }
     let lookup = PlanLookup::new(session, query, params);
     if let Some(lookup) = lookup.as_ref().filter(|lookup| lookup.is_brief())
         && let Some(batch) = lookup.run_directly(session).await
@@ -404,7 +409,11 @@ impl Session {
         // At most three attempts: with shuffles, with other stages, and with none.
         loop {
             let notices = scans.notices.clone();
-            let (plan, columns) = self.consistent_plan(&mut state, (query, &params), scans).await?;
+            let (mut plan, columns) =
+                self.consistent_plan(&mut state, (query, &params), scans).await?;
+            if self.transaction.lock().is_on_demand {
+                plan = all_row_by_row(plan)?;
+            }
             if let Some(explained) = explained.take() {
                 explained.end();
             }
@@ -586,6 +595,12 @@ impl Session {
             // A cached plan would not warn other sessions.
             analyzed.is_specific = true;
             self.warn_once(warning);
+        }
+        // Each cast to a domain makes a plan specific.
+        if analyzed.is_specific {
+            let plan =
+                self.without_repeated_checks(analyzed.plan, state, query, dialect, parameters);
+            analyzed.plan = Box::pin(plan).await?;
         }
         Ok(analyzed)
     }

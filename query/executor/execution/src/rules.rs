@@ -16,6 +16,7 @@ pub mod limited_locks;
 pub mod ordered_unions;
 pub mod requirements;
 pub mod retained_batches;
+pub mod sequence_order;
 pub mod series_ends;
 pub mod series_partitions;
 pub mod slot_estimates;

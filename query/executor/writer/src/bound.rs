@@ -104,6 +104,8 @@ pub enum BoundDefault {
 pub struct SequenceUse {
     /// The sequence of each call of `nextval`, where it is known.
     pub advanced: Vec<Option<TableId>>,
+    /// The same for `currval`. `lastval` may read any.
+    pub read: Vec<Option<TableId>>,
     /// Whether they call `currval` or `lastval`.
     pub reads_current: bool,
 }
@@ -160,6 +162,8 @@ pub enum InsertSource {
         targets: InsertTargets,
         /// Whether the rows are written as they come, because nothing must see them together.
         is_streamed: bool,
+        /// Whether each row gets its defaults before the query computes the next.
+        is_row_by_row: bool,
     },
     /// The session builds the points of a series table, and passes them to [`crate::insert_rows`].
     Points,
@@ -233,7 +237,7 @@ pub enum Returning {
     /// Columns of the target, under the names and types of `schema`.
     Columns { positions: Vec<usize>, schema: SchemaRef },
     /// Expressions over the target and the other relations. `schema` describes compiled ones.
-    Computed { projection: Projection, schema: SchemaRef },
+    Computed { projection: Projection, schema: SchemaRef, reads_sequence: bool },
 }
 
 impl BoundWrite {

@@ -109,7 +109,7 @@ impl<'a> OnConflict<'a> {
         let table = self.table;
         ctx.check_rows(table, proposed).await?;
         let keys = self.keys(ctx, proposed).await?;
-        let count = proposed.num_rows();
+        let (count, noted_count) = (proposed.num_rows(), ctx.row_numbers.rows_count());
         let (mut writer, owners) = match table.schema.is_series() {
             true => (Writer::of(ctx, table).await?, self.series_owners(ctx, proposed).await?),
             false => self.owners(ctx, &keys, count).await?,
@@ -154,6 +154,7 @@ impl<'a> OnConflict<'a> {
         written.push(new.clone());
         let mut order: Vec<usize> = (0..positions.len()).collect();
         order.sort_unstable_by_key(|at| positions[*at]);
+        ctx.row_numbers.rearrange(count, noted_count, &positions, &order);
         let all = take_rows(&concat_rows(&table.columns, written)?, order)?;
         Ok(Unwritten { writer, replaced, inserted: new, all })
     }

@@ -127,7 +127,8 @@ impl<'a> InsertRun<'a> {
         ctx: &'a Context<'a>,
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
-        if let InsertSource::Query { subplan, targets, is_streamed: true } = &self.insert.source {
+        if let InsertSource::Query { subplan, targets, is_streamed: true, .. } = &self.insert.source
+        {
             return Box::pin(self.load(ctx, &**subplan, targets, params)).await;
         }
         let table = self.table;

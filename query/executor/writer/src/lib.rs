@@ -9,6 +9,7 @@
 //! | `projection` | their values over rows: SET, conditions, RETURNING                     |
 //! | `cells`      | columns of literals and parameters                                     |
 //! | `defaults`   | defaults and generated columns                                         |
+//! | `row_numbers` | the numbers of sequences that each row has taken, for RETURNING       |
 //! | `table`      | the one definition of a table, whatever its kind                       |
 //! | `assign`     | values of any type to the type of a column                             |
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
@@ -52,6 +53,7 @@ mod postponed;
 mod projection;
 mod redefine;
 mod references;
+mod row_numbers;
 mod rows;
 pub mod series;
 mod statement_triggers;
@@ -106,6 +108,7 @@ pub use projection::check_returned_bytes;
 pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
+pub use row_numbers::{Numbers, RowNumbers};
 use series::SeriesStore;
 pub use statement_triggers::Announced;
 pub use table::{BoundTable, LazySchema, Table, TableDefinition};
@@ -160,6 +163,12 @@ pub trait Host: Send + Sync {
         sequence: &'a TableSchema,
         count: usize,
     ) -> BoxFuture<'a, Result<Vec<i64>>>;
+
+    /// Returns the last number that the session has of each sequence.
+    fn current_numbers(&self) -> Numbers;
+
+    /// Makes these numbers the last ones of their sequences, for `currval` and `lastval`.
+    fn set_current_numbers(&self, numbers: &[(TableId, i64)]);
 
     /// Waits for the transactions that have locked these keys, and locks them until this one ends.
     /// `is_alone` is that of [`Context`].
@@ -225,6 +234,7 @@ pub struct Context<'a> {
     /// Present in a part of a statement with several changes.
     pub unfinished: Option<Arc<Unfinished>>,
     pub announced: Announced,
+    pub row_numbers: RowNumbers,
     pub clock: Clock,
     /// Takes the rows that the statement has read.
     pub memory: MemoryReservation,

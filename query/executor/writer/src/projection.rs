@@ -76,7 +76,13 @@ impl Context<'_> {
                 Arc::clone(schema),
                 positions.iter().map(|at| Arc::clone(rows.column(*at))).collect(),
             ),
-            Some(Returning::Computed { projection, schema }) => {
+            Some(Returning::Computed { projection, reads_sequence: true, .. })
+                if let Some(numbers) = self.row_numbers.take(rows.num_rows()) =>
+            {
+                let rows = self.returned_by_row(&*projection.subplan, inputs, &numbers, params);
+                return Box::pin(rows).await.map(Some);
+            }
+            Some(Returning::Computed { projection, schema, .. }) => {
                 let Some(columns) = self
                     .evaluate_in_parts(projection, inputs, params, check_returned_bytes)
                     .await?
@@ -156,13 +162,14 @@ impl Context<'_> {
         if !assignments.is_row_by_row || count < 2 {
             return self.assigned_together(table, assignments, inputs, Vec::new(), params).await;
         }
-        let mut rows = Vec::with_capacity(count);
+        let (mut rows, mut numbers) = (Vec::with_capacity(count), self.host.current_numbers());
         for row in 0..count {
             self.host.pause().await?;
             let inputs: Vec<_> = inputs.iter().map(|input| input.slice(row, 1)).collect();
             rows.push(
                 self.assigned_together(table, assignments, &inputs, Vec::new(), params).await?,
             );
+            self.note_row(&mut numbers);
         }
         join_rows(&rows)
     }

@@ -73,6 +73,21 @@ impl SessionSequences {
         Ok(numbers)
     }
 
+    /// Returns what `currval` gives for each sequence. The number of `lastval` comes last.
+    pub fn current(&self) -> Vec<(TableId, i64)> {
+        let given = self.given.lock();
+        let mut numbers: Vec<_> = given.of_each.iter().map(|(id, number)| (*id, *number)).collect();
+        numbers.sort_by_key(|(id, _)| Some(*id) == given.last);
+        numbers
+    }
+
+    /// Makes `currval` and `lastval` answer as if these numbers had just been handed out.
+    pub fn set_current(&self, numbers: &[(TableId, i64)]) {
+        let mut given = self.given.lock();
+        given.of_each.extend(numbers.iter().copied());
+        given.last = numbers.last().map(|(id, _)| *id).or(given.last);
+    }
+
     /// Forgets the numbers, as DISCARD does.
     pub fn discard(&self) {
         *self.given.lock() = Given::default();
@@ -82,10 +97,10 @@ impl SessionSequences {
     pub fn register(self: &Arc<Self>, state: &mut SessionState) -> PlanResult<()> {
         use TypeSignature::{Any, Nullary};
         let all = [
-            // The second argument is the planner's, and tells equal calls apart.
+            // The second argument of `nextval` and `currval` is the planner's, and tells equal calls apart.
             ("nextval", Action::Next, vec![Any(1), Any(2)]),
             ("setval", Action::Set, vec![Any(2), Any(3)]),
-            ("currval", Action::Current, vec![Any(1)]),
+            ("currval", Action::Current, vec![Any(1), Any(2)]),
             ("lastval", Action::Last, vec![Nullary]),
         ];
         for (name, action, arguments) in all {

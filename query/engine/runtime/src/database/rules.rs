@@ -203,6 +203,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("widening", execution::widening::widen_scans)),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),
+        // Last, because it hides operators from other rules.
+        needed(Physical("sequence_order", own::sequence_order::keep_order)),
     ]
 }
 

@@ -90,6 +90,8 @@ pub struct Transaction {
     pub(crate) locker: Option<Locker>,
     /// Set while a change of an ordinary table plans its query: a sequence numbers rows in the order of their source.
     pub(crate) keeps_order: bool,
+    /// Set while an INSERT plans a query that must not compute its rows ahead.
+    pub(crate) is_on_demand: bool,
     pub checks: Checks,
     /// Set while a part of a statement with several changes runs.
     compound: Option<Arc<compound::Compound>>,

@@ -3,7 +3,7 @@
 //!
 //! `insert`, `change` and `merge` resolve the names of their statements, which `describe` reads
 //! too. `assignments`, `constants`, `projection` and `returning` bind their values, and `subplans`
-//! has the queries that remain.
+//! has the queries that remain. `sequence_order` decides which writes go row by row.
 //!
 //! Invariant: binding sees the types of the parameters, but not their values.
 
@@ -19,6 +19,7 @@ mod lenient;
 mod merge;
 mod projection;
 mod returning;
+mod sequence_order;
 mod subplans;
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -19,7 +19,7 @@ use runtime::database::row_changes::points_of;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::series::{SeriesStore, is_key};
-use writer::{ChangedRows, ConflictAction, insert_rows};
+use writer::{ChangedRows, ConflictAction, RowNumbers, insert_rows};
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
@@ -40,6 +40,8 @@ pub(super) struct Proposal<'a> {
     pub(super) target: &'a Target,
     pub(super) action: ConflictAction,
     pub(super) points: Vec<Points>,
+    /// What the rows have taken from sequences, if the points have them in their order.
+    pub(super) numbers: Option<&'a RowNumbers>,
 }
 
 /// Returns what the ON CONFLICT of a series table has to do.
@@ -120,6 +122,9 @@ impl<'a> Proposal<'a> {
             let (store, writing) = (Buffer::new(session, target, present), Writing::of(session));
             let (ctx, write) = (writing.context_over(&store), &self.bound.write);
             let rows = rows_in(schema, table, &self.points)?;
+            if let Some(numbers) = self.numbers {
+                ctx.row_numbers.copy_from(numbers);
+            }
             if self.action != ConflictAction::None {
                 return Ok(store
                     .finish(insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?));

@@ -40,11 +40,13 @@ pub(super) async fn insert(
     let target = &whole_target(session, table)?;
     let may_join = ctx.is_alone
         && rows.num_rows() <= grouped::ROWS_MAX
+        && ctx.row_numbers.rows_count() < 2
         && first_hidden_time(target, &rows)?.is_none();
     let resolves = matches!(action, ConflictAction::Skip | ConflictAction::Update);
     if rows.num_rows() > 0 && (resolves || (may_join && action == ConflictAction::None)) {
         let points = new_points(session, target, &rows).await?;
-        let proposal = Proposal { bound, insert, params, target, action, points };
+        let numbers = (points.len() == 1).then_some(&ctx.row_numbers);
+        let proposal = Proposal { bound, insert, params, target, action, points, numbers };
         if may_join {
             let has_no_parents = table.definition().is_some_and(|own| own.foreign_keys.is_empty());
             let is_ready = proposal.is_plain()

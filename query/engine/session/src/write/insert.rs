@@ -88,7 +88,8 @@ pub(super) async fn insert(
     let returning = insert.returning.as_deref();
     let are_told = is_whole || returning.is_none_or(|items| tells_all(&target, items));
     if count > 0 && !(are_told && is_blind) {
-        let proposal = Proposal { bound, insert, params, target: &target, action, points };
+        let proposal =
+            Proposal { bound, insert, params, target: &target, action, points, numbers: None };
         let is_ready = is_unchecked && proposal.is_plain();
         if target.intake.holder.is_none()
             && action != ConflictAction::Move

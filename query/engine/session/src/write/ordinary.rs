@@ -475,6 +475,7 @@ impl<'a> Writing<'a> {
             temporary: &session.temporary.rows,
             unfinished: session.compound().map(|whole| Arc::clone(&whole.unfinished)),
             announced: Default::default(),
+            row_numbers: Default::default(),
             clock: Clock { zone: session.zone(), now_ns: session.now_ns() },
             memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
             is_alone: self.is_alone,
@@ -576,6 +577,14 @@ impl Host for Writing<'_> {
             privileges::check_numbers(self.session, sequence)?;
             self.session.sequences.next(sequence, count).await
         })
+    }
+
+    fn current_numbers(&self) -> writer::Numbers {
+        self.session.sequences.current()
+    }
+
+    fn set_current_numbers(&self, numbers: &[(TableId, i64)]) {
+        self.session.sequences.set_current(numbers);
     }
 
     fn open(&self, table: &TableSchema) -> Box<dyn Send + '_> {

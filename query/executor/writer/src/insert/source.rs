@@ -4,16 +4,20 @@ use datafusion::arrow::array::{ArrayRef, UInt32Array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use futures::TryStreamExt;
 use model::ordinary::ColumnDefault;
-use model::points::array_bytes;
+use model::points::{array_bytes, batch_bytes};
 use values::error::{Error, Result};
 
 use super::InsertRun;
-use crate::bound::{BoundValue, BoundValues, InsertSource, InsertTargets, Overriding};
+use crate::bound::{BoundValue, BoundValues, InsertSource, InsertTargets, Overriding, Subplan};
 use crate::cells::Cell;
 use crate::projection::join_rows;
 use crate::violations::generated_always;
 use crate::{Context, SERIES_HINT, Table, TypedArray};
+
+/// What an array of one value takes beside that value.
+const ARRAY_BYTES: usize = 128;
 
 /// The values of each column of the table that gets any, and the number of rows.
 type SourceColumns = (Vec<Option<ArrayRef>>, usize);
@@ -29,6 +33,9 @@ impl InsertRun<'_> {
                 None => self.read_by_column(ctx, values, params).await,
                 Some(order) => Box::pin(self.read_by_row(ctx, values, order, params)).await,
             },
+            InsertSource::Query { subplan, targets, is_row_by_row: true, .. } => {
+                Box::pin(self.read_query_by_row(ctx, &**subplan, targets, params)).await
+            }
             InsertSource::Query { subplan, targets, .. } => {
                 let rows = ctx.collect(&**subplan, &[], params).await?;
                 Ok((targets.assign(ctx, self.table, &rows)?, rows.num_rows()))
@@ -87,6 +94,7 @@ impl InsertRun<'_> {
     ) -> Result<SourceColumns> {
         let columns = &self.table.definition.columns;
         let mut rows = vec![vec![None; columns.len()]; values.rows_count];
+        let mut numbers = ctx.host.current_numbers();
         for (number, row) in rows.iter_mut().enumerate() {
             ctx.host.pause().await?;
             for &at in order {
@@ -107,8 +115,37 @@ impl InsertRun<'_> {
                 }
                 row[at] = Some(array);
             }
+            ctx.note_row(&mut numbers);
         }
         Ok((join_rows(&rows)?, values.rows_count))
+    }
+
+    /// Computes the defaults of each row of a query before it asks for the next.
+    async fn read_query_by_row(
+        &self,
+        ctx: &Context<'_>,
+        query: &dyn Subplan,
+        targets: &InsertTargets,
+        params: &[ScalarValue],
+    ) -> Result<SourceColumns> {
+        let (table, mut numbers) = (self.table, ctx.host.current_numbers());
+        let (mut stream, mut rows) = (query.open(&[], params).await?, Vec::new());
+        while let Some(batch) = stream.try_next().await? {
+            let given = targets.assign(ctx, table, &batch)?;
+            ctx.memory
+                .try_grow(batch_bytes(&batch) + batch.num_rows() * given.len() * ARRAY_BYTES)?;
+            for row in 0..batch.num_rows() {
+                ctx.host.pause().await?;
+                let one = given.iter().map(|all| Some(all.as_ref()?.slice(row, 1))).collect();
+                let one = ctx.with_bound_defaults(table, &self.insert.defaults, one, 1).await?;
+                rows.push(Vec::from_iter(one.columns().iter().cloned().map(Some)));
+                ctx.note_row(&mut numbers);
+            }
+        }
+        if rows.is_empty() {
+            return Ok((targets.assign(ctx, table, &RecordBatch::new_empty(stream.schema()))?, 0));
+        }
+        Ok((join_rows(&rows)?, rows.len()))
     }
 }
 

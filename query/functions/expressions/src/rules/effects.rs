@@ -46,8 +46,8 @@ pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Gives each call of `nextval` in a projection a second argument of its own: DataFusion lets equal asynchronous calls
-/// share one result.
+/// Gives each call of `nextval` and `currval` in a projection a second argument of its own: DataFusion lets equal
+/// asynchronous calls share one result.
 pub(super) fn numbered(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
     if !node.expr.iter().any(has_effect) {
@@ -55,7 +55,9 @@ pub(super) fn numbered(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     }
     let mut count = 0_i64;
     rewrite_expressions(plan, |expr| match expr {
-        Expr::ScalarFunction(mut call) if call.name() == "nextval" && call.args.len() == 1 => {
+        Expr::ScalarFunction(mut call)
+            if matches!(call.name(), "nextval" | "currval") && call.args.len() == 1 =>
+        {
             count += 1;
             call.args.push(lit(count));
             Ok(Transformed::yes(Expr::ScalarFunction(call)))

@@ -119,7 +119,7 @@ impl Binder<'_> {
 }
 
 /// Returns whether a default takes a number of a sequence.
-pub(super) fn advances_sequence(default: &BoundDefault) -> bool {
+fn advances_sequence(default: &BoundDefault) -> bool {
     match default {
         BoundDefault::Value(_) => false,
         BoundDefault::Sequence(_) => true,

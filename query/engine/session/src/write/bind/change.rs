@@ -102,6 +102,9 @@ impl Binder<'_> {
             .map(|assignments| self.bind_values(table, assignments, &[]));
         let (mut assignments, computed) = values.transpose()?.unzip();
         let mut computed = computed.unwrap_or_default();
+        if let Some((written, bound)) = change.assignments.as_ref().zip(assignments.as_mut()) {
+            self.order_for_returning(table, written, change.returning, bound)?;
+        }
         let is_ordinary = !table.schema.is_series();
         let writes_row_by_row =
             is_ordinary && !is_joined && self.session.calls_reader_of(table.name(), &computed);

@@ -14,7 +14,7 @@ use model::{Dialect, TableId};
 use sql::assignments::is_default;
 use sql::ast::{bare, element_type, literal_text, parts};
 use sql::dialect_marks::{marked, unmarked};
-use sql::visit::visit_expressions;
+use sql::visit::{SyntaxNode, visit_expressions};
 use sql::written::read_expression;
 use values::column_types::arrow_type;
 use values::error::{Error, Result};
@@ -107,7 +107,7 @@ impl Binder<'_> {
     }
 
     /// Finds the calls of sequence functions, also the reads within users' volatile functions.
-    pub(super) fn find_sequence_use(&self, expressions: &[&Expr]) -> SequenceUse {
+    pub(super) fn find_sequence_use<Node: SyntaxNode>(&self, expressions: &[&Node]) -> SequenceUse {
         let (mut sequences, mut functions) = (SequenceUse::default(), Vec::new());
         for expression in expressions {
             let ControlFlow::<Infallible>::Continue(()) = visit_expressions(*expression, |part| {
@@ -115,6 +115,9 @@ impl Binder<'_> {
                     match parts(&call.name).unwrap_or_default().pop() {
                         Some(name) if name == "nextval" => {
                             sequences.advanced.push(self.find_sequence(call))
+                        }
+                        Some(name) if name == "currval" => {
+                            sequences.read.push(self.find_sequence(call))
                         }
                         name => functions.extend(name),
                     }
@@ -125,7 +128,8 @@ impl Binder<'_> {
         let is_called = |reader: &str| {
             functions.iter().any(|name| name == reader) || self.session.may_read(&functions, reader)
         };
-        sequences.reads_current = SEQUENCE_READERS.into_iter().any(is_called);
+        sequences.read.extend(SEQUENCE_READERS.into_iter().any(is_called).then_some(None));
+        sequences.reads_current = !sequences.read.is_empty();
         sequences
     }
 

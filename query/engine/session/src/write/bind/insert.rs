@@ -17,10 +17,11 @@ use writer::bound::{
 };
 use writer::{BoundTable, Table, is_text};
 
-use super::assignments::{advances_sequence, column_name, has_set};
+use super::assignments::{column_name, has_set};
 use super::conflict::OnConflict;
 use super::constants::is_own_type;
 use super::projection::numbered_items;
+use super::sequence_order::{may_meet, use_of};
 use super::{Binder, BoundStatement};
 use crate::state::Session;
 use crate::write::defaults::is_subquery;
@@ -92,7 +93,17 @@ impl Binder<'_> {
             (bound.source, bound.defaults) = self.bind_source(&insert)?;
         }
         if let Some(conflict) = &insert.on_conflict {
-            bound.on_conflict = Some(self.bind_conflict(conflict, &insert.alias)?);
+            let own = bound.on_conflict.insert(self.bind_conflict(conflict, &insert.alias)?);
+            if let Some(((assignments, _), update)) =
+                conflict.update.as_ref().zip(own.update.as_mut())
+            {
+                self.order_for_returning(
+                    table,
+                    assignments,
+                    statement.returning.as_deref(),
+                    update,
+                )?;
+            }
         }
         let Some(items) = &statement.returning else { return Ok(None) };
         let schema = match table.schema.is_plain_series() {
@@ -117,17 +128,10 @@ impl Binder<'_> {
                     ValueLists { rows_count: columns[0].len(), columns, computed: Vec::new() }
                 }
                 None => {
-                    let is_streamed = table.schema.is_series()
-                        && table.unique_indexes().next().is_none()
-                        && table.definition.triggers.is_empty()
-                        && statement.returning.is_none();
-                    let columns: Vec<_> =
-                        targets.columns.iter().map(|at| &table.definition.columns[*at]).collect();
-                    let subplan = self.bind_inserted_query(source, &columns);
-                    return Ok((
-                        InsertSource::Query { subplan, targets, is_streamed },
-                        self.bind_defaults(table, &[])?,
-                    ));
+                    let defaults = self.bind_defaults(table, &[])?;
+                    let source =
+                        self.bind_query_source(table, statement, source, targets, &defaults);
+                    return Ok((source, defaults));
                 }
             },
         };
@@ -147,7 +151,7 @@ impl Binder<'_> {
         // Its WITH queries must not run again for each value.
         if !has_with {
             values.row_order =
-                self.choose_row_order(&targets, lists.rows_count, &lists.computed, &defaults);
+                self.choose_row_order(insert, lists.rows_count, &lists.computed, &defaults);
         }
         for part in
             lists.computed.chunks(if values.row_order.is_some() { 1 } else { COMPUTED_AT_ONCE })
@@ -218,25 +222,31 @@ impl Binder<'_> {
     /// reading the number from before the statement, on which released programs may rely.
     fn choose_row_order(
         &self,
-        targets: &InsertTargets,
+        insert: &Insert<'_>,
         rows_count: usize,
         computed: &[&Expr],
         defaults: &[BoundDefault],
     ) -> Option<Vec<usize>> {
-        let is_postgres_mode = self.session.is_postgres_mode();
-        let reads_default = is_postgres_mode
-            && defaults.iter().any(advances_sequence)
-            && self.find_sequence_use(computed).reads_current;
-        let reads_value = || {
-            let sequences = self.find_sequence_use(computed);
-            sequences.reads_current && !sequences.advanced.is_empty()
+        let (values, own) = (self.find_sequence_use(computed), use_of(defaults));
+        let in_postgres_mode = self.session.is_postgres_mode()
+            && ((values.reads_current && !own.advanced.is_empty())
+                || may_meet(&values.advanced, &own.advanced));
+        let shows_order = match (rows_count, values.advanced.as_slice()) {
+            _ if in_postgres_mode => true,
+            (0 | 1, all) => {
+                self.session.is_postgres_mode()
+                    && (1..all.len()).any(|at| may_meet(&all[..at], &all[at..=at]))
+            }
+            (_, all) => {
+                BoundDefault::depend_on_order(defaults)
+                    || (values.reads_current && !all.is_empty())
+                    || self.shows_order(&values, &own, insert.statement.returning.as_deref())
+            }
         };
-        let shows_order = reads_default
-            || (rows_count > 1 && (BoundDefault::depend_on_order(defaults) || reads_value()));
         if !shows_order || computed.iter().copied().any(has_set) {
             return None;
         }
-        let first = if rows_count == 1 { &[][..] } else { &targets.columns[..] };
+        let first = if rows_count == 1 { &[][..] } else { &insert.targets[..] };
         Some(
             first
                 .iter()

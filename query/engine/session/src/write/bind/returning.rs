@@ -56,6 +56,7 @@ impl Binder<'_> {
         {
             return Returning::Columns { positions, schema };
         }
+        let reads_sequence = !self.sequences_read(Some(items)).is_empty();
         let mut items = items.to_vec();
         cast_parameters(&mut items, &self.cast_types());
         let compiled = if names.len() == 1 {
@@ -71,7 +72,11 @@ impl Binder<'_> {
         }
         let subplan = Arc::new(ReturningQuery { session: self.link(), names, row_types, items });
         let schema = schema.unwrap_or_else(|| Arc::new(Schema::empty()));
-        Returning::Computed { projection: Projection { expressions, subplan }, schema }
+        Returning::Computed {
+            projection: Projection { expressions, subplan },
+            schema,
+            reads_sequence,
+        }
     }
 
     /// Analyzes a query for the types of the parameters.

@@ -215,7 +215,8 @@ impl Session {
                 let (target, action, points) = (&target, *action, proposed.clone());
                 let binder = Binder::new(self, params);
                 let bound = &binder.bind(&target.table, Triggers::Skip, statement).await?;
-                let proposal = Proposal { bound, insert, params, target, action, points };
+                let proposal =
+                    Proposal { bound, insert, params, target, action, points, numbers: None };
                 let new = proposal.resolve(self, None).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 (new.rows.count == *count).then_some(new.changes)

@@ -1,0 +1,146 @@
+//! Finds the writes in which a client could tell the order of the calls of sequence functions.
+//!
+//! PostgreSQL computes the values, the defaults and RETURNING of one row after another. The writer
+//! does so only for these statements, because whole columns are much faster.
+
+use std::sync::Arc;
+
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
+use model::TableId;
+use values::error::Result;
+use writer::Table;
+use writer::bound::{
+    BoundAssignments, BoundDefault, BoundValue, InsertSource, InsertTargets, SequenceUse, Subplan,
+};
+
+use super::Binder;
+use super::assignments::{Assignments, has_set};
+use super::projection::item_value;
+use super::subplans::{Opening, SessionLink};
+
+/// A query that computes no row before it is asked for it.
+struct OnDemand {
+    session: SessionLink,
+    query: Arc<dyn Subplan>,
+}
+
+impl Subplan for OnDemand {
+    fn open<'a>(&'a self, inputs: &'a [RecordBatch], params: &'a [ScalarValue]) -> Opening<'a> {
+        Box::pin(async move {
+            let session = self.session.get()?;
+            session.transaction.lock().is_on_demand = true;
+            let rows = self.query.open(inputs, params).await;
+            session.transaction.lock().is_on_demand = false;
+            rows
+        })
+    }
+}
+
+impl Binder<'_> {
+    /// Returns the sequences that RETURNING reads; `None` stands for any.
+    pub(super) fn sequences_read(&self, returning: Option<&[SelectItem]>) -> Vec<Option<TableId>> {
+        let values: Vec<&Expr> = returning.into_iter().flatten().filter_map(item_value).collect();
+        self.find_sequence_use(&values).read
+    }
+
+    /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
+    ///
+    /// Outside of PostgreSQL mode, values that read or advance the sequence of a default come before
+    /// all defaults, on which released programs may rely.
+    pub(super) fn shows_order(
+        &self,
+        values: &SequenceUse,
+        defaults: &SequenceUse,
+        returning: Option<&[SelectItem]>,
+    ) -> bool {
+        let returned = self.sequences_read(returning);
+        let shares_default = may_meet(&values.read, &defaults.advanced)
+            || may_meet(&values.advanced, &defaults.advanced);
+        may_meet(&defaults.read, &values.advanced)
+            || may_meet(&returned, &values.advanced)
+            || may_meet(&returned, &defaults.advanced)
+            || (shares_default && self.session.is_postgres_mode())
+    }
+
+    /// Binds the query of an INSERT.
+    pub(super) fn bind_query_source(
+        &self,
+        table: &Table<'_>,
+        statement: &ast::Insert,
+        query: &ast::Query,
+        targets: InsertTargets,
+        defaults: &[BoundDefault],
+    ) -> InsertSource {
+        let columns: Vec<_> =
+            targets.columns.iter().map(|at| &table.definition.columns[*at]).collect();
+        let mut subplan = self.bind_inserted_query(query, &columns);
+        let list = query.body.as_select().map(|select| &select.projection);
+        let list = list.filter(|list| list.iter().all(|item| item_value(item).is_some()));
+        let given = &targets.columns[..list.map_or(usize::MAX, Vec::len).min(columns.len())];
+        let omitted = defaults.iter().enumerate().filter(|(at, _)| !given.contains(at));
+        let (values, omitted) =
+            (self.find_sequence_use(&[query]), use_of(omitted.map(|(_, default)| default)));
+        let is_row_by_row = self.shows_order(&values, &omitted, statement.returning.as_deref());
+        if is_row_by_row && (values.reads_current || !values.advanced.is_empty()) {
+            subplan = Arc::new(OnDemand { session: self.link(), query: subplan });
+        }
+        let is_streamed = table.schema.is_series()
+            && table.unique_indexes().next().is_none()
+            && table.definition.triggers.is_empty()
+            && statement.returning.is_none()
+            && !is_row_by_row;
+        InsertSource::Query { subplan, targets, is_streamed, is_row_by_row }
+    }
+
+    /// Has the list of a SET computed row by row, if RETURNING reads a sequence that it advances.
+    pub(super) fn order_for_returning(
+        &self,
+        table: &Table<'_>,
+        assignments: &Assignments,
+        returning: Option<&[SelectItem]>,
+        bound: &mut BoundAssignments,
+    ) -> Result<()> {
+        let returned = self.sequences_read(returning);
+        let values: Vec<&Expr> = assignments.0.iter().map(|(_, value)| value).collect();
+        if returned.is_empty() || values.iter().copied().any(has_set) {
+            return Ok(());
+        }
+        let mut advanced = self.find_sequence_use(&values).advanced;
+        for (at, _) in bound.values.iter().filter(|one| matches!(one.1, BoundValue::Default)) {
+            let default = self.bind_default(&table.definition.columns[*at])?;
+            advanced.extend(use_of([&default]).advanced);
+        }
+        if may_meet(&returned, &advanced) {
+            bound.is_row_by_row = true;
+            bound.values.sort_by_key(|(at, _)| *at);
+        }
+        Ok(())
+    }
+}
+
+/// Returns how some defaults use sequences.
+pub(super) fn use_of<'a>(defaults: impl IntoIterator<Item = &'a BoundDefault>) -> SequenceUse {
+    let mut all = SequenceUse::default();
+    for default in defaults {
+        match default {
+            BoundDefault::Value(_) => {}
+            BoundDefault::Sequence(id) => all.advanced.push(Some(*id)),
+            BoundDefault::Expression { sequences, .. } => {
+                all.advanced.extend(&sequences.advanced);
+                all.read.extend(&sequences.read);
+                all.reads_current |= sequences.reads_current;
+            }
+        }
+    }
+    all
+}
+
+/// Returns whether two lists may have a sequence in common.
+pub(super) fn may_meet(some: &[Option<TableId>], others: &[Option<TableId>]) -> bool {
+    let may_be_same = |one: &Option<TableId>, other: &Option<TableId>| {
+        one.is_none() || other.is_none() || one == other
+    };
+    some.iter().any(|one| others.iter().any(|other| may_be_same(one, other)))
+}
