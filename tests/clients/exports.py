@@ -121,6 +121,87 @@ def a_footer_with_digits_leaves_the_times_of_day_alone():
                (10, "2024-03-14 15:00:00+00", 110))
 
 
+def by_each_way(name, text, query, wanted, **options):
+    """Loads a file by the client, over HTTP and by COPY. Returns what each has said."""
+    table, said = name.split(".")[0], []
+    typed = " ".join(f"{option}='{value}'" for option, value in options.items())
+    said.append(load(name, text, f"{table}_typed tidy=true {typed}"))
+    said.append(str(post(Path(folder, name), table=f"{table}_sent", create="true", **options)).replace("\\'", "'"))
+    with psycopg.connect(url, autocommit=True) as own:
+        notices = []
+        own.add_notice_handler(lambda notice: notices.append(f"{notice.severity}: {notice.message_primary}"))
+        listed = "".join(f", {option} '{value}'" for option, value in options.items())
+        with own.cursor().copy(f"COPY {table}_copied FROM STDIN (file '{name}', create{listed})") as copy:
+            copy.write(text.encode())
+        said.append("\n".join(notices))
+    for way in "typed", "sent", "copied":
+        expect(query.format(f"{table}_{way}"), wanted)
+        db.execute(f"DROP TABLE {table}_{way}")
+    return said
+
+
+def a_warning_names_the_option_that_gives_the_right_rows():
+    days = "".join(f"2024-03-1{day};2024-03-1{day + 1};{day},5\n" for day in range(1, 5))
+    states = "".join(f"a,{state},2024-03-14T0{at}:00Z\n" for at, state in enumerate([1, "unavailable", 2, "unknown"]))
+    hours = ";".join(f"{hour:02}:00-{hour + 1:02}:00" for hour in range(24))
+    wide = f"Day;{hours};Total\n" + "".join(f"{day}/03/2024;{'0,5;' * 24}12\n" for day in (14, 15)) + "Exported at 09:00\n"
+    for name, text, count, remedy, options, right in [
+        ("kwh.csv", f"From;To;kWh\n{days}2024-03-11;2024-03-15;12\n", 5, "footer=1", {"footer": 1}, (4, 12, "03-14 00")),
+        ("state.csv", f"id,state,at\n{states}", 4, "null 'unavailable,unknown'", {"null": "unavailable,unknown"}, (4, 3, "03-14 03")),
+        ("value.csv", wide, 2, "unpivot=true", {"unpivot": "true"}, (48, 24, "03-15 23")),
+        ("p.csv", "time,p\n2024-03-14,950 W\n2024-03-15,1.005 kW\n", 2, "units=W", {"units": "W"}, (2, 1955, "03-15 00")),
+    ]:
+        for said in by_each_way(name, text, "SELECT count(*) FROM {}", (count,)):
+            assert remedy in said, (name, said)
+        query = f"SELECT count(*), sum({name[:-4]}), to_char(max(time), 'MM-DD HH24') FROM {{}}"
+        assert "WARNING" not in str(by_each_way(name, text, query, right, **options)), name
+    db.execute("CREATE TABLE watts (p DOUBLE, TAGS(k))")
+    assert "units=W" in cli("\\import p.csv watts tidy=true", succeeds=False)
+    numbered = "Date," + ",".join(f"H{hour}" for hour in range(1, 26)) + "\n2024-03-14," + "1," * 24 + "\n"
+    assert "end of its hour" in load("numbered_hours.csv", numbered, "unpivot=true")
+    expect("SELECT count(*), max(time)::text FROM numbered_hours", (24, "2024-03-15 00:00:00+00"))
+    for option in "unpivot=true", "footer=51", "units=horse":
+        assert option.split("=")[0] in load("plain.csv", "time,v\n2024-03-14,1\n", option, succeeds=False)
+
+
+def descriptions_line_protocol_and_nordic_hours_need_no_option():
+    query = "SELECT count(*), sum(v), min(time)::text FROM {}"
+    described = "Source,Site,City,Latitude,Longitude,Height,Unit,Version,F0,F1,F2,F3\nModel,17,-,40.5,8.5,21,w,v3,a,b,c,d\nYear,Month,Day,Hour,v,,,,,,,\n"
+    for name, head, row in [
+        ("described.csv", described, "2024,3,14,{0},{0},,,,,,,"),
+        ("points.lp", "# a comment\n", 'air,room=a\\ b v={0},s="x,y" 17103{2}000000000'),
+        ("joined.csv", "Dato/klokkeslett;v\n", "2024-03-14 Kl. 0{0}-0{1};{0}"),
+        ("beside.csv", "Dato;Periode;v\n", "14.03.2024;kl 0{0}-0{1};{0}"),
+        ("bare.csv", "Datum;Stunde;v\n", "14.03.2024;0{0} - 0{1};{0}"),
+    ]:
+        text = head + "".join(row.format(hour, hour + 1, 74400 + 3600 * hour) + "\n" for hour in range(1, 5))
+        assert "WARNING" not in str(by_each_way(name, text, query, (4, 10, "2024-03-14 01:00:00+00"))), name
+    assert "tags: room" in cli("\\import points.lp")
+    expect("SELECT DISTINCT room, s FROM points", ("a b", "x,y"))
+    for text in "a v=1 1710374400\nb v=1 1710374400\n", "# DDL\nCREATE DATABASE d\n", "a,v=1 v=1 1710374400\n":
+        assert "COPY INTO DATABASE" in load("several.lp", text, "", succeeds=False)
+    assert "no timestamp" in load("several.lp", "a v=1\n", "", succeeds=False)
+    load("autumn_hours.csv", "Dato;v\n" + "".join(f"2023-10-29 Kl. {hours};1\n" for hours in ("01-02", "02-02", "02-03", "03-04")), "timezone=Europe/Oslo")
+    expect("SELECT count(DISTINCT time), min(time)::text FROM autumn_hours", (4, "2023-10-28 23:00:00+00"))
+    load("seasons.csv", "Date,Season,v\n2024-03-14,23-24,1\n2024-03-14,23-24,2\n")
+    expect("SELECT DISTINCT time::text, season FROM seasons", ("2024-03-14 00:00:00+00", "23-24"))
+
+
+def a_file_without_a_time_gets_a_warning_by_each_way():
+    assert "WARNING: no time was found" in by_each_way("none.csv", "a,b\nx,1\n", "SELECT count(*) FROM {}", (1,))[2]
+    text = "period,v\n" + "".join(f"2024-03-1{day} 06:00,1\n" + "Detailed usage,\n" * (day % 3 == 1) for day in range(1, 9))
+    assert "time=period on_error=ignore" in load("blocks.csv", text, "tidy=true preview=true")
+    load("blocks.csv", text, "tidy=true time=period on_error=ignore")
+    expect("SELECT count(time) FROM blocks", (8,))
+
+
+def bare_hexadecimal_digits_for_a_bytea_get_a_warning():
+    db.execute("CREATE TABLE blobs (b bytea, k int)")
+    for name, text, warns in ("b.csv", "b,k\n00ff,1\n", True), ("b.json", '[{"b": "00ff"}]', True), ("b.csv", "b,k\n\\x00ff,1\n", False):
+        Path(folder, name).write_text(text)
+        assert ("hexadecimal digits" in str(post(Path(folder, name), table="blobs"))) == warns, text
+
+
 def an_id_is_a_tag_and_a_repeated_time_loses_no_row():
     rows = [f"2024-03-14 0{hour}:00,{ship},{'ab'[hour % 2]},15.03.2024 08:00,{hour}\n"
             for hour in range(6) for ship in (7, 8)]
@@ -239,6 +320,10 @@ with socket.socket() as reserved, tempfile.TemporaryDirectory() as folder:
         a_script_keeps_its_table_and_is_told_of_the_better_one()
         an_id_is_a_tag_and_a_repeated_time_loses_no_row()
         a_footer_with_digits_leaves_the_times_of_day_alone()
+        a_warning_names_the_option_that_gives_the_right_rows()
+        descriptions_line_protocol_and_nordic_hours_need_no_option()
+        a_file_without_a_time_gets_a_warning_by_each_way()
+        bare_hexadecimal_digits_for_a_bytea_get_a_warning()
         zones_are_read_as_exports_mean_them()
         no_part_of_a_time_is_dropped_in_silence()
         a_second_export_keeps_columns_and_units_apart()

@@ -400,8 +400,25 @@ class Workbooks(Case):
     def test_the_style_of_numbers_holds_only_for_cells_of_text(self):
         values = (1.5, 1.234), ("1,5", "2,5"), ("2.5", "1.234"), ("x", -99.9)
         content = workbook(Data=[self.TABLE[0], *([(45322.25, 1), meter, kwh] for meter, kwh in values)])
-        loaded = load(content, "xlsx", "decimal_separator = ',', thousands = '.', null = '-99,9'")
-        self.assertEqual({meter: kwh for _, meter, kwh in loaded}, {"1.5": 1.234, "1,5": 2.5, "2.5": 1234, "x": None})
+        for tidy in "false", "true":
+            loaded = load(content, "xlsx", f"decimal_separator = ',', thousands = '.', null = '-99,9', tidy = {tidy}")
+            self.assertEqual({meter: kwh for _, meter, kwh in loaded}, {"1.5": 1.234, "1,5": 2.5, "2.5": 1234, "x": None})
+
+    def test_a_text_that_may_have_thousands_gets_a_warning(self):
+        def loaded(values, options=""):
+            rows = ([(45322 + day, 1), "a", kwh] for day, kwh in enumerate(values))
+            return [kwh for *_, kwh in load(workbook(Data=[self.TABLE[0], *rows]), "xlsx", f"tidy = true{options}")]
+
+        self.assertEqual(loaded(["950", "1.200", 1.5]), [950, 1.2, 1.5])
+        self.told("WARNING: \"1.200\" is read as a fraction; the option thousands")
+        for values, options, wanted in [
+            (["950", "1.200", 1.236], ", thousands = '.'", [950, 1200, 1.236]),
+            (["1.200"], ", decimal_separator = '.'", [1.2]),
+            (["1.200", "1.25"], "", [1.2, 1.25]),
+            ([1.236], "", [1.236]),
+        ]:
+            self.assertEqual(loaded(values, options), wanted)
+            self.not_warned()
 
     def test_a_merged_cell_holds_for_each_of_its_rows(self):
         table = [

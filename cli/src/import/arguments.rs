@@ -12,7 +12,8 @@ const USAGE: &str = "usage: \\import FILE... [TABLE] [OPTION=VALUE ...]";
 /// The options that only the server's reader has, beside those of tidying.
 const OF_SERVER: &str = "type, sheet, file_compression_type, on_error, reject_limit";
 /// The endings of files that only the server reads.
-const PACKED: [&str; 8] = [".parquet", ".avro", ".xlsx", ".geojson", ".gz", ".bz2", ".xz", ".zst"];
+const PACKED: [&str; 9] =
+    [".parquet", ".avro", ".xlsx", ".geojson", ".lp", ".gz", ".bz2", ".xz", ".zst"];
 /// The options of reading that both have.
 const READING: &str = "delimiter, header, quote, escape, null, encoding, skip, comment, trim, names, \
     decimal_separator, thousands, dateformat, timestampformat, precision, auto_detect, normalize_names";

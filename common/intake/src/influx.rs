@@ -13,6 +13,7 @@
 //! | `tsm`, `blocks`     | the index of a TSM file; the encodings of its blocks               |
 //! | `deletes`, `wal`    | tombstone files; segments of the write-ahead log                   |
 //! | `text`              | line protocol, with the headers of `influx_inspect export`         |
+//! | `points`            | line protocol as strings, for a load into one table                |
 //! | `keys`              | escapes in series keys and names                                   |
 //! | `field`, `join`     | values of one field; fields to batches of rows                     |
 //! | `lines`             | rows to line protocol                                              |
@@ -29,6 +30,7 @@ mod join;
 mod keys;
 mod lines;
 mod meta_db;
+pub(crate) mod points;
 mod shard;
 mod source;
 mod text;

@@ -44,8 +44,10 @@ pub(crate) struct Dialect {
     is_null_quoted: bool,
     /// Whether [`TOA5_NULL`] is NULL beside the mark that was given.
     is_toa5: bool,
-    /// Whether a fraction without quotes is a number of a workbook whose texts have decimal commas.
-    has_stored_fractions: bool,
+    /// Whether a fraction without quotes is a number of a workbook, and must be told from its texts.
+    pub(crate) has_stored_fractions: bool,
+    /// Whether those texts have decimal commas.
+    pub(crate) has_decimal_commas: bool,
     pub(crate) skip: u64,
     comment: Option<u8>,
     trims: bool,
@@ -96,6 +98,7 @@ impl Dialect {
     pub(crate) fn new(syntax: Syntax, options: &Options) -> Self {
         let (delimiter, null) = if syntax == Syntax::Text { (b'\t', "\\N") } else { (b',', "") };
         let quote = options.quote.unwrap_or(b'"');
+        let has_decimal_commas = options.is_workbook && NumberStyle::of(options).decimal == ',';
         Self {
             syntax,
             delimiter: options.delimiter.unwrap_or(delimiter),
@@ -104,7 +107,8 @@ impl Dialect {
             null: options.null.as_deref().unwrap_or(null).into(),
             is_null_quoted: options.is_toa5 || options.is_workbook,
             is_toa5: options.is_toa5,
-            has_stored_fractions: options.is_workbook && NumberStyle::of(options).decimal == ',',
+            has_stored_fractions: has_decimal_commas,
+            has_decimal_commas,
             skip: options.skip.unwrap_or(0),
             comment: options.comment,
             trims: options.trim == Some(true),
@@ -233,7 +237,8 @@ impl Records {
     pub(crate) fn values(&self) -> impl Iterator<Item = Cow<'_, str>> {
         self.fields.iter().map(|field| {
             let value = String::from_utf8_lossy(&self.text()[field.start..field.end]);
-            if field.is_number { Cow::Owned(value.replace('.', ",")) } else { value }
+            let has_comma = field.is_number && self.dialect.has_decimal_commas;
+            if has_comma { Cow::Owned(value.replace('.', ",")) } else { value }
         })
     }
 

@@ -8,11 +8,14 @@
 //! | `options`  | what a statement may say about it                   |
 //! | `block`    | the header and the rows within a text file          |
 //! | `document` | the rows within JSON                                |
-//! | `source`   | either of them as rows of strings                   |
+//! | `source`   | these, or line protocol, as rows of strings         |
+//! | `unpivot`  | a row for each column that is a period of the day   |
+//! | `totals`   | a last row that sums up the others                  |
 //! | `headings` | plain names, and what headings and file names say   |
 //! | `time`     | the columns that make up the time                   |
 //! | `zones`    | the zone of times without an offset                 |
 //! | `fields`   | the other values, in the form that SQL reads        |
+//! | `units`    | numbers with units such as `W` and `kW`             |
 //! | `design`   | a new table for the rows                            |
 //! | `key`      | the tags of that table                              |
 //! | `load`     | the rows for a table                                |
@@ -27,6 +30,9 @@ pub mod load;
 pub mod options;
 mod source;
 mod time;
+mod totals;
+mod units;
+mod unpivot;
 pub mod zones;
 
 use std::collections::VecDeque;
@@ -39,6 +45,7 @@ use model::input_error::{Error, Result};
 use self::fields::FieldReader;
 use self::source::{Row, Source};
 use self::time::RowTime;
+use self::totals::TotalCheck;
 use self::zones::Zones;
 use crate::batches::TextKind;
 use crate::input::{Input, ROW_BYTES_MAX};
@@ -50,7 +57,6 @@ use crate::sample::is_number;
 
 /// How much of a file is read before its first row is returned.
 const SAMPLE_BYTES: usize = 4 << 20;
-const SAMPLE_CELLS_MAX: usize = 500_000;
 const FOOTER_LINES_MAX: usize = 50;
 
 /// Reads the rows of one file, each with its time.
@@ -65,6 +71,7 @@ pub struct Reader {
     timeless: Vec<(u64, Error)>,
     /// The start of the first of them, and whether it may be a damaged row.
     footer: Option<(String, bool)>,
+    totals: TotalCheck,
     /// The line of the last row or error.
     pub(crate) line: u64,
     pub(crate) report: Report,
@@ -140,14 +147,7 @@ impl Reader {
             kind = TextKind::Json;
         }
         let mut source = Source::open(kind, input, &zones.session.calendar.parse, &mut report)?;
-        let (mut sample, mut cell_count) = (Vec::new(), 0);
-        while cell_count < SAMPLE_CELLS_MAX
-            && let Some(row) = source.next_row(&report.options)?
-        {
-            cell_count += row.cells.len().max(1);
-            sample.push(row);
-        }
-        source.end_sample();
+        let sample = source.read_sample(&report.options)?;
         let rows = source.without_footer(&sample);
         let names = headings::plain_names(&source.headings, kind);
         let readers = FieldReader::of_columns(rows, names.len(), kind, zones, &mut report);
@@ -176,9 +176,12 @@ impl Reader {
             let zone = own.as_ref().unwrap_or(if is_local { &zones.session } else { zone });
             column.values.read_times(zone, source::values(rows, at), &report.options);
         }
+        let is_value = |at: &usize| time.iter().flat_map(RowTime::columns).all(|own| own != *at);
+        let totals = TotalCheck::new((0..columns.len()).filter(is_value), &columns, rows);
         let (sample, timeless) = (sample.into(), Vec::new());
+        let footer = None;
         let mut reader =
-            Self { source, sample, columns, time, timeless, footer: None, line: 1, report };
+            Self { source, sample, columns, time, timeless, footer, totals, line: 1, report };
         for (name, value) in reader.report.options.tidy.added_columns()? {
             reader.add_constant(name, value, zones)?;
         }
@@ -214,6 +217,7 @@ impl Reader {
             };
             let Some(mut row) = row else {
                 if self.input().has_ended() {
+                    self.warn_at_end();
                     self.skip_footer();
                 }
                 return Ok(None);
@@ -233,6 +237,9 @@ impl Reader {
             self.line = row.line;
             match self.source.fit(&mut row, &mut self.report).and(time) {
                 Ok(time) => {
+                    if let Some(time) = time {
+                        self.totals.add(time, &row, &self.columns);
+                    }
                     let added = &self.columns[row.cells.len()..];
                     row.cells.extend(added.iter().map(|column| column.constant.clone()));
                     return Ok(Some((time, row)));
@@ -254,6 +261,20 @@ impl Reader {
             self.footer = Some((format!("{:.80}", cells.join(" ")), is_doubtful));
         }
         is_possible
+    }
+
+    /// Gives the warnings that must not keep a file from being tidied without the option `tidy`.
+    fn warn_at_end(&mut self) {
+        if let Some((line, at)) = self.totals.total.take().filter(|_| self.source.is_text()) {
+            let count = self.report.options.tidy.footer_lines + self.timeless.len() + 1;
+            self.report.warn(format!(
+                "line {line} may be a total, because its \"{}\" is the sum of the rows above; the option footer={count} skips it",
+                self.columns[at].name
+            ));
+        }
+        if let Some(text) = self.source.take_ambiguous_number(&self.report.options) {
+            self.report.warn(fields::read_as_fraction(&text));
+        }
     }
 
     fn skip_footer(&mut self) {

@@ -1,7 +1,7 @@
 //! Turns a sheet of an Excel workbook (.xlsx) into CSV, which is then read as any other.
 //!
 //! Cells have their stored values, not their formats. Each row of the sheet gives one record.
-//! Numbers have a point. Where texts have decimal commas, one that looks like such a number is in quotes.
+//! Numbers have a point. A text that looks like such a number is in quotes.
 //! A cell that is merged with those below it gives its value to each of these rows.
 
 use std::collections::BTreeMap;
@@ -207,7 +207,10 @@ impl Records {
         self.fill_merged(column)?;
         let is_number = matches!(value, DataRef::Int(_) | DataRef::Float(_));
         let mut text = text_of(value);
-        let is_like_number = !is_number && self.decimal == ',' && is_fraction(text.as_bytes());
+        // Quotes would keep the blanks that the option `trim` drops.
+        let is_like_number = !is_number
+            && is_fraction(text.as_bytes())
+            && (self.decimal == ',' || text.trim() == text);
         if is_like_number || text.contains([',', '"', '\n', '\r']) {
             text = format!("\"{}\"", text.replace('"', "\"\""));
         }

@@ -53,11 +53,11 @@ pub struct TextReader {
 }
 
 /// A line with values; strings and names are still escaped.
-struct Line<'a> {
-    series: &'a [u8],
-    time: i64,
+pub(super) struct Line<'a> {
+    pub(super) series: &'a [u8],
+    pub(super) time: i64,
     /// Its bytes with the line end.
-    len: usize,
+    pub(super) len: usize,
 }
 
 type Fields<'a> = Vec<(&'a [u8], ValueType, Value<'a>)>;
@@ -160,7 +160,7 @@ impl TextReader {
 }
 
 /// Returns whether the first line is neither empty nor a comment.
-fn has_values(text: &[u8]) -> bool {
+pub(super) fn has_values(text: &[u8]) -> bool {
     let first = text.iter().find(|byte| **byte == b'\n' || !byte.is_ascii_whitespace());
     !matches!(first, None | Some(b'\n' | b'#'))
 }
@@ -180,7 +180,7 @@ fn add(line: &Line<'_>, fields: &Fields<'_>, joiner: &mut Joiner<'_>) -> Decoded
 }
 
 /// Reads the first line of a text. Returns `None` if the text ends within a string.
-fn parse_line<'a>(
+pub(super) fn parse_line<'a>(
     text: &'a [u8],
     unit_ns: i64,
     fields: &mut Fields<'a>,

@@ -213,17 +213,26 @@ impl Lines {
                 && line.fields.len() * 2 > self.width
                 && line.filled() * 2 >= self.lines[block].filled()
         };
+        let has_text =
+            |line: &Line, at: usize| line.fields.get(at).is_some_and(|one| !one.is_empty());
+        let is_used: Vec<bool> = (0..self.width)
+            .map(|at| self.lines[block..].iter().any(|line| has_text(line, at)))
+            .collect();
         let score = |at: &usize| {
             let line = &self.lines[*at];
-            let texts = (0..self.width).filter(|at| line.class(*at) == Class::Text);
+            let below = &self.lines[at + 1..block];
+            let is_apart = below.iter().any(|line| line.has_value() && !self.is_row(line));
+            // A table of descriptions above the rows may be wider than they are.
+            let is_description = is_apart || line.has_value();
+            let texts = (0..self.width)
+                .filter(|at| line.class(*at) == Class::Text && (!is_description || is_used[*at]));
             let names: HashSet<&String> = texts.map(|at| &line.fields[at]).collect();
             let time = line.fields.get(self.time.unwrap_or(0));
-            let below = &self.lines[at + 1..block];
             let signs = [
                 time.is_some_and(|heading| has_word(heading, TIME_WORDS)),
                 line.fields.len() == self.width,
                 !line.fields[0].ends_with(':'),
-                !below.iter().any(|line| line.has_value() && !self.is_row(line)),
+                !is_apart,
             ];
             let is_adjacent = self.lines[at + 1].number == line.number + 1;
             let weight = 2.max(self.width / 3);

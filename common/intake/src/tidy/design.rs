@@ -6,12 +6,15 @@ use model::input_error::{Error, Result};
 use model::sqlstate;
 use serde_json::{Value, json};
 
-use super::fields::{FieldType, is_missing};
+use super::fields::{FieldType, is_missing, is_word};
 use super::headings::{
     IDENTITY_WORDS, LABEL_WORDS, OCCURRENCE, STATE_WORDS, has_word, is_among, may_number_rows,
     unused,
 };
 use super::key::{self, Candidate, Claim, hash_of};
+use super::time::NO_TIME;
+use super::units::Unit;
+use super::unpivot::has_periods;
 use super::zones::BY_FILE;
 use super::{FileColumn, Reader, column_named};
 use crate::input::Input;
@@ -26,6 +29,8 @@ const HASHES_MAX: usize = 4_000_000;
 const TAG_BYTES_MAX: usize = 128;
 /// A double holds all integers of so many digits.
 const EXACT_DIGITS_MAX: usize = 15;
+/// How many words are proposed for the option `null`.
+const WORDS_MAX: usize = 4;
 /// Numbers that usually stand for a missing value.
 const SENTINELS: [f64; 7] = [-999.0, -9_999.0, -99_999.0, -99.99, -999.9, -999.99, 9_999.9];
 
@@ -91,6 +96,12 @@ struct ColumnSurvey {
     number_count: usize,
     /// The first value that is no number.
     odd: Option<String>,
+    /// The first values that may stand for a missing number.
+    words: Vec<String>,
+    /// The first unit after a number, and how many values have it with any prefix.
+    unit: Option<(Unit, usize)>,
+    /// The first of those values that has another prefix.
+    rescaled: Option<String>,
     sentinel: Option<f64>,
     has_mark: bool,
     longest: usize,
@@ -131,6 +142,11 @@ impl Design {
     pub fn storage(&self) -> &'static str {
         let has_time = self.with_role(Role::Time).next().is_some();
         if has_time && self.stored().count() > 1 { "series" } else { "heap" }
+    }
+
+    /// Returns the warning that no time was found. A load into the table cannot repeat it.
+    pub fn missing_time(&self) -> Option<&String> {
+        self.report.warnings.iter().find(|warning| warning.starts_with(NO_TIME))
     }
 
     /// Reads the table and the doubts of what [`Design::to_json`] wrote.
@@ -244,7 +260,8 @@ impl Survey {
                 }
                 survey.add(row.text(at), &mut self.reader.columns[at]);
                 let may_be_tag = survey.found != Some(FieldType::Double)
-                    || self.reader.report.options.tidy.tags.is_some();
+                    || self.reader.report.options.tidy.tags.is_some()
+                    || self.reader.source.tags().is_some_and(|tags| tags.contains(&at));
                 if checks_key && (may_be_tag || self.reader.columns[at].constant.is_some()) {
                     survey.hashes.push(hash_of(row.text(at)));
                     self.hash_count += 1;
@@ -283,9 +300,16 @@ impl Survey {
         for at in 0..self.columns.len() {
             let column = self.column(at, &mut taken);
             if column.role == Role::Field && self.reader.columns[at].constant.is_none() {
-                design.doubts.extend(self.columns[at].doubt(&self.reader.columns[at]));
+                let (survey, own) = (&self.columns[at], &self.reader.columns[at]);
+                design.doubts.extend(survey.doubt_of_units(own).or_else(|| survey.doubt(own)));
             }
             design.columns.push(column);
+        }
+        if design.report.options.tidy.unpivot.is_none()
+            && self.reader.source.is_text()
+            && has_periods(&self.reader.source.headings)
+        {
+            design.doubts.push("each period of the day has a column; the option unpivot=true gives each a row with its own time".to_owned());
         }
         if let Some(time) = &self.reader.time {
             time.reader.report(&mut design.report);
@@ -355,6 +379,7 @@ impl Survey {
         let given = design.report.options.tidy.tags.as_ref();
         let given: Option<Vec<usize>> =
             given.map(|tags| tags.iter().map(find).collect()).transpose()?;
+        let given = given.or_else(|| self.reader.source.tags().map(<[usize]>::to_vec));
         let claim = |at: usize| {
             let (column, survey) = (&self.reader.columns[at], &self.columns[at]);
             if column.constant.is_some() || given.as_ref().is_some_and(|given| given.contains(&at))
@@ -450,6 +475,7 @@ impl ColumnSurvey {
         let found = if is_code { FieldType::Text } else { found };
         self.found = Some(self.found.map_or(found, |own| own.widened(found)));
         self.note_version(text);
+        self.note_unit(text);
         self.value_count += 1;
         self.longest = self.longest.max(text.len());
         match column.values.number(text).and_then(|number| number.parse::<f64>().ok()) {
@@ -459,8 +485,39 @@ impl ColumnSurvey {
                 let last = self.last_integer.replace(number as i64);
                 self.has_jump |= last.is_some_and(|last| last.checked_add(1) != self.last_integer);
             }
-            None => _ = self.odd.get_or_insert_with(|| format!("{text:.40}")),
+            None => {
+                self.odd.get_or_insert_with(|| format!("{text:.40}"));
+                if self.words.len() < WORDS_MAX
+                    && is_word(text)
+                    && self.words.iter().all(|word| word != text)
+                {
+                    self.words.push(text.to_owned());
+                }
+            }
         }
+    }
+
+    fn note_unit(&mut self, text: &str) {
+        if !text.ends_with(char::is_alphabetic) {
+            return;
+        }
+        let Some((_, unit)) = Unit::split(text).filter(|one| is_number(one.0)) else { return };
+        let (first, count) = self.unit.get_or_insert((unit, 0));
+        *count += usize::from(first.is_like(unit));
+        if first.is_like(unit) && *first != unit {
+            self.rescaled.get_or_insert_with(|| format!("{text:.40}"));
+        }
+    }
+
+    /// Warns of a column with values such as `950 W` and `1.20 kW`.
+    fn doubt_of_units(&self, column: &FileColumn) -> Option<String> {
+        let ((unit, count), other) = self.unit.zip(self.rescaled.as_ref())?;
+        let is_open = self.found == Some(FieldType::Text) && !column.values.converts();
+        (is_open && count * 2 > self.value_count).then(|| format!(
+            "column \"{}\" holds strings, because \"{other}\" is not in {1} as other values are; the option units={1} converts them all",
+            column.name,
+            unit.name()
+        ))
     }
 
     fn note_version(&mut self, text: &str) {
@@ -483,10 +540,12 @@ impl ColumnSurvey {
             )),
             _ if is_identity(column) => None,
             (Some(odd), _) if is_number(odd) || self.number_count * 10 >= self.value_count => {
-                let remedy = column
-                    .values
-                    .remedy(odd)
-                    .unwrap_or_else(|| format!("the option null '{odd}' reads it as NULL"));
+                let remedy = match is_word(odd) {
+                    true => Some(column.values.null_remedy(&self.words)),
+                    false => column.values.remedy(odd),
+                };
+                let remedy =
+                    remedy.unwrap_or_else(|| column.values.null_remedy(std::slice::from_ref(odd)));
                 Some(format!(
                     "column \"{name}\" holds strings, because \"{odd}\" is not read as a number; {remedy}"
                 ))

@@ -7,6 +7,7 @@ use model::input_error::Result;
 use super::headings::is_among;
 use super::source::{Row, values};
 use super::time::{is_dated, respelled};
+use super::units::Unit;
 use super::zones::{LocalZone, Zones};
 use crate::batches::TextKind;
 use crate::cells::Cell;
@@ -22,6 +23,8 @@ use crate::types::iso_date;
 /// What exports write for a missing number or time, in lower case.
 const MARKS: &str = "na n/a n.a. n/e nan nat null none nil missing #n/a #nv \\n";
 const MARK_BYTES_MAX: usize = 8;
+/// The longest word that is proposed for the option `null`.
+const WORD_BYTES_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FieldType {
@@ -37,6 +40,10 @@ pub(super) struct FieldReader {
     style: NumberStyle,
     /// What follows each number, as in `21.5 °C`.
     pub(super) unit: String,
+    /// The unit that the option `units` has its numbers converted to.
+    converted_to: Option<Unit>,
+    /// The value of the option `null`.
+    null: Option<String>,
     times: TimeReader,
     zone: LocalZone,
 }
@@ -47,6 +54,18 @@ pub(super) fn is_missing(text: &str) -> bool {
         && !text.contains(|sign: char| sign.is_ascii_digit())
         && (text.chars().all(|sign| "-–—.?*".contains(sign))
             || is_among(&text.to_ascii_lowercase(), MARKS))
+}
+
+/// Returns whether a text among numbers may stand for a missing one, as `unavailable` does.
+pub(super) fn is_word(text: &str) -> bool {
+    text.len() <= WORD_BYTES_MAX && !text.contains(|sign: char| sign.is_numeric() || sign == ',')
+}
+
+/// Returns the warning for a number such as `1.200`.
+pub(super) fn read_as_fraction(text: &str) -> String {
+    format!(
+        "\"{text:.40}\" is read as a fraction; the option thousands='.' reads it as an integer, and decimal_separator='.' confirms the fraction"
+    )
 }
 
 impl FieldType {
@@ -79,7 +98,14 @@ impl FieldReader {
     pub(super) fn plain(zones: &Zones) -> Self {
         let zone = zones.session.clone();
         let times = TimeReader::of_file(zone.calendar.clone(), &Options::default());
-        Self { style: NumberStyle::PLAIN, unit: String::new(), times, zone }
+        Self {
+            style: NumberStyle::PLAIN,
+            unit: String::new(),
+            converted_to: None,
+            null: None,
+            times,
+            zone,
+        }
     }
 
     /// Detects how numbers are written. Columns share one style, unless one clearly has decimal points.
@@ -93,8 +119,13 @@ impl FieldReader {
         let (mut readers, mut styled) = (Vec::new(), Vec::new());
         for at in 0..width {
             let present = values(rows, at).filter(|text| !is_missing(text));
-            let unit = common_unit(present.clone().take(SAMPLE_ROWS)).unwrap_or_default();
-            let bare = present.map(|text| text.strip_suffix(unit).unwrap_or(text));
+            let first = present.clone().take(SAMPLE_ROWS);
+            let converted_to = wanted_unit(first.clone(), &report.options.tidy.units);
+            let unit = common_unit(first).unwrap_or_default();
+            let bare = present.map(|text| match converted_to.and_then(|_| Unit::split(text)) {
+                Some((number, _)) => number,
+                None => text.strip_suffix(unit).unwrap_or(text),
+            });
             let telling: Vec<&str> =
                 bare.filter(|text| !is_digits(text)).take(SAMPLE_ROWS).collect();
             let has_point = |text: &&str| {
@@ -107,7 +138,9 @@ impl FieldReader {
             {
                 styled.extend(telling);
             }
-            readers.push((is_plain, Self { unit: unit.to_owned(), ..Self::plain(zones) }));
+            let unit = converted_to.map_or_else(|| unit.to_owned(), Unit::name);
+            let null = report.options.null.clone();
+            readers.push((is_plain, Self { unit, converted_to, null, ..Self::plain(zones) }));
         }
         let grouped = styled
             .iter()
@@ -121,9 +154,7 @@ impl FieldReader {
             && (report.options.delimiter, report.options.decimal) == (Some(b';'), None)
             && !readers.iter().any(|(is_plain, _)| *is_plain)
         {
-            report.warn(format!(
-                "\"{text:.40}\" is read as a fraction; the option thousands='.' reads it as an integer, and decimal_separator='.' confirms the fraction"
-            ));
+            report.warn(read_as_fraction(text));
         }
         let styled = |(is_plain, reader)| {
             if is_plain && style.decimal == ',' { reader } else { Self { style, ..reader } }
@@ -166,7 +197,15 @@ impl FieldReader {
     }
 
     pub(super) fn number<'a>(&self, text: &'a str) -> Option<Cow<'a, str>> {
-        let text = text.strip_suffix(&self.unit).unwrap_or(text);
+        if let Some(to) = self.converted_to
+            && let Some((number, from)) = Unit::split(text)
+        {
+            return to.convert(&self.bare_number(number)?, from).map(Cow::Owned);
+        }
+        self.bare_number(text.strip_suffix(&self.unit).unwrap_or(text))
+    }
+
+    fn bare_number<'a>(&self, text: &'a str) -> Option<Cow<'a, str>> {
         let plain = match self.style == NumberStyle::PLAIN && text.is_ascii() {
             true => Cow::Borrowed(text),
             false => Cow::Owned(self.style.plain(text)?),
@@ -174,9 +213,30 @@ impl FieldReader {
         plain.parse::<f64>().is_ok().then_some(plain)
     }
 
+    /// Returns whether the option `units` applies to the column.
+    pub(super) fn converts(&self) -> bool {
+        self.converted_to.is_some()
+    }
+
     /// Returns the options that would read a value as a number.
     pub(super) fn remedy(&self, text: &str) -> Option<String> {
-        remedy(text, self.style)
+        match Unit::split(text).filter(|(number, _)| is_number(number)) {
+            Some((number, _)) if self.converted_to.is_some() => remedy(number, self.style),
+            Some((_, unit)) => {
+                let own = Unit::named(self.unit.trim()).filter(|own| own.is_like(unit));
+                let name = own.unwrap_or(unit).name();
+                Some(format!("the option units={name} reads it as a number in {name}"))
+            }
+            _ if is_word(text) && !is_number(text) => Some(self.null_remedy(&[text.to_owned()])),
+            _ => remedy(text, self.style),
+        }
+    }
+
+    /// Returns the option that reads some words as NULL, beside those that it names already.
+    pub(super) fn null_remedy(&self, words: &[String]) -> String {
+        let all: Vec<&str> = self.null.iter().chain(words).map(String::as_str).collect();
+        let object = if words.len() > 1 { "them" } else { "it" };
+        format!("the option null '{}' reads {object} as NULL", all.join(","))
     }
 
     /// Rewrites a value that is not missing.
@@ -207,6 +267,15 @@ impl FieldReader {
 /// Returns whether a text is one date or timestamp, and not a period.
 fn is_time_of(text: &str, zone: &LocalZone) -> bool {
     is_dated(text, &zone.calendar.parse) && respelled(text) == text
+}
+
+/// Returns the one of some units that most values have, with any prefix.
+fn wanted_unit<'a>(values: impl Iterator<Item = &'a str> + Clone, units: &[Unit]) -> Option<Unit> {
+    units.iter().copied().find(|wanted| {
+        let found = values.clone().filter_map(Unit::split);
+        let fitting = found.filter(|(number, unit)| unit.is_like(*wanted) && is_number(number));
+        fitting.count() * 2 > values.clone().count()
+    })
 }
 
 /// Returns the unit that all values have after their number.

@@ -371,7 +371,9 @@ impl FileLoad<'_> {
 fn counts_rows(reader: &Reader, column: usize) -> bool {
     let mut numbers = reader.sample.iter().map(|row| row.text(column).parse::<u64>().ok());
     let first = numbers.next().flatten();
-    first.is_some_and(|first| numbers.next().is_none_or(|second| second == first.checked_add(1)))
+    // A line between the rows may be a note.
+    let second = numbers.flatten().next();
+    first.is_some_and(|first| second.is_none() || second == first.checked_add(1))
 }
 
 impl TidyRows {
@@ -436,7 +438,9 @@ impl TidyRows {
     ) -> Result<Option<std::borrow::Cow<'a, str>>> {
         let (target, text) = (&mut self.targets[at], row.text(source));
         let value = if target.wanted == FieldType::Text {
-            row.cells[source].as_deref().map(Into::into)
+            let has_comma = row.commas.contains(&source);
+            let text = row.cells[source].as_deref();
+            text.map(|text| if has_comma { text.replace(',', ".").into() } else { text.into() })
         } else if is_missing(text) {
             if !text.is_empty() && !std::mem::replace(&mut target.has_told_of_mark, true) {
                 self.reader.report.note(format!("\"{text}\" is read as a missing value"));

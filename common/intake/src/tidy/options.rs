@@ -3,12 +3,13 @@
 use model::input_error::{Error, Result};
 use model::sqlstate;
 
+use super::FOOTER_LINES_MAX;
 use super::headings::file_label;
+use super::units::Unit;
 use crate::options::{invalid, pairs, switch};
 
 /// The names that [`TidyOptions::set`] knows.
-pub const NAMES: &str =
-    "tidy, time, timezone, rows, file_tag, file_pattern, constants, tags, tag, key";
+pub const NAMES: &str = "tidy, time, timezone, rows, file_tag, file_pattern, constants, footer, unpivot, units, tags, tag, key";
 
 /// What a statement says about tidying; `None` is detected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,11 @@ pub struct TidyOptions {
     pub(super) timezone: Option<String>,
     pub(super) rows: Option<String>,
     pub(super) key: Option<bool>,
+    /// How many last lines are skipped.
+    pub(super) footer_lines: usize,
+    pub(super) unpivot: Option<bool>,
+    /// The units that numbers with other prefixes are converted to.
+    pub(super) units: Vec<Unit>,
     file_pattern: Option<String>,
     constants: Vec<(String, String)>,
     /// Whether `normalize_names` is turned off.
@@ -46,6 +52,18 @@ impl TidyOptions {
         match name {
             "tidy" => self.is_on = Some(switch(name, value)?),
             "key" => self.key = Some(switch(name, value)?),
+            "unpivot" => self.unpivot = Some(switch(name, value)?),
+            "footer" => {
+                let count = value.parse().ok().filter(|count| *count <= FOOTER_LINES_MAX);
+                let wanted = format!("a number of lines up to {FOOTER_LINES_MAX}");
+                self.footer_lines = count.ok_or_else(|| invalid(name, value, &wanted))?;
+            }
+            "units" => {
+                let units = value.split(',').map(|unit| Unit::named(unit.trim()));
+                self.units = units
+                    .collect::<Option<_>>()
+                    .ok_or_else(|| invalid(name, value, "like 'W' or 'kWh, V'"))?;
+            }
             "time" => self.time = text,
             "timezone" => self.timezone = text,
             "rows" => self.rows = text,
@@ -82,7 +100,11 @@ impl TidyOptions {
     /// Returns whether an option is given that only tidying can follow.
     pub fn changes_rows(&self) -> bool {
         let texts = [&self.time, &self.timezone, &self.rows, &self.file_tag, &self.file_pattern];
-        texts.iter().any(|text| text.is_some()) || !self.constants.is_empty()
+        texts.iter().any(|text| text.is_some())
+            || !self.constants.is_empty()
+            || !self.units.is_empty()
+            || self.footer_lines > 0
+            || self.unpivot == Some(true)
     }
 
     /// Returns the names and values of the columns that the options add to each row.

@@ -1,6 +1,6 @@
-//! The table of a CSV or JSON file as rows of strings.
+//! The table of a file of CSV, JSON or line protocol as rows of strings.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use model::calendar::ParseTime;
 use model::input_error::{Error, Result};
@@ -8,23 +8,30 @@ use model::schema::COLUMNS_MAX;
 use model::sqlstate;
 
 use super::block::{self, Block, fields_of};
+use super::unpivot::{Unpivot, no_periods};
 use super::{FOOTER_LINES_MAX, document};
 use crate::batches::TextKind;
 use crate::cells::{self, Cell};
 use crate::encoding::Encoding;
+use crate::influx::points::{LOAD_AS_DATABASE, PointReader, is_line_protocol};
 use crate::input::{self, Input};
 use crate::json::{JsonRecords, Kind, Nesting, children};
 use crate::margins::begins_as_value;
+use crate::numbers::{NumberStyle, is_fraction};
 use crate::options::Options;
 use crate::records::{Dialect, Records, Syntax};
 use crate::report::Report;
+use crate::sample::is_number;
 
+const SAMPLE_CELLS_MAX: usize = 500_000;
 /// The parts of a point of GeoJSON.
 const COORDINATES: [&str; 3] = ["geometry.longitude", "geometry.latitude", "geometry.z"];
 
 pub(super) struct Row {
     pub(super) line: u64,
     pub(super) cells: Vec<Option<String>>,
+    /// The numbers of a workbook that were given a decimal comma, because its texts have one.
+    pub(super) commas: Vec<usize>,
 }
 
 pub(super) struct Source {
@@ -36,12 +43,38 @@ pub(super) struct Source {
     /// Whether a key of JSON may still add a column.
     is_sampling: bool,
     has_short_rows: bool,
+    /// The last lines so far, which may be those of the option `footer`.
+    last_rows: VecDeque<Row>,
+    unpivot: Option<Unpivot>,
+    /// The first text of a workbook that is like `1.200`.
+    ambiguous_number: Option<String>,
+    /// Whether another of its texts is like `1.25`, and so settles that.
+    has_decimal_point: bool,
 }
 
 enum Parser {
     Csv(Records, Block),
     /// With the column of each key.
     Json(JsonRecords, HashMap<String, usize>),
+    Lines(Measurement),
+}
+
+/// The points of line protocol, which must all be of one table.
+struct Measurement {
+    points: PointReader,
+    name: Option<String>,
+    /// The column of the time, and of each tag and field.
+    places: HashMap<String, usize>,
+    tags: Vec<usize>,
+}
+
+/// A row whose values come with their names.
+struct KeyedRow<'a> {
+    cells: Vec<Option<String>>,
+    places: &'a mut HashMap<String, usize>,
+    /// New keys are added to these, or refused without them.
+    headings: Option<&'a mut Vec<String>>,
+    options: &'a Options,
 }
 
 /// Returns the values of a column that are not empty.
@@ -71,32 +104,60 @@ impl Source {
             input.end()?;
             report.options.mark_converted();
         }
+        let mut unpivot = None;
         let parser = if kind == TextKind::Json {
             let mut records = JsonRecords::new(input);
             records.nesting = Some(Nesting { takes_all: true, ..Nesting::default() });
             Parser::Json(records, HashMap::new())
+        } else if has_points(&input, &report.options) {
+            let (points, places) = (PointReader::new(input), HashMap::new());
+            Parser::Lines(Measurement { points, name: None, places, tags: Vec::new() })
         } else {
             let mut options = Options { null: None, ..report.options.clone() };
             options.trim.get_or_insert(true);
             let mut records = Records::new(input, Dialect::new(Syntax::FileCsv, &options));
+            records.dialect.has_stored_fractions = options.is_workbook;
             let Some(mut block) = block::find(&mut records, parse, report) else {
                 records.restart();
                 records.advance()?;
                 return Err(Error::format("it has no rows"));
             };
+            if options.tidy.unpivot == Some(true) {
+                unpivot = Some(Unpivot::new(&mut block, report)?);
+            }
             headings.append(&mut block.headings);
             units.append(&mut block.units);
             titles.append(&mut block.titles);
             check_width(headings.len())?;
             Parser::Csv(records, block)
         };
-        Ok(Self { parser, headings, units, titles, is_sampling: true, has_short_rows: false })
+        if report.options.tidy.unpivot == Some(true) && unpivot.is_none() {
+            return Err(no_periods());
+        }
+        match report.options.tidy.footer_lines {
+            0 => {}
+            1 => report.note("the last line is skipped".to_owned()),
+            count => report.note(format!("the last {count} lines are skipped")),
+        }
+        Ok(Self {
+            parser,
+            headings,
+            units,
+            titles,
+            is_sampling: true,
+            has_short_rows: false,
+            last_rows: VecDeque::new(),
+            unpivot,
+            ambiguous_number: None,
+            has_decimal_point: false,
+        })
     }
 
     pub(super) fn input(&mut self) -> &mut Input {
         match &mut self.parser {
             Parser::Csv(records, _) => &mut records.input,
             Parser::Json(records, _) => &mut records.input,
+            Parser::Lines(measurement) => &mut measurement.points.input,
         }
     }
 
@@ -104,8 +165,29 @@ impl Source {
         matches!(self.parser, Parser::Csv(..))
     }
 
-    pub(super) fn end_sample(&mut self) {
+    /// Returns the columns that are tags, if the format says so.
+    pub(super) fn tags(&self) -> Option<&[usize]> {
+        let Parser::Lines(measurement) = &self.parser else { return None };
+        Some(&measurement.tags)
+    }
+
+    /// Returns the first rows. They give the columns of a format that has no header.
+    pub(super) fn read_sample(&mut self, options: &Options) -> Result<Vec<Row>> {
+        let (mut sample, mut cell_count) = (Vec::new(), 0);
+        while cell_count < SAMPLE_CELLS_MAX
+            && let Some(row) = self.next_row(options)?
+        {
+            cell_count += row.cells.len().max(1);
+            sample.push(row);
+        }
         self.is_sampling = false;
+        Ok(sample)
+    }
+
+    /// Returns a text of a workbook that may be a fraction or an integer, if nothing tells which.
+    pub(super) fn take_ambiguous_number(&mut self, options: &Options) -> Option<String> {
+        let is_open = !self.has_decimal_point && options.decimal.or(options.thousands).is_none();
+        self.ambiguous_number.take().filter(|_| is_open)
     }
 
     /// Leaves out the last lines if they lack the value that all rows have.
@@ -126,23 +208,65 @@ impl Source {
 
     /// Returns the next row; `None` if there is none, or none yet.
     pub(super) fn next_row(&mut self, options: &Options) -> Result<Option<Row>> {
+        loop {
+            if let Some(row) = self.unpivot.as_mut().and_then(Unpivot::pop) {
+                return Ok(Some(row));
+            }
+            let Some(row) = self.parse_row(options)? else { return Ok(None) };
+            self.last_rows.push_back(row);
+            if self.last_rows.len() > options.tidy.footer_lines
+                && let Some(row) = self.last_rows.pop_front()
+            {
+                let Some(unpivot) = &mut self.unpivot else { return Ok(Some(row)) };
+                unpivot.push(&row);
+            }
+        }
+    }
+
+    fn parse_row(&mut self, options: &Options) -> Result<Option<Row>> {
+        let headings = self.is_sampling.then_some(&mut self.headings);
         let (cells, line) = match &mut self.parser {
             Parser::Csv(records, block) => (next_record(records, block), records.line),
             Parser::Json(records, places) => {
-                let headings = self.is_sampling.then_some(&mut self.headings);
-                (next_object(records, places, headings, options), records.line)
+                (next_object(records, KeyedRow::new(places, headings, options)), records.line)
             }
+            Parser::Lines(lines) => (lines.next_point(headings, options), lines.points.line),
         };
         let Some(mut cells) = cells.map_err(|error| error.on_line(line))? else { return Ok(None) };
         if let Some(null) = &options.null {
-            let number = null.parse::<f64>().ok();
-            for cell in &mut cells {
-                cell.take_if(|text| {
-                    text == null || (number.is_some() && text.parse().ok() == number)
-                });
+            // The comma of `-99,9` separates nothing.
+            let is_list = null.contains(',') && !is_number(null);
+            let listed = null.split(',').map(str::trim).filter(|mark| is_list && !mark.is_empty());
+            for mark in listed.chain([null.as_str()]) {
+                let number = mark.parse::<f64>().ok();
+                for cell in &mut cells {
+                    cell.take_if(|text| {
+                        text == mark || (number.is_some() && text.parse().ok() == number)
+                    });
+                }
             }
         }
-        Ok(Some(Row { line, cells }))
+        let mut row = Row { line, cells, commas: Vec::new() };
+        if options.is_workbook {
+            self.read_fractions(&mut row);
+        }
+        Ok(Some(row))
+    }
+
+    /// Tells the numbers of a workbook from its texts, to which alone the separators apply.
+    fn read_fractions(&mut self, row: &mut Row) {
+        let Parser::Csv(records, _) = &self.parser else { return };
+        for (at, (cell, field)) in row.cells.iter().zip(&records.fields).enumerate() {
+            let Some(text) = cell else { continue };
+            if field.is_number && records.dialect.has_decimal_commas {
+                row.commas.push(at);
+            } else if !field.is_number && is_fraction(text.as_bytes()) {
+                match NumberStyle::GROUPED_BY_POINTS.read(text) {
+                    Some(_) => _ = self.ambiguous_number.get_or_insert_with(|| text.clone()),
+                    None => self.has_decimal_point = true,
+                }
+            }
+        }
     }
 
     /// Gives a row one cell for each heading.
@@ -163,6 +287,72 @@ impl Source {
         row.cells.resize(wanted, None);
         Ok(())
     }
+}
+
+impl Measurement {
+    fn next_point(
+        &mut self,
+        headings: Option<&mut Vec<String>>,
+        options: &Options,
+    ) -> Result<Option<Vec<Option<String>>>> {
+        let Some(point) = self.points.next_point()? else { return Ok(None) };
+        let name = self.name.get_or_insert_with(|| point.measurement.clone());
+        if *name != point.measurement {
+            let message = format!("it has the tables \"{name}\" and \"{}\"", point.measurement);
+            return Err(Error::format(message).hint(LOAD_AS_DATABASE));
+        }
+        let (mut row, tag_count) =
+            (KeyedRow::new(&mut self.places, headings, options), point.tags.len());
+        row.put("time", point.time.to_string())?;
+        for (number, (key, value)) in point.tags.into_iter().chain(point.fields).enumerate() {
+            let known = row.places.get(&key).copied();
+            if known.is_some_and(|at| row.cells[at].is_some()) {
+                let message = format!("a point has the name \"{key}\" twice");
+                return Err(Error::format(message).hint(LOAD_AS_DATABASE));
+            }
+            row.put(&key, value)?;
+            if known.is_none() && number < tag_count {
+                self.tags.extend(row.places.get(&key));
+            }
+        }
+        Ok(Some(row.cells))
+    }
+}
+
+impl<'a> KeyedRow<'a> {
+    fn new(
+        places: &'a mut HashMap<String, usize>,
+        headings: Option<&'a mut Vec<String>>,
+        options: &'a Options,
+    ) -> Self {
+        Self { cells: vec![None; places.len()], places, headings, options }
+    }
+
+    fn put(&mut self, key: &str, value: String) -> Result<()> {
+        match (self.places.get(key), &mut self.headings) {
+            (Some(at), _) => self.cells[*at] = Some(value),
+            (None, Some(headings)) => {
+                self.places.insert(key.to_owned(), self.cells.len());
+                headings.push(key.to_owned());
+                self.cells.push(Some(value));
+            }
+            (None, None) if self.options.renamed(key) == Some("") => {}
+            (None, None) => {
+                let message = format!("key \"{key}\" is not in the rows that gave the columns");
+                return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message).hint(format!(
+                    "move such a row to the start of the file, or leave the key out with names='{key}='"
+                )));
+            }
+        }
+        check_width(self.cells.len())
+    }
+}
+
+/// Returns whether a file is line protocol, by its first point or by its name.
+fn has_points(input: &Input, options: &Options) -> bool {
+    let name = options.tidy.file_name.as_deref().unwrap_or_default();
+    options.delimiter.is_none()
+        && (is_line_protocol(input.rest()) || name.to_ascii_lowercase().ends_with(".lp"))
 }
 
 fn check_width(count: usize) -> Result<()> {
@@ -190,35 +380,13 @@ fn next_record(records: &mut Records, block: &Block) -> Result<Option<Vec<Option
     Ok(None)
 }
 
-/// Reads an object. New keys are added to `headings`, or refused without them.
 fn next_object(
     records: &mut JsonRecords,
-    places: &mut HashMap<String, usize>,
-    mut headings: Option<&mut Vec<String>>,
-    options: &Options,
+    mut row: KeyedRow<'_>,
 ) -> Result<Option<Vec<Option<String>>>> {
     if !records.advance()? {
         return Ok(None);
     }
-    let mut row = vec![None; places.len()];
-    let mut put = |key: &str, value: String| {
-        match (places.get(key), &mut headings) {
-            (Some(at), _) => row[*at] = Some(value),
-            (None, Some(headings)) => {
-                places.insert(key.to_owned(), row.len());
-                headings.push(key.to_owned());
-                row.push(Some(value));
-            }
-            (None, None) if options.renamed(key) == Some("") => {}
-            (None, None) => {
-                let message = format!("key \"{key}\" is not in the rows that gave the columns");
-                return Err(Error::new(sqlstate::UNDEFINED_COLUMN, message).hint(format!(
-                    "move such a row to the start of the file, or leave the key out with names='{key}='"
-                )));
-            }
-        }
-        check_width(row.len())
-    };
     let key_of = |member: &crate::json::Member| &records.text[member.key.clone()];
     let is_feature = records.members.iter().any(|member| key_of(member) == "geometry.type");
     for member in &records.members {
@@ -229,13 +397,13 @@ fn next_object(
                 if member.kind == Kind::Nested && is_point(list) =>
             {
                 for (key, number) in COORDINATES.into_iter().zip(children(list)?) {
-                    put(key, number.text)?;
+                    row.put(key, number.text)?;
                 }
             }
-            (key, cell) => put(key, cells::text(cell)?.into_owned())?,
+            (key, cell) => row.put(key, cells::text(cell)?.into_owned())?,
         }
     }
-    Ok(Some(row))
+    Ok(Some(row.cells))
 }
 
 fn is_point(list: &str) -> bool {

@@ -27,6 +27,8 @@ use crate::times::{
     DAY_NUMBERS, NumericDate, TimeReader, is_hour_digits, split_number, unit_by_size,
 };
 
+/// The start of the warning for a file without a time.
+pub(super) const NO_TIME: &str = "no time was found";
 /// How many columns of dates are compared.
 const CANDIDATES_MAX: usize = 16;
 const TIME_BYTES_MAX: usize = 80;
@@ -100,6 +102,29 @@ pub(super) fn is_clock(text: &str) -> bool {
         && rest.matches(['.', ',']).count() < 2
 }
 
+/// Returns the time of day at which `Kl. 06-07`, `06 - 07 Uhr` or `kl 06.30` begins.
+pub(super) fn hour_start(text: &str) -> Option<String> {
+    let marked = text.get(..2).filter(|mark| mark.eq_ignore_ascii_case("kl")).map(|_| &text[2..]);
+    let marked = marked.map(|rest| rest.trim_start_matches('.')).or(text.strip_suffix("Uhr"));
+    let bare = marked.unwrap_or(text).trim();
+    // Without the word for "o'clock", only two digits show an hour.
+    let hour = |digits: &str| {
+        let is_hour = is_digits(digits) && (marked.is_some() || digits.len() == 2);
+        digits.parse::<u8>().ok().filter(|hour| is_hour && *hour <= 24)
+    };
+    if let Some((start, end)) = bare.split_once(['-', '–'])
+        && let Some((start, end)) = hour(start.trim()).zip(hour(end.trim()))
+    {
+        // When clocks change, an hour is written as 01-03 or 02-02.
+        return (marked.is_some() || (end + 24 - start) % 24 <= 2)
+            .then(|| format!("{start:02}:00"));
+    }
+    marked?;
+    let clock = if bare.contains(':') { bare.to_owned() } else { bare.replace('.', ":") };
+    let of_hour = hour(bare).map(|hour| format!("{hour:02}:00"));
+    of_hour.or_else(|| is_clock(&clock).then(|| start_of(&clock).to_owned()))
+}
+
 /// Splits a period into its start and its end.
 fn split_period(text: &str) -> Option<(&str, &str)> {
     let halves =
@@ -112,6 +137,11 @@ fn split_period(text: &str) -> Option<(&str, &str)> {
 
 /// Rewrites forms that SQL does not read. Of a period it returns the start.
 pub(super) fn respelled(text: &str) -> Cow<'_, str> {
+    if let Some(at) = text.rfind(['K', 'k']).filter(|at| text[..*at].ends_with(' '))
+        && let Some(clock) = hour_start(&text[at..])
+    {
+        return format!("{} {clock}", text[..at].trim_end_matches([' ', ','])).into();
+    }
     let text = match split_period(text) {
         Some((date, clock)) if !date.contains(':') && is_clock(clock) => {
             return with_plain_offset(format!("{date} {clock}")).into();
@@ -254,6 +284,7 @@ impl Parts {
                     NaiveDate::parse_from_str(&text, "%Y day %j")
                         .map_or(text, |date| date.to_string())
                 }
+                Part::Clock if let Some(start) = hour_start(value) => format!("{text} {start}"),
                 Part::Clock => with_plain_offset(format!("{text} {}", start_of(value))),
                 Part::ClockDigits => match whole.parse::<u32>() {
                     Ok(digits) => format!("{text} {:02}:{:02}", digits / 100, digits % 100),
@@ -404,6 +435,15 @@ impl Search<'_> {
         }
     }
 
+    /// Returns whether a column has times of day. Under another heading, `23-24` may be a season.
+    fn has_times_of_day(&self, column: usize) -> bool {
+        let is_named = self.is_named(column) || is_among(&self.columns[column].name, HOURS);
+        self.most(column, |text| {
+            is_clock(text)
+                || ((is_named || text.contains(char::is_alphabetic)) && hour_start(text).is_some())
+        })
+    }
+
     /// Adds the columns with the time of day and the zone to those of a date.
     fn completed(&self, date: Vec<(usize, Part)>, open: &[usize]) -> Parts {
         let (last, mut parts) = (date[date.len() - 1], Parts(date));
@@ -415,7 +455,7 @@ impl Search<'_> {
                 *at != last.0 && signs.into_iter().filter(|sign| *sign).count() > 1
             };
             let near = || open.iter().copied().filter(belongs);
-            let clocks = near().filter(|at| self.most(*at, is_clock));
+            let clocks = near().filter(|at| self.has_times_of_day(*at));
             let rank = |at: &usize| {
                 (has_word(&self.columns[*at].heading, END_WORDS), at.abs_diff(last.0 + 1))
             };
@@ -520,6 +560,16 @@ impl Search<'_> {
         ]
     }
 
+    /// Returns the options for a column of times that has too many other lines among them.
+    fn remedy_for_notes(&self, column: usize) -> Option<String> {
+        let is_time = |row: &&Row| is_dated(row.text(column), &self.zones.session.calendar.parse);
+        let other = self.rows.iter().find(|row| !is_time(row))?;
+        (self.rows.iter().filter(is_time).count() * 2 > self.rows.len()).then(|| format!(
+            "\"{0}\" has none on line {1} and others, which the options time={0} on_error=ignore skip",
+            self.columns[column].name, other.line
+        ))
+    }
+
     fn doubt(&self, found: Option<&Parts>) -> Option<String> {
         let Some(Parts(parts)) = found else {
             let mut all = 0..self.columns.len();
@@ -528,9 +578,12 @@ impl Search<'_> {
             });
             if let Some((_, at)) = lists.max() {
                 return Some(format!(
-                    "no time was found; if the rows are in the lists \"{0}\", the option rows names the path to one, such as 'series.0.{0}'",
+                    "{NO_TIME}; if the rows are in the lists \"{0}\", the option rows names the path to one, such as 'series.0.{0}'",
                     self.columns[at].heading
                 ));
+            }
+            if let Some(remedy) = all.clone().find_map(|at| self.remedy_for_notes(at)) {
+                return Some(format!("{NO_TIME}; {remedy}"));
             }
             let best = all
                 .clone()
@@ -546,7 +599,7 @@ impl Search<'_> {
                 Some(format!("if \"{value:.40}\" is one, use the option time={name} with {option}"))
             });
             let remedy = remedy.unwrap_or_else(|| "the option time names its column".to_owned());
-            return (!self.rows.is_empty()).then(|| format!("no time was found; {remedy}"));
+            return (!self.rows.is_empty()).then(|| format!("{NO_TIME}; {remedy}"));
         };
         parts.iter().find_map(|(at, part)| {
             let name = &self.columns[*at].name;

@@ -12,10 +12,13 @@ const OPTIONS: Record<string, [string, Options?]> = {
   delimiter: ["Between fields", { ",": "comma", ";": "semicolon", "\\t": "tab", "|": "bar", " ": "spaces" }],
   header: ["Header", { true: "present", false: "none" }],
   skip: ["Lines to skip"],
+  footer: ["Last lines to skip"],
+  unpivot: ["A column for each period", { true: "make rows", false: "keep columns" }],
   encoding: ["Encoding", { UTF8: "UTF-8", WIN1252: "Windows-1252", LATIN1: "Latin-1", LATIN9: "Latin-9" }],
   decimal_separator: ["Decimal separator", { ".": "point", ",": "comma" }],
   thousands: ["Between thousands", { ",": "comma", ".": "point", "'": "apostrophe", " ": "space" }],
   null: ["Text for NULL"],
+  units: ["Convert to the units"],
   dateformat: ["Date format", { DMY: "day first", MDY: "month first", YMD: "year first", excel: "Excel's numbers" }],
   timestampformat: ["Timestamp format"],
   precision: ["Precision of times", { s: "seconds", ms: "milliseconds", us: "microseconds", ns: "nanoseconds" }],
@@ -27,6 +30,7 @@ const OPTIONS: Record<string, [string, Options?]> = {
 };
 const EXAMPLES: Options = {
   null: "-9999",
+  units: "kW",
   timestampformat: "%d.%m.%Y %H:%M",
   zone: "Europe/Berlin",
   constants: "site=north",

@@ -52,7 +52,7 @@ const [LINE_FEED, QUOTE] = [10, 34];
 
 /** Returns the whole lines within the first MiB of a text file, and any other file as it is. */
 export async function sampleOf(file: File): Promise<Blob> {
-  if (file.size <= SAMPLE_BYTES || !/\.(csv|tsv|txt|dat|log|json|ndjson|jsonl)$/i.test(file.name)) return file;
+  if (file.size <= SAMPLE_BYTES || !/\.(csv|tsv|txt|dat|log|lp|json|ndjson|jsonl)$/i.test(file.name)) return file;
   const start = new Uint8Array(await file.slice(0, SAMPLE_BYTES).arrayBuffer());
   const text = new TextDecoder().decode(start.subarray(0, 4096));
   const isJson = /json/i.test(file.name.split(".").at(-1) ?? "");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::{concat_batches, filter_record_batch};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -46,6 +46,8 @@ pub struct Load {
     pub filter: Option<Projection>,
     /// The partition that the rows must belong to.
     pub partition: Option<model::TableId>,
+    /// A `bytea` column whose texts were bare hexadecimal digits, which are stored as they are.
+    pub hexadecimal_column: Option<String>,
 }
 
 /// Reads the rows that a client sends.
@@ -71,7 +73,16 @@ pub struct ObjectRows {
 impl Load {
     /// Starts without rows.
     pub fn new(table: Arc<TableSchema>, zone: Zone, memory: MemoryReservation) -> Self {
-        Self { table, zone, parts: Vec::new(), count: 0, memory, filter: None, partition: None }
+        Self {
+            table,
+            zone,
+            parts: Vec::new(),
+            count: 0,
+            memory,
+            filter: None,
+            partition: None,
+            hexadecimal_column: None,
+        }
     }
 
     /// Returns how many rows it has.
@@ -195,6 +206,13 @@ impl Load {
             });
             first.unwrap_or(error)
         })?;
+        let columns = &Table::of(&self.table)?.definition.columns;
+        let mut pairs = targets.iter().map(|at| &columns[*at]).zip(&texts);
+        if let Some((column, _)) = pairs.find(|(column, texts)| {
+            column.column_type == ColumnType::Bytes && are_hexadecimal(texts)
+        }) {
+            self.hexadecimal_column = Some(column.name.clone());
+        }
         self.add(given, lines.len())
     }
 
@@ -389,6 +407,16 @@ impl ObjectRows {
         let targets: Vec<usize> = chosen(&self.columns, &written).map(|(at, _)| *at).collect();
         self.load.add_texts(&targets, texts, &lines)
     }
+}
+
+/// Returns whether there are texts, and all are pairs of hexadecimal digits.
+fn are_hexadecimal(texts: &ArrayRef) -> bool {
+    let Some(texts) = texts.as_string_opt::<i32>() else { return false };
+    let mut texts = texts.iter().flatten().filter(|text| !text.is_empty()).peekable();
+    texts.peek().is_some()
+        && texts.all(|text| {
+            text.len().is_multiple_of(2) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        })
 }
 
 fn chosen<'a, T>(all: &'a [T], which: &'a [bool]) -> impl Iterator<Item = &'a T> {

@@ -20,7 +20,8 @@ const ENDINGS: [&str; 6] = ["parquet", "avro", "csv", "json", "ndjson", "jsonl"]
 const OTHER_ENDINGS: [&str; 5] = ["tsv", "txt", "xlsx", "xls", "ods"];
 
 /// Endings that only a load knows, with their types.
-const LOADED_ENDINGS: [(&str, &str); 3] = [(".dat", "csv"), (".log", "csv"), (".geojson", "json")];
+const LOADED_ENDINGS: [(&str, &str); 4] =
+    [(".dat", "csv"), (".log", "csv"), (".lp", "csv"), (".geojson", "json")];
 
 /// How rows lie in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +102,10 @@ impl FileForm {
         let mut form = Self::of(&others, url)?;
         for (name, value) in &tidying {
             form.reading.tidy.set(name, value)?;
+        }
+        // Only tidying reads line protocol.
+        if lower.ends_with(".lp") {
+            form.reading.tidy.is_on.get_or_insert(true);
         }
         Ok(form)
     }

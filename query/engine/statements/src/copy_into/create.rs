@@ -23,7 +23,7 @@ pub(super) async fn create(session: &Arc<Session>, name: &[String], design: &Des
         name.join("."),
         design.reason
     )));
-    for warning in &design.doubts {
+    for warning in design.missing_time().into_iter().chain(&design.doubts) {
         session.notice(Notice::warning("01000", warning));
     }
     Ok(())

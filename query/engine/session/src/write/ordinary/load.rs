@@ -149,7 +149,10 @@ pub async fn import(
             let input = InputFile { session, location, form, object: file, progress: None };
             let mut report = Report::new(form.reading.clone());
             let opened = input.open(&table, &to, &mut report).await?;
-            let (load, report) = read_file(load, &mut loader, opened, &to, columns).await?;
+            let (mut load, mut report) = read_file(load, &mut loader, opened, &to, columns).await?;
+            report.warnings.extend(load.hexadecimal_column.take().map(|name| format!(
+                "\"{name}\" has hexadecimal digits without \\x, which are stored as characters; export a bytea with a cast to text, or convert it with decode(encode(…, 'escape'), 'hex')"
+            )));
             remarks.tell(report);
             Ok(load)
         };
