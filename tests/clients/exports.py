@@ -160,6 +160,12 @@ def a_warning_names_the_option_that_gives_the_right_rows():
     numbered = "Date," + ",".join(f"H{hour}" for hour in range(1, 26)) + "\n2024-03-14," + "1," * 24 + "\n"
     assert "end of its hour" in load("numbered_hours.csv", numbered, "unpivot=true")
     expect("SELECT count(*), max(time)::text FROM numbered_hours", (24, "2024-03-15 00:00:00+00"))
+    load("ends.csv", "Date,12:00,23:30,00:00\n2024-03-14,1,2,3\n", "unpivot=true")
+    expect("SELECT time::text FROM ends WHERE value = 3", ("2024-03-15 00:00:00+00",))
+    assert "next day" in load("gas_day.csv", "Date,12:00,23:00,00:00,01:00\n2024-03-14,1,2,3,4\n", "unpivot=true")
+    text = "time,meter,v,s\n2024-03-14,a,1,no\n2024-03-14,b,1,no\n2024-03-15,a,1,no\n2024-03-15,b,3,no\n"
+    assert "WARNING" not in load("by_chance.csv", text, "tidy=true null='no, data'")
+    expect("SELECT count(s) FROM by_chance", (4,))
     for option in "unpivot=true", "footer=51", "units=horse":
         assert option.split("=")[0] in load("plain.csv", "time,v\n2024-03-14,1\n", option, succeeds=False)
 

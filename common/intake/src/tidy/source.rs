@@ -234,8 +234,8 @@ impl Source {
         };
         let Some(mut cells) = cells.map_err(|error| error.on_line(line))? else { return Ok(None) };
         if let Some(null) = &options.null {
-            // The comma of `-99,9` separates nothing.
-            let is_list = null.contains(',') && !is_number(null);
+            // The commas of `-99,9` and `no, data` separate nothing.
+            let is_list = null.contains(',') && !null.contains(", ") && !is_number(null);
             let listed = null.split(',').map(str::trim).filter(|mark| is_list && !mark.is_empty());
             for mark in listed.chain([null.as_str()]) {
                 let number = mark.parse::<f64>().ok();

@@ -7,7 +7,7 @@ use super::source::{Row, values};
 const COLUMNS_MAX: usize = 8;
 /// Fewer values add up to the next one by chance.
 const VALUES_MIN: usize = 3;
-/// After so many values, a total may also have a time beyond those of its rows.
+/// After so many values, a total may also have the latest time, or one beyond those of its rows.
 const MANY_VALUES: usize = 10;
 /// The rows may be rounded, and their total exact.
 const RELATIVE_ERROR_MAX: f64 = 1e-3;
@@ -50,7 +50,7 @@ impl TotalCheck {
 
     pub(super) fn add(&mut self, time: i64, row: &Row, columns: &[FileColumn]) {
         let (first, last) = self.span.unwrap_or((time, time));
-        let needed = if (first..=last).contains(&time) { VALUES_MIN } else { MANY_VALUES };
+        let needed = if (first..last).contains(&time) { VALUES_MIN } else { MANY_VALUES };
         (self.span, self.total) = (Some((first.min(time), last.max(time))), None);
         for ColumnSum { column, sum, value_count } in &mut self.sums {
             let number = columns[*column].values.number(row.text(*column));

@@ -47,7 +47,8 @@ pub(super) fn has_periods(headings: &[String]) -> bool {
 impl Unpivot {
     /// Makes a block describe the new rows.
     pub(super) fn new(block: &mut Block, report: &mut Report) -> Result<Self> {
-        let periods = Periods::find(&block.headings).ok_or_else(no_periods)?;
+        let mut periods = Periods::find(&block.headings).ok_or_else(no_periods)?;
+        periods.pass_midnight(report);
         let (width, first) = (block.headings.len(), periods.columns[0].0);
         let others = (0..width).filter(|at| periods.columns.iter().all(|(own, _)| own != at));
         let (totals, kept): (Vec<usize>, Vec<usize>) =
@@ -101,6 +102,24 @@ pub(super) fn no_periods() -> Error {
 }
 
 impl Periods {
+    /// Reads a last `00:00` as the end of the day, and warns of other periods after midnight.
+    fn pass_midnight(&mut self, report: &mut Report) {
+        let hour = |clock: &str| clock.split(':').next().and_then(|hour| hour.parse::<u8>().ok());
+        let is_wrapped = |pair: &[(usize, String)]| {
+            hour(&pair[0].1) >= Some(18) && hour(&pair[1].1).is_some_and(|hour| hour <= 1)
+        };
+        let Some(before) = self.columns.windows(2).position(is_wrapped) else { return };
+        let is_last = before + 2 == self.columns.len();
+        let clock = &mut self.columns[before + 1].1;
+        if is_last && clock.chars().all(|sign| matches!(sign, '0' | ':')) {
+            "24:00".clone_into(clock);
+        } else {
+            report.warn(format!(
+                "the periods from \"{clock}\" on follow later ones, but get the date of their line; if they are of the next day, add a day to their times"
+            ));
+        }
+    }
+
     fn find(headings: &[String]) -> Option<Self> {
         let matching = |read: fn(&str) -> Option<String>| -> Vec<(usize, String)> {
             headings.iter().enumerate().filter_map(|(at, one)| Some((at, read(one)?))).collect()
