@@ -10,6 +10,7 @@
 //! | `node_claims`  | their table locks, without clock or network                        |
 //! | `table_locks`  | the task that reports those, and the waits for its answers         |
 //! | `relay`        | messages to the sessions of other nodes                            |
+//! | `stamp`        | the order of what one node sends                                   |
 
 mod keeper;
 mod link;
@@ -17,6 +18,7 @@ pub(crate) mod lock_table;
 pub(crate) mod locks;
 mod node_claims;
 pub(crate) mod relay;
+mod stamp;
 pub(crate) mod table_locks;
 pub(crate) mod table_queues;
 
@@ -25,7 +27,6 @@ use std::sync::Arc;
 use meta::MetaClient;
 use model::NodeId;
 use replication::transport::{NodeNetwork, Service};
-use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use crate::Cluster;
@@ -33,24 +34,8 @@ use crate::coordination::keeper::{Keeper, LOCKS};
 use crate::coordination::link::KeeperLink;
 use crate::coordination::locks::AdvisoryLocks;
 use crate::coordination::relay::{RELAY, Relay};
+use crate::coordination::stamp::Stamp;
 use crate::coordination::table_locks::{TABLE_LOCKS, TableLocks};
-
-/// Orders what one node sends, also across its restarts.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
-)]
-struct Stamp {
-    /// The catalog gives each start of a node a higher one.
-    session: u64,
-    sequence: u64,
-}
-
-impl Stamp {
-    fn advance(&mut self) -> Self {
-        self.sequence += 1;
-        *self
-    }
-}
 
 /// The locks and messages of one node.
 #[derive(Debug)]

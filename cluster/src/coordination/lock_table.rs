@@ -9,7 +9,7 @@ use model::{NodeId, TableId, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::coordination::Stamp;
+use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{TableQueues, Waits};
 
 /// The most keys that one tenant locks at once.

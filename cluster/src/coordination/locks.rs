@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::coordination::Stamp;
 use crate::coordination::keeper::{LEASE, ROUND, Request, Response};
 use crate::coordination::link::{KeeperLink, RETRY_DELAY, TIMEOUT, until_answered};
 use crate::coordination::lock_table::{Claim, LockOutcome, LockOwner, Renewal};
+use crate::coordination::stamp::Stamp;
 use crate::error::Result;
 
 /// Is called when a lock is lost with its lease.

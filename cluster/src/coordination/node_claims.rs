@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::NodeId;
 use tokio::time::Instant;
 
-use crate::coordination::Stamp;
+use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{
     LockedTable, NodeView, Report, Status, TableClaim, TableRequest,
 };

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use crate::coordination::Stamp;
+use crate::coordination::stamp::Stamp;
 use crate::error::Result;
 use crate::rpc::{decode, encode, not_answered};
 

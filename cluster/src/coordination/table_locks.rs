@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::coordination::Stamp;
 use crate::coordination::keeper::{Request, Response};
 use crate::coordination::link::{DEADLINE, KeeperLink, RETRY_DELAY, no_keeper, until_answered};
 use crate::coordination::lock_table::{LockOutcome, SessionWait};
 use crate::coordination::node_claims::NodeClaims;
+use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{Report, Status, TableRequest, WRITER_LEASE};
 use crate::error::Result;
 use crate::rpc::{decode, encode};

@@ -19,8 +19,8 @@ use model::{NodeId, TableId, TableLockMode, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::coordination::Stamp;
 use crate::coordination::lock_table::LockOwner;
+use crate::coordination::stamp::Stamp;
 
 /// A node grants weak locks for so long after it sent a report that was answered.
 pub(super) const WRITER_LEASE: Duration = Duration::from_secs(2);
