@@ -29,6 +29,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
     PlanProperties, collect, replace_children_if_necessary,
 };
+use expressions::registry::{self, Role};
 use expressions::walk::Walk;
 use futures::lock::Mutex;
 use futures::{TryStreamExt, stream};
@@ -136,9 +137,9 @@ fn stacked(steps: &[Plan], input: Plan) -> Result<Plan> {
 
 impl Call {
     fn of(call: &ScalarFunctionExpr) -> Option<Self> {
-        let is_read = match call.name() {
-            "currval" | "lastval" => true,
-            "nextval" | "setval" => false,
+        let is_read = match registry::scalar(call.fun()).role? {
+            Role::SequenceReader => true,
+            Role::SequenceWriter => false,
             _ => return None,
         };
         let constant = call.args().first().and_then(|first| first.downcast_ref::<Literal>());

@@ -74,13 +74,23 @@ pub enum Role {
     NumericBytes,
     /// Takes an advisory lock if that is free, and returns whether it was.
     TryLock,
+    /// Returns the number that the session last took from a sequence.
+    SequenceReader,
+    /// Takes or sets the number of a sequence.
+    SequenceWriter,
 }
 
 /// Returns the properties of a scalar function.
 pub fn scalar(function: &ScalarUDF) -> ScalarProperties {
     let name = function.name();
+    // These belong to a session, so this crate does not have them.
     if name.starts_with("pg_try_advisory") {
         return UNKNOWN.with_role(Role::TryLock);
+    }
+    match name {
+        "currval" | "lastval" => return UNKNOWN.with_role(Role::SequenceReader),
+        "nextval" | "setval" => return UNKNOWN.with_role(Role::SequenceWriter),
+        _ => {}
     }
     match name.strip_suffix(WORDS_SUFFIX) {
         // It computes the same in another physical type, which no rule for a role expects.
