@@ -107,6 +107,7 @@ impl BatchOptions {
             scripts.sort_unstable();
         }
         if self.is_like_psql() {
+            crate::interrupt::listen();
             tokio::spawn(crate::script::exit_if_interrupted_while_reading());
         }
         let run_all = async |shell: &mut Shell| {

@@ -4,7 +4,7 @@ mod connect;
 
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::TryStreamExt;
@@ -13,6 +13,7 @@ use tokio_postgres::{CancelToken, NoTls, SimpleQueryMessage};
 use tokio_rustls::TlsConnector;
 
 use crate::errors::describe;
+use crate::interrupt;
 use crate::output::print_error;
 use crate::progress::Progress;
 use crate::rows::Rows;
@@ -23,9 +24,6 @@ use crate::wire::{Server, Status};
 const WATCH_PAUSE: Duration = Duration::from_millis(300);
 /// Rows are read from a file in pieces of so many bytes.
 pub(crate) const COPY_BYTES: usize = 256 << 10;
-
-/// Whether Ctrl-C was pressed during the last statement.
-pub(crate) static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// An open connection and what it was opened with.
 pub(crate) struct Client {
@@ -294,13 +292,12 @@ impl Client {
 
 /// Ends a running statement when Ctrl-C is pressed.
 pub(crate) async fn until_interrupted<T>(canceller: Canceller, work: impl Future<Output = T>) -> T {
-    WAS_INTERRUPTED.store(false, Ordering::Relaxed);
+    interrupt::listen();
     let mut work = std::pin::pin!(work);
     loop {
         tokio::select! {
             done = &mut work => return done,
             pressed = tokio::signal::ctrl_c() => {
-                WAS_INTERRUPTED.store(true, Ordering::Relaxed);
                 if pressed.is_ok()
                     && let Err(error) = canceller.cancel().await
                 {

@@ -10,10 +10,9 @@ mod scripting;
 mod statements;
 
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::client::{Answer, Client, WAS_INTERRUPTED};
+use crate::client::{Answer, Client};
 use crate::input::{Buffer, Piece, SCRIPTING, TAKE_LINE, split_command};
 use crate::output::{self, Output, print_error, print_line};
 use crate::recovery::Recovery;
@@ -21,7 +20,7 @@ use crate::render::Style;
 use crate::script::Script;
 use crate::tokens::{begins_with, is_blank};
 use crate::variables::Variables;
-use crate::{editor, help, import, password, plot, quoting};
+use crate::{editor, help, import, interrupt, password, plot, quoting};
 
 /// Seconds between two answers of `\watch`.
 const WATCH_SECONDS: f64 = 2.0;
@@ -128,7 +127,7 @@ impl Shell {
     pub(crate) fn stops_at_failure(&self, losses_before: u64) -> bool {
         self.variables.is_on("ON_ERROR_STOP")
             || self.recovery.losses != losses_before
-            || WAS_INTERRUPTED.load(Ordering::Relaxed)
+            || interrupt::was_pressed()
     }
 
     async fn run_script(&mut self, mut script: Script) -> bool {
@@ -154,6 +153,10 @@ impl Shell {
 
     /// Runs one statement or backslash command of a script.
     pub(crate) async fn run(&mut self, piece: Piece, script: &mut Script) -> bool {
+        if interrupt::was_pressed() {
+            print_error("stopped by Ctrl-C");
+            return false;
+        }
         let needs_server = names::needs_server(&piece);
         let outcome = Box::pin(self.run_piece(piece, script)).await;
         for notice in self.client.notices() {
@@ -198,7 +201,8 @@ impl Shell {
                     return self.scripting(name, rest, script).await;
                 }
                 let literal = rest.trim().trim_end_matches(';');
-                let arguments = match self.variables.are_enabled && !TAKE_LINE.contains(&name) {
+                let reads_quotes = self.variables.are_enabled || self.is_interactive;
+                let arguments = match reads_quotes && !TAKE_LINE.contains(&name) {
                     true => {
                         self.variables.arguments(if name == "echo" { rest } else { literal })?
                     }
@@ -314,7 +318,11 @@ impl Shell {
             }
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                pressed = tokio::signal::ctrl_c() => break pressed.map_err(|error| error.to_string()),
+                pressed = tokio::signal::ctrl_c() => {
+                    // This is how a watch ends, so a script goes on.
+                    interrupt::forget();
+                    break pressed.map_err(|error| error.to_string());
+                }
             }
         };
         self.output.has_pager = had_pager;

@@ -13,6 +13,7 @@ mod generate;
 mod help;
 mod import;
 mod input;
+mod interrupt;
 mod moving;
 mod output;
 mod password;

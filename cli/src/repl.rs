@@ -11,6 +11,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use crate::client::Client;
 use crate::commands::Shell;
 use crate::completion::Names;
+use crate::interrupt;
 use crate::output::{print_error, print_line};
 use crate::script::Script;
 
@@ -100,6 +101,7 @@ pub(crate) async fn run(shell: &mut Shell) {
                 while !shell.quit
                     && let Ok(Some(piece)) = script.next(&shell.variables)
                 {
+                    interrupt::forget();
                     shell.run(piece, &mut script).await;
                     shell.names_changed |= shell.recovery.losses != losses;
                     // What was typed or pasted with it was meant for the lost session.

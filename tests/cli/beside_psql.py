@@ -108,6 +108,16 @@ class Clients(unittest.TestCase):
             client.send_signal(signal.SIGINT)
             self.assertEqual((client.stdout.read(), client.wait()), (b"1\n", 1))
 
+    def test_ctrl_c_ends_a_script_also_while_no_statement_runs(self):
+        # The rows overflow the pipe, so the client is still printing them.
+        script = ["-c", "SELECT repeat('x', 1000) FROM generate_series(1, 2000)", "-c", "SELECT pg_sleep(5)"]
+        for flag in "-At", "--format=csv":
+            with subprocess.Popen([self.node.cli, self.node.url, flag, *script], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as client:
+                client.stdout.readline()
+                client.send_signal(signal.SIGINT)
+                client.stdout.read()
+                self.assertEqual(client.wait(), 1, flag)
+
     def test_a_long_result_is_whole_with_or_without_a_temporary_file(self):
         query = "SELECT i, nullif(repeat('ü', i % 30), '') AS t FROM generate_series(1, 60000) i ORDER BY i"
         wanted = [{"i": str(i), "t": "ü" * (i % 30) or None} for i in range(1, 60_001)]

@@ -64,7 +64,8 @@ impl Relation {
     async fn storage(&self, client: &Client) -> Result<Vec<(&'static str, Vec<String>)>, String> {
         let (schema, name) = (quoting::text(&self.schema), quoting::text(&self.name));
         let usage = format!(
-            "SELECT kind, concat_ws(', ', pg_size_pretty(total_bytes), row_count || ' rows', series_count || ' series') \
+            "SELECT kind, concat_ws(', ', pg_size_pretty(total_bytes + coalesce(memory_bytes, 0)), \
+             row_count || ' rows', series_count || ' series') \
              FROM usage_schema.tables WHERE database = {schema} AND table_name = {name}"
         );
         let Ok([kind, size]) = <[String; 2]>::try_from(values(client, &usage).await?) else {

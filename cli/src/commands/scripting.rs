@@ -1,5 +1,7 @@
 //! psql's commands for scripts: variables, conditions, and statements that a query writes.
 
+use std::io::Write;
+
 use super::Shell;
 use crate::input::Piece;
 use crate::output::{Output, print_error};
@@ -34,7 +36,12 @@ impl Shell {
             }
             ("gset", prefix @ ([] | [_])) => self.store_row(&prefix.concat()).await?,
             ("gexec", []) => self.run_values(script).await?,
+            ("qecho", ["-n", words @ ..]) => self.output.write(&words.join(" "))?,
             ("qecho", words) => self.output.write(&format!("{}\n", words.join(" ")))?,
+            ("warn", ["-n", words @ ..]) => {
+                write!(std::io::stderr(), "{}", words.join(" "))
+                    .map_err(|error| error.to_string())?;
+            }
             ("warn", words) => print_error(words.join(" ")),
             ("restrict", [key]) => self.restriction = Some((*key).to_owned()),
             ("pset", [option, value @ ..]) => self.pset(option, value.first().copied())?,
