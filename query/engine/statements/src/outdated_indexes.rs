@@ -16,7 +16,7 @@ use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use sql::statement::ordinary::{Ddl, ObjectKind, ReindexCause};
 use sql::statement::{Definition, Statement};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, MutexGuard, Notify};
 use values::error::{Error, Result};
 
 use crate::execute::execute;
@@ -25,6 +25,14 @@ use crate::execute::execute;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How often a node tries to rebuild an index between two starts, if its error may pass.
 const ATTEMPTS_MAX: u32 = 30;
+
+/// Held by whoever rebuilds in this process.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Keeps the task of this node from rebuilding, which would leave its messages only in the log.
+pub(crate) struct Turn {
+    _held: MutexGuard<'static, ()>,
+}
 
 /// An index to rebuild.
 struct OutdatedIndex {
@@ -55,7 +63,9 @@ impl Task for RebuildTask {
             let (mut failures, mut catalogs) = (Failures::new(), runtime.meta().watch());
             loop {
                 catalogs.mark_unchanged();
+                let turn = Turn::take().await;
                 rebuild_all(runtime, &mut failures).await;
+                drop(turn);
                 self.0.notify_one();
                 if outdated(&runtime.catalog(), &failures).is_empty() {
                     catalogs.changed().await.map_err(Error::internal)?;
@@ -66,9 +76,19 @@ impl Task for RebuildTask {
     }
 }
 
-/// Tries once to rebuild each outdated index. Returns a message for each that needs its owner's attention.
-pub(crate) fn rebuild_now(runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, Vec<String>> {
-    Box::pin(async move { rebuild_all(runtime, &mut Failures::new()).await })
+impl Turn {
+    pub(crate) async fn take() -> Self {
+        Self { _held: TURN.lock().await }
+    }
+
+    /// Tries once to rebuild each outdated index. Returns a message for each that needs its owner's attention.
+    pub(crate) fn rebuild_now(self, runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let problems = rebuild_all(runtime, &mut Failures::new()).await;
+            drop(self);
+            problems
+        })
+    }
 }
 
 fn outdated(catalog: &Catalog, failures: &Failures) -> Vec<OutdatedIndex> {

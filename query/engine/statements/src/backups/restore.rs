@@ -86,6 +86,7 @@ pub(super) async fn restore(
         // Older formats lose each slot of the tenant.
         source.job.cluster.enable_formats(Formats::MIRRORS).await;
     }
+    let turn = crate::outdated_indexes::Turn::take().await;
     // Hours may have passed.
     session.check(Need::Administer)?;
     let warnings = match (staged.excerpt_mut(), what) {
@@ -110,7 +111,7 @@ pub(super) async fn restore(
         session.notice(Notice::plain(format!("the log was applied up to {point}")));
     }
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
-    let of_indexes = crate::outdated_indexes::rebuild_now(session.database()).await;
+    let of_indexes = turn.rebuild_now(session.database()).await;
     let fate = outreach.map(|wanted| fate_of_schedules(session.database(), wanted));
     let warnings = warnings.into_iter().chain(OptionFuture::from(fate).await).chain(of_indexes);
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
