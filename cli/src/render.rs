@@ -184,7 +184,10 @@ impl Style {
             }
             let text = self.text(cell);
             let has_any = |[a, b]: [u8; 2]| {
-                text.bytes().any(|byte| byte == a || byte == b || byte == b'\n' || byte == b'\r')
+                let is_special =
+                    |byte: u8| (byte == a) | (byte == b) | (byte == b'\n') | (byte == b'\r');
+                // Without an early exit, the compiler tests many bytes at once.
+                text.bytes().fold(false, |found, byte| found | is_special(byte))
             };
             match self.format {
                 Format::Csv | Format::PsqlCsv if has_any(*b",\"") => {

@@ -1,16 +1,15 @@
 //! The rows of a result, kept in a temporary file once they are many.
 //!
 //! They are printed only when the statement has succeeded, so that no part looks like the whole.
-//! A row is the length of each of its values, and then their texts.
+//! The file is a series of blocks of whole rows: the lengths of all values, and then their texts.
 
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek};
+use std::io;
 use std::os::unix::fs::FileExt;
 
 /// More than this goes to the file. If that cannot be written, the rest stays in memory.
 const MEMORY_BYTES_MAX: usize = 1 << 20;
-const READ_BYTES: usize = 256 << 10;
 const NULL: Length = [0xFF; 4];
 
 type Length = [u8; 4];
@@ -19,10 +18,18 @@ pub(crate) struct Rows {
     pub(crate) columns: Vec<String>,
     pub(crate) count: u64,
     file: Option<File>,
-    file_bytes: u64,
+    spilled: Vec<Block>,
     can_spill: bool,
-    /// The rows after those of the file.
-    newest: Vec<u8>,
+    /// The values after those of the file.
+    lengths: Vec<Length>,
+    texts: String,
+}
+
+/// A part of the file.
+struct Block {
+    start: u64,
+    length_bytes: usize,
+    bytes: usize,
 }
 
 /// The values of one row.
@@ -48,7 +55,8 @@ fn decode(length: &Length) -> Option<usize> {
 
 impl Rows {
     pub(crate) fn new(columns: Vec<String>) -> Self {
-        Self { columns, count: 0, file: None, file_bytes: 0, can_spill: true, newest: Vec::new() }
+        let (spilled, lengths, texts) = Default::default();
+        Self { columns, count: 0, file: None, spilled, can_spill: true, lengths, texts }
     }
 
     pub(crate) fn of(columns: Vec<String>, values: &[Vec<Option<String>>]) -> Self {
@@ -64,15 +72,15 @@ impl Rows {
         &mut self,
         cells: impl Iterator<Item = Result<Option<&'a str>, E>>,
     ) -> Result<(), E> {
-        let start = self.newest.len();
-        self.newest.resize(start + self.columns.len() * size_of::<Length>(), NULL[0]);
-        for (cell, at) in cells.zip(0..self.columns.len()) {
+        let start = self.lengths.len();
+        self.lengths.resize(start + self.columns.len(), NULL);
+        for (cell, length) in cells.zip(&mut self.lengths[start..]) {
             let Some(text) = cell? else { continue };
-            self.newest[start..].as_chunks_mut().0[at] = (text.len() as u32).to_le_bytes();
-            self.newest.extend_from_slice(text.as_bytes());
+            *length = (text.len() as u32).to_le_bytes();
+            self.texts.push_str(text);
         }
         self.count += 1;
-        if self.can_spill && self.newest.len() > MEMORY_BYTES_MAX {
+        if self.can_spill && size_of_val(&*self.lengths) + self.texts.len() > MEMORY_BYTES_MAX {
             self.can_spill = self.spill().is_ok();
         }
         Ok(())
@@ -83,9 +91,13 @@ impl Rows {
             Some(file) => file,
             None => self.file.insert(tempfile::tempfile()?),
         };
-        file.write_all_at(&self.newest, self.file_bytes)?;
-        self.file_bytes += self.newest.len() as u64;
-        self.newest.clear();
+        let start = self.spilled.last().map_or(0, |last| last.start + last.bytes as u64);
+        let length_bytes = size_of_val(&*self.lengths);
+        file.write_all_at(self.lengths.as_flattened(), start)?;
+        file.write_all_at(self.texts.as_bytes(), start + length_bytes as u64)?;
+        self.spilled.push(Block { start, length_bytes, bytes: length_bytes + self.texts.len() });
+        self.lengths.clear();
+        self.texts.clear();
         Ok(())
     }
 
@@ -94,20 +106,32 @@ impl Rows {
         &self,
         mut visit: impl FnMut(u64, Cells<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let spilled: Box<dyn Read> = match self.file.as_ref() {
-            Some(mut file) => file.rewind().map(|()| Box::new(file.take(self.file_bytes)))?,
-            None => Box::new(io::empty()),
-        };
-        let mut bytes = BufReader::with_capacity(READ_BYTES, spilled.chain(self.newest.as_slice()));
-        let (mut lengths, mut texts) = (vec![NULL; self.columns.len()], Vec::new());
-        for number in 0..self.count {
-            bytes.read_exact(lengths.as_flattened_mut())?;
-            texts.resize(lengths.iter().filter_map(decode).sum(), 0);
-            bytes.read_exact(&mut texts)?;
-            let texts = str::from_utf8(&texts).map_err(io::Error::other)?;
-            visit(number, Cells { lengths: lengths.iter(), texts })?;
+        if self.columns.is_empty() {
+            return (0..self.count)
+                .try_for_each(|number| visit(number, Cells { lengths: [].iter(), texts: "" }));
         }
-        Ok(())
+        let mut number = 0;
+        let mut visit_block = |lengths: &[Length], mut rest: &str| -> io::Result<()> {
+            for row in lengths.chunks_exact(self.columns.len()) {
+                let (texts, after) = rest
+                    .split_at_checked(row.iter().filter_map(decode).sum())
+                    .ok_or_else(|| io::Error::other("the temporary file of the rows is damaged"))?;
+                visit(number, Cells { lengths: row.iter(), texts })?;
+                (number, rest) = (number + 1, after);
+            }
+            Ok(())
+        };
+        if let Some(file) = &self.file {
+            let mut bytes = Vec::new();
+            for block in &self.spilled {
+                bytes.resize(block.bytes, 0);
+                file.read_exact_at(&mut bytes, block.start)?;
+                let (lengths, texts) = bytes.split_at(block.length_bytes);
+                let texts = str::from_utf8(texts).map_err(io::Error::other)?;
+                visit_block(lengths.as_chunks().0, texts)?;
+            }
+        }
+        visit_block(&self.lengths, &self.texts)
     }
 
     pub(crate) fn to_vec(&self) -> io::Result<Vec<Vec<Option<String>>>> {

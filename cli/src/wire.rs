@@ -21,6 +21,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const HEADER_BYTES: usize = 5;
 const READY_FOR_QUERY: u8 = b'Z';
 const COMMAND_COMPLETE: u8 = b'C';
+const DATA_ROW: u8 = b'D';
 /// Notices, changed settings and notifications come at any time.
 const ASYNCHRONOUS: [u8; 3] = *b"NSA";
 
@@ -108,7 +109,9 @@ impl Messages {
     fn filter(&mut self, bytes: &mut [u8]) -> usize {
         let (mut at, mut passed) = (0, 0);
         while at < bytes.len() {
-            let count = if self.body_left == 0 {
+            let count = if let Some(count) = self.further_row_bytes(&bytes[at..]) {
+                count
+            } else if self.body_left == 0 {
                 self.read_header(bytes[at]);
                 1
             } else {
@@ -131,6 +134,14 @@ impl Messages {
             at += count;
         }
         passed
+    }
+
+    /// Returns the size of a whole row that follows another, and so changes no state.
+    fn further_row_bytes(&self, bytes: &[u8]) -> Option<usize> {
+        let [kind, length @ ..] = *bytes.first_chunk::<HEADER_BYTES>()?;
+        let count = 1 + u32::from_be_bytes(length) as usize;
+        let follows_row = self.header[0] == DATA_ROW && self.header_read + self.body_left == 0;
+        (follows_row && kind == DATA_ROW && count <= bytes.len()).then_some(count)
     }
 
     fn read_tag(&mut self, bytes: &[u8]) {
