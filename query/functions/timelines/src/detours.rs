@@ -94,8 +94,7 @@ impl Course {
                 let is_short = first.distance(next.time) <= COUNTING_LENGTHS_MAX * self.rate.ticks;
                 let is_apart = jumps_back || (!rises && entry == StepKind::Exchange);
                 // A shorter detour explains the reading without the loss of a counting meter.
-                let is_explained = found.is_some() && first.value != last.value;
-                if is_explained || !(is_short && is_apart) {
+                if found.is_some() || !(is_short && is_apart) {
                     break;
                 }
                 has_counted = true;
