@@ -100,7 +100,7 @@ def load(url: str, scale: int, *, is_ours: bool) -> None:
     rows(url, f"CREATE TABLE keyed {keyed} {'WITH (tsdb.hypertable)' if is_ours else ''}")
     rows(url, "CREATE TABLE devices (id int PRIMARY KEY, name text, site int)")
     rows(url, f"INSERT INTO devices SELECT g, 'd' || g, g % 17 FROM generate_series(1, {DEVICES}) g")
-    rows(url, "CREATE TABLE events (device int, v int); CREATE TABLE totals (id int PRIMARY KEY, n bigint)")
+    rows(url, "CREATE TABLE events (device int, v int) USING heap; CREATE TABLE totals (id int PRIMARY KEY, n bigint)")
     rows(url, "INSERT INTO totals SELECT id, 0 FROM devices; INSERT INTO keyed VALUES ('2026-01-01', 'd7', 0)")
     for function in FUNCTIONS:
         rows(url, f"CREATE FUNCTION {function} LANGUAGE plpgsql")
