@@ -223,6 +223,36 @@ class Dialect:
         self.check("SELECT kwh FROM v ORDER BY zone, day", wanted)
         self.refused(query.format("time_bucket('7 minutes', time, zone)"), "0A000")
 
+    def test_a_view_by_each_sites_day_stores_its_results_and_follows_all_changes(self):
+        self.db.execute("ALTER TABLE m SET (chunk_interval = '10 days')")
+        self.db.execute("CREATE TABLE sites (meter text PRIMARY KEY, zone text)")
+        self.db.execute("INSERT INTO sites VALUES ('1', 'Pacific/Kiritimati'), ('2', 'America/Adak'), ('3', NULL)")
+        self.db.execute("INSERT INTO m SELECT to_timestamp(1772323200 + n * 3600), (n % 4)::text, 'x', 'run', n FROM generate_series(1, 900) g (n)")
+        keys = [("time_bucket('1 day', time, zone)", ""), ("(time AT TIME ZONE zone)::date", "LEFT"), ("date_trunc('week', time, coalesce(zone, 'UTC'))", "LEFT")]
+        views = {f"v{at}": f"SELECT {key} AS day, meter, sum(kwh) FROM m {side} JOIN sites USING (meter) GROUP BY 1, 2" for at, (key, side) in enumerate(keys)}
+        for name, query in views.items():
+            self.db.execute(f"CREATE MATERIALIZED VIEW {name} AS {query}")
+
+        def answers(sources):
+            return [self.rows(f"SELECT * FROM {source} q {where} ORDER BY 1, 2") for source in sources for where in ("", "WHERE day >= '2026-03-20'")]
+
+        def refresh():
+            self.db.execute(";".join(f"REFRESH MATERIALIZED VIEW {name}" for name in views))
+
+        for change in [
+            "INSERT INTO m SELECT '2026-03-20 09:30Z', n::text, 'x', 'run', 0.5 FROM generate_series(0, 3) g (n)",
+            "UPDATE sites SET zone = CASE meter WHEN '3' THEN 'Asia/Kathmandu' END WHERE meter <> '1'",
+            "INSERT INTO sites VALUES ('0', 'Europe/Berlin')",
+        ]:
+            refresh()
+            self.db.execute(change)
+            self.assertEqual(answers(views), wanted := answers(f"({query})" for query in views.values()), change)
+        self.db.execute("SELECT drop_chunks('m', older_than => timestamptz '2026-03-25Z')")
+        self.assertEqual(answers(views), wanted)
+        refresh()
+        self.assertEqual(answers(views), wanted)
+        self.check("SELECT stores FROM information_schema.materialized_views", [("results",)] * len(views))
+
     def test_days_outlive_their_hours(self):
         self.db.execute("ALTER TABLE m SET (chunk_interval = '1 day')")
         load(self.db, [100 + at if at % 7 == 0 else None for at in range(78)])

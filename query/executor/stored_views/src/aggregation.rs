@@ -23,6 +23,7 @@ use crate::history::WithHistory;
 use crate::node::NodeViews;
 use crate::rows::ViewRows;
 use crate::window::{self, Window};
+use crate::zone_column::ZonedKey;
 
 /// Which input leads to a node, at each node above it.
 pub(crate) type Path = Vec<usize>;
@@ -38,6 +39,8 @@ pub struct Aggregation {
     pub(crate) history: Option<WithHistory>,
     /// `None` if no key rounds the time of the source.
     pub window: Option<Window>,
+    /// Present only without a window.
+    pub(crate) zoned_key: Option<ZonedKey>,
     /// Whether the view reads its source nowhere else.
     pub is_alone: bool,
     /// Whether its source is a view, and it can add a further row for one of that view's groups.
@@ -80,6 +83,7 @@ impl Aggregation {
                     source,
                     history,
                     window,
+                    zoned_key: None,
                     is_alone,
                     is_additive,
                     expects_reloads: false,
@@ -87,7 +91,9 @@ impl Aggregation {
                     path,
                 };
                 let is_additive = found.find_additivity(plan).unwrap_or(false);
-                all.push(Self { window: found.find_window(state), is_additive, ..found });
+                let window = found.find_window(state);
+                let zoned_key = if window.is_none() { found.find_zoned_key(state) } else { None };
+                all.push(Self { window, zoned_key, is_additive, ..found });
             }
         }
         all.into_iter().min_by_key(|found| (found.is_copy(), found.window.is_none()))
@@ -95,19 +101,20 @@ impl Aggregation {
 
     /// Returns the key with the shortest windows.
     fn find_window(&self, state: &SessionState) -> Option<Window> {
-        let (time, shared) = (self.time()?, NodeViews::of(state.config()).ok()?);
-        let window = |key| {
-            let (_, expr) = self.key_at(key, self.path.len()).ok()?;
-            let columns = expr.column_refs();
-            if columns.is_empty() || columns.iter().any(|column| column.name != *time.name()) {
-                return None;
-            }
-            let expr = with_columns(expr, &|column| Ok(ident(&column.name))).ok()?;
-            let mut window = shared.window(expr, time, state)?;
-            window.key = key;
-            Some(window)
-        };
+        let window = |key| self.window_of(key, self.key_at(key, self.path.len()).ok()?.1, state);
         (0..self.node.group_expr.len()).filter_map(window).min_by_key(|window| window.width)
+    }
+
+    /// Returns the window that a key is, given as an expression of the source's columns.
+    pub(crate) fn window_of(&self, key: usize, expr: Expr, state: &SessionState) -> Option<Window> {
+        let (time, columns) = (self.time()?, expr.column_refs());
+        if columns.is_empty() || columns.iter().any(|column| column.name != *time.name()) {
+            return None;
+        }
+        let expr = with_columns(expr, &|column| Ok(ident(&column.name))).ok()?;
+        let mut window = NodeViews::of(state.config()).ok()?.window(expr, time, state)?;
+        window.key = key;
+        Some(window)
     }
 
     /// Returns the time column of the source. That of a view is its window.

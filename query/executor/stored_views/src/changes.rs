@@ -106,13 +106,13 @@ impl ViewRows {
 
     /// Returns what some windows are made of so many levels down. Below all views these are times.
     pub(crate) fn below(&self, depth: usize, windows: TimeRange) -> TimeRange {
-        let all = self.levels().take(depth).filter_map(|view| view.aggregation.window.as_ref());
+        let all = self.levels().take(depth).filter_map(|view| view.aggregation.store_window());
         all.fold(windows, |range, window| window.times_of(range))
     }
 
     /// Returns the windows that depend on a range so many levels down.
     pub(crate) fn above(&self, depth: usize, range: TimeRange) -> TimeRange {
-        let all = self.levels().take(depth).filter_map(|view| view.aggregation.window.as_ref());
+        let all = self.levels().take(depth).filter_map(|view| view.aggregation.store_window());
         Vec::from_iter(all).into_iter().rfold(range, |range, window| window.keys_of(range))
     }
 }

@@ -85,7 +85,7 @@ impl Definition {
         if let Some(name) = survey.varying {
             return Err(format!("it calls {name}(), which is not IMMUTABLE or reads tables"));
         }
-        aggregation.window.as_ref().ok_or(Self::NO_WINDOW)?;
+        aggregation.store_window().ok_or(Self::NO_WINDOW)?;
         survey.follows_zone.then(|| zone.arrow()).hash(&mut survey);
         let styles = (zone.date_order().name(), zone.interval_style());
         survey.follows_styles.then_some(styles).hash(&mut survey);

@@ -7,6 +7,7 @@
 //! | `copies`      | the aggregation of a view on top of one of `consumption`           |
 //! | `history`     | a lower view with final rows, as the source of that part           |
 //! | `window`      | the group key that rounds the time                                 |
+//! | `zone_column` | such a key in a zone from a column                                 |
 //! | `ranges`      | sets of windows                                                    |
 //! | `definition`  | what stored results depend on, and why some cannot be stored       |
 //! | `block`       | rows as bytes                                                      |
@@ -35,6 +36,7 @@ pub mod sealed;
 mod sides;
 mod store;
 pub mod window;
+mod zone_column;
 
 pub use aggregation::Aggregation;
 pub use definition::Definition;

@@ -14,7 +14,7 @@ use model::TimeRange;
 use tokio::time::Instant;
 use values::error::Error;
 
-use crate::aggregation::column_at;
+use crate::aggregation::{column_at, filtered};
 use crate::changes::{BOTTOM, Changes};
 use crate::rows::{ViewRows, physical_plan};
 use crate::scan::{Reading, rows_read};
@@ -127,8 +127,12 @@ impl Refresh {
 
 impl Batch {
     async fn of(rows: &ViewRows, windows: TimeRange, state: &SessionState) -> Result<Self> {
-        let input = Arc::new(rows.computing(windows, &[], state).await?);
-        let expr = vec![column_at(&input, rows.storable()?.1.key).sort(true, true)];
+        let mut input = rows.computing(windows, &[], state).await?;
+        let key = column_at(&input, rows.storable()?.1.key);
+        if rows.aggregation.zoned_key.is_some() {
+            input = filtered(input, key.clone().is_not_null())?;
+        }
+        let (input, expr) = (Arc::new(input), vec![key.sort(true, true)]);
         Ok(Self(
             windows,
             physical_plan(state, &LogicalPlan::Sort(Sort { expr, input, fetch: None })).await?,

@@ -130,7 +130,7 @@ impl ViewRows {
     }
 
     pub(crate) fn storable(&self) -> Result<(&Definition, &Window)> {
-        let both = self.definition.as_ref().ok().zip(self.aggregation.window.as_ref());
+        let both = self.definition.as_ref().ok().zip(self.aggregation.store_window());
         Ok(both.ok_or_else(|| Error::internal("a view with a store has windows"))?)
     }
 
@@ -141,26 +141,28 @@ impl ViewRows {
         filters: &[Expr],
         state: &SessionState,
     ) -> Result<LogicalPlan> {
+        let wanted = windows.intersect(&self.wanted_by(filters));
         let exact = match self.this.upgrade().filter(|_| self.sealed.is_some()) {
-            Some(rows) => {
-                Sealed::exact_plan(rows, windows.intersect(&self.wanted_by(filters)), state).await?
-            }
-            None => LogicalPlan::Aggregate(self.aggregation.node.clone()),
+            Some(rows) => Sealed::exact_plan(rows, wanted, state).await?,
+            None => self.aggregation.plan_for(wanted)?,
         };
         let condition = conjunction(filters.iter().cloned()).unwrap_or_else(|| lit(true));
         let mut condition = with_columns(condition, &|own| {
             Ok(column_at(&exact, self.schema.index_of(&own.name)?))
         })?;
-        if let Some(&Window { key, .. }) = self.aggregation.window.as_ref() {
-            let form = self.schema.field(key).data_type();
-            condition = window::within(&column_at(&exact, key), form, windows).and(condition);
+        if let Some(&Window { key, .. }) = self.aggregation.store_window() {
+            let (form, key) = (self.schema.field(key).data_type(), column_at(&exact, key));
+            condition = match self.aggregation.is_null_window(windows) {
+                true => key.is_null().and(condition),
+                false => window::within(&key, form, windows).and(condition),
+            };
         }
         filtered(exact, condition)
     }
 
     /// Returns a range with all windows that may pass the filters of a scan.
     pub(crate) fn wanted_by(&self, filters: &[Expr]) -> TimeRange {
-        let Some(window) = &self.aggregation.window else { return TimeRange::ALL };
+        let Some(window) = self.aggregation.store_window() else { return TimeRange::ALL };
         let key = TimeColumn(&self.schema.fields()[window.key]);
         let bounds = filters.iter().filter_map(|filter| key.range(filter));
         bounds.fold(TimeRange::ALL, |all, range| all.intersect(&range))

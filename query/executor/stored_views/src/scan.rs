@@ -43,6 +43,7 @@ use crate::node::{NodeViews, extension};
 use crate::ranges::Ranges;
 use crate::rows::ViewRows;
 use crate::store::Store;
+use crate::zone_column::NULL_WINDOW;
 
 /// A query computes at most so many ranges of windows. Beyond that it computes some unchanged ones too.
 const COMPUTED_RANGES_MAX: usize = 8;
@@ -189,7 +190,13 @@ impl ViewScanExec {
         let filters = filters.collect::<Result<Vec<_>>>()?;
         let (stored, changed) = view.divide(&filters, reading).await?;
         let mut computed = Computed::default();
-        for windows in Vec::from_iter(changed.iter()) {
+        // Any bound of the windows leaves out NULL, in a filter as in a changed range.
+        let lacks_null_window = view.aggregation.zoned_key.is_some()
+            && view.wanted_by(&filters) == TimeRange::ALL
+            && changed.iter().all(|windows| windows != TimeRange::ALL);
+        for windows in
+            Vec::from_iter(changed.iter().chain(lacks_null_window.then_some(NULL_WINDOW)))
+        {
             if let Some(cache) = cache
                 && let Some(changed) = ChangedWindows::of(&request, windows, reading).await?
                 && let Some(plan) = cache.plan(changed).await

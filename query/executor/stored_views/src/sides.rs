@@ -73,6 +73,8 @@ impl Side {
         let (mut node, mut reach) = (aggregation.node.input.as_ref(), Reach::All);
         for (depth, at) in aggregation.path.iter().enumerate() {
             if is_join(node)
+                // A row that finds a partner in an outer join may leave the window of another zone.
+                && (aggregation.zoned_key.is_none() || is_row_wise(node, 1 - at))
                 && let Some((rest, _)) = nodes(node.inputs()[1 - at], &is_row_wise)
                     .into_iter()
                     .find(|(_, one)| is_it(one))

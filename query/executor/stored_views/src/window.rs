@@ -16,7 +16,7 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{EmptyRelation, Expr, ExprSchemable, LogicalPlan, Projection, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
-use execution::table::time_bounds::{TimeColumn, longest};
+use execution::table::time_bounds::{TimeColumn, ZONE_NS, longest, moved};
 use expressions::rules::timestamps::zone_named;
 use expressions::time_operations::{Operation, operation};
 use expressions::walk::Walk;
@@ -46,6 +46,8 @@ pub struct Window {
     shift_ns: i64,
     /// How long after such a change the offset of a `time_bucket` lets it show.
     lag_ns: i64,
+    /// If a column names the zone: the least and the most by which a time lies after its key.
+    distances: Option<TimeRange>,
 }
 
 impl Window {
@@ -69,11 +71,28 @@ impl Window {
         zones.retain(|zone| !zone.is_utc() && !form.is_integer());
         let physical = state.create_physical_expr(logical.clone(), &schema).ok()?;
         let (lag_ns, logical) = (lag_of(&logical), Arc::new(logical));
-        let mut window =
-            Self { key: 0, width: 1, time, logical, physical, form, zones, shift_ns, lag_ns };
+        let mut window = Self {
+            key: 0,
+            width: 1,
+            time,
+            logical,
+            physical,
+            form,
+            zones,
+            shift_ns,
+            lag_ns,
+            distances: None,
+        };
         let first = window.at(0)?;
         window.width = window.after(first).map_or(1, |next| next.abs_diff(first));
         Some(window)
+    }
+
+    /// Turns a window in UTC into one whose `keys_of` and `times_of` hold in any zone.
+    pub(crate) fn in_any_zone(self) -> Option<Self> {
+        let in_utc = self.times_of(TimeRange { min: 0, max: 0 });
+        let distances = Some(moved(in_utc, -ZONE_NS, ZONE_NS));
+        (in_utc.min > i64::MIN && in_utc.max < i64::MAX).then_some(Self { distances, ..self })
     }
 
     /// Returns the window of a time; `None` if that cannot be computed.
@@ -116,6 +135,9 @@ impl Window {
         if times.is_empty() {
             return TimeRange::EMPTY;
         }
+        if let Some(distances) = self.distances {
+            return moved(times, -distances.max, -distances.min);
+        }
         let slack = |time| if times.min == times.max { 0 } else { self.disorder_at(time) };
         TimeRange {
             min: self.at(times.min.saturating_sub(slack(times.min))).unwrap_or(i64::MIN),
@@ -141,6 +163,9 @@ impl Window {
     pub fn times_of(&self, windows: TimeRange) -> TimeRange {
         if windows.is_empty() {
             return TimeRange::EMPTY;
+        }
+        if let Some(distances) = self.distances {
+            return moved(windows, distances.min, distances.max);
         }
         let condition = within(&self.logical, &self.form, windows);
         TimeColumn(&self.time.fields()[0]).range(&condition).unwrap_or(TimeRange::ALL)

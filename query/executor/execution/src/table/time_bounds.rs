@@ -16,7 +16,7 @@ use values::moment::{Moment, is_zoned};
 use values::time_zone::Zone;
 
 /// No zone is so far from UTC, and none has moved its clocks by more.
-const ZONE_NS: i64 = 2 * DAY_NS;
+pub const ZONE_NS: i64 = 2 * DAY_NS;
 /// The days around a time on which a zone is asked for its offset. The outer ones find the other season,
 /// because Arrow's rules of summer time end earlier than ours.
 const SAMPLED_DAYS: [i64; 7] = [-183, -91, -2, 0, 2, 91, 183];
@@ -172,7 +172,7 @@ fn side(op: Operator, at: i64, step: i64) -> Option<TimeRange> {
 }
 
 /// Adds to each end of a range. An open end stays open.
-pub(crate) fn moved(TimeRange { min, max }: TimeRange, to_min: i64, to_max: i64) -> TimeRange {
+pub fn moved(TimeRange { min, max }: TimeRange, to_min: i64, to_max: i64) -> TimeRange {
     TimeRange {
         min: if min == i64::MIN { min } else { min.saturating_add(to_min) },
         max: if max == i64::MAX { max } else { max.saturating_add(to_max) },

@@ -47,15 +47,17 @@ impl Sealed {
             (&self.rows.aggregation, ReadOptions::of(self.state().config()));
         let min = self.rows.series_table().map_or(i64::MIN, |table| table.visible_from(&options));
         let visible = TimeRange { min, ..TimeRange::ALL };
-        let (entries, times) = (self.blocks(wanted.intersect(&visible)), self.times_of(wanted));
+        let entries = self.blocks(self.window().map_or(visible, |_| wanted.intersect(&visible)));
+        let times = aggregation.times_for(wanted);
         let guards = self.guards_of_rows(times).await?;
         let is_plain = entries.is_empty() && guards.is_empty();
         let Some(layout) = (if is_plain { None } else { self.layout().await? }) else {
-            return Ok(LogicalPlan::Aggregate(aggregation.node.clone()));
+            return Ok(aggregation.plan_for(wanted)?);
         };
         let times = if self.rows.lower.is_some() { times } else { times.intersect(&visible) };
         let live = guards.without_counted(self.source(times)?)?;
-        let live = self.measures.live_pieces(&aggregation.node, aggregation.input_over(live)?)?;
+        let live =
+            self.measures.live_pieces(&aggregation.node, aggregation.input_for(wanted, live)?)?;
         let aggregates = 0..self.measures.rules.len();
         let fields =
             live.schema().fields().iter().map(|field| Field::clone(field).with_nullable(true));
