@@ -98,17 +98,45 @@ impl ReadTable {
         }
     }
 
-    /// Returns the range of the time that a filter implies, or that of the first column in a comparison of rows.
+    /// Returns the times and tags that a filter implies, or the range of the first column in a comparison of rows.
     fn push_implied(&self, filter: &Expr) -> Option<PushedFilter> {
         let (_, time) = self.schema.fields().find(self.table.time_name())?;
-        let pushed = match TimeColumn(time).range(filter) {
-            None => {
+        let terms = self.implied_tag_values(filter);
+        let mut pushed = match TimeColumn(time).range(filter) {
+            None if terms.is_empty() => {
                 let (first, op, bound) = leading_comparison(filter)?;
                 self.push_comparison(first, op, bound)?
             }
             times => PushedFilter { times, ..PushedFilter::default() },
         };
+        pushed.tags.terms.extend(terms);
         Some(PushedFilter { is_loose: true, ..pushed })
+    }
+
+    /// Returns the values of the tags that each branch of an OR restricts.
+    fn implied_tag_values(&self, filter: &Expr) -> Vec<(ColumnId, Vec<Option<String>>)> {
+        let Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) =
+            filter
+        else {
+            return self
+                .push_without_index(filter)
+                .map(|pushed| pushed.tags.terms)
+                .unwrap_or_default();
+        };
+        let (mut terms, mut others) =
+            (self.implied_tag_values(left), self.implied_tag_values(right));
+        if *op == Operator::And {
+            terms.append(&mut others);
+            return terms;
+        }
+        terms.retain_mut(|(tag, values)| {
+            let Some(at) = others.iter().position(|(other, _)| other == tag) else { return false };
+            values.append(&mut others.swap_remove(at).1);
+            values.sort_unstable();
+            values.dedup();
+            true
+        });
+        terms
     }
 
     /// Returns the range between the least and the greatest of some integers that a field may equal.
