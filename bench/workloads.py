@@ -41,6 +41,8 @@ class Workload:
     time: str = "ts"
     # Further options of the hypertable, each after a comma.
     options: str = ""
+    # Whether the first table is an ordinary one instead, with the indexes of a hypertable.
+    is_ordinary: bool = False
 
     def generate(self) -> None:
         duckdb.execute("SET TimeZone = 'UTC'")
@@ -115,10 +117,11 @@ def meters(scale: float) -> Workload:
 def create(db: Connection, workload: Workload, has_hypertables: bool) -> None:
     run(db, "SET TIME ZONE 'UTC'; SET work_mem = '50MB'")
     series, time = workload.series, workload.time
+    has_hypertables &= not workload.is_ordinary
     for at, (table, (columns, _)) in enumerate(workload.tables.items()):
         options = f"WITH (tsdb.hypertable, tsdb.partition_column = '{time}', tsdb.segmentby = '{series or ''}'{workload.options})"
         run(db, f"CREATE TABLE {table} ({columns}) {options if has_hypertables and at == 0 else ''}")
-        if series and "KEY" not in columns:
+        if series and ("KEY" not in columns or (workload.is_ordinary and at == 0)):
             run(db, f"CREATE INDEX ON {table} ({series}, {time} DESC)")
         if not has_hypertables and at == 0:
             run(db, f"CREATE INDEX ON {table} ({time} DESC)")
@@ -195,7 +198,7 @@ def measure(workload: Workload, wanted: argparse.Namespace) -> None:
         urls += [stack.enter_context(servers.cnosdb(binary)) for binary in wanted.binaries]
         judge, *ours = (stack.enter_context(psycopg.connect(url, autocommit=True)) for url in urls)
         theirs = load(judge, workload, bool(wanted.timescaledb))
-        if wanted.timescaledb:
+        if wanted.timescaledb and not workload.is_ordinary:
             judge.execute("SELECT compress_chunk(chunk) FROM show_chunks(%s) chunk", [next(iter(workload.tables))])
         run(judge, "VACUUM ANALYZE")
         for db in ours:
