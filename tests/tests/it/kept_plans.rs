@@ -92,6 +92,11 @@ async fn a_condition_on_parameters_alone_decides_anew_each_time() {
 }
 
 #[test]
+fn selective_statements_give_the_rows_of_postgresql_and_read_about_as_few() {
+    crate::clients::unittest("plans/access_paths.py", &[]);
+}
+
+#[test]
 fn repeated_statements_and_routines_are_prepared_once() {
     crate::clients::unittest("plans/prepared_plans.py", &["Counters"]);
 }

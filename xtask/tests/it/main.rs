@@ -92,7 +92,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("table_definitions", &["geography", "model", "meta", "values", "sql", "typing"]),
-    ("ordinary_tables", &["cluster", "execution", "expressions", "model", "sql", "values"]),
+    (
+        "ordinary_tables",
+        &["analyzer", "cluster", "execution", "expressions", "meta", "model", "sql", "values"],
+    ),
     (
         "stored_views",
         &[

@@ -192,6 +192,7 @@ fn ordinary_rows(
         let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());
         OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
+            .in_mode(catalogs.system.is_postgres_mode)
             .or_temporary(&catalogs.temporary_rows)
     }))
 }

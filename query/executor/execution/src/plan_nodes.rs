@@ -67,7 +67,7 @@ pub(crate) fn places_of<'a>(
 }
 
 /// Returns an expression without the names that it was given.
-pub(crate) fn unaliased(expr: &Expr) -> &Expr {
+pub fn unaliased(expr: &Expr) -> &Expr {
     match expr {
         Expr::Alias(alias) => unaliased(&alias.expr),
         other => other,

@@ -144,6 +144,10 @@ impl Access {
         }
     }
 
+    pub(crate) fn is_checked(&self) -> bool {
+        self.is_checked
+    }
+
     /// Returns the same view, whose reads leave no conditions.
     #[must_use]
     pub fn unchecked(&self) -> Self {

@@ -110,6 +110,44 @@ pub fn index_prefixes(
     (0..values.first().map_or(0, |column| column.len())).map(prefix).collect()
 }
 
+/// Returns the bytes that an index entry has for the first value of an array.
+pub(crate) fn value_key(values: &ArrayRef) -> Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(KEY_BYTES_USUAL);
+    put(&widened(values)?, 0, &mut bytes).map(|()| bytes)
+}
+
+/// Returns whether [`leading_values`] can find the end of a value of this type.
+pub(crate) fn has_known_length(form: &DataType) -> bool {
+    value_length(&[0; size_of::<i128>()], form).is_some()
+}
+
+/// Returns an index entry up to the end of its first values, which have these types.
+pub(crate) fn leading_values(entry: &Bytes, types: &[&DataType]) -> Option<Bytes> {
+    let mut end = size_of::<TableId>() + size_of::<SpaceId>();
+    for form in types {
+        let (marker, rest) = entry.get(end..)?.split_first()?;
+        end += 1 + if *marker == NULL { 0 } else { value_length(rest, form)? };
+    }
+    (end <= entry.len()).then(|| entry.slice(..end))
+}
+
+/// Returns how many bytes [`put`] has written for the value that `bytes` begin with.
+fn value_length(bytes: &[u8], form: &DataType) -> Option<usize> {
+    use DataType::{Binary, Boolean, Date32, Decimal128, Time64, Timestamp, UInt64};
+    let begins_with = |byte| bytes.starts_with(&[byte; 8]);
+    Some(match form {
+        _ if form.is_string() || *form == Binary || is_free(form) => {
+            bytes.windows(2).position(|pair| pair == [0, 0])? + 2
+        }
+        _ if is_wide(form) && (begins_with(0) || begins_with(u8::MAX)) => 16,
+        UInt64 if begins_with(u8::MAX) => 16,
+        Decimal128(..) => 16,
+        Boolean | Date32 | Time64(_) | Timestamp(..) => 8,
+        _ if form.is_integer() || form.is_floating() => 8,
+        _ => return None,
+    })
+}
+
 /// Returns for each row the bytes that equal keys share, in one buffer; NULL if its key has a NULL.
 ///
 /// # Errors
@@ -314,7 +352,11 @@ mod tests {
             ])),
         ];
         for column in columns {
-            let keys = keys(&[column]);
+            let pairs = keys(&[Arc::clone(&column), Arc::clone(&column)]);
+            let firsts =
+                pairs.iter().map(|pair| leading_values(pair, &[column.data_type()]).unwrap());
+            let keys = keys(&[Arc::clone(&column)]);
+            assert_eq!(Vec::from_iter(firsts), keys);
             assert!(
                 keys.windows(2).all(|pair| pair[0] < pair[1] && !pair[1].starts_with(&pair[0])),
                 "{keys:?}"

@@ -3,20 +3,27 @@
 //! A scan takes its snapshot when the query is planned. Rows that an index finds, and small tables, are read at once,
 //! so that the planner knows how many they are. Larger tables are read by segments. Filters stay above the scan.
 
+mod access_path;
 mod build_keys;
 mod claimed;
 mod column_cache;
 pub mod compared_subqueries;
+mod constraint;
 mod ctid;
-mod first_rows;
+mod demand;
+mod index_expressions;
+mod index_ranges;
 pub mod join_keys;
 mod lookup;
+mod ordered_scan;
 mod scan;
 mod segments;
 pub mod sequence;
+mod terms;
+mod value_set;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
 use cluster::{Cluster, KeyRange, ReadView, TableSnapshot};
@@ -26,6 +33,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, Result as PlanResult, project_schema};
+use datafusion::execution::SessionState;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::memory_pool::UnboundedMemoryPool;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -53,15 +61,19 @@ use crate::access::LOCKED_KEYS_MAX;
 use crate::access::{Access, Cursor};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
-use crate::read::first_rows::FirstRows;
+use crate::read::access_path::AccessPaths;
+use crate::read::demand::Demand;
+use crate::read::index_expressions::{IndexExpressions, IndexedTable};
+use crate::read::lookup::IndexReader;
 use crate::read::scan::{Request, Rows, with_outer, with_parameters};
+use crate::read::terms::Terms;
 use crate::row::{StoredRow, decode_columns};
 use crate::temporary::TemporaryRows;
 
 pub use build_keys::with_build_keys;
 pub use claimed::Selection;
 pub use column_cache::{ColumnCache, ColumnKey};
-pub use first_rows::read_first_rows_by_index;
+pub use demand::read_first_rows_by_index;
 pub use lookup::is_plain;
 pub use scan::RowScanExec;
 
@@ -208,8 +220,14 @@ pub struct OrdinaryRows {
     schema: SchemaRef,
     cluster: Arc<Cluster>,
     bound: BoundValues,
-    /// Set if the query wants only the first rows of an order.
-    first: Option<FirstRows>,
+    /// Set if the query needs only some of the rows that pass its filters.
+    demand: Option<Demand>,
+    /// The positions of the `key_filters` that come from the demand's `partner_joins`.
+    partner_filters: Vec<usize>,
+    /// Set by the first scan that may have a use for them.
+    expressions: Arc<OnceLock<IndexExpressions>>,
+    /// The mode of its tenant, in which those expressions are analyzed.
+    is_postgres_mode: bool,
     selection: Selection,
     key_filters: Vec<KeyFilter>,
     /// Where the rows of a temporary table are.
@@ -229,11 +247,20 @@ impl OrdinaryRows {
             schema,
             cluster,
             bound,
-            first: None,
+            demand: None,
+            partner_filters: Vec::new(),
+            expressions: Arc::default(),
+            is_postgres_mode: false,
             selection: Selection::All,
             key_filters: Vec::new(),
             temporary: None,
         }
+    }
+
+    /// Sets whether its tenant is in PostgreSQL mode.
+    #[must_use]
+    pub fn in_mode(self, is_postgres_mode: bool) -> Self {
+        Self { is_postgres_mode, ..self }
     }
 
     /// Reads these rows, if the table is a temporary one.
@@ -284,16 +311,38 @@ impl OrdinaryRows {
         KeyRange::prefix(&space_prefix(self.table.id, self.definition().rows))
     }
 
-    /// Returns how well the best index serves filters; 0 if none does.
-    fn worth(&self, filters: &[Expr]) -> usize {
-        lookup::choose(self.table.id, self.definition(), filters).map_or(0, |choice| choice.worth)
+    /// Lets its scans use partial indexes and those of expressions.
+    fn analyze_indexes(&self, state: &dyn Session) {
+        let Some(state) = state.as_any().downcast_ref::<SessionState>() else { return };
+        self.expressions.get_or_init(|| {
+            let table = IndexedTable {
+                name: &self.table.name,
+                definition: self.definition(),
+                schema: &self.schema,
+                is_postgres_mode: self.is_postgres_mode,
+            };
+            IndexExpressions::analyze(&table, state)
+        });
+    }
+
+    fn terms(&self) -> Terms<'_> {
+        static NONE: LazyLock<IndexExpressions> = LazyLock::new(IndexExpressions::default);
+        let expressions = self.expressions.get().unwrap_or(&NONE);
+        Terms { table: self.definition(), schema: &self.schema, expressions }
+    }
+
+    fn paths(&self, filters: &[Expr]) -> AccessPaths<'_> {
+        AccessPaths::new(self.table.id, self.terms(), filters)
     }
 
     /// Returns whether an index makes a read for each outer row better than one with the `own` filters alone.
     fn gains_per_run(&self, filters: &[Expr], own: &[Expr]) -> bool {
         own.len() < filters.len() && {
             let all = with_outer(filters, None);
-            self.walk(&all).is_some() || self.worth(&all) > self.worth(own)
+            let paths = self.paths(&all);
+            self.demand.as_ref().is_some_and(|demand| {
+                demand.groups.is_empty() && demand.partner_joins.is_empty() && paths.serve(demand)
+            }) || paths.fit() > self.paths(own).fit()
         }
     }
 
@@ -307,6 +356,9 @@ impl OrdinaryRows {
         Box::pin(async move {
             let (config, values) = (state.config(), self.bound.known().unwrap_or_default());
             let scans = RowScans::of(config)?;
+            if !filters.is_empty() || self.demand.is_some() {
+                self.analyze_indexes(state);
+            }
             let all = 0..self.schema.fields().len();
             let mut request = Request {
                 table: self.clone(),
@@ -326,8 +378,10 @@ impl OrdinaryRows {
             let mut own = with_parameters(filters, values)?;
             own.retain(|filter| !reads_parameters(filter));
             let locked = || {
-                let lists =
-                    self.key_filters.iter().filter_map(|filter| filter.list(lookup::RANGES_MAX));
+                let lists = self
+                    .key_filters
+                    .iter()
+                    .filter_map(|filter| filter.list(index_ranges::RANGES_MAX));
                 lists.chain(own.iter().cloned()).collect::<Vec<_>>()
             };
             if let (Some(locker), Some(changes), None) =
@@ -374,7 +428,8 @@ impl OrdinaryRows {
             Ok(self.passing(rows, condition.as_ref())?.into_iter().map(|(key, _)| key).collect())
         };
         let mut keys = Vec::new();
-        if let Some(found) = lookup::rows(&access, &self.table, filters).await? {
+        let (paths, reader) = (self.paths(filters), IndexReader::new(&access, self, filters));
+        if let Some(found) = paths.rows(&reader, None).await? {
             keys = passing_keys(&found.rows)?;
         } else {
             let mut cursor = access.cursor(&self.all_rows());

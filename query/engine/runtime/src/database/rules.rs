@@ -119,7 +119,7 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         // After filters and limits have been pushed down.
         faster(Logical(
             "first_rows_by_index",
-            Some(TopDown),
+            None,
             ordinary_tables::read::read_first_rows_by_index,
         )),
         faster(Logical(

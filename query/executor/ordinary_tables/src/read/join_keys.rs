@@ -1,4 +1,4 @@
-//! Joins with ordinary tables: the keys that an ordinary side has narrow a scan of the other side.
+//! Joins with ordinary tables: the keys that an ordinary or a constant side has narrow a scan of the other side.
 //!
 //! A *key query* reads them before that scan is opened, in the same snapshot. So they choose series
 //! and index entries on any node. The join itself stays as it is. A kept plan keeps its key
@@ -15,13 +15,15 @@ use datafusion::common::{Column, DFSchema, NullEquality, Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{
-    Cast, Expr, ExprSchemable, Join, JoinType, LogicalPlan, LogicalPlanBuilder, TableScan,
+    Cast, Expr, ExprSchemable, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Sort,
+    TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
-use execution::plan_nodes::{drops_unmatched, with_table};
+use execution::plan_nodes::{drops_unmatched, unaliased, with_table};
 use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;
 use execution::table::key_filter::KeyFilter;
+use expressions::registry::{self, PartialState};
 use expressions::rules::Unoptimized;
 use expressions::walk::Walk;
 use futures::future::BoxFuture;
@@ -30,8 +32,9 @@ use values::error::Error;
 
 use crate::access::PAGE_ENTRIES;
 use crate::read::compared_subqueries::with_values;
+use crate::read::demand::Demand;
 use crate::read::lookup::is_plain;
-use crate::read::scan::{ROWS_FEW, with_parameters};
+use crate::read::scan::{PARTNER_KEYS_MAX, ROWS_FEW, ROWS_FOR_LOOKUP, with_parameters};
 use crate::read::segments::rows_in;
 use crate::read::{OrdinaryRows, RowScanExec, RowScans};
 
@@ -57,6 +60,10 @@ struct Narrowing {
     scan: TableScan,
     column: FieldRef,
     query: LogicalPlan,
+    /// Whether the query lacks a LIMIT of that side, and so may have further keys.
+    is_loose: bool,
+    /// Whether the scan has a demand that counts only the rows with a partner in this join.
+    serves_demand: bool,
 }
 
 struct Planner<'a> {
@@ -98,10 +105,10 @@ pub fn of_optimized<'a>(
     })
 }
 
-/// Runs a key query whose scans are open. Returns `None` if it has too many rows.
+/// Runs a key query whose scans are open. Returns `None` if it fails or has too many rows.
 ///
 /// # Errors
-/// Those of the query.
+/// A slot without a constant.
 pub async fn read_keys(
     query: &Arc<dyn ExecutionPlan>,
     constants: Option<&[ScalarValue]>,
@@ -109,7 +116,8 @@ pub async fn read_keys(
 ) -> Result<Option<ArrayRef>> {
     let is_small = leaves::<RowScanExec>(query).into_iter().all(RowScanExec::reads_little);
     let filled = filled_by_size(query, &mut std::iter::empty(), constants, is_small)?;
-    let rows = collect(filled, context).await?;
+    // The join may never need the row that fails. If it does, the error comes again.
+    let Ok(rows) = collect(filled, context).await else { return Ok(None) };
     let rows = concat_batches(&query.schema(), &rows)?;
     Ok((rows.num_rows() <= KEYS_MAX).then(|| Arc::clone(rows.column(0))))
 }
@@ -136,7 +144,7 @@ impl Planner<'_> {
                     *input = Arc::new(with_table(
                         LogicalPlan::clone(input),
                         &narrowing.path[1..],
-                        &|table| narrowed_by(table, &filter),
+                        &|table| narrowed_by(table, &filter, narrowing.serves_demand),
                     )?);
                     narrowed_side = self.keys.last().and_then(|keys| keys.as_ref().map(|_| side));
                 }
@@ -160,6 +168,11 @@ impl Planner<'_> {
     async fn key_filter(&mut self, narrowing: &Narrowing) -> Result<Option<KeyFilter>> {
         let filter = KeyFilter::new(self.keys.len(), Arc::clone(&narrowing.column));
         let Some(rows_max) = self.worth(narrowing, &filter).await? else { return Ok(None) };
+        // Such a query reads all its rows before its own limit can end it.
+        let is_grouped =
+            narrowing.query.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_))))?;
+        let rows_max =
+            if narrowing.is_loose || is_grouped { rows_max.min(PAGE_ENTRIES) } else { rows_max };
         let query = self.physical(narrowing.query.clone()).await?;
         let opened = leaves::<RowScanExec>(&query);
         let rows: Option<usize> = opened.iter().map(|scan| scan.rows_expected()).sum();
@@ -176,7 +189,15 @@ impl Planner<'_> {
     async fn worth(&self, narrowing: &Narrowing, filter: &KeyFilter) -> Result<Option<usize>> {
         let Ok(table) = source_as_provider(&narrowing.scan.source) else { return Ok(None) };
         let is_filtered = narrowing.query.exists(|node| {
-            Ok(matches!(node, LogicalPlan::TableScan(scan) if !scan.filters.is_empty()))
+            Ok(match node {
+                LogicalPlan::TableScan(scan) => {
+                    !scan.filters.is_empty()
+                        || demand_of(scan).is_some_and(|demand| {
+                            demand.orders.iter().all(|order| !order.keys.is_empty())
+                        })
+                }
+                other => matches!(other, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_)),
+            })
         })?;
         if let Some(table) = table.downcast_ref::<TskvTable>() {
             let is_field =
@@ -185,21 +206,33 @@ impl Planner<'_> {
                 (is_filtered && is_field && filter.has_range()).then_some(ROWS_FOR_FIELD_MAX);
             return Ok(table.finds_keys(filter).then_some(usize::MAX).or(by_range));
         }
-        let Some(table) = table.downcast_ref::<OrdinaryRows>().filter(|_| is_filtered) else {
+        let Some(table) = table.downcast_ref::<OrdinaryRows>() else {
             return Ok(None);
         };
         let mut filters =
             with_parameters(&narrowing.scan.filters, self.constants.unwrap_or_default())?;
         filters.extend(table.key_filters.iter().filter_map(KeyFilter::sample));
-        let before = table.worth(&filters);
+        let before = table.paths(&filters).fit();
+        let is_ordered = |filters: &[Expr]| {
+            let demand = table.demand.as_ref().filter(|_| narrowing.serves_demand);
+            demand.is_some_and(|demand| table.paths(filters).serve(demand))
+        };
         filters.extend(filter.sample());
-        let has_index = table.worth(&filters) > before;
-        let may_skip = before == 0 && filter.has_range();
+        let (after, is_ordered) = (table.paths(&filters).fit(), is_ordered(&filters));
+        let has_index = after > before && !before.is_unique;
+        let may_skip = !before.narrows() && filter.has_range();
+        if !(is_filtered || is_ordered || (has_index && after.is_unique)) {
+            return Ok(None);
+        }
         Ok(match self.rows_of(table).await? {
+            // Most keys of a whole table have partners, so they spare only what an order or a unique key does.
+            rows if !is_filtered => rows
+                .filter(|rows| *rows > PAGE_ENTRIES)
+                .map(|rows| if is_ordered { PARTNER_KEYS_MAX } else { rows / ROWS_FOR_LOOKUP }),
             None => has_index.then_some(JOINS_MAX * PAGE_ENTRIES),
 
             Some(rows) if rows <= PAGE_ENTRIES => has_index.then_some(rows + ROWS_FEW),
-            Some(rows) => (has_index || may_skip).then_some(rows),
+            Some(rows) => (has_index || may_skip || is_ordered).then_some(rows),
         })
     }
 
@@ -250,39 +283,89 @@ fn narrowings(join: &Join) -> Result<Vec<Narrowing>> {
     let matches_nulls = join.null_equality == NullEquality::NullEqualsNull;
     let sides = (0..2).filter(|side| !matches_nulls && drops_unmatched(join, *side));
     let (inputs, mut found) = ([&join.left, &join.right], Vec::new());
-    for side in sides.filter(|side| reads_ordinary_tables_alone(inputs[1 - side])) {
+    for side in sides {
+        let unlimited = without_limits(inputs[1 - side])?;
+        if !is_repeatable(&unlimited.data) {
+            continue;
+        }
         for pair in &join.on {
             let (own, other) = if side == 0 { (&pair.0, &pair.1) } else { (&pair.1, &pair.0) };
-            let mut path = vec![side];
+            let (mut path, is_loose) = (vec![side], unlimited.transformed);
             let Some((scan, column)) = origin(inputs[side], own, &mut path) else { continue };
             let form = column.data_type();
-            if is_plain(other)
-                && (form.is_signed_integer() || matches!(form, DataType::Utf8 | DataType::Date32))
-            {
-                let query = LogicalPlanBuilder::from(Arc::clone(inputs[1 - side]));
+            let has_key_type = form.is_signed_integer()
+                || matches!(form, DataType::Utf8 | DataType::Date32)
+                || (matches!(form, DataType::Timestamp(..)) && is_ordinary(scan));
+            if has_key_type && is_plain(other) {
+                let query = LogicalPlanBuilder::from(unlimited.data.clone());
                 let query = query.project([other.clone().alias("key")])?;
                 let query = query.limit(0, Some(KEYS_MAX + 1))?.build()?;
-                found.push(Narrowing { path, scan: scan.clone(), column, query });
+                let level = 1 + joins_on_path(inputs[side], &path[1..]);
+                let serves_demand = !is_loose
+                    && demand_of(scan).is_some_and(|demand| demand.partner_joins.contains(&level));
+                found.push(Narrowing {
+                    path,
+                    scan: scan.clone(),
+                    column,
+                    query,
+                    is_loose,
+                    serves_demand,
+                });
             }
         }
     }
+    // Only one side is narrowed.
+    found.sort_by_key(|narrowing| !narrowing.serves_demand);
     Ok(found)
 }
 
-/// Returns whether a plan gives the same rows each time, from ordinary tables.
-fn reads_ordinary_tables_alone(plan: &LogicalPlan) -> bool {
-    let is_known = match plan {
-        LogicalPlan::TableScan(scan) => {
-            return source_as_provider(&scan.source).is_ok_and(|table| table.is::<OrdinaryRows>());
+fn is_ordinary(scan: &TableScan) -> bool {
+    source_as_provider(&scan.source).is_ok_and(|table| table.is::<OrdinaryRows>())
+}
+
+fn demand_of(scan: &TableScan) -> Option<Demand> {
+    source_as_provider(&scan.source).ok()?.downcast_ref::<OrdinaryRows>()?.demand.clone()
+}
+
+fn joins_on_path(plan: &LogicalPlan, path: &[usize]) -> usize {
+    let Some((input, rest)) = path.split_first() else { return 0 };
+    usize::from(matches!(plan, LogicalPlan::Join(_))) + joins_on_path(plan.inputs()[*input], rest)
+}
+
+/// Removes the sorts and limits at the top of a plan, which may choose other rows in each run. The
+/// scan below them keeps its demand, so it still yields few rows, and all that they can choose.
+fn without_limits(plan: &LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    match plan {
+        LogicalPlan::Sort(Sort { input, .. }) | LogicalPlan::Limit(Limit { input, .. }) => {
+            Ok(Transformed::yes(without_limits(input)?.data))
         }
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
+            plan.clone().map_children(|input| without_limits(&input))
+        }
+        _ => Ok(Transformed::no(plan.clone())),
+    }
+}
+
+/// Returns whether a plan gives the same rows each time, from ordinary tables and constants.
+fn is_repeatable(plan: &LogicalPlan) -> bool {
+    let is_extreme = |call: &Expr| {
+        matches!(unaliased(call), Expr::AggregateFunction(call)
+            if matches!(registry::aggregate(&call.func).state, PartialState::Extreme(_)))
+    };
+    let is_known = match plan {
+        LogicalPlan::TableScan(scan) => return is_ordinary(scan),
+        LogicalPlan::Aggregate(node) => node.aggr_expr.iter().all(is_extreme),
         LogicalPlan::Projection(_)
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
-        | LogicalPlan::Join(_) => true,
+        | LogicalPlan::Join(_)
+        | LogicalPlan::Values(_)
+        | LogicalPlan::Unnest(_)
+        | LogicalPlan::EmptyRelation(_) => true,
         _ => false,
     };
     is_known
-        && plan.inputs().into_iter().all(reads_ordinary_tables_alone)
+        && plan.inputs().into_iter().all(is_repeatable)
         && plan.expressions().iter().all(is_plain)
 }
 
@@ -340,11 +423,16 @@ fn origin<'a>(
     origin(plan.inputs().get(input).copied()?, &below, path)
 }
 
-fn narrowed_by(table: Arc<dyn TableProvider>, filter: &KeyFilter) -> Arc<dyn TableProvider> {
+fn narrowed_by(
+    table: Arc<dyn TableProvider>,
+    filter: &KeyFilter,
+    serves_demand: bool,
+) -> Arc<dyn TableProvider> {
     if let Some(series) = table.downcast_ref::<TskvTable>() {
         return Arc::new(series.narrowed_by(filter.clone()));
     }
     let Some(mut ordinary) = table.downcast_ref::<OrdinaryRows>().cloned() else { return table };
+    ordinary.partner_filters.extend(serves_demand.then_some(ordinary.key_filters.len()));
     ordinary.key_filters.push(filter.clone());
     Arc::new(ordinary)
 }

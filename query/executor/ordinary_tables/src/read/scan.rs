@@ -3,6 +3,7 @@
 //! It is opened when it is planned, again for each use of a kept plan, or, in a correlated subquery that an index serves,
 //! for each outer row.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -34,18 +35,22 @@ use futures::{StreamExt, TryStreamExt, stream};
 use values::error::{Error, Result};
 
 use crate::access::{Access, PAGE_ENTRIES};
+use crate::read::access_path::IndexedRows;
 use crate::read::build_keys::BuildKeys;
-use crate::read::lookup::{Found, RANGES_MAX};
+use crate::read::index_ranges::RANGES_MAX;
+use crate::read::lookup::IndexReader;
 use crate::read::segments::{Part, SegmentCounts, rows_in};
-use crate::read::{ColumnCache, OrdinaryRows, RowScans, lookup};
+use crate::read::{ColumnCache, OrdinaryRows, RowScans};
 use crate::row::StoredRow;
 
 /// So many rows are done with sooner than another thread starts.
 pub(super) const ROWS_FEW: usize = 256;
 /// So many keys of a join are looked up in an index, whatever the size of the table.
 const KEYS_FEW: usize = 16;
+/// The most keys of a join by which an ordered scan tests its rows.
+pub(super) const PARTNER_KEYS_MAX: usize = 8_192;
 /// One lookup takes about as long as a scan of so many cached rows.
-const ROWS_FOR_LOOKUP: usize = 1_024;
+pub(super) const ROWS_FOR_LOOKUP: usize = 1_024;
 
 /// What a scan reads.
 #[derive(Clone, Debug)]
@@ -71,6 +76,8 @@ pub(super) struct Opened {
     distinct_max: Vec<Option<usize>>,
     counts: SegmentCounts,
     output_rows: Count,
+    /// Also those of indexes that were given up.
+    index_entries: Count,
 }
 
 /// Where the rows of a scan come from.
@@ -111,34 +118,43 @@ impl Request {
                 let first = vec![self.batch(&table.listed_rows(access, ids).await?)?];
                 return Ok(Opened { first, ..Opened::default() });
             }
-            let mut found = None;
-            if filters.len() == self.filters.len()
-                && let Some(walk) = table.walk(filters)
-                && let Ok(condition) = table.condition(filters)
-            {
-                found = walk.rows((access, table), condition.as_ref()).await?;
+            let partners = self.partner_lists(key_filters);
+            let demand = table.demand.as_ref();
+            let demand =
+                demand.filter(|_| partners.is_some() && filters.len() == self.filters.len());
+            let mut all = Cow::Borrowed(filters);
+            if !key_filters.is_empty() {
+                all.to_mut().extend(self.key_lists(access, key_filters).await?);
+                all.to_mut().extend(partners.into_iter().flatten());
             }
-            if found.is_none() {
-                let mut all = self.key_lists(access, key_filters).await?;
-                all.extend_from_slice(filters);
-                found = lookup::rows(access, &table.table, &all).await?;
-            }
-            match found {
-                Some(Found { index, rows }) => {
-                    table.cluster.activity.add(table.table.object_id(), Activity::IndexScans, 1);
-                    table.cluster.activity.add(index.id, Activity::IndexScans, 1);
+            let (paths, reader) = (table.paths(&all), IndexReader::new(access, table, &all));
+            let count_scan = |id, kind| table.cluster.activity.add(id, kind, 1);
+            let opened = match paths.rows(&reader, demand).await? {
+                Some(IndexedRows { indexes, rows }) => {
+                    count_scan(table.table.object_id(), Activity::IndexScans);
+                    indexes.iter().for_each(|index| count_scan(index.id, Activity::IndexScans));
                     let first = rows.chunks(PAGE_ENTRIES).map(|rows| self.batch(rows));
                     let first = first.collect::<Result<_>>()?;
-                    Ok(Opened { index: Some(index.name.clone()), first, ..Opened::default() })
+                    let names: Vec<&str> =
+                        indexes.iter().map(|index| index.name.as_str()).collect();
+                    Opened { index: Some(names.join("+")), first, ..Opened::default() }
                 }
                 None => {
-                    table.cluster.activity.add(table.table.object_id(), Activity::FullScans, 1);
+                    count_scan(table.table.object_id(), Activity::FullScans);
                     let ranges = key_filters.iter().filter_map(KeyFilter::range).flatten();
                     let filters: Vec<Expr> = ranges.chain(filters.iter().cloned()).collect();
-                    self.open_whole(access, &filters).await
+                    self.open_whole(access, &filters).await?
                 }
-            }
+            };
+            Ok(Opened { index_entries: reader.entries_read.clone(), ..opened })
         })
+    }
+
+    /// Returns the keys of all joins in which the demanded rows need partners, if they are known.
+    fn partner_lists(&self, filters: &[KeyFilter]) -> Option<Vec<Expr>> {
+        let (demand, positions) = (self.table.demand.as_ref()?, &self.table.partner_filters);
+        let lists = positions.iter().map(|at| filters.get(*at)?.list(PARTNER_KEYS_MAX));
+        (positions.len() == demand.partner_joins.len()).then(|| lists.collect())?
     }
 
     /// Returns the keys of joins, as far as an index would find them sooner than a scan.
@@ -265,7 +281,7 @@ impl RowScanExec {
     /// Returns whether its filters name whole unique keys, if their parameters have these values.
     pub fn is_key_lookup(&self, values: &[ScalarValue]) -> bool {
         let Request { table, filters, .. } = self.request.as_ref();
-        with_parameters(filters, values).is_ok_and(|filters| table.worth(&filters) == usize::MAX)
+        with_parameters(filters, values).is_ok_and(|filters| table.paths(&filters).fit().is_unique)
     }
 
     /// Returns its rows, if all are read and make one batch.
@@ -335,9 +351,10 @@ impl RowScanExec {
     fn asks_for(&self, other: &Request) -> bool {
         let own = &self.request;
         Arc::ptr_eq(&own.table.table, &other.table.table)
-            && (&own.table.first, &own.positions, &own.schema)
-                == (&other.table.first, &other.positions, &other.schema)
+            && (&own.table.demand, &own.positions, &own.schema)
+                == (&other.table.demand, &other.positions, &other.schema)
             && own.table.selection == other.table.selection
+            && own.table.partner_filters == other.table.partner_filters
             && own.filters == other.filters
     }
 }
@@ -427,12 +444,15 @@ impl ExecutionPlan for RowScanExec {
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
-        let Rows::Opened(Opened { counts, output_rows, .. }) = &self.rows else { return None };
+        let Rows::Opened(Opened { counts, output_rows, index_entries, .. }) = &self.rows else {
+            return None;
+        };
         let SegmentCounts { skipped, cached, decoded } = counts.clone();
         let segments = [
             ("segments_skipped", skipped),
             ("segments_cached", cached),
             ("segments_decoded", decoded),
+            ("index_entries", index_entries.clone()),
         ];
         let segments =
             segments.map(|(name, count)| MetricValue::Count { name: name.into(), count });

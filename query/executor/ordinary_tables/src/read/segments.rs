@@ -8,17 +8,22 @@ use std::sync::Arc;
 
 use cluster::Segment;
 use datafusion::arrow::array::{Array, NullArray};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::metrics::Count;
-use model::ordinary::{OrdinaryColumn, OrdinaryTable};
+use model::ordinary::OrdinaryColumn;
+use model::time::MICROSECOND_NS;
 use values::error::Result;
+use values::moment::is_wide;
 
 use crate::access::{Access, Cursor};
-use crate::read::column_cache::{ColumnKey, extremes};
-use crate::read::lookup::{self, ColumnBounds};
+use crate::key::VALUE;
+use crate::read::column_cache::ColumnKey;
+use crate::read::constraint::{Constraint, Region};
 use crate::read::scan::Request;
+use crate::read::terms::{Term, Terms};
+use crate::read::value_set::ValueSet;
 use crate::read::{in_schema, next_rows};
 use crate::row::{StoredRow, decode_columns};
 
@@ -67,7 +72,8 @@ impl Request {
         segments: &[Segment],
         filters: &[Expr],
     ) -> Vec<Part> {
-        let wanted = wanted_ranges(self.table.definition(), filters);
+        let terms = self.table.terms();
+        let wanted = wanted_ranges(terms, &Constraint::derive(terms, filters).hull());
         let is_ruled_out = |version: u128| {
             wanted.iter().any(|(column, wanted)| self.lacks(version, column, wanted))
         };
@@ -148,21 +154,33 @@ pub(super) fn rows_in(segments: &[Segment]) -> usize {
     segments.iter().map(|segment| segment.entries as usize).sum()
 }
 
-/// Returns the values that filters leave to columns with extremes.
+/// Returns the values that a region leaves to columns with extremes.
 fn wanted_ranges<'a>(
-    table: &'a OrdinaryTable,
-    filters: &[Expr],
+    terms: Terms<'a>,
+    region: &Region,
 ) -> Vec<(&'a OrdinaryColumn, RangeInclusive<i64>)> {
-    let bounds = filters.chunks(1).flat_map(|filter| lookup::known(table, filter));
-    bounds
-        .filter_map(|(id, bounds)| Some((&table.columns[table.position(id)?], range_of(bounds)?)))
-        .collect()
+    let wanted = |(term, values): &(Term, ValueSet)| {
+        let Term::Column(position) = *term else { return None };
+        Some((&terms.table.columns[position], range_of(values, terms.data_type(*term))?))
+    };
+    region.sets().iter().filter_map(wanted).collect()
 }
 
-fn range_of(ColumnBounds { values, lower, upper }: ColumnBounds) -> Option<RangeInclusive<i64>> {
-    if let Some(values) = values {
-        return extremes(&ScalarValue::iter_to_array(values).ok()?);
+fn range_of(values: &ValueSet, form: &DataType) -> Option<RangeInclusive<i64>> {
+    let has_extremes =
+        form.is_signed_integer() || matches!(form, DataType::Date32 | DataType::Timestamp(..));
+    if !has_extremes || values.has_null() {
+        return None;
     }
-    let number = |bound: ScalarValue| Some(*extremes(&bound.to_array().ok()?)?.start());
-    Some(lower.map_or(Some(i64::MIN), number)?..=upper.map_or(Some(i64::MAX), number)?)
+    let Some(keys) = values.hull() else { return Some(RangeInclusive::new(1, 0)) };
+    // A bound lacks its last bytes if they are 0.
+    let number = |key: &[u8]| {
+        let bytes = std::array::from_fn(|at| key.get(at + 1).copied().unwrap_or(0));
+        if key.starts_with(&[VALUE]) { i64::from_be_bytes(bytes) ^ i64::MIN } else { i64::MAX }
+    };
+    // The key of a wide timestamp begins with its nanoseconds, which saturate.
+    let unit = if is_wide(form) { MICROSECOND_NS } else { 1 };
+    let (start, end) = (number(&keys.start), number(&keys.end));
+    let min = if start == i64::MIN { start } else { start.div_euclid(unit) };
+    Some(min..=if end == i64::MAX { end } else { end.saturating_sub(1).div_euclid(unit) })
 }

@@ -1,0 +1,106 @@
+//! Sets of values of one column or expression, as ranges of the bytes that indexes hold for them.
+//!
+//! Invariant: the ranges are in order, not empty, and do not overlap. They may touch, so that each
+//! single value keeps a range of its own.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cluster::KeyRange;
+
+use crate::key::{NULL, VALUE};
+
+/// The keys of all values but NULL.
+pub(super) fn all_values() -> KeyRange {
+    KeyRange { start: Bytes::from_static(&[VALUE]), end: Bytes::from_static(&[NULL]) }
+}
+
+/// The key of NULL.
+pub(super) fn null_value() -> KeyRange {
+    KeyRange { start: Bytes::from_static(&[NULL]), end: Bytes::from_static(&[NULL + 1]) }
+}
+
+/// How much a set leaves out. It follows from the operators of a condition and not from its
+/// constants, so it holds for all runs of a cached plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Breadth {
+    /// Each range is one value, whose key is its start.
+    Points,
+    Ranges,
+    /// All but a few values, as of `<>`. No index is read for such a set.
+    Most,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ValueSet {
+    pub(super) ranges: Arc<[KeyRange]>,
+    pub(super) breadth: Breadth,
+}
+
+impl ValueSet {
+    pub(super) fn new(ranges: Vec<KeyRange>, breadth: Breadth) -> Self {
+        Self { ranges: merge_overlaps(ranges).into(), breadth }
+    }
+
+    pub(super) fn union<'a>(sets: impl IntoIterator<Item = &'a Self>) -> Self {
+        let (mut ranges, mut breadth) = (Vec::new(), Breadth::Points);
+        for set in sets {
+            ranges.extend_from_slice(&set.ranges);
+            breadth = breadth.max(set.breadth);
+        }
+        Self::new(ranges, breadth)
+    }
+
+    pub(super) fn intersect(&self, other: &Self) -> Self {
+        let ranges = self.ranges.iter().flat_map(|bounds| clip(&other.ranges, bounds)).collect();
+        Self { ranges, breadth: self.breadth.min(other.breadth) }
+    }
+
+    pub(super) fn is_within(&self, other: &Self) -> bool {
+        self.intersect(other).ranges == self.ranges
+    }
+
+    pub(super) fn is_one_value(&self) -> bool {
+        self.breadth == Breadth::Points && self.ranges.len() <= 1
+    }
+
+    pub(super) fn has_null(&self) -> bool {
+        self.ranges.last().is_some_and(|range| range.contains(&[NULL]))
+    }
+
+    /// Returns the range from the least value to the greatest, without NULL.
+    pub(super) fn hull(&self) -> Option<KeyRange> {
+        let values = clip(&self.ranges, &all_values());
+        Some(KeyRange { start: values.first()?.start.clone(), end: values.last()?.end.clone() })
+    }
+}
+
+/// Sorts ranges, drops the empty ones, and joins those that overlap.
+pub(super) fn merge_overlaps(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    ranges.retain(|range| range.start < range.end);
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, kept| {
+        let overlaps = next.start < kept.end;
+        if overlaps && next.end > kept.end {
+            kept.end = std::mem::take(&mut next.end);
+        }
+        overlaps
+    });
+    ranges
+}
+
+/// Returns the parts of sorted ranges that lie within bounds.
+pub(super) fn clip(ranges: &[KeyRange], bounds: &KeyRange) -> Vec<KeyRange> {
+    let first = ranges.partition_point(|range| range.end <= bounds.start);
+    let part = |range: &KeyRange| KeyRange {
+        start: std::cmp::max(&range.start, &bounds.start).clone(),
+        end: std::cmp::min(&range.end, &bounds.end).clone(),
+    };
+    ranges[first..].iter().take_while(|range| range.start < bounds.end).map(part).collect()
+}
+
+/// Returns the keys that begin with a prefix and go on within a range.
+pub(super) fn behind(prefix: &[u8], range: &KeyRange) -> KeyRange {
+    let [start, end] = [&range.start, &range.end].map(|rest| [prefix, rest].concat().into());
+    KeyRange { start, end }
+}
