@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use replication::{BegunAlone, Completion, LogStore};
 
 use crate::error::{Error, Result};
@@ -185,6 +186,7 @@ impl MetaStore {
         &self,
         write: impl FnOnce(&Self) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
+        self.engine.wait_for_disk().await;
         let store = self.clone();
         let done = tokio::task::spawn_blocking(move || write(&store)).await;
         done.map_err(io::Error::other)?
@@ -238,34 +240,39 @@ impl LogStore for MetaStore {
         self.engine.get(State, COMMITTED)
     }
 
-    async fn append(&self, entries: Vec<(u64, Bytes)>, done: Completion) -> io::Result<()> {
-        let written = self.blocking(move |store| {
-            let keys: Vec<_> = entries.iter().map(|(index, _)| index_key(*index)).collect();
-            let edits =
-                keys.iter().zip(&entries).map(|(key, (_, entry))| Edit::Put(Log, key, entry));
-            store.engine.write(&edits.collect::<Vec<_>>(), Synced)
-        });
-        done(written.await);
-        Ok(())
+    fn append(
+        &self,
+        entries: Vec<(u64, Bytes)>,
+        done: Completion,
+    ) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let written = self.blocking(move |store| {
+                let keys: Vec<_> = entries.iter().map(|(index, _)| index_key(*index)).collect();
+                let edits =
+                    keys.iter().zip(&entries).map(|(key, (_, entry))| Edit::Put(Log, key, entry));
+                store.engine.write(&edits.collect::<Vec<_>>(), Synced)
+            });
+            done(written.await);
+            Ok(())
+        })
     }
 
-    async fn save_vote(&self, vote: Bytes) -> io::Result<()> {
-        self.blocking(move |store| store.put_state(VOTE, &vote)).await
+    fn save_vote(&self, vote: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.blocking(move |store| store.put_state(VOTE, &vote)))
     }
 
-    async fn save_committed(&self, committed: Bytes) -> io::Result<()> {
+    fn save_committed(&self, committed: Bytes) -> io::Result<()> {
         self.engine.write(&[Edit::Put(State, COMMITTED, &committed)], Buffered)
     }
 
-    async fn truncate(&self, from: u64) -> io::Result<()> {
-        self.blocking(move |store| {
+    fn truncate(&self, from: u64) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.blocking(move |store| {
             store.engine.write(&[Edit::DeleteRange(Log, &index_key(from), LOG_END)], Synced)
-        })
-        .await
+        }))
     }
 
-    async fn purge(&self, upto: u64, log_id: Bytes) -> io::Result<()> {
-        self.blocking(move |store| {
+    fn purge(&self, upto: u64, log_id: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(self.blocking(move |store| {
             let before = store.engine.get(State, PURGED)?;
             let (first, end) = (index_key(0), index_key(upto.saturating_add(1)));
             let purged = [&index_key(upto)[..], &log_id[..]].concat();
@@ -274,7 +281,6 @@ impl LogStore for MetaStore {
                 edits.push(Edit::Put(State, PURGED, &purged));
             }
             store.engine.write(&edits, Synced)
-        })
-        .await
+        }))
     }
 }

@@ -1,9 +1,10 @@
 //! The read barrier: Raft's ReadIndex (Ongaro's dissertation, section 6.4).
 //!
-//! openraft 0.9 has one too, but gives each answer only a heartbeat interval. No read would then
-//! succeed over a slow link, or while the followers wait for slow disks.
+//! openraft has one too, but sends a member only one heartbeat at a time. A read would wait for the
+//! round before its own, and one lost answer would hold up all reads.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -11,11 +12,11 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 
+use crate::config::TERM_TIMEOUT;
 use crate::error::{Error, Result};
-use crate::group::{Group, Metrics, TERM_TIMEOUT};
+use crate::group::Group;
 use crate::messages::{AppendRequest, AppendResponse};
-use crate::transfer;
-use crate::types::{LogId, StoredMembership, Vote};
+use crate::types::{LogId, Metrics, StoredMembership, Vote};
 use crate::votes::{is_majority, other_voters};
 
 /// How long a near and fast voter may take to confirm the lead.
@@ -26,7 +27,7 @@ const UNCONFIRMED: Error = Error::NotLeader { leader: None };
 struct LeaderState {
     vote: Vote,
     committed: Option<LogId>,
-    members: StoredMembership,
+    members: Arc<StoredMembership>,
 }
 
 impl Group {
@@ -48,22 +49,18 @@ impl Group {
     fn leads_alone(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        metrics.state.is_leader()
+        self.elections.leads(&metrics)
             && metrics.membership_config.voter_ids().all(|voter| voter == self.member)
     }
 
     async fn pass_barrier(&self, patience: Duration) -> Result<()> {
-        let _leads = self.lead.read().await;
         let state = self.leader_state().await?;
         if !self.is_confirmed(&state).await {
             return Err(UNCONFIRMED);
         }
-        // A new leader knows what is committed only once an entry of its own term is. One that was
-        // opened again leads on in the same term, and may have acknowledged all of its log before.
+        // A new leader knows what is committed only once an entry of its own term is.
         let leader = state.vote.leader_id;
-        let resumed = self.resumed.filter(|(term, _)| *term == leader.term);
-        let own_entry = LogId::new(leader, resumed.map_or(0, |(_, last)| last));
-        let wanted = state.committed.max(Some(own_entry));
+        let wanted = state.committed.max(Some(LogId::new(leader, 0)));
         let is_over = move |metrics: &Metrics| {
             metrics.last_applied >= wanted || metrics.current_term > leader.term
         };
@@ -81,10 +78,10 @@ impl Group {
             let leads = state.server_state.is_leader()
                 && vote.committed
                 && vote.leader_id.node_id == member;
-            let members = StoredMembership::new(*members.log_id(), members.membership().clone());
-            leads.then_some(LeaderState { vote, committed: state.committed, members })
+            let (committed, members) = (state.local_committed().copied(), Arc::clone(members));
+            leads.then_some(LeaderState { vote, committed, members })
         });
-        let state = state.await.map_err(|error| Error::Stopped(error.to_string()))?;
+        let state = state.await.map_err(Error::stopped)?;
         state.ok_or_else(|| Error::NotLeader { leader: self.status().leader })
     }
 
@@ -99,7 +96,7 @@ impl Group {
             let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit };
             // It outlives the majority, because a follower that reads learns the commit index by it.
             answers.push(tokio::spawn(async move {
-                (target.1, transfer::append(&network, target, request, patience).await)
+                (target.1, network.append(target, request, patience).await)
             }));
         }
         let mut confirmed = BTreeSet::from([self.member]);

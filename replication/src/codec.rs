@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use model::NodeId;
 use model::wire::{Decoded, Reader, Write, malformed};
-use openraft::{BasicNode, CommittedLeaderId, EntryPayload, Membership};
+use openraft::{BasicNode, EntryPayload};
 
 use crate::network::node_entry;
-use crate::types::{Commands, Entry, LogId, StoredMembership, Vote};
+use crate::types::{Commands, Entry, LeaderId, LogId, Membership, StoredMembership, Vote};
 
 const VERSION: u8 = 1;
 
@@ -20,6 +20,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(0),
         EntryPayload::Normal(Commands(commands)) => {
+            out.reserve(commands.iter().map(|command| command.len() + 8).sum());
             out.put_u8(1);
             out.put_varint(commands.len() as u64);
             commands.iter().for_each(|command| out.put_bytes(command));
@@ -137,9 +138,9 @@ pub struct BegunAlone {
 
 /// Returns what a store holds where a member of a node begins a group alone, with rows.
 pub fn begun_alone(member: u64, node: NodeId) -> BegunAlone {
-    let last = LogId::new(CommittedLeaderId::new(1, member), 1);
+    let last = LogId::new(LeaderId { term: 1, node_id: member }, 1);
     let nodes = BTreeMap::from([(member, node_entry(node))]);
-    let membership = Membership::new(vec![BTreeSet::from([member])], nodes);
+    let membership = Membership::from(nodes);
     let state = encode_state(Some(last), &StoredMembership::new(Some(last), membership));
     let vote = encode_vote(&Vote::new(1, member));
     BegunAlone { last_index: last.index, last: encode_log_id(last), state, vote }
@@ -148,10 +149,10 @@ pub fn begun_alone(member: u64, node: NodeId) -> BegunAlone {
 /// Returns the raft state of the founders of a group, which all begin with the same rows. These stand for the log up to
 /// `index`, in no term.
 pub fn begun_together(founders: &BTreeMap<u64, NodeId>, index: u64) -> Bytes {
-    let last = LogId::new(CommittedLeaderId::new(0, 0), index);
+    let last = LogId::new(LeaderId { term: 0, node_id: 0 }, index);
     let nodes: BTreeMap<_, _> =
         founders.iter().map(|(member, node)| (*member, node_entry(*node))).collect();
-    let membership = Membership::new(vec![founders.keys().copied().collect()], nodes);
+    let membership = Membership::from(nodes);
     encode_state(Some(last), &StoredMembership::new(Some(last), membership))
 }
 
@@ -182,7 +183,7 @@ fn put_log_id(log_id: LogId, out: &mut Vec<u8>) {
 }
 
 fn take_log_id(reader: &mut Reader<'_>) -> Decoded<LogId> {
-    let leader = CommittedLeaderId::new(reader.varint()?, reader.varint()?);
+    let leader = LeaderId { term: reader.varint()?, node_id: reader.varint()? };
     Ok(LogId::new(leader, reader.varint()?))
 }
 
@@ -197,7 +198,7 @@ pub(crate) fn take_optional(reader: &mut Reader<'_>) -> Decoded<Option<LogId>> {
     if reader.u8()? == 0 { Ok(None) } else { take_log_id(reader).map(Some) }
 }
 
-pub(crate) fn put_membership(membership: &Membership<u64, BasicNode>, out: &mut Vec<u8>) {
+pub(crate) fn put_membership(membership: &Membership, out: &mut Vec<u8>) {
     out.put_varint(membership.get_joint_config().len() as u64);
     for config in membership.get_joint_config() {
         out.put_varint(config.len() as u64);
@@ -211,7 +212,7 @@ pub(crate) fn put_membership(membership: &Membership<u64, BasicNode>, out: &mut 
     }
 }
 
-pub(crate) fn take_membership(reader: &mut Reader<'_>) -> Decoded<Membership<u64, BasicNode>> {
+pub(crate) fn take_membership(reader: &mut Reader<'_>) -> Decoded<Membership> {
     let mut configs = Vec::new();
     for _ in 0..reader.count(1)? {
         let count = reader.count(1)?;
@@ -222,7 +223,7 @@ pub(crate) fn take_membership(reader: &mut Reader<'_>) -> Decoded<Membership<u64
         let id = reader.varint()?;
         nodes.insert(id, BasicNode::new(reader.str()?));
     }
-    Ok(Membership::new(configs, nodes))
+    Membership::new(configs, nodes).or_else(|error| malformed(error.to_string()))
 }
 
 #[cfg(test)]
@@ -231,9 +232,9 @@ mod tests {
 
     #[test]
     fn records_survive_a_round_trip_and_no_truncation_passes() {
-        let log_id = LogId::new(CommittedLeaderId::new(3, 7), 300);
+        let log_id = LogId::new(LeaderId { term: 3, node_id: 7 }, 300);
         let nodes = BTreeMap::from([(7, BasicNode::new("here:1"))]);
-        let membership = Membership::new(vec![BTreeSet::from([7])], nodes);
+        let membership = Membership::from(nodes);
         let commands = Commands(vec![Bytes::from_static(b"a"), Bytes::new()]);
         for payload in [
             EntryPayload::Blank,

@@ -1,31 +1,32 @@
 //! Elections: a member that hears of no leader asks the others whether they do, before it stands.
 //!
-//! openraft 0.9 does not ask: a member that was paused or cut off would come back with a higher term, and unseat a
-//! leader whom all others hear. Its own timer is off; only a member that the leader tells to stand asks nobody.
+//! Without this pre-vote, a member that was paused or cut off would come back with a higher term,
+//! and unseat a leader that all others hear. openraft's timer and pre-vote are off, because their
+//! times are fixed. These follow the measured speed of the node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{AsyncRuntime, Raft};
+use openraft::Instant as _;
 use parking_lot::Mutex;
-use rand08::Rng;
-use tokio::time::Instant;
+use tokio::sync::{Notify, OnceCell};
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Error, Result};
-use crate::group::{LEASE_MS, Metrics};
-use crate::messages::{Message, Reply};
+use crate::machine::Raft;
 use crate::network::Network;
 use crate::restoration::Restoration;
-use crate::runtime::Runtime;
 use crate::transport::RoundTrip;
-use crate::types::{TypeConfig, Vote};
+use crate::types::{Metrics, Vote};
 use crate::vitals::Vitals;
-use crate::votes::{is_majority, other_voters, position, position_request};
+use crate::votes::{adopt, is_majority, next_term, other_voters};
 
+/// For so many milliseconds after a leader's message, a member objects to elections.
+const LEASE_MS: u64 = 550;
 /// After so many milliseconds without a leader a member asks the others; chosen anew each time, so that members differ.
 const SILENCE_MS: std::ops::Range<u64> = 350..LEASE_MS;
 /// Where others still hear of a leader they are asked again after so many.
@@ -36,8 +37,8 @@ const BEHIND_MS: std::ops::Range<u64> = 3 * LEASE_MS..4 * LEASE_MS;
 const UNFIT_DELAY: Duration = Duration::from_secs(3);
 /// How often a member that waits beyond its silence looks at the measurements again.
 const DELAY_POLL: Duration = Duration::from_millis(100);
-/// How long a near and fast voter may take to answer a canvass.
-const CANVASS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a near and fast voter may take to answer a candidate.
+pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a member knows of the leader's signs of life.
 #[derive(Debug)]
@@ -46,13 +47,10 @@ pub(crate) struct Elections {
     pub(crate) round_trip: RoundTrip,
     vitals: Arc<Vitals>,
     pub(crate) restoration: Restoration,
-}
-
-/// The votes that a member has collected before it stands.
-#[derive(Debug)]
-struct Canvass {
-    request: VoteRequest<u64>,
-    grants: BTreeMap<u64, VoteResponse<u64>>,
+    /// The term in which the only member of a group will lead, once it has something to write.
+    deferred_term: OnceLock<u64>,
+    deferred_election: OnceCell<()>,
+    transfer_ended: Notify,
 }
 
 #[derive(Debug)]
@@ -63,15 +61,23 @@ struct State {
     due: Instant,
     /// Whether it keeps still.
     is_still: bool,
-    /// How many images it takes now: the leader is silent until they are there.
+    /// How many images it takes now.
     images: usize,
-    /// The vote that it is asking for.
-    canvassing: Option<Vote>,
-    canvass: Option<Canvass>,
+    /// How many images it has begun to take.
+    images_begun: u64,
+    /// Until when a candidate that nobody has refused waits for slow voters.
+    votes_due: Option<Instant>,
+    /// The vote of the last lead whose heir has had its time.
+    transferred: Option<Vote>,
+}
+
+/// Draws from the keys of the standard library, which a simulation seeds.
+fn random(range: std::ops::Range<u64>) -> u64 {
+    range.start + RandomState::new().hash_one(()) % (range.end - range.start)
 }
 
 fn after(ms: std::ops::Range<u64>, round_trip: RoundTrip) -> Instant {
-    let ms = round_trip.stretch_ms(Runtime::thread_rng().gen_range(ms));
+    let ms = round_trip.stretch_ms(random(ms));
     Instant::now() + Duration::from_millis(ms)
 }
 
@@ -83,10 +89,19 @@ impl Elections {
             due,
             is_still: false,
             images: 0,
-            canvassing: None,
-            canvass: None,
+            images_begun: 0,
+            votes_due: None,
+            transferred: None,
         });
-        Self { state, round_trip, vitals, restoration: Restoration::default() }
+        Self {
+            state,
+            round_trip,
+            vitals,
+            restoration: Restoration::default(),
+            deferred_term: OnceLock::new(),
+            deferred_election: OnceCell::new(),
+            transfer_ended: Notify::new(),
+        }
     }
 
     pub(crate) fn slack(&self) -> Duration {
@@ -98,26 +113,57 @@ impl Elections {
         self.round_trip.stretch(timeout) + self.slack()
     }
 
-    /// Refuses a message that openraft must not see, because it does not know why to refuse it.
-    pub(crate) fn admit(&self, message: &Message) -> Result<()> {
-        // Like a candidate. Two members that canvass at once would otherwise both give way.
-        if let Message::Vote(request) = message
-            && *request != position_request()
-            && self.state.lock().canvassing.is_some_and(|own| request.vote < own)
-        {
-            return Err(Error::NotReady("the member asks for votes itself".to_owned()));
-        }
-        self.restoration.admit(message)
+    /// Lets the only member of a group, which has applied its whole log, count as the leader of the
+    /// next term. It can thus be opened and read without a write to the disk.
+    pub(crate) fn defer(&self, metrics: &Metrics) {
+        self.deferred_term.get_or_init(|| metrics.current_term + 1);
     }
 
-    /// Returns the answer of a voter that has granted this very request in a canvass.
-    pub(crate) fn take_grant(
-        &self,
-        voter: u64,
-        request: &VoteRequest<u64>,
-    ) -> Option<VoteResponse<u64>> {
+    /// Returns whether the member leads without having been elected yet.
+    pub(crate) fn is_deferred(&self, metrics: &Metrics) -> bool {
+        let term_before = metrics.current_term.saturating_sub(metrics.state.is_candidate().into());
+        self.deferred_term.get().is_some_and(|term| term_before < *term)
+            && metrics.current_leader.is_none()
+            && metrics.running_state.is_ok()
+    }
+
+    pub(crate) fn leads(&self, metrics: &Metrics) -> bool {
+        metrics.state.is_leader() || self.is_deferred(metrics)
+    }
+
+    pub(crate) fn term(&self, metrics: &Metrics) -> u64 {
+        let deferred = self.deferred_term.get().filter(|_| self.is_deferred(metrics));
+        deferred.copied().unwrap_or(metrics.current_term)
+    }
+
+    /// Holds the election that was deferred, if there is one.
+    pub(crate) async fn hold_deferred(&self, raft: &Raft) {
+        if !self.is_deferred(&raft.metrics().borrow()) {
+            return;
+        }
+        if self.deferred_election.get_or_try_init(|| stand(raft)).await.is_ok() {
+            raft.metrics().until(|metrics| !self.is_deferred(metrics)).await;
+        }
+    }
+
+    /// Makes the member take its lead back, if the heir has not taken it.
+    pub(crate) fn end_transfer(&self, vote: Vote) {
         let mut state = self.state.lock();
-        state.canvass.as_mut().filter(|canvass| canvass.request == *request)?.grants.remove(&voter)
+        if state.transferred < Some(vote) {
+            state.transferred = Some(vote);
+            self.transfer_ended.notify_one();
+        }
+    }
+
+    /// Notes that a voter has refused this candidate.
+    pub(crate) fn note_refusal(&self) {
+        self.state.lock().votes_due = None;
+    }
+
+    /// Returns a number that changes with each image, unless the member is taking one now.
+    pub(crate) fn images_taken(&self) -> Option<u64> {
+        let state = self.state.lock();
+        (state.images == 0).then_some(state.images_begun)
     }
 
     /// Notes a sign of life of a leader.
@@ -146,6 +192,7 @@ impl Elections {
     /// Notes that an image is taken from now on, or no more.
     pub(crate) fn take_image(&self, begins: bool) {
         let mut state = self.state.lock();
+        state.images_begun += u64::from(begins);
         state.images = if begins { state.images + 1 } else { state.images.saturating_sub(1) };
         state.due = after(SILENCE_MS, self.round_trip);
     }
@@ -156,104 +203,98 @@ impl Elections {
         if self.restoration.is_asking() {
             return true;
         }
-        let lease_ms = self.stretch(Duration::from_millis(LEASE_MS)).as_millis() as u64;
+        let lease = self.stretch(Duration::from_millis(LEASE_MS));
         if metrics.state.is_leader() {
-            return metrics.millis_since_quorum_ack.is_some_and(|ms| ms < lease_ms);
+            return metrics
+                .last_quorum_acked
+                .is_some_and(|time| time.into_inner().elapsed() < lease);
         }
         let heard = self.state.lock().heard;
-        heard.is_some_and(|heard| heard.elapsed() < Duration::from_millis(lease_ms))
+        heard.is_some_and(|heard| heard.elapsed() < lease)
     }
 
     fn wait_on(&self, ms: std::ops::Range<u64>) {
         self.state.lock().due = after(ms, self.round_trip);
     }
 
-    /// Stands for election whenever a leader is missed.
-    pub(crate) async fn watch(&self, raft: Raft<TypeConfig>, member: u64, network: Network) {
+    /// Stands for election whenever a leader is missed, until the member stops.
+    pub(crate) async fn watch(&self, raft: &Raft, network: &Network) -> Result<()> {
         // A slow election takes long, so the members must differ by more too.
-        let mut spread = None;
+        let mut spread_percent = None;
         loop {
-            let (due, is_held) = {
+            let (due, is_held, votes_due) = {
                 let state = self.state.lock();
-                (state.due, state.is_still || state.images > 0)
+                (state.due, state.is_still || state.images > 0, state.votes_due)
             };
             if Instant::now() < due {
-                tokio::time::sleep_until(due).await;
+                if timeout_at(due, self.transfer_ended.notified()).await.is_ok() {
+                    self.take_lead_back(raft).await?;
+                }
                 continue;
             }
             let metrics = raft.metrics().borrow().clone();
-            if metrics.running_state.is_err() {
-                return;
-            }
-            let votes = metrics.membership_config.voter_ids().any(|voter| voter == member);
-            if is_held || !votes || metrics.state.is_leader() {
+            metrics.running_state.as_ref().map_err(Error::stopped)?;
+            let votes = metrics.membership_config.voter_ids().any(|voter| voter == metrics.id);
+            let awaits_votes = metrics.state.is_candidate() && votes_due > Some(Instant::now());
+            if is_held || !votes || awaits_votes || self.leads(&metrics) {
                 self.wait_on(SILENCE_MS);
                 continue;
             }
             let slack = self.slack();
-            let factor = *spread.get_or_insert_with(|| Runtime::thread_rng().gen_range(1.0..1.5));
+            let percent = *spread_percent.get_or_insert_with(|| random(100..150) as u32);
             let handicap =
                 if self.vitals.is_unfit_to_lead() { UNFIT_DELAY } else { Duration::ZERO };
-            let delay = (slack.mul_f64(factor) + handicap).saturating_sub(due.elapsed());
+            let delay = (slack * percent / 100 + handicap).saturating_sub(due.elapsed());
             if !delay.is_zero() {
                 tokio::time::sleep(delay.min(DELAY_POLL)).await;
                 continue;
             }
-            spread = None;
-            let may_stand = nobody_hears(&metrics, member, &network).await;
-            // A leader or a candidate has spoken while the others were asked.
-            if self.state.lock().due != due {
-                continue;
-            }
-            if may_stand {
-                // The last election may have failed because its votes came too late.
-                let is_slow = !slack.is_zero() || metrics.state.is_candidate();
-                let is_outrun = is_slow && !self.canvass(&raft, &metrics, &network).await;
-                self.wait_on(SILENCE_MS);
-                if is_outrun {
-                    continue;
-                }
-                if let Err(error) = raft.trigger().elect().await {
-                    tracing::debug!(%error, "a member stands for no election any more");
-                    return;
-                }
-            } else {
-                self.wait_on(AGAIN_MS);
-            }
+            spread_percent = None;
+            self.stand_if_nobody_hears(raft, &metrics, network).await?;
         }
     }
 
-    /// Collects the votes that openraft will ask for, because it gives them only a fixed time. To
-    /// the voters this is the election itself. Returns false if another member was quicker.
-    async fn canvass(&self, raft: &Raft<TypeConfig>, metrics: &Metrics, network: &Network) -> bool {
-        // The metrics lag while openraft waits for its log: the last election may have succeeded.
-        let current = position(raft).await.ok().filter(|now| now.vote == metrics.vote);
-        let Some(before) = current else { return false };
-        let vote = Vote::new(before.vote.leader_id.term + 1, metrics.id);
-        let request = VoteRequest { vote, last_log_id: before.last_log_id };
-        let (message, patience) = (&Message::Vote(request.clone()), self.stretch(CANVASS_TIMEOUT));
-        let mut answers = FuturesUnordered::new();
-        for target in other_voters(&metrics.membership_config, metrics.id) {
-            answers.push(async move { (target.1, network.ask(target, message, patience).await) });
+    pub(crate) async fn stand_if_nobody_hears(
+        &self,
+        raft: &Raft,
+        metrics: &Metrics,
+        network: &Network,
+    ) -> Result<()> {
+        let due = self.state.lock().due;
+        let may_stand = nobody_hears(metrics, metrics.id, network).await;
+        // The metrics lag while openraft stores a vote, so the member may have just granted one.
+        let vote = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(Error::stopped)?;
+        // A leader or a candidate has spoken while the others were asked.
+        if self.state.lock().due != due {
+            return Ok(());
         }
-        self.state.lock().canvassing = Some(vote);
-        let (mut grants, mut voters) = (BTreeMap::new(), BTreeSet::from([metrics.id]));
-        while !is_majority(&metrics.membership_config, &voters) {
-            match answers.next().await {
-                Some((voter, Ok(Reply::Vote(answer)))) if answer.vote_granted => {
-                    voters.insert(voter);
-                    grants.insert(voter, answer);
-                }
-                Some((_, Err(_))) => {}
-                // After a refusal it stands all the same, so that openraft learns the reason.
-                Some((_, Ok(_))) | None => break,
-            }
+        if !may_stand || vote.leader_id != metrics.vote.leader_id {
+            self.wait_on(AGAIN_MS);
+            return Ok(());
         }
-        let is_unchanged = position(raft).await.is_ok_and(|now| now.vote == before.vote);
-        let mut state = self.state.lock();
-        (state.canvassing, state.canvass) = (None, Some(Canvass { request, grants }));
-        is_unchanged
+        // The last election may have failed because its votes came too late.
+        let is_slow = !self.slack().is_zero() || metrics.state.is_candidate();
+        self.state.lock().votes_due = is_slow.then(|| Instant::now() + self.stretch(VOTE_TIMEOUT));
+        self.wait_on(SILENCE_MS);
+        stand(raft).await
     }
+
+    /// A leader that has begun a transfer writes nothing more in its term, so it needs a new one.
+    async fn take_lead_back(&self, raft: &Raft) -> Result<()> {
+        let vote = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(Error::stopped)?;
+        if self.state.lock().transferred != Some(vote) {
+            return Ok(());
+        }
+        adopt(raft, next_term(&vote)).await?;
+        self.wait_on(SILENCE_MS);
+        stand(raft).await
+    }
+}
+
+/// Starts an election at once.
+pub(crate) async fn stand(raft: &Raft) -> Result<()> {
+    let with_pre_vote = false;
+    raft.trigger().elect(with_pre_vote).await.map_err(Error::stopped)
 }
 
 /// Asks the other voters; returns once a majority, this member with it, hears of no leader, or cannot.

@@ -29,6 +29,10 @@ pub enum Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    pub(crate) fn stopped(cause: impl std::fmt::Display) -> Self {
+        Self::Stopped(cause.to_string())
+    }
+
     /// Returns what a caller can do about it.
     pub fn kind(&self) -> ErrorKind {
         match self {

@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
+use crate::config::GroupConfig;
 use crate::error::{Error, Result};
-use crate::group::{Group, GroupConfig};
-use crate::network::HoldsGroup;
+use crate::group::Group;
+use crate::service::HoldsGroup;
 
 /// How long a group that failed stays closed, first time and at most.
 const BACK_OFF_FIRST: Duration = Duration::from_millis(200);

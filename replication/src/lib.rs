@@ -11,6 +11,8 @@
 //! | `log`     | the seam to a log, and openraft's view of it                |
 //! | `machine` | the seam to a state machine, and openraft's view of it      |
 //! | `group`   | one group: open, propose, snapshot, close                   |
+//! | `config`  | the settings of groups                                      |
+//! | `proposer` | proposals, gathered into entries                           |
 //! | `members` | who is in a group and who leads it                          |
 //! | `elections` | when a member stands for election                         |
 //! | `votes`   | majorities; reading and raising a member's vote             |
@@ -21,9 +23,10 @@
 //! | `router`  | detours around links that are down                          |
 //! | `host`    | the groups of a process, opened on need                     |
 //! | `messages`| bytes of what members say to each other                     |
-//! | `network` | openraft's links over a transport, and the service they call |
-//! | `transfer` | appends that take longer than a heartbeat                  |
-//! | `pipeline` | several appends under way to a distant member              |
+//! | `network` | calls to other members                                      |
+//! | `link`    | openraft's requests as such calls                           |
+//! | `pipeline` | the appends under way to one member                        |
+//! | `service` | the answers to other members                                |
 //! | `transport` | the seam between nodes: calls and streams to services     |
 //! | `grpc`    | nodes over gRPC, within TLS and behind the cluster's secret |
 //! | `suite`   | openraft's own storage tests, for the owners' logs          |
@@ -35,37 +38,43 @@
 
 mod barrier;
 mod codec;
+mod config;
 mod elections;
 mod error;
 mod group;
 pub mod grpc;
 mod host;
+mod link;
 mod log;
 mod machine;
 mod members;
 mod messages;
 mod network;
 mod pipeline;
+mod proposer;
 mod recovery;
 mod restoration;
 mod router;
 mod runtime;
+mod service;
 pub mod suite;
-mod transfer;
 pub mod transport;
 mod types;
 mod vitals;
 mod votes;
 
 pub use codec::{BegunAlone, begun_alone, begun_together, commands_of, last_entry_of};
+pub use config::GroupConfig;
 pub use error::{Error, Result};
-pub use group::{Bounds, Group, GroupConfig, Origin, Purge};
+pub use group::{Group, Origin, Purge};
 pub use host::{Hosted, RaftHost};
 pub use log::{Completion, LogStore, told};
 pub use machine::{Image, Machine};
 pub use members::{GroupStatus, MemberStatus};
-pub use network::{HoldsGroup, Members, Network, Pieces, RaftService};
+pub use network::{Network, Pieces};
+pub use proposer::Bounds;
 pub use recovery::force_sole_voter;
 pub use restoration::Witnesses;
 pub use router::Router;
+pub use service::{HoldsGroup, Members, RaftService};
 pub use vitals::Vitals;

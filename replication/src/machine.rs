@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
-use model::wire::Malformed;
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{
-    AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError,
-};
-use tokio::sync::{mpsc, watch};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use tokio::sync::mpsc;
 
 use crate::codec;
-use crate::log::Covered;
 use crate::network::Pieces;
-use crate::types::{Entry, LogId, Replies, StorageError, StoredMembership, TypeConfig};
+use crate::types::{LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+
+/// openraft's handle of a member.
+pub(crate) type Raft = openraft::Raft<TypeConfig, RaftMachine>;
 
 /// A full copy of a machine's data, and the raft state it stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +63,18 @@ pub trait Machine: Send + Sync + 'static {
     }
 }
 
-/// The files of a [`Machine`], whatever machine it is.
-pub(crate) trait Files: Send + Sync {
+/// A [`Machine`] as a trait object, so that all groups have one type.
+pub(crate) trait DynMachine: Send + Sync {
+    fn applied(&self) -> io::Result<Option<Bytes>>;
+    fn apply(
+        &self,
+        index: u64,
+        raft_state: Bytes,
+        commands: Vec<Bytes>,
+    ) -> BoxFuture<'_, io::Result<Vec<Bytes>>>;
+    fn snapshot(&self) -> BoxFuture<'_, io::Result<Image>>;
+    fn last_snapshot(&self) -> io::Result<Option<Image>>;
+    fn install(&self, image: Image) -> BoxFuture<'_, io::Result<()>>;
     fn fetch<'a>(&'a self, image: &'a Image, from: Pieces) -> BoxFuture<'a, io::Result<()>>;
     fn read_piece<'a>(
         &'a self,
@@ -74,7 +84,32 @@ pub(crate) trait Files: Send + Sync {
     ) -> BoxFuture<'a, io::Result<Bytes>>;
 }
 
-impl<M: Machine> Files for M {
+impl<M: Machine> DynMachine for M {
+    fn applied(&self) -> io::Result<Option<Bytes>> {
+        Machine::applied(self)
+    }
+
+    fn apply(
+        &self,
+        index: u64,
+        raft_state: Bytes,
+        commands: Vec<Bytes>,
+    ) -> BoxFuture<'_, io::Result<Vec<Bytes>>> {
+        Machine::apply(self, index, raft_state, commands).boxed()
+    }
+
+    fn snapshot(&self) -> BoxFuture<'_, io::Result<Image>> {
+        Machine::snapshot(self).boxed()
+    }
+
+    fn last_snapshot(&self) -> io::Result<Option<Image>> {
+        Machine::last_snapshot(self)
+    }
+
+    fn install(&self, image: Image) -> BoxFuture<'_, io::Result<()>> {
+        Machine::install(self, image).boxed()
+    }
+
     fn fetch<'a>(&'a self, image: &'a Image, from: Pieces) -> BoxFuture<'a, io::Result<()>> {
         Machine::fetch(self, image, from).boxed()
     }
@@ -90,80 +125,45 @@ impl<M: Machine> Files for M {
 }
 
 /// openraft's view of a [`Machine`].
-#[derive(Debug)]
-pub(crate) struct RaftMachine<M> {
-    machine: Arc<M>,
+#[derive(Clone)]
+pub(crate) struct RaftMachine {
+    machine: Arc<dyn DynMachine>,
     membership: StoredMembership,
-    covered: watch::Sender<Covered>,
-    /// Dropped with the last view of the machine, so that who closes the group can wait for it.
-    in_use: mpsc::Sender<()>,
+    /// Dropped with the last view of the machine, so that closing the group can wait for it.
+    _in_use: mpsc::Sender<()>,
 }
 
-fn read_error(error: &io::Error) -> StorageError {
-    StorageIOError::read_state_machine(AnyError::new(error)).into()
-}
-
-fn write_error(error: &io::Error) -> StorageError {
-    StorageIOError::write_state_machine(AnyError::new(error)).into()
-}
-
-fn malformed(error: &Malformed) -> StorageError {
-    StorageIOError::read_state_machine(AnyError::new(error)).into()
-}
-
-impl<M: Machine> RaftMachine<M> {
-    pub(crate) fn new(machine: Arc<M>, in_use: mpsc::Sender<()>) -> Self {
-        let (covered, _) = watch::channel(Covered::UpTo(None));
-        Self { machine, membership: StoredMembership::default(), covered, in_use }
-    }
-
-    /// Returns how much of the log the machine holds durably, as it grows.
-    pub(crate) fn covered(&self) -> watch::Receiver<Covered> {
-        self.covered.subscribe()
-    }
-
-    fn cover(&self, upto: Option<LogId>) {
-        self.covered.send_modify(|covered| {
-            if let Covered::UpTo(index) = covered {
-                *index = (*index).max(upto.map(|log_id| log_id.index));
-            }
-        });
+impl RaftMachine {
+    pub(crate) fn new(machine: Arc<dyn DynMachine>, in_use: mpsc::Sender<()>) -> Self {
+        Self { machine, membership: StoredMembership::default(), _in_use: in_use }
     }
 }
 
-fn state_of(bytes: Option<&Bytes>) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+fn state_of(bytes: Option<&Bytes>) -> io::Result<(Option<LogId>, StoredMembership)> {
     let state = bytes.map(|bytes| codec::decode_state(bytes)).transpose();
-    Ok(state.map_err(|error| malformed(&error))?.unwrap_or_default())
+    Ok(state.map_err(io::Error::other)?.unwrap_or_default())
 }
 
-fn snapshot_of(image: Image) -> Result<Snapshot<TypeConfig>, StorageError> {
+fn snapshot_of(image: Image) -> io::Result<Snapshot> {
     let (last_log_id, last_membership) = state_of(image.raft_state.as_ref())?;
-    // The same data has the same id wherever it lies.
-    let snapshot_id = last_log_id.map_or_else(|| "empty".to_owned(), |id| id.to_string());
-    let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
-    Ok(Snapshot { meta, snapshot: Box::new(image.data) })
+    Ok(Snapshot { meta: SnapshotMeta { last_log_id, last_membership }, snapshot: image.data })
 }
 
-impl<M: Machine> RaftStateMachine<TypeConfig> for RaftMachine<M> {
-    type SnapshotBuilder = RaftMachine<M>;
+impl RaftStateMachine<TypeConfig> for RaftMachine {
+    type SnapshotData = Bytes;
+    type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        let applied = self.machine.applied().map_err(|error| read_error(&error))?;
-        let state = state_of(applied.as_ref())?;
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        let state = state_of(self.machine.applied()?.as_ref())?;
         self.membership = state.1.clone();
-        // What was there when the machine was opened, it has read from its disk.
-        self.cover(state.0);
         Ok(state)
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Replies>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
-        let mut replies = Vec::with_capacity(entries.len());
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             let commands = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
                 EntryPayload::Normal(commands) => commands.0,
@@ -173,53 +173,33 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for RaftMachine<M> {
                 }
             };
             let state = codec::encode_state(Some(entry.log_id), &self.membership);
-            let applied = self.machine.apply(entry.log_id.index, state, commands).await;
-            let applied = applied
-                .map_err(|error| StorageIOError::apply(entry.log_id, AnyError::new(&error)))?;
-            replies.push(Replies(applied));
+            let replies = self.machine.apply(entry.log_id.index, state, commands).await?;
+            if let Some(responder) = responder {
+                responder.send(Replies(replies));
+            }
         }
-        Ok(replies)
+        Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        Self {
-            machine: Arc::clone(&self.machine),
-            membership: self.membership.clone(),
-            covered: self.covered.clone(),
-            in_use: self.in_use.clone(),
-        }
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Bytes>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<u64, openraft::BasicNode>,
-        snapshot: Box<Bytes>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
         self.membership = meta.last_membership.clone();
         let raft_state = Some(codec::encode_state(meta.last_log_id, &meta.last_membership));
-        let installed = self.machine.install(Image { raft_state, data: *snapshot }).await;
-        match &installed {
-            Ok(()) => self.cover(meta.last_log_id),
-            Err(_) => drop(self.covered.send_replace(Covered::Failed)),
-        }
-        installed.map_err(|error| write_error(&error))
+        self.machine.install(Image { raft_state, data }).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        let image = self.machine.last_snapshot().map_err(|error| read_error(&error))?;
-        image.map(snapshot_of).transpose()
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        self.machine.last_snapshot()?.map(snapshot_of).transpose()
     }
 }
 
-impl<M: Machine> RaftSnapshotBuilder<TypeConfig> for RaftMachine<M> {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        let image = self.machine.snapshot().await.map_err(|error| write_error(&error))?;
-        let snapshot = snapshot_of(image)?;
-        self.cover(snapshot.meta.last_log_id);
-        Ok(snapshot)
+impl RaftSnapshotBuilder<TypeConfig> for RaftMachine {
+    type SnapshotData = Bytes;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        snapshot_of(self.machine.snapshot().await?)
     }
 }

@@ -3,37 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use model::NodeId;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, LogIdOptionExt};
 
 use crate::error::{Error, Result};
-use crate::group::{Group, LEASE_MS, Metrics, translate};
-use crate::network::{node_entry, node_of};
-use crate::votes::{adopt, next_term};
+use crate::group::Group;
+use crate::network::{LAST_ENTRIES_TIMEOUT, node_entry, node_of};
+use crate::proposer::{Written, translate};
+use crate::types::Metrics;
+use crate::votes::{adopt, next_term, position};
 
 /// How long who takes over the lead may take to have it.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a change of members may take; it goes on without anybody waiting for it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Waits for a change of members: without a quorum it would never return.
-async fn agreed<T>(change: impl Future<Output = Result<T>>) -> Result<()> {
-    let changed = tokio::time::timeout(CHANGE_TIMEOUT, change).await;
-    let late = |_| Error::NotReady("no quorum agreed to the change of members".to_owned());
-    changed.map_err(late)?.map(|_| ())
-}
-
-/// How often a member is asked to stand for election.
-const HAND_OVER_TRIES: usize = 3;
-/// After this time members that hear of no leader give their votes, and none stands for election yet.
-const LEASE: Duration = Duration::from_millis(LEASE_MS + 50);
-/// How long a member that was asked to may take to be elected.
-const ELECTION_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// How long who is to take over the lead may take for the last entries, while proposals wait: it may be gone.
-const LAST_ENTRIES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a member knows of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,22 +66,6 @@ pub struct MemberStatus {
     pub matched: Option<u64>,
 }
 
-/// A member that neither sends heartbeats nor stands for election.
-struct Silent<'a>(&'a Group);
-
-impl<'a> Silent<'a> {
-    fn new(group: &'a Group) -> Self {
-        group.quiesce(true);
-        Self(group)
-    }
-}
-
-impl Drop for Silent<'_> {
-    fn drop(&mut self) {
-        self.0.quiesce(false);
-    }
-}
-
 impl Group {
     /// Returns what this member knows of its group.
     pub fn status(&self) -> GroupStatus {
@@ -115,14 +85,15 @@ impl Group {
             }
         });
         let members: Vec<MemberStatus> = members.collect();
-        let leader = metrics.current_leader.and_then(|leader| {
+        let own_lead = self.elections.leads(&metrics).then_some(self.member);
+        let leader = metrics.current_leader.or(own_lead).and_then(|leader| {
             members.iter().find(|one| one.member == leader).map(|one| (one.member, one.node))
         });
         let settled = membership.get_joint_config().len() == 1
             && *metrics.membership_config.log_id() <= metrics.last_applied;
         GroupStatus {
             settled,
-            term: metrics.current_term,
+            term: self.elections.term(&metrics),
             leader,
             last_index: metrics.last_log_index,
             applied: metrics.last_applied.index(),
@@ -132,14 +103,14 @@ impl Group {
 
     /// Returns whether this member leads.
     pub fn leads(&self) -> bool {
-        self.raft.metrics().borrow().state.is_leader()
+        self.elections.leads(&self.raft.metrics().borrow())
     }
 
     /// Returns the term in which this member leads, if it does.
     pub fn leading_term(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        metrics.state.is_leader().then_some(metrics.current_term)
+        self.elections.leads(&metrics).then(|| self.elections.term(&metrics))
     }
 
     /// Keeps the member from sending heartbeats and from standing for election, or lets it again: who is
@@ -155,7 +126,10 @@ impl Group {
     /// `NotReady` where none is known in time.
     pub fn wait_for_leader(&self, patience: Duration) -> BoxFuture<'_, Result<(u64, NodeId)>> {
         Box::pin(async move {
-            self.wait(|metrics| metrics.current_leader.is_some(), patience).await?;
+            let is_known = |metrics: &Metrics| {
+                metrics.current_leader.is_some() || self.elections.leads(metrics)
+            };
+            self.wait(is_known, patience).await?;
             let leader = self.status().leader;
             leader.ok_or_else(|| Error::NotReady("the leader is being changed".to_owned()))
         })
@@ -174,8 +148,8 @@ impl Group {
             };
             let mut metrics = self.raft.metrics();
             let known = metrics
-                .wait_for(|metrics| leader(metrics).is_some() || metrics.running_state.is_err());
-            let known = known.await.map_err(|error| Error::Stopped(error.to_string()))?;
+                .wait_until(|metrics| leader(metrics).is_some() || metrics.running_state.is_err());
+            let known = known.await.map_err(Error::stopped)?;
             leader(&known).ok_or_else(|| Error::Stopped("it failed".to_owned()))
         })
     }
@@ -191,6 +165,23 @@ impl Group {
         })
     }
 
+    /// Runs a change of members. openraft refuses one until an entry of this term is committed.
+    async fn change_members(&self, change: impl Future<Output = Written>) -> Result<()> {
+        let has_begun_term = |metrics: &Metrics| {
+            let committed_term = metrics.local_committed.map(|log_id| log_id.leader_id.term);
+            !metrics.state.is_leader() || committed_term == Some(metrics.current_term)
+        };
+        let changed = tokio::time::timeout(CHANGE_TIMEOUT, async {
+            self.elections.hold_deferred(&self.raft).await;
+            self.raft.metrics().until(has_begun_term).await;
+            let log_id = change.await.map_err(|error| translate(&error))?.log_id;
+            self.raft.metrics().until(|metrics| metrics.last_applied >= Some(log_id)).await;
+            Ok(())
+        });
+        let late = |_| Error::NotReady("no quorum agreed to the change of members".to_owned());
+        changed.await.map_err(late)?
+    }
+
     /// Lets a member follow: it gets the log, or an image, and does not vote yet.
     ///
     /// # Errors
@@ -198,18 +189,18 @@ impl Group {
     pub fn add_learner(&self, member: u64, node: NodeId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let added = self.raft.add_learner(member, node_entry(node), false);
-            agreed(added.map_err(|error| translate(&error))).await
+            self.change_members(added).await
         })
     }
 
-    /// Sets who votes, by joint consensus; whoever no longer does is a member no more.
+    /// Sets who votes; whoever no longer does is a member no more.
     ///
     /// # Errors
     /// `NotLeader`; `Refused` where one is no learner yet or another change is under way.
     pub fn set_voters(&self, voters: BTreeSet<u64>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let changed = self.raft.change_membership(voters, false);
-            agreed(changed.map_err(|error| translate(&error))).await
+            self.change_members(changed).await
         })
     }
 
@@ -221,7 +212,7 @@ impl Group {
         Box::pin(async move {
             let change = ChangeMembers::<u64, openraft::BasicNode>::RemoveNodes(members);
             let changed = self.raft.change_membership(change, false);
-            agreed(changed.map_err(|error| translate(&error))).await
+            self.change_members(changed).await
         })
     }
 
@@ -272,16 +263,11 @@ impl Group {
         })
     }
 
-    /// Hands the lead over to another voter. Proposals and reads wait meanwhile, once the target holds nearly all
-    /// of the log.
-    ///
-    /// openraft 0.9 has no transfer: once the target holds the whole log it is told to stand for
-    /// election. This leader votes for it, which makes a majority of three; where more vote, it falls
-    /// silent first for so long that they give their votes too, and stands for no election itself.
+    /// Transfers the lead to another voter. Proposals wait meanwhile.
     ///
     /// # Errors
-    /// `NotLeader`, or `NotReady` where the target does not take over in time; then this member may
-    /// lead on.
+    /// `NotLeader`, or `NotReady` if the target does not take over in time. Then this member leads
+    /// on, perhaps in a new term.
     pub fn hand_over(&self, target: u64) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if target == self.member && self.leads() {
@@ -297,46 +283,30 @@ impl Group {
                 Error::Refused(format!("member {target} is no voter of the group"))
             })?;
             self.wait_for_member(target, HAND_OVER_TIMEOUT).await?;
-            let held = tokio::time::timeout(HAND_OVER_TIMEOUT, self.lead.write()).await;
-            let busy = |_| Error::NotReady("proposals under way do not end".to_owned());
-            let _held = held.map_err(busy)?;
-            if !self.leads() {
-                return Err(not_leader());
-            }
             let network = self.network.as_ref();
             let network = network.ok_or_else(|| Error::Refused("the group is alone".to_owned()))?;
-            let caught_up = move |metrics: &Metrics| {
-                let others = metrics.replication.as_ref();
-                let matched =
-                    others.and_then(|others| others.get(&target)).and_then(|id| id.index());
-                matched == metrics.last_log_index
-            };
-            let round_trip = self.elections.round_trip;
-            self.wait(caught_up, self.elections.stretch(LAST_ENTRIES_TIMEOUT)).await?;
-            let voters = self.status().members.iter().filter(|one| one.votes).count();
-            let silent = (voters > 3).then(|| Silent::new(self));
-            // A leader that is new refuses its vote for the time of a lease; then once more is enough.
-            for _ in 0..HAND_OVER_TRIES {
-                if silent.is_some() {
-                    tokio::time::sleep(round_trip.stretch(LEASE)).await;
-                }
-                network.elect((node, target)).await?;
-                let took = move |metrics: &Metrics| metrics.current_leader == Some(target);
-                match self.wait(took, round_trip.stretch(ELECTION_TIMEOUT)).await {
-                    Err(Error::NotReady(_)) if self.leads() => {}
-                    Err(Error::NotReady(_)) => {
-                        self.wait(|metrics| metrics.current_leader.is_some(), HAND_OVER_TIMEOUT)
-                            .await?;
-                        if !self.leads() {
-                            break;
-                        }
-                    }
-                    taken => return taken.map(|_| ()),
-                }
+            let own = position(&self.raft).await?;
+            if !own.vote.committed || own.vote.leader_id.node_id != self.member {
+                return Err(not_leader());
             }
-            match self.status().leader {
-                Some((leader, _)) if leader == target => Ok(()),
-                leader => Err(Error::NotLeader { leader }),
+            // A transfer that fails costs an election, so the target must answer first.
+            let patience = self.elections.stretch(LAST_ENTRIES_TIMEOUT);
+            let confirmed =
+                network.wait_for_entry((node, target), own.vote, own.last_log_id, patience);
+            confirmed.await.map_err(|error| Error::NotReady(error.to_string()))?;
+            self.raft.trigger().transfer_leader(target).await.map_err(Error::stopped)?;
+            let is_decided =
+                |metrics: &Metrics| metrics.vote > own.vote && metrics.current_leader.is_some();
+            match self
+                .wait(is_decided, self.elections.stretch(HAND_OVER_TIMEOUT))
+                .await?
+                .current_leader
+            {
+                Some(leader) if leader == target => Ok(()),
+                Some(leader) if leader == self.member => {
+                    Err(Error::NotReady(format!("member {target} has not taken the lead")))
+                }
+                _ => Err(not_leader()),
             }
         })
     }

@@ -3,20 +3,30 @@
 
 use bytes::Bytes;
 use model::wire::{Decoded, Reader, Write, malformed};
-use openraft::SnapshotMeta;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use crate::codec::{
     decode_entry, encode_entry, put_membership, put_optional, put_vote, take_membership,
     take_optional, take_vote,
 };
-use crate::types::{LogId, StoredMembership, TypeConfig, Vote};
+use crate::types::{
+    LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote, VoteRequest, VoteResponse,
+};
 
 const VERSION: u8 = 1;
 
 pub(crate) type AppendRequest = AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResponse = AppendEntriesResponse<u64>;
-pub(crate) type Meta = SnapshotMeta<u64, openraft::BasicNode>;
+
+/// A member's answer to an append.
+#[derive(Debug, PartialEq)]
+pub(crate) enum AppendResponse {
+    Success,
+    /// It has taken the entries up to this one.
+    PartialSuccess(Option<LogId>),
+    /// It lacks the entry that they follow.
+    Conflict,
+    HigherVote(Vote),
+}
 
 /// What one member asks another.
 #[derive(Debug)]
@@ -24,16 +34,16 @@ pub(crate) enum Message {
     /// Take these entries, or none, as a sign of life.
     Append(AppendRequest),
     /// Vote for me.
-    Vote(VoteRequest<u64>),
+    Vote(VoteRequest),
     /// Replace your data; the files that `data` names are at member `source` on `node`.
-    Image { vote: Vote, meta: Meta, data: Bytes, node: u64, source: u64 },
+    Image { vote: Vote, meta: SnapshotMeta, data: Bytes, node: u64, source: u64 },
     /// Send a piece of a file of an image you gave.
     Piece { part: String, offset: u64, len: u32 },
     /// Stand for election now.
     Elect,
     /// Do you hear of a leader?
     HearsLeader,
-    /// I still lead, although my log keeps me from sending heartbeats.
+    /// I still lead, although a large entry keeps me from sending heartbeats.
     Leads(Vote),
 }
 
@@ -41,7 +51,7 @@ pub(crate) enum Message {
 #[derive(Debug)]
 pub(crate) enum Reply {
     Append(AppendResponse),
-    Vote(VoteResponse<u64>),
+    Vote(VoteResponse),
     Image {
         vote: Vote,
     },
@@ -77,7 +87,8 @@ pub(crate) fn encode(target: u64, message: &Message) -> Bytes {
             put_optional(meta.last_log_id, &mut out);
             put_optional(*meta.last_membership.log_id(), &mut out);
             put_membership(meta.last_membership.membership(), &mut out);
-            out.put_bytes(meta.snapshot_id.as_bytes());
+            let id = meta.last_log_id.map(|last| format!("{}-{}", last.leader_id, last.index));
+            out.put_bytes(id.as_deref().unwrap_or("empty").as_bytes());
             out.put_bytes(data);
             out.put_varint(*node);
             out.put_varint(*source);
@@ -115,7 +126,7 @@ pub(crate) fn decode(bytes: &Bytes) -> Decoded<(u64, Message)> {
         }
         2 => {
             let vote = take_vote(&mut reader)?;
-            Message::Vote(VoteRequest { vote, last_log_id: take_optional(&mut reader)? })
+            Message::Vote(VoteRequest::new(vote, take_optional(&mut reader)?))
         }
         3 => {
             let vote = take_vote(&mut reader)?;
@@ -123,8 +134,8 @@ pub(crate) fn decode(bytes: &Bytes) -> Decoded<(u64, Message)> {
             let membership_id: Option<LogId> = take_optional(&mut reader)?;
             let membership = take_membership(&mut reader)?;
             let last_membership = StoredMembership::new(membership_id, membership);
-            let snapshot_id = reader.str()?.to_owned();
-            let meta = Meta { last_log_id, last_membership, snapshot_id };
+            let _id = reader.str()?;
+            let meta = SnapshotMeta { last_log_id, last_membership };
             let data = bytes.slice_ref(reader.bytes()?);
             Message::Image { vote, meta, data, node: reader.varint()?, source: reader.varint()? }
         }
@@ -216,18 +227,18 @@ fn versioned(bytes: &[u8]) -> Decoded<Reader<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Commands, Entry};
+    use crate::types::{Commands, Entry, LeaderId};
 
     #[test]
     fn messages_survive_a_round_trip_and_no_truncation_passes() {
-        let log_id = LogId::new(CommittedLeaderId::new(3, 7), 300);
+        let log_id = LogId::new(LeaderId { term: 3, node_id: 7 }, 300);
         let commands = Commands(vec![Bytes::from_static(b"a"), Bytes::new()]);
         let entries = vec![Entry { log_id, payload: EntryPayload::Normal(commands) }];
         let vote = Vote::new_committed(4, 9);
-        let meta = Meta { snapshot_id: "s".to_owned(), ..Meta::default() };
+        let meta = SnapshotMeta { last_log_id: Some(log_id), ..SnapshotMeta::default() };
         let messages = [
             Message::Append(AppendRequest {
                 vote,
@@ -235,7 +246,7 @@ mod tests {
                 entries,
                 leader_commit: None,
             }),
-            Message::Vote(VoteRequest { vote, last_log_id: Some(log_id) }),
+            Message::Vote(VoteRequest::new(vote, Some(log_id))),
             Message::Image { vote, meta, data: Bytes::from_static(b"d"), node: 1, source: 2 },
             Message::Piece { part: "tsm/1".to_owned(), offset: 5, len: 6 },
             Message::Elect,

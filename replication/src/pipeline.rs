@@ -1,31 +1,32 @@
-//! Several appends under way to one distant member.
+//! openraft's stream of appends to one member, sent as single calls.
 //!
-//! openraft 0.9 sends a member one message at a time, so an entry waits for the answer to the entry
-//! or heartbeat before it. A pipeline sends each small entry as soon as it is durable on the leader,
-//! and answers openraft's later request from what the member has confirmed. It handles success only:
-//! after anything else it is dropped, and the request goes by way of `transfer`.
-//! See docs/decisions/0017-transfers-outlive-the-call.md.
+//! A near member gets its next entries once it has confirmed the last ones, so that a slow one gets
+//! larger batches. A distant member has several small appends under way, which may overtake each
+//! other. See docs/decisions/0017-large-entries-and-distant-members.md.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, Fuse, FuturesOrdered};
+use futures::{Stream, StreamExt};
 use model::NodeId;
+use openraft::raft::{AppendError, AppendResult};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
-use crate::codec::decode_entry;
-use crate::log::LogStore;
+use crate::machine::Raft;
 use crate::messages::{AppendRequest, AppendResponse};
-use crate::network::{Network, has_gap};
-use crate::transfer::{self, APPEND_TIMEOUT, bytes_of};
-use crate::transport::RoundTrip;
-use crate::types::{Entry, LogId, Vote};
+use crate::network::{APPEND_TIMEOUT, Network, unexpected_reply};
+use crate::transport::{CallError, RoundTrip, transfer_time};
+use crate::types::{LogId, TypeConfig, bytes_of};
 
-/// Larger appends are limited by bandwidth, and travel one at a time.
+/// Larger appends are limited by bandwidth, so nothing follows them before their answer.
 const APPEND_BYTES_MAX: usize = 256 << 10;
 const MESSAGES_MAX: usize = 64;
+/// So many appends may share the slowest link. One that is given up starts from its first byte again.
+const SHARING_MAX: u32 = 16;
 /// A member is distant if none of its answers came sooner. For near ones, larger entries save more.
 const DISTANT_FROM: Duration = Duration::from_millis(15);
 /// The first answers of a member include the time to connect and to open it.
@@ -35,234 +36,150 @@ const REORDER_TIMEOUT: Duration = Duration::from_millis(100);
 /// The proposer begins so many entries in one round trip.
 pub(crate) const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 
-type ReadEntries = dyn Fn(u64, u64) -> Option<Vec<Entry>> + Send + Sync;
+type Outcome = Result<AppendResult<TypeConfig>, CallError>;
 
-/// The end of a member's log, as its pipelines and its proposer share it.
-pub(crate) struct LogTail {
-    read: Box<ReadEntries>,
-    durable: Arc<DurableSignal>,
-    /// The round trip to a distant member, if there is one.
-    round_trip: Mutex<Option<Duration>>,
-}
-
-/// Unlike a `watch`, it wakes its waiters in a fixed order, so that a seed replays a simulation.
-#[derive(Default)]
-struct DurableSignal {
-    end: Mutex<DurableEnd>,
-    moved: Notify,
-}
-
-#[derive(Clone, Copy, Default)]
-struct DurableEnd {
-    last: Option<LogId>,
-    last_large: Option<LogId>,
-}
-
-impl std::fmt::Debug for LogTail {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogTail").finish_non_exhaustive()
-    }
-}
-
-impl LogTail {
-    pub(crate) fn new(store: impl LogStore) -> Arc<Self> {
-        // openraft reads the same entries, and reports a failure.
-        let read = move |start, end| {
-            let entries = store.read(start, end, APPEND_BYTES_MAX).ok()?;
-            entries.iter().map(|entry| decode_entry(entry).ok()).collect()
-        };
-        let durable = Arc::default();
-        Arc::new(Self { read: Box::new(read), durable, round_trip: Mutex::default() })
-    }
-
-    /// Returns what to call once these entries are durable. They must not be sent earlier: a leader
-    /// that restarts keeps its term, and would give their ids to other entries.
-    pub(crate) fn publisher(&self, entries: &[Entry]) -> impl FnOnce() + use<> {
-        let last = entries.last().map(|entry| entry.log_id);
-        let large = last.filter(|_| bytes_of(entries) >= APPEND_BYTES_MAX);
-        let durable = Arc::clone(&self.durable);
-        move || {
-            let mut end = durable.end.lock();
-            *end = DurableEnd { last: last.or(end.last), last_large: large.or(end.last_large) };
-            drop(end);
-            durable.moved.notify_waiters();
-        }
-    }
-
-    /// Lets an append that has overtaken its predecessor wait for it. A refusal would cost a round trip.
-    pub(crate) async fn wait_for_predecessor(tail: &Weak<Self>, request: &AppendRequest) {
-        let Some(after) = request.prev_log_id.filter(|_| !request.entries.is_empty()) else {
-            return;
-        };
-        let Some(durable) = tail.upgrade().map(|tail| Arc::clone(&tail.durable)) else { return };
-        let is_shortly_before = |last: LogId| {
-            last.leader_id == request.vote.leader_id
-                && (1..MESSAGES_MAX as u64).contains(&after.index.saturating_sub(last.index))
-        };
-        let deadline = Instant::now() + REORDER_TIMEOUT;
-        loop {
-            let moved = durable.moved.notified();
-            let last = durable.end.lock().last;
-            if !last.is_some_and(is_shortly_before) || timeout_at(deadline, moved).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Returns how soon another entry may follow one of this size that is not committed yet.
-    pub(crate) fn pause_after(&self, entry_bytes: usize) -> Option<Duration> {
-        let round_trip = self.round_trip.lock().filter(|_| entry_bytes < APPEND_BYTES_MAX)?;
-        Some(round_trip / ENTRIES_PER_ROUND_TRIP)
-    }
-}
+/// The distances of the members to which this one has a link.
+#[derive(Debug, Default)]
+pub(crate) struct Distances(Mutex<BTreeMap<u64, Weak<Mutex<Distance>>>>);
 
 /// How far away a member is.
+#[derive(Debug)]
 pub(crate) struct Distance {
     /// Whether the settings say that nodes are distant.
     is_declared: bool,
     shortest: Duration,
     samples: u32,
-    tail: Weak<LogTail>,
+}
+
+/// The way to one member.
+pub(crate) struct Peer {
+    pub(crate) network: Network,
+    pub(crate) target: (NodeId, u64),
+    pub(crate) distance: Arc<Mutex<Distance>>,
+}
+
+/// The appends under way to one member. Dropping it cancels them.
+struct Pipeline<'a> {
+    peer: &'a Peer,
+    requests: Fuse<BoxStream<'static, AppendRequest>>,
+    /// `None` is the answer to an append that has overtaken its predecessor.
+    answers: FuturesOrdered<BoxFuture<'a, Option<Outcome>>>,
+    /// So many answers must come before the next request is taken.
+    awaited_count: usize,
+}
+
+impl Distances {
+    /// Returns the distance that all links to a member share.
+    pub(crate) fn share(&self, member: u64, declared: RoundTrip) -> Arc<Mutex<Distance>> {
+        let mut by_member = self.0.lock();
+        by_member.retain(|_, distance| distance.strong_count() > 0);
+        let distance = by_member.get(&member).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let is_declared = declared != RoundTrip::NEAR;
+            Arc::new(Mutex::new(Distance { is_declared, shortest: Duration::MAX, samples: 0 }))
+        });
+        by_member.insert(member, Arc::downgrade(&distance));
+        distance
+    }
+
+    /// Returns how soon another entry may follow one of this size that is not committed yet.
+    pub(crate) fn pause_after(&self, entry_bytes: usize) -> Option<Duration> {
+        let by_member = self.0.lock();
+        let round_trips =
+            by_member.values().filter_map(|distance| distance.upgrade()?.lock().long_round_trip());
+        Some(round_trips.max().filter(|_| entry_bytes < APPEND_BYTES_MAX)? / ENTRIES_PER_ROUND_TRIP)
+    }
 }
 
 impl Distance {
-    pub(crate) fn new(declared: RoundTrip, tail: Weak<LogTail>) -> Self {
-        Self { is_declared: declared != RoundTrip::NEAR, shortest: Duration::MAX, samples: 0, tail }
-    }
-
-    /// Notes how long an answer took.
-    pub(crate) fn note(&mut self, round_trip: Duration) {
-        let was_long = self.is_long();
+    fn note(&mut self, round_trip: Duration) {
         self.shortest = self.shortest.min(round_trip);
         self.samples = self.samples.saturating_add(1);
-        if (was_long || self.is_long())
-            && let Some(tail) = self.tail.upgrade()
-        {
-            *tail.round_trip.lock() = self.is_long().then_some(self.shortest.max(DISTANT_FROM));
-        }
     }
 
     /// Even a declared distance needs its samples, because they pace the proposer.
-    fn is_long(&self) -> bool {
-        self.samples >= SAMPLES_MIN && (self.is_declared || self.shortest >= DISTANT_FROM)
+    fn long_round_trip(&self) -> Option<Duration> {
+        let is_long = self.is_declared || self.shortest >= DISTANT_FROM;
+        (is_long && self.samples >= SAMPLES_MIN).then_some(self.shortest.max(DISTANT_FROM))
     }
 }
 
-/// The messages under way to one member. Dropping it cancels them.
-pub(crate) struct Pipeline {
-    network: Network,
-    target: (NodeId, u64),
-    vote: Vote,
-    tail: Arc<LogTail>,
-    sent: LogId,
-    /// The member has said that it holds the leader's log up to here, durably.
-    confirmed: LogId,
-    answers: JoinSet<Option<Confirmation>>,
-}
-
-struct Confirmation {
-    matched: LogId,
-    round_trip: Duration,
-}
-
-impl Pipeline {
-    /// Starts after an entry that the member has just confirmed, if the member is distant.
-    pub(crate) fn start(
-        network: &Network,
-        target: (NodeId, u64),
-        vote: Vote,
-        confirmed: LogId,
-        distance: &Distance,
-    ) -> Option<Self> {
-        let tail = distance.is_long().then(|| distance.tail.upgrade())??;
-        Some(Self {
-            network: network.clone(),
-            target,
-            vote,
-            tail,
-            sent: confirmed,
-            confirmed,
-            answers: JoinSet::new(),
-        })
+impl Peer {
+    /// Sends the requests, and yields their outcomes in order. If the stream ends early, openraft
+    /// starts another after the last confirmed entry.
+    pub(crate) fn append_all(
+        &self,
+        requests: BoxStream<'static, AppendRequest>,
+    ) -> impl Stream<Item = Outcome> + Send {
+        let (requests, answers) = (requests.fuse(), FuturesOrdered::new());
+        stream::unfold(
+            Pipeline { peer: self, requests, answers, awaited_count: 0 },
+            Pipeline::advance,
+        )
     }
 
-    /// Answers a request of openraft, and sends newer entries meanwhile. `None` ends the pipeline.
-    pub(crate) async fn answer(
-        &mut self,
-        request: &AppendRequest,
-        distance: &mut Distance,
-    ) -> Option<AppendResponse> {
-        let after = request.prev_log_id.filter(|after| *after <= self.confirmed)?;
-        let is_small = bytes_of(&request.entries) < APPEND_BYTES_MAX;
-        if request.vote != self.vote || !is_small || !distance.is_long() {
-            return None;
-        }
-        while let Some(answer) = self.answers.try_join_next() {
-            self.confirm(&answer.ok()??, distance);
-        }
-        // Each request has a message, because the member learns from it what is committed.
-        if !self.send_new_entries(request.leader_commit)? {
-            self.send(self.confirmed, Vec::new(), request.leader_commit)?;
-        }
-        let mut is_heard = false;
-        let durable = Arc::clone(&self.tail.durable);
-        loop {
-            let moved = durable.moved.notified();
-            self.send_new_entries(request.leader_commit)?;
-            match request.entries.last() {
-                Some(last) if self.confirmed > after => {
-                    let matched = self.confirmed.min(last.log_id);
-                    return Some(AppendResponse::PartialSuccess(Some(matched)));
-                }
-                // openraft asks for the new entries only after its heartbeat.
-                None if is_heard || self.sent > after => return Some(AppendResponse::Success),
-                _ => {}
+    pub(crate) async fn append(&self, request: AppendRequest) -> Outcome {
+        let (after, last, begun) = (request.prev_log_id, request.last_log_id(), Instant::now());
+        let travel = SHARING_MAX * transfer_time(bytes_of(&request.entries));
+        let patience = APPEND_TIMEOUT + self.network.vitals.slack() + travel;
+        let response = self.network.append(self.target, request, patience).await?;
+        self.distance.lock().note(begun.elapsed());
+        match (response, after) {
+            (AppendResponse::Success, _) => Ok(Ok(last)),
+            (AppendResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+            (AppendResponse::Conflict, Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
+            // No release gives these answers.
+            (AppendResponse::Conflict | AppendResponse::PartialSuccess(_), _) => {
+                Err(unexpected_reply())
+            }
+        }
+    }
+}
+
+impl Pipeline<'_> {
+    async fn advance(mut self) -> Option<(Outcome, Self)> {
+        loop {
+            let has_room = self.awaited_count == 0 && self.answers.len() < MESSAGES_MAX;
             tokio::select! {
                 biased;
-                answer = self.answers.join_next() => {
-                    self.confirm(&answer?.ok()??, distance);
-                    is_heard = true;
+                Some(answer) = self.answers.next() => {
+                    self.awaited_count = self.awaited_count.saturating_sub(1);
+                    return Some((answer?, self));
                 }
-                () = moved => {}
+                Some(request) = self.requests.next(), if has_room => self.send(request),
+                else => return None,
             }
         }
     }
 
-    fn confirm(&mut self, confirmation: &Confirmation, distance: &mut Distance) {
-        self.confirmed = self.confirmed.max(confirmation.matched);
-        distance.note(confirmation.round_trip);
+    fn send(&mut self, request: AppendRequest) {
+        let (peer, may_overtake) = (self.peer, !self.answers.is_empty());
+        let is_near = peer.distance.lock().long_round_trip().is_none();
+        if !request.entries.is_empty()
+            && (is_near || bytes_of(&request.entries) >= APPEND_BYTES_MAX)
+        {
+            self.awaited_count = self.answers.len() + 1;
+        }
+        self.answers.push_back(Box::pin(async move {
+            match peer.append(request).await {
+                // openraft would conclude that the member has lost the entries before.
+                Ok(Err(AppendError::Conflict { .. })) if may_overtake => None,
+                outcome => Some(outcome),
+            }
+        }));
     }
+}
 
-    /// Returns whether there were any.
-    fn send_new_entries(&mut self, committed: Option<LogId>) -> Option<bool> {
-        let end = *self.tail.durable.end.lock();
-        let Some(last) = end.last.filter(|last| *last > self.sent) else { return Some(false) };
-        if end.last_large > Some(self.sent) || last.index <= self.sent.index {
-            return None;
-        }
-        let entries = (self.tail.read)(self.sent.index + 1, last.index + 1)?;
-        // A newer leader may have overwritten the log. Entries of this term are this leader's own.
-        if entries.iter().any(|entry| entry.log_id.leader_id != self.vote.leader_id) {
-            return None;
-        }
-        let after = std::mem::replace(&mut self.sent, entries.last()?.log_id);
-        self.send(after, entries, committed).map(|()| true)
-    }
-
-    fn send(&mut self, after: LogId, entries: Vec<Entry>, committed: Option<LogId>) -> Option<()> {
-        let matched = entries.last().map_or(after, |entry| entry.log_id);
-        let (vote, prev_log_id) = (self.vote, Some(after));
-        let request = AppendRequest { vote, prev_log_id, entries, leader_commit: committed };
-        if has_gap(&request) || self.answers.len() >= MESSAGES_MAX {
-            return None;
-        }
-        let (network, target, begun) = (self.network.clone(), self.target, Instant::now());
-        self.answers.spawn(async move {
-            let answer = transfer::append(&network, target, request, APPEND_TIMEOUT).await;
-            let confirmation = Confirmation { matched, round_trip: begun.elapsed() };
-            matches!(answer, Ok(AppendResponse::Success)).then_some(confirmation)
-        });
-        Some(())
+/// Lets an append that has overtaken its predecessor wait for it. A refusal would cost a round trip.
+pub(crate) async fn wait_for_predecessor(raft: &Raft, request: &AppendRequest) {
+    let Some(after) = request.prev_log_id else { return };
+    let is_shortly_before = |last: LogId| {
+        last.leader_id == request.vote.leader_id
+            && (1..MESSAGES_MAX as u64).contains(&after.index.saturating_sub(last.index))
+    };
+    let arrived = raft.data_metrics().until(|log| !log.last_log.is_some_and(is_shortly_before));
+    if timeout(REORDER_TIMEOUT, arrived).await.is_err() {
+        tracing::debug!(%after, "the entry before an append has not arrived");
     }
 }

@@ -3,7 +3,7 @@
 //! It gets the entry that a leader would have written for that change, in a new term. At its next
 //! start it elects itself, and thereby commits its whole log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use model::NodeId;
@@ -43,11 +43,11 @@ pub async fn force_sole_voter(
     let last = logged.max(flushed);
     let voted = log.vote()?.map(|vote| decode_vote(&vote)).transpose().map_err(io::Error::other)?;
     let newest = voted.map(|vote| vote.leader_id).max(last.map(|last| last.leader_id));
-    let vote = Vote::new(newest.unwrap_or_default().term + 1, member);
+    let vote = Vote::new(newest.map_or(0, |leader| leader.term) + 1, member);
     log.save_vote(encode_vote(&vote)).await?;
 
     let nodes = BTreeMap::from([(member, node_entry(node))]);
-    let payload = EntryPayload::Membership(Membership::new(vec![BTreeSet::from([member])], nodes));
+    let payload = EntryPayload::Membership(Membership::from(nodes));
     let log_id = LogId::new(vote.leader_id, last.next_index());
     let (tx, rx) = oneshot::channel();
     let done: Completion = Box::new(move |outcome| drop(tx.send(outcome)));

@@ -10,22 +10,18 @@
 //! It tells its own position at any time, so members that were all restored do not wait for each other.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
 use futures::future::join_all;
 use model::NodeId;
-use openraft::Raft;
-use openraft::raft::VoteResponse;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::codec::{decode_vote, encode_vote};
 use crate::error::{Error, Result};
-use crate::log::LogStore;
+use crate::machine::Raft;
 use crate::messages::{Message, Reply};
 use crate::network::Network;
-use crate::types::{LogId, TypeConfig, Vote};
+use crate::types::{LogId, Vote, VoteResponse};
 use crate::votes::{adopt, next_term, position, position_request};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,28 +40,31 @@ pub enum Witnesses {
 #[derive(Debug, Default)]
 pub(crate) struct Restoration(Mutex<Step>);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 enum Step {
-    Asking,
+    Asking(Vec<(NodeId, u64)>),
     CatchingUp(Option<LogId>),
     #[default]
     Done,
 }
 
-/// Keeps a member from leading on in its stored term, whose log ids it may have used already.
-pub(crate) async fn forget_leader(log: &impl LogStore) -> io::Result<()> {
-    let Some(stored) = log.vote()? else { return Ok(()) };
-    let vote = decode_vote(&stored).map_err(io::Error::other)?;
-    log.save_vote(encode_vote(&Vote { committed: false, ..vote })).await
-}
-
 impl Restoration {
-    pub(crate) fn begin(&self) {
-        *self.0.lock() = Step::Asking;
+    pub(crate) fn begin(&self, witnesses: Vec<(NodeId, u64)>) {
+        *self.0.lock() = Step::Asking(witnesses);
+    }
+
+    pub(crate) fn replace_witnesses(&self, current: Vec<(NodeId, u64)>) {
+        if let Step::Asking(witnesses) = &mut *self.0.lock() {
+            *witnesses = current;
+        }
+    }
+
+    fn witnesses(&self) -> Vec<(NodeId, u64)> {
+        if let Step::Asking(witnesses) = &*self.0.lock() { witnesses.clone() } else { Vec::new() }
     }
 
     pub(crate) fn is_asking(&self) -> bool {
-        *self.0.lock() == Step::Asking
+        matches!(*self.0.lock(), Step::Asking(_))
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -74,11 +73,11 @@ impl Restoration {
 
     /// Refuses a message that the member must not act on yet.
     pub(crate) fn admit(&self, message: &Message) -> Result<()> {
-        let is_admitted = match (*self.0.lock(), message) {
+        let is_admitted = match (&*self.0.lock(), message) {
             (Step::Done, _) | (_, Message::HearsLeader) => true,
             (_, Message::Vote(request)) if *request == position_request() => true,
-            (Step::Asking, _) | (_, Message::Elect) => false,
-            (Step::CatchingUp(longest), Message::Vote(request)) => request.last_log_id >= longest,
+            (Step::Asking(_), _) | (_, Message::Elect) => false,
+            (Step::CatchingUp(longest), Message::Vote(request)) => request.last_log_id >= *longest,
             (Step::CatchingUp(_), _) => true,
         };
         let refusal = || Error::NotReady("the member runs on a copy of its files".to_owned());
@@ -86,21 +85,16 @@ impl Restoration {
     }
 
     /// Takes the steps. It waits for as long as the witnesses need.
-    pub(crate) async fn run(
-        &self,
-        raft: &Raft<TypeConfig>,
-        network: &Network,
-        witnesses: &[(NodeId, u64)],
-    ) -> Result<()> {
+    pub(crate) async fn run(&self, raft: &Raft, network: &Network) -> Result<()> {
         if self.is_done() {
             return Ok(());
         }
-        let (positions, own) = (collect_positions(network, witnesses).await, position(raft).await?);
+        let (positions, own) = (self.collect_positions(network).await, position(raft).await?);
         let longest = positions.iter().filter_map(|other| other.last_log_id).max();
         let leader_id =
             positions.iter().map(|other| other.vote.leader_id).fold(own.vote.leader_id, Ord::max);
         let highest = Vote { leader_id, committed: false };
-        // Only the leader of a new term forgets which entries this member has confirmed.
+        // A leader of 0.4.0 forgets only in a new term which entries this member has confirmed.
         adopt(raft, if own.last_log_id < longest { next_term(&highest) } else { highest }).await?;
         *self.0.lock() = Step::CatchingUp(longest);
         while position(raft).await?.last_log_id < longest {
@@ -109,28 +103,25 @@ impl Restoration {
         *self.0.lock() = Step::Done;
         Ok(())
     }
-}
 
-async fn collect_positions(
-    network: &Network,
-    witnesses: &[(NodeId, u64)],
-) -> Vec<VoteResponse<u64>> {
-    // Of three voters these are both others, and of five three.
-    let needed = witnesses.len() / 2 + 1;
-    let (question, mut positions) = (Message::Vote(position_request()), BTreeMap::new());
-    loop {
-        let mut asked = Vec::new();
-        for witness in witnesses {
-            asked.push(network.ask(*witness, &question, ANSWER_TIMEOUT));
-        }
-        for (index, answer) in join_all(asked).await.into_iter().enumerate() {
-            if let Ok(Reply::Vote(position)) = answer {
-                positions.insert(index, position);
+    async fn collect_positions(&self, network: &Network) -> Vec<VoteResponse> {
+        let (question, mut positions) = (Message::Vote(position_request()), BTreeMap::new());
+        loop {
+            let (witnesses, mut asked) = (self.witnesses(), Vec::new());
+            for witness in &witnesses {
+                asked.push(network.ask(*witness, &question, ANSWER_TIMEOUT));
             }
+            for (answer, witness) in join_all(asked).await.into_iter().zip(&witnesses) {
+                if let Ok(Reply::Vote(position)) = answer {
+                    positions.insert(*witness, position);
+                }
+            }
+            positions.retain(|witness, _| witnesses.contains(witness));
+            // Of three voters these are both others, and of five three.
+            if positions.len() > witnesses.len() / 2 {
+                return positions.into_values().collect();
+            }
+            sleep(RETRY_PAUSE).await;
         }
-        if positions.len() >= needed {
-            return positions.into_values().collect();
-        }
-        sleep(RETRY_PAUSE).await;
     }
 }

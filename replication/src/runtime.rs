@@ -1,18 +1,15 @@
-//! Tokio as openraft's runtime, with the randomness of election timers out of the standard library.
-//!
-//! They need no secrecy, only that members differ. A simulation that answers the standard library's
-//! question for random bytes itself thereby decides these timers too.
+//! Tokio as openraft's runtime, with a `watch` channel that lets a seed replay a simulation.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+mod watch;
+
 use std::time::Duration;
 
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
-use rand08::SeedableRng;
-use rand08::rngs::StdRng;
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::TokioRuntime;
 
-/// Tokio, but for [`AsyncRuntime::thread_rng`].
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Runtime;
+/// Tokio, but for [`AsyncRuntime::Watch`].
+#[derive(Debug)]
+pub(crate) struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
@@ -22,10 +19,11 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> =
         <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = StdRng;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
-    type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
+    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
+    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
+    type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
+    type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
+    type Watch = watch::OrderedWatch;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -62,14 +60,14 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        // Every state is keyed anew: the thread's key counts on.
-        StdRng::seed_from_u64(RandomState::new().build_hasher().finish())
+        TokioRuntime::thread_rng()
     }
 
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        TokioRuntime::oneshot()
+    fn new(threads: usize) -> Self {
+        Self(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
     }
 }

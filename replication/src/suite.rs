@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use openraft::testing::{StoreBuilder, Suite};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{AsyncRuntime, StorageError};
 
 use crate::log::{LogStore, RaftLog};
 use crate::machine::{Machine, RaftMachine};
-use crate::types::{StorageError, TypeConfig};
+use crate::runtime::Runtime;
+use crate::types::TypeConfig;
 
 /// Makes a fresh, empty log and machine, and what must outlive them.
 pub trait Fresh: Send + Sync {
@@ -23,12 +25,8 @@ pub trait Fresh: Send + Sync {
 
 struct Builder<F>(F);
 
-impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>, F::Guard>
-    for Builder<F>
-{
-    async fn build(
-        &self,
-    ) -> Result<(F::Guard, RaftLog<F::Log>, RaftMachine<F::Machine>), StorageError> {
+impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog, RaftMachine, F::Guard> for Builder<F> {
+    async fn build(&self) -> Result<(F::Guard, RaftLog, RaftMachine), StorageError<TypeConfig>> {
         let (guard, log, machine) = self.0.make().await;
         let (in_use, _) = tokio::sync::mpsc::channel(1);
         let log = RaftLog::new(log);
@@ -41,5 +39,7 @@ impl<F: Fresh> StoreBuilder<TypeConfig, RaftLog<F::Log>, RaftMachine<F::Machine>
 /// # Errors
 /// The storage error that failed a test; a failed assertion panics.
 pub fn run<F: Fresh>(fresh: F) -> Result<(), String> {
-    Suite::test_all(Builder(fresh)).map_err(|error| error.to_string())
+    Runtime::new(2)
+        .block_on(Box::pin(Suite::test_all(Builder(fresh))))
+        .map_err(|error| error.to_string())
 }

@@ -16,7 +16,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
 use crate::router::Router;
-use crate::transfer::LARGE_BYTES;
+use crate::types::LARGE_BYTES;
 use crate::vitals::Vitals;
 
 /// The most bytes of one message between nodes.

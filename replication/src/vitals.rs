@@ -1,6 +1,6 @@
 //! The measured speed of a node's logs and links, which lengthens the deadlines of its groups.
 //!
-//! openraft 0.9 neither sends nor answers anything while it waits for its log, and an election takes
+//! openraft neither sends nor answers anything while it stores a vote, and an election takes
 //! several fsyncs in a row. Fixed deadlines would therefore depose every leader on slow disks.
 //! A node allows only for its own disk, so that one slow node does not delay its own replacement.
 
@@ -17,7 +17,7 @@ const SAMPLES: usize = 5;
 const SAMPLE_BYTES_MAX: usize = 256 << 10;
 /// The fixed deadlines allow for a write of this length.
 const WRITE_ALLOWED: Duration = Duration::from_millis(50);
-/// A new leader writes its vote twice and then an entry, after its voters have written their votes.
+/// A candidate writes its vote. Then its voters write it twice, and an entry.
 const STEPS_OF_ELECTION: u32 = 4;
 /// No deadline grows by more.
 const SLACK_MAX: Duration = Duration::from_secs(8);
@@ -29,7 +29,7 @@ pub struct Vitals(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     next_write: u64,
-    /// When each unfinished write began. A group has one at a time.
+    /// When each unfinished write began.
     pending: BTreeMap<u64, Instant>,
     samples: VecDeque<Duration>,
     sampled_at: Option<Instant>,

@@ -6,21 +6,28 @@
 use std::collections::BTreeSet;
 
 use model::NodeId;
-use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{CommittedLeaderId, Raft};
 
 use crate::error::{Error, Result};
+use crate::machine::Raft;
 use crate::network::node_of;
-use crate::types::{LogId, StoredMembership, TypeConfig, Vote};
+use crate::types::{LeaderId, LogId, StoredMembership, Vote, VoteRequest, VoteResponse};
 
 /// Returns a request that changes nothing. Its answer has the member's vote and last log id.
-pub(crate) fn position_request() -> VoteRequest<u64> {
-    VoteRequest { vote: Vote::default(), last_log_id: None }
+pub(crate) fn position_request() -> VoteRequest {
+    VoteRequest::new(Vote::new(0, 0), None)
 }
 
 /// Returns the vote and the last log id of a member of this process.
-pub(crate) async fn position(raft: &Raft<TypeConfig>) -> Result<VoteResponse<u64>> {
-    raft.vote(position_request()).await.map_err(|error| Error::Stopped(error.to_string()))
+pub(crate) async fn position(raft: &Raft) -> Result<VoteResponse> {
+    raft.vote(position_request()).await.map_err(Error::stopped)
+}
+
+/// Answers a request without regard to openraft's lease, which never ends (see `config`). The
+/// pre-vote protects a living leader instead, and no read relies on a lease.
+pub(crate) async fn cast(raft: &Raft, request: VoteRequest) -> Result<VoteResponse> {
+    let current = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(Error::stopped)?;
+    let request = VoteRequest { leadership_transfer_from: Some(current), ..request };
+    raft.vote(request).await.map_err(Error::stopped)
 }
 
 /// Returns a vote that ends the term of `vote`, and that any candidate of the next term outranks.
@@ -28,21 +35,10 @@ pub(crate) fn next_term(vote: &Vote) -> Vote {
     Vote::new(vote.leader_id.term + 1, 0)
 }
 
-/// Returns the vote of another member, as openraft may see it after a request under `own`.
-///
-/// After a canvass that this member gave up, others hold a higher vote for it. openraft would take
-/// that for its own candidacy, and neither step down nor stand.
-pub(crate) fn disown(theirs: Vote, own: &Vote) -> Vote {
-    let is_unknown_candidacy =
-        theirs.leader_id.node_id == own.leader_id.node_id && theirs.leader_id > own.leader_id;
-    if is_unknown_candidacy { next_term(&theirs) } else { theirs }
-}
-
-/// Makes a member store a higher vote. It does not while the lease of a leader runs.
-pub(crate) async fn adopt(raft: &Raft<TypeConfig>, vote: Vote) -> Result<()> {
-    let last_log_id = Some(LogId::new(CommittedLeaderId::new(u64::MAX, 0), 0));
-    let adopted = raft.vote(VoteRequest { vote, last_log_id }).await;
-    adopted.map(drop).map_err(|error| Error::Stopped(error.to_string()))
+/// Makes a member store a vote, if that is higher than its own.
+pub(crate) async fn adopt(raft: &Raft, vote: Vote) -> Result<()> {
+    let longest = LogId::new(LeaderId { term: u64::MAX, node_id: 0 }, 0);
+    cast(raft, VoteRequest::new(vote, Some(longest))).await.map(drop)
 }
 
 /// Returns the node and the id of each voter but `member`.

@@ -106,6 +106,7 @@ const RUNS: &[&str] = &[
     "rewrites/table_identity.py Upgrade",
     "locks/table_locks.py Upgrade",
     "health/long_runs.py Upgrade",
+    "health/mixed_releases.py",
     "clients/guarantees.py RollingUpgrade",
     "clients/encryption.py Upgrade",
     "clients/logins.py Upgrade",

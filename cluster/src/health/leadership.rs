@@ -24,7 +24,7 @@ const HAND_OVERS_MAX: usize = 16;
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// After each round that finds this node sick, gives away what it leads. An idle group that opens
-/// here leads on, so once is not enough.
+/// here is led here again, so once is not enough.
 pub(super) async fn yield_while_sick(cluster: Arc<Cluster>) {
     let health = &cluster.health;
     loop {

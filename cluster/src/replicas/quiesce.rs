@@ -2,8 +2,8 @@
 //!
 //! A group of one member is flushed and closed by its node. In a group of several, whoever leads asks the
 //! others to sleep at the end of its log, and sleeps once all of them do; it keeps still meanwhile, for a
-//! heartbeat would wake them. Whoever is called opens its member again: one that led leads on, and wakes the
-//! others; where it is gone they elect another.
+//! heartbeat would wake them. Whoever is called opens its member again: one that led stands for election, which
+//! wakes the others; where it is gone they elect another.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,8 @@ const QUIESCE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The most groups that are put to sleep in one round, and at once.
 const SLEEPERS_MAX: usize = 512;
 const SLEEPING_AT_ONCE: usize = 16;
+/// The space that a flush without rows may need.
+const EMPTY_FLUSH_BYTES: usize = 1 << 20;
 /// A node that gave no sign of life for so long is not there.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
 
@@ -107,7 +109,7 @@ impl Cluster {
             Some(set) => {
                 quiet_at(&hosted.group.status(), set)
                     .ok_or_else(|| busy(vnode, "is not alone at the end"))?;
-                if flush {
+                if flush || self.should_purge(&hosted) {
                     hosted.group.snapshot(Purge::Replicated).await?;
                 }
                 hosted.group.quiesce(true);
@@ -125,6 +127,13 @@ impl Cluster {
         } else {
             Err(busy(vnode, "is in use").into())
         }
+    }
+
+    /// Each waking logs an election. Left in the log, that entry would hold its segment, and the
+    /// group would be woken again to release it.
+    fn should_purge(&self, hosted: &HostedVnode) -> bool {
+        hosted.group.has_entries()
+            && self.check_room_to_flush(hosted.replica.vnode.id(), EMPTY_FLUSH_BYTES).is_ok()
     }
 
     async fn put_others_to_sleep(&self, hosted: &HostedVnode, set: &ReplicaSet) -> Result<()> {
@@ -167,11 +176,14 @@ impl Cluster {
             self.check_room_to_flush(vnode, bytes)?;
             let flushed = Arc::clone(&hosted);
             tokio::spawn(async move {
-                if let Err(error) = flushed.group.snapshot(Purge::Replicated).await {
+                if let Err(error) = flushed.group.snapshot(Purge::Covered).await {
                     tracing::debug!(target: LOG_TARGET, %error, "a vnode that is to sleep is not flushed yet");
                 }
             });
             return Err(busy(vnode, "flushes first").into());
+        }
+        if self.should_purge(&hosted) {
+            hosted.group.snapshot(Purge::Covered).await?;
         }
         hosted.group.quiesce(true);
         defer_idle_compaction(self, &hosted);

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use replication::{Completion, Image, LogStore, Machine, Pieces};
 use tokio::sync::Mutex;
 use tskv::wal::VnodeLog;
@@ -57,27 +58,33 @@ impl LogStore for VnodeLogStore {
         Ok(self.0.committed())
     }
 
-    async fn append(&self, entries: Vec<(u64, Bytes)>, done: Completion) -> io::Result<()> {
-        let done = Box::new(move |outcome: tskv::wal::Result<()>| done(outcome.map_err(other)));
-        self.0.append(entries, done).await;
-        Ok(())
+    fn append(
+        &self,
+        entries: Vec<(u64, Bytes)>,
+        done: Completion,
+    ) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let done = Box::new(move |outcome: tskv::wal::Result<()>| done(outcome.map_err(other)));
+            self.0.append(entries, done).await;
+            Ok(())
+        })
     }
 
-    async fn save_vote(&self, vote: Bytes) -> io::Result<()> {
-        self.0.save_vote(vote).await.map_err(other)
+    fn save_vote(&self, vote: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { self.0.save_vote(vote).await.map_err(other) })
     }
 
-    async fn save_committed(&self, committed: Bytes) -> io::Result<()> {
+    fn save_committed(&self, committed: Bytes) -> io::Result<()> {
         self.0.note_committed(committed);
         Ok(())
     }
 
-    async fn truncate(&self, from: u64) -> io::Result<()> {
-        self.0.truncate(from).await.map_err(other)
+    fn truncate(&self, from: u64) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { self.0.truncate(from).await.map_err(other) })
     }
 
-    async fn purge(&self, upto: u64, log_id: Bytes) -> io::Result<()> {
-        self.0.purge(upto, log_id).await.map_err(other)
+    fn purge(&self, upto: u64, log_id: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { self.0.purge(upto, log_id).await.map_err(other) })
     }
 }
 

@@ -57,6 +57,7 @@ impl Machine for CommandRecorder {
 struct Wires {
     nodes: Mutex<HashMap<NodeId, Services>>,
     cut: Mutex<HashSet<(NodeId, NodeId)>>,
+    are_heirs_stopping: Mutex<bool>,
 }
 
 /// A node's end of the wires.
@@ -101,12 +102,16 @@ impl Transport for Wire {
     }
 }
 
-struct OneMember(Arc<Group>, Arc<Wal>);
+struct OneMember(Arc<Group>, Arc<Wal>, Arc<Wires>);
 
 impl Members for OneMember {
     fn member(&self, _: u64) -> BoxFuture<'_, replication::Result<Arc<dyn HoldsGroup>>> {
         let group = Arc::clone(&self.0) as Arc<dyn HoldsGroup>;
         async move { Ok(group) }.boxed()
+    }
+
+    fn may_lead(&self) -> bool {
+        !*self.2.are_heirs_stopping.lock().unwrap()
     }
 
     fn admit(&self) -> replication::Result<()> {
@@ -152,7 +157,8 @@ impl Few {
             let group = Group::open(&config, (id, &origin), log, Arc::clone(&machine)).await;
             let group = Arc::new(group.unwrap());
             let services = Services::default();
-            let service = RaftService::new(OneMember(Arc::clone(&group), wal), network);
+            let service =
+                RaftService::new(OneMember(Arc::clone(&group), wal, Arc::clone(&wires)), network);
             services.offer("raft", Arc::new(service));
             wires.nodes.lock().unwrap().insert(node, services);
             members.push(Member { node, group, machine, disk });
@@ -316,4 +322,51 @@ async fn a_member_without_space_takes_nothing_more_and_catches_up_once_there_is_
     assert_eq!(few.leader(follower).await, leader, "it hears of its leader all the same");
     few.members[follower].disk.fill(false);
     few.wait_until_all_hold(&vec![&COMMAND[..]; commands]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn five_voters_hand_over_without_waiting_for_a_lease() {
+    let few = Few::start(5).await;
+    few.propose(0, b"a").await;
+    let begun = tokio::time::Instant::now();
+    for heir in 1..5 {
+        few.members[heir - 1].group.hand_over(heir as u64 + 1).await.unwrap();
+        few.members[heir].group.propose(Bytes::from_static(b"b")).await.unwrap();
+    }
+    assert!(begun.elapsed() < Duration::from_millis(300), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_takes_back_a_lead_that_its_heir_refuses() {
+    let few = Few::start(3).await;
+    few.propose(0, b"a").await;
+    *few.wires.are_heirs_stopping.lock().unwrap() = true;
+    let (leader, begun) = (&few.members[0].group, tokio::time::Instant::now());
+    assert!(matches!(leader.hand_over(2).await, Err(replication::Error::NotReady(_))));
+    leader.propose(Bytes::from_static(b"b")).await.unwrap();
+    assert!(begun.elapsed() < Duration::from_millis(300), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_member_reopens_for_reads_without_a_write_and_keeps_the_term_that_it_tells() {
+    let config = WalConfig {
+        writer: WalWriter::Caller,
+        segment_bytes: SEGMENT_BYTES,
+        ..WalConfig::default()
+    };
+    let wal = Wal::open(Arc::new(SimDisk::default()), Path::new("wal"), &config).unwrap();
+    let (config, origin) =
+        (GroupConfig::alone(), Origin::Founded(BTreeMap::from([(1, NodeId(1))])));
+    for opening in 0..3 {
+        let (before, machine) = (wal.totals(), Arc::new(CommandRecorder::default()));
+        let log = VnodeLogStore(wal.log(VnodeId(1)));
+        let group = Group::open(&config, (1, &origin), log, Arc::clone(&machine)).await.unwrap();
+        group.read_barrier().await.unwrap();
+        assert_eq!(machine.commands.lock().unwrap().len(), opening);
+        assert_eq!(wal.totals() == before, opening > 0);
+        let bounds =
+            replication::Bounds { term: Some(group.leading_term().unwrap()), ..Default::default() };
+        group.propose_within(Bytes::from_static(b"a"), bounds).await.unwrap();
+        group.close().await;
+    }
 }

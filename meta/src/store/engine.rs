@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::io;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 
 /// One of the store's maps, which RocksDB calls column families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +59,11 @@ pub trait StoreEngine: Debug + Send + Sync + 'static {
     ) -> io::Result<()>;
     /// Makes some changes in one step.
     fn write(&self, edits: &[Edit<'_>], durability: Durability) -> io::Result<()>;
+    /// Waits for the turn of a synced write. A simulated disk spends its time here, because its clock
+    /// stands still while a thread blocks.
+    fn wait_for_disk(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
     /// Makes all writes durable, in the form that is best protected against damage.
     fn flush(&self) -> io::Result<()>;
     /// Returns the free bytes of its disk, if that reports them.
