@@ -334,6 +334,11 @@ impl ClusterNode {
         Arc::clone(&self.cluster)
     }
 
+    /// Returns the node's log, for a simulation that decides when it is written.
+    pub fn wal(&self) -> Arc<Wal> {
+        Arc::clone(&self.cluster.wal)
+    }
+
     /// Stops upkeep, groups and log, in this order.
     pub fn close(mut self) -> BoxFuture<'static, ()> {
         Box::pin(async move {

@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
+use tskv::wal::WalWriter;
 
 use crate::rows::{self, Rows};
 use crate::trace::Trace;
@@ -109,8 +110,12 @@ fn audit(rows: &Rows) -> BTreeSet<i64> {
 
 impl Bank {
     async fn open(seed: u64) -> Self {
+        Self::open_on(WalWriter::Caller, seed).await
+    }
+
+    async fn open_on(writer: WalWriter, seed: u64) -> Self {
         let trace = Arc::new(Trace::new());
-        let nodes = Nodes::found(seed, Arc::clone(&trace)).await;
+        let nodes = Nodes::found_on(writer, seed, Arc::clone(&trace), None).await;
         let options = [DatabaseChange::Shards(3), DatabaseChange::Replicas(3)];
         let options = options.map(|change| Command::AlterDatabase { database: DATABASE, change });
         let tables = (1..=rows::TABLE.0).map(|id| create(format!("first{id}")));

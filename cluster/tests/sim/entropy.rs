@@ -1,6 +1,6 @@
 //! What the standard library takes for random: seeded on the threads of simulations.
 //!
-//! Hash maps, tokio's `select!` and `watch`, and openraft's timers draw from it. A thread draws its
+//! Hash maps, tokio's `select!` and `watch`, and the timers of elections draw from it. A thread draws its
 //! key once, so that every simulation runs on a thread of its own.
 
 use std::cell::Cell;

@@ -145,7 +145,7 @@ impl Wires {
         self.state.lock().weather = weather;
     }
 
-    /// Gives votes and heartbeats only the time that openraft gives them, whatever the caller allows.
+    /// Gives votes and heartbeats only the time that they had in 0.4.0, whatever the caller allows.
     pub(crate) fn fix_deadlines(&self) {
         self.state.lock().has_fixed_deadlines = true;
     }
@@ -257,7 +257,7 @@ async fn never_heard_of(node: NodeId) -> Answer {
     Err(CallError::Unknown { node, reason: "the connection is dead".to_owned() })
 }
 
-/// Returns openraft's deadline for a Raft message (docs/formats/rpc.md).
+/// Returns the deadline of 0.4.0 for a Raft message (docs/formats/rpc.md).
 fn fixed_deadline(message: &[u8]) -> Decoded<Duration> {
     let mut reader = Reader::new(message);
     let (_version, _member, kind) = (reader.u8()?, reader.varint()?, reader.u8()?);

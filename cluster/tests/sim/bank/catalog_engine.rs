@@ -8,8 +8,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use meta::{Durability, Edit, Family, StoreEngine};
 use model::wire::{Reader, Write};
 use parking_lot::Mutex;
@@ -22,8 +24,23 @@ const PUT: u8 = 0;
 const DELETE: u8 = 1;
 const DELETE_RANGE: u8 = 2;
 
+/// How long an fsync of a node's logs takes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FsyncTime(pub(crate) Arc<Mutex<Duration>>);
+
+impl FsyncTime {
+    /// Looks at the time again and again, so that a stalled disk can recover.
+    pub(crate) async fn pass(&self) {
+        let begun = tokio::time::Instant::now();
+        while begun.elapsed() < *self.0.lock() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct CatalogEngine {
+    pub(crate) fsync: FsyncTime,
     disk: SimDisk,
     log: Arc<dyn DiskFile>,
     state: Mutex<State>,
@@ -51,7 +68,7 @@ impl CatalogEngine {
         log.set_len(state.log_bytes)?;
         log.sync()?;
         disk.sync_folder(parent(path))?;
-        Ok(Self { disk: disk.clone(), log, state: Mutex::new(state) })
+        Ok(Self { fsync: FsyncTime::default(), disk: disk.clone(), log, state: Mutex::new(state) })
     }
 }
 
@@ -127,6 +144,10 @@ impl StoreEngine for CatalogEngine {
         state.log_bytes = end;
         state.apply(&record);
         Ok(())
+    }
+
+    fn wait_for_disk(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.fsync.pass())
     }
 
     fn flush(&self) -> io::Result<()> {

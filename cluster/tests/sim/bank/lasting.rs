@@ -17,8 +17,11 @@ use super::{Bank, LEDGER, MIRRORS, on_all_cores, random_of, simulate, until_ok, 
 const RECOVERY: Duration = Duration::from_secs(10);
 /// How long a commit to all shards and a read of them may take from then on.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(8);
+const SLOW_FSYNC: Duration = Duration::from_millis(400);
+/// The same time with such fsyncs, of which a commit needs several in a row.
+const SLOW_SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     FullDisk,
     NoCallsIn,
@@ -26,15 +29,20 @@ enum Fault {
     OneLink,
     OneDirection,
     SlowLinks,
+    StalledDisk,
+    /// On all nodes, and one of them pauses, so that the others must elect.
+    SlowDisks,
 }
 
-const FAULTS: [Fault; 6] = [
-    Fault::FullDisk,
+const FAULTS: [Fault; 8] = [
+    Fault::SlowDisks,
     Fault::NoCallsIn,
     Fault::NoCallsOut,
     Fault::OneLink,
     Fault::OneDirection,
     Fault::SlowLinks,
+    Fault::FullDisk,
+    Fault::StalledDisk,
 ];
 
 async fn serve(bank: &Bank, node: NodeId) -> cluster::Result<()> {
@@ -81,23 +89,39 @@ async fn demand_progress(bank: &Bank, seed: u64) -> bool {
             wires.slow_down(sick, Duration::from_millis(random.random_range(280..400)));
             Some(Ailment::LinksSlow)
         }
+        Fault::StalledDisk => {
+            bank.nodes.set_fsync_time(sick, Duration::MAX);
+            Some(Ailment::DiskStalled)
+        }
+        Fault::SlowDisks => {
+            ALL.into_iter().for_each(|node| bank.nodes.set_fsync_time(node, SLOW_FSYNC));
+            wires.hold(sick, RECOVERY / 2);
+            None
+        }
     };
     sleep(RECOVERY).await;
     bank.seed.store(0, Ordering::Relaxed);
 
+    let are_all_slow = fault == Fault::SlowDisks;
+    let patience = if are_all_slow { SLOW_SERVICE_TIMEOUT } else { SERVICE_TIMEOUT };
     for node in [second, third] {
-        if timeout(SERVICE_TIMEOUT, until_ok(|| serve(bank, node))).await.is_err() {
+        if timeout(patience, until_ok(|| serve(bank, node))).await.is_err() {
             return false;
         }
     }
     sleep(RECOVERY).await;
     let listed = bank.nodes.get(sick).unwrap().0.health.ailments();
     assert!(ailment.is_none_or(|ailment| listed.contains(&(sick, ailment))), "{listed:?}");
-    assert!(listed.iter().all(|(node, _)| *node != third), "{listed:?}");
+    let is_own_disk = |ailment: &Ailment| are_all_slow && *ailment == Ailment::DiskSlow;
+    assert!(
+        listed.iter().all(|(node, ailment)| *node != third || is_own_disk(ailment)),
+        "{listed:?}"
+    );
     // The stages of its queries would need the link between the other two.
     let is_link_down = matches!(ailment, Some(Ailment::LinkDown(_)));
     assert_eq!(bank.nodes.get(third).unwrap().0.health.has_detours(), is_link_down);
     wires.heal();
+    ALL.into_iter().for_each(|node| bank.nodes.set_fsync_time(node, Duration::ZERO));
     bank.nodes.fill_disk(sick, false);
     until_ok(|| serve(bank, sick)).await;
     true
@@ -112,7 +136,7 @@ enum Repair {
     Reports,
     /// No node forwards calls.
     Detours,
-    /// Votes and the read barrier get openraft's fixed times.
+    /// Votes and the read barrier get fixed times.
     Deadlines,
 }
 
@@ -121,7 +145,7 @@ const UNFIT: &[u8] = br#"{"ailments":[],"fitness":"Unfit","unreached":[]}"#;
 /// Runs a seed without some repairs. Returns the number of operations, if the healthy nodes serve.
 fn serves(seed: u64, missing: &'static [Repair]) -> Option<usize> {
     simulate(seed, async {
-        let bank = Bank::open(seed).await;
+        let bank = Bank::open_on(tskv::wal::WalWriter::Test, seed).await;
         bank.nodes.wires.intercept(Some(Arc::new(move |_, services, service, request| {
             Box::pin(async move {
                 let lacks = |repair: Repair| missing.contains(&repair);
@@ -162,6 +186,11 @@ fn one_cut_link_stops_a_healthy_node_without_detours() {
 #[test]
 fn a_slow_link_stops_the_others_under_fixed_deadlines() {
     assert_eq!(serves(5, &[Repair::HandOver, Repair::Deadlines]), None);
+}
+
+#[test]
+fn slow_disks_stop_all_nodes_under_fixed_deadlines() {
+    assert_eq!(serves(8, &[Repair::Deadlines]), None);
 }
 
 #[test]

@@ -18,11 +18,11 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tskv::cold::Bases;
 use tskv::disk::SimDisk;
-use tskv::wal::{WalConfig, WalWriter};
+use tskv::wal::{Wal, WalConfig, WalWriter};
 
 use crate::trace::Trace;
 use crate::wire::{Power, Wire, Wires};
-use catalog_engine::CatalogEngine;
+use catalog_engine::{CatalogEngine, FsyncTime};
 
 pub(super) const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -33,6 +33,8 @@ pub(super) type StartTasks = Box<dyn FnOnce(Arc<Cluster>, NodeNetwork) -> JoinSe
 
 pub(super) struct Nodes {
     equip: Option<Equip>,
+    /// Only `WalWriter::Test` can be slow.
+    writer: WalWriter,
     pub(super) wires: Arc<Wires>,
     pub(super) clock: Arc<SetClock>,
     running: Mutex<BTreeMap<NodeId, Running>>,
@@ -42,6 +44,7 @@ struct Running {
     meta: MetaNode,
     node: ClusterNode,
     disk: SimDisk,
+    fsync: FsyncTime,
     power: Power,
     services: Services,
     tasks: Option<JoinSet<()>>,
@@ -53,8 +56,18 @@ impl Nodes {
     }
 
     pub(super) async fn found_with(seed: u64, trace: Arc<Trace>, equip: Option<Equip>) -> Self {
+        Self::found_on(WalWriter::Caller, seed, trace, equip).await
+    }
+
+    pub(super) async fn found_on(
+        writer: WalWriter,
+        seed: u64,
+        trace: Arc<Trace>,
+        equip: Option<Equip>,
+    ) -> Self {
         let nodes = Self {
             equip,
+            writer,
             wires: Arc::new(Wires::new(seed, trace)),
             clock: Arc::new(SetClock::new(0)),
             running: Mutex::default(),
@@ -97,9 +110,13 @@ impl Nodes {
         self.running.lock()[&id].disk.fill(is_full);
     }
 
+    pub(super) fn set_fsync_time(&self, id: NodeId, time: Duration) {
+        *self.running.lock()[&id].fsync.0.lock() = time;
+    }
+
     /// Cuts the power of a node and starts it again later.
     pub(super) async fn crash(&self, id: NodeId, survivors: u64, down: Duration) {
-        let Running { meta, node, disk, power, services, tasks } =
+        let Running { meta, node, disk, power, services, tasks, .. } =
             self.running.lock().remove(&id).unwrap();
         power.cut();
         drop(tasks);
@@ -119,7 +136,9 @@ impl Nodes {
         self.wires.plug_in(id, services.clone(), power.clone());
         let never = Duration::from_secs(3_600);
         let settings = LeaderSettings { lost_after: never, default_replicas: 1 };
-        let store = MetaStore::from_engine(Arc::new(CatalogEngine::open(&disk).unwrap())).unwrap();
+        let engine = CatalogEngine::open(&disk).unwrap();
+        let fsync = engine.fsync.clone();
+        let store = MetaStore::from_engine(Arc::new(engine)).unwrap();
         let meta = MetaNode::open_member_on(store, id, id == ALL[0], &network, settings);
         let meta = meta.await.unwrap();
         let (bases, start) = self
@@ -135,11 +154,7 @@ impl Nodes {
             series_cache_bytes: 1 << 20,
             decoded_cache_bytes: 1 << 20,
             wal_segments_max: 4,
-            wal: WalConfig {
-                segment_bytes: 1 << 16,
-                writer: WalWriter::Caller,
-                on_failure: |_| {},
-            },
+            wal: WalConfig { segment_bytes: 1 << 16, writer: self.writer, on_failure: |_| {} },
             node_silence: Duration::from_secs(5),
             rebuild_after: never,
             copies: cluster::CopyLimits::default(),
@@ -162,7 +177,18 @@ impl Nodes {
             Some(network.clone()),
         );
         let node = node.await.unwrap();
+        if self.writer == WalWriter::Test {
+            tokio::spawn(write_log(node.wal(), fsync.clone(), power.clone()));
+        }
         let tasks = start.map(|start| start(node.cluster(), network));
-        self.running.lock().insert(id, Running { meta, node, disk, power, services, tasks });
+        self.running.lock().insert(id, Running { meta, node, disk, fsync, power, services, tasks });
+    }
+}
+
+async fn write_log(wal: Arc<Wal>, fsync: FsyncTime, power: Power) {
+    while power.is_on() {
+        sleep(Duration::from_millis(5)).await;
+        fsync.pass().await;
+        wal.write_queued();
     }
 }
