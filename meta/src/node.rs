@@ -1,6 +1,6 @@
 //! A node's part in the catalog: a member of the meta group, or a follower of one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A member sends an event each second. After this long without one, another member is followed.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(2_500);
+const WITNESS_SEARCH_PAUSE: Duration = Duration::from_secs(2);
 /// A pause before another member is asked.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -123,6 +124,7 @@ impl MetaNode {
             services.offer(META, Arc::<MetaService>::clone(&service));
             let votes = keep_votes(Arc::clone(&service), transport(), settings.lost_after);
             tasks.push(tokio::spawn(votes));
+            tasks.push(tokio::spawn(find_witnesses(Arc::clone(&group), node, transport())));
             tasks.push(tokio::spawn(keep_log_short(Arc::clone(&group), catalog.clone())));
             let client = MetaClient::new(catalog, Some(Arc::clone(&service)), Some(transport()));
             tasks.push(tokio::spawn(stewardship::run(service, client.clone(), settings)));
@@ -259,6 +261,36 @@ async fn keep_addresses(transport: Arc<dyn Transport>, mut catalog: watch::Recei
         if catalog.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Tells a restored member the current voters, because those in its copy may have been replaced.
+async fn find_witnesses(group: Arc<Group>, node: NodeId, transport: Arc<dyn Transport>) {
+    while group.is_restoring() {
+        // The leader is among them, because it calls this member.
+        for addr in transport.recent_peers() {
+            let Some(mut voters) = confirmed_voters(&*transport, &addr).await else { continue };
+            let Ok(catalog) = fetch_catalog(&*transport, &[addr]).await else { continue };
+            voters.remove(&node.0);
+            for voter in catalog.nodes().filter(|listed| voters.contains(&listed.id.0)) {
+                transport.set_address(voter.id, &voter.addr);
+            }
+            group.replace_witnesses(voters.into_iter().map(|id| (NodeId(id), id)).collect());
+        }
+        tokio::time::sleep(WITNESS_SEARCH_PAUSE).await;
+    }
+}
+
+/// Returns the voters if the node at an address leads, and a majority confirms that.
+async fn confirmed_voters(transport: &dyn Transport, addr: &str) -> Option<BTreeSet<u64>> {
+    let ask = |request: Request| {
+        let answer = transport.call_address(addr, META, encode(&request), EVENT_TIMEOUT);
+        answer.map(|answer| decode::<Response>(&answer.ok()?).ok())
+    };
+    let confirmation = ask(Request::Version { passed_on: true, lease: None }).await?;
+    match (confirmation, ask(Request::Voters).await?) {
+        (Response::Version(_), Response::Voters(voters)) => Some(voters),
+        _ => None,
     }
 }
 

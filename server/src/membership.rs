@@ -110,7 +110,7 @@ impl Membership {
         let roles = config.cluster.roles()?;
         let mut tasks = JoinSet::new();
         let mut rpc = Rpc::open(config, &identity, roles, &mut tasks).await?;
-        rpc.network.is_restored = fingerprint::is_copy(disk, &config.data_dir)
+        rpc.network.is_restored = fingerprint::is_copy(disk, &config.data_dir, identity.node)
             .map_err(|error| format!("{}: {error}", config.data_dir.display()))?;
         let mut joiner = Joiner { config, disk, rpc: &rpc, identity, roles };
         let node = joiner.take_number().await?;

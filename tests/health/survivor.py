@@ -127,6 +127,21 @@ class OldDirectory(ThreeNodes):
         start(*self.all)
         self.serve(a)
 
+    def test_a_copy_of_the_catalog_finds_voters_that_it_has_never_known(self):
+        a, b, c = self.a, self.b, self.c
+        a.connect().execute("DROP DATABASE d")
+        self.save(b)
+        b.start()
+        c.wipe()
+        c.start()
+        eventually(lambda: len(a.nodes()) == 3)
+        a.connect().execute("CREATE TENANT later")
+        self.restore(b)
+        b.start()
+        eventually(lambda: "has caught up\n" in b.log())
+        a.stop()
+        b.connect().execute("DROP TENANT later")
+
     def test_a_disk_that_is_rolled_back_in_place_catches_up(self):
         a, b, c = self.a, self.b, self.c
         self.save(b)
@@ -135,7 +150,7 @@ class OldDirectory(ThreeNodes):
         self.serve(b)
         self.restore(b)
         # After the rollback of a snapshot, nothing shows that the directory is a copy.
-        (b.folder / "data/fingerprint").unlink(missing_ok=True)
+        (b.folder / "data/fingerprint").write_text("current\n")
         b.start()
         c.stop()
         self.serve(a)

@@ -9,17 +9,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::Cluster;
+use model::NodeId;
 use tskv::disk::{Disk, OsDisk, read_file, replace_file};
 
-const FILE: &str = "fingerprint";
+use crate::catalog::FOLDER;
 
-/// Returns whether a directory is a copy. One without the file counts as the original, and gets it.
-pub(super) fn is_copy(disk: &dyn Disk, data_dir: &Path) -> Result<bool> {
-    let is_copy = match read_file(disk, &data_dir.join(FILE)) {
+const FILE: &str = "fingerprint";
+/// The word by which the operator says that a copy lacks nothing.
+const DECLARED_CURRENT: &[u8] = b"current";
+
+/// Returns whether the directory of a node is a copy. One without the file gets it.
+pub(super) fn is_copy(disk: &dyn Disk, data_dir: &Path, node: Option<NodeId>) -> Result<bool> {
+    let (path, own) = (data_dir.join(FILE), line(data_dir)?);
+    let is_copy = match read_file(disk, &path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
+            let original = node.and_then(|node| noted_in_catalog(data_dir, node));
+            replace_file(disk, &path, original.as_ref().unwrap_or(&own).as_bytes())?;
+            original.is_some_and(|original| original != own)
+        }
+        Ok(recorded) if recorded.trim_ascii() == DECLARED_CURRENT => {
             return record(disk, data_dir).map(|()| false);
         }
-        recorded => recorded? != line(data_dir)?.as_bytes(),
+        recorded => recorded? != own.as_bytes(),
     };
     if is_copy {
         tracing::warn!(
@@ -38,6 +49,12 @@ pub(crate) async fn adopt_copy(cluster: Arc<Cluster>, data_dir: PathBuf) {
         Ok(()) => tracing::info!("the copy of the data directory has caught up"),
         Err(error) => tracing::warn!(%error, "the next start takes the directory for a copy again"),
     }
+}
+
+/// Release 0.4.0 has no such file, but its catalog may have noted the fingerprint.
+fn noted_in_catalog(data_dir: &Path, node: NodeId) -> Option<String> {
+    let catalog = meta::read_catalog(&data_dir.join(FOLDER)).ok()?;
+    Some(format!("{}\n", catalog.data_directory(node)?.fingerprint))
 }
 
 fn record(disk: &dyn Disk, data_dir: &Path) -> Result<()> {
