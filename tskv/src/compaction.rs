@@ -16,7 +16,7 @@ use model::{ColumnId, TableId, TimeRange, ValueType};
 
 use self::policy::{
     COLD_BYTES, COLD_SHARE, FileFacts, LEVEL_MAX, idle_due, joining_for_deletes, level_due,
-    merged_level,
+    merged_level, step_len,
 };
 use crate::error::{Context, Result};
 use crate::history::History;
@@ -270,7 +270,7 @@ impl Vnode {
             CompactionRequest::Idle | CompactionRequest::Past => {
                 let facts: Vec<_> =
                     all.clone().map(|position| self.facts_of(version, position)).collect();
-                idle_due(&facts, wish).map(|first| first..all.end)
+                idle_due(&facts, wish)
             }
             CompactionRequest::Whole => {
                 let is_one_run = matches!(entries.as_slice(), [] | [(LEVEL_MAX.., _)]);
@@ -286,7 +286,8 @@ impl Vnode {
                 let deletes = || {
                     let first = version.files.iter().position(touched)?;
                     let last = version.files.iter().rposition(touched)?;
-                    (version.tombstones.len() >= TOMBSTONES_MAX).then_some(first..last + 1)
+                    let len = step_len(entries[first..=last].iter().map(|(_, bytes)| *bytes));
+                    (version.tombstones.len() >= TOMBSTONES_MAX).then_some(first..first + len)
                 };
                 level_due(&entries, self.partitions)
                     .map(|range| with_corrected_files(version, range))

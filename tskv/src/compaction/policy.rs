@@ -6,7 +6,8 @@
 //! | is idle | [`idle_due`] | [`idle_due`] |
 //!
 //! Invariant: new rows rewrite a file only once they amount to a fixed share of it. So the writes
-//! of a row, and the number of files, grow with the logarithm of the vnode's size.
+//! of a row, and the number of files, grow with the logarithm of the vnode's size, until files
+//! have the size of a step.
 
 use std::ops::Range;
 
@@ -18,7 +19,7 @@ const FRESH_FILES: usize = 4;
 const LEVEL_FILES: usize = 8;
 /// Files of this level are merged no more by themselves.
 pub(crate) const LEVEL_MAX: u8 = 4;
-/// Compactions of more bytes happen only on demand or when a vnode has become idle.
+/// The most bytes of one step. Only a merge on demand, or the rewrite of one file, has more.
 const BYTES_MAX: u64 = 8 << 30;
 /// At least this many files of ordinary tables are merged at once while they take writes.
 const MERGED_FILES_MIN: usize = 4;
@@ -46,16 +47,19 @@ pub(crate) struct FileFacts {
     pub(crate) needs_rewrite: bool,
 }
 
-/// Returns the oldest file of an idle vnode that is to be merged with all newer ones.
-pub(crate) fn idle_due(files: &[FileFacts], request: CompactionRequest) -> Option<usize> {
-    let mut newer_bytes: u64 = files.iter().map(|file| file.bytes).sum();
-    files.iter().position(|file| {
-        newer_bytes -= file.bytes;
-        let is_invalidated = file.late_rows * ROWS_PER_LATE_ROW > file.rows;
+/// Returns the files of an idle vnode to merge: one, and the newer ones that fit a step with it.
+pub(crate) fn idle_due(files: &[FileFacts], request: CompactionRequest) -> Option<Range<usize>> {
+    files.iter().enumerate().find_map(|(first, file)| {
+        let end = first + step_len(files[first..].iter().map(|file| file.bytes));
+        let newer_bytes: u64 = files[first + 1..end].iter().map(|file| file.bytes).sum();
+        // A step that leaves the late rows out would be due again and again.
+        let is_invalidated = end == files.len() && file.late_rows * ROWS_PER_LATE_ROW > file.rows;
         let is_eager = request == CompactionRequest::Past || is_invalidated;
         let factor = if is_eager { COLD_SHARE } else { SIMILAR_FACTOR };
         let is_similar = newer_bytes > 0 && file.bytes <= TINY_BYTES.max(newer_bytes * factor);
-        file.needs_rewrite || is_similar || (is_invalidated && file.bytes <= COLD_BYTES)
+        let is_due =
+            file.needs_rewrite || is_similar || (is_invalidated && file.bytes <= COLD_BYTES);
+        is_due.then_some(first..end)
     })
 }
 
@@ -66,8 +70,8 @@ pub(super) fn merged_level(inputs: impl Iterator<Item = u8> + Clone) -> u8 {
     highest.max(lowest + 1).min(LEVEL_MAX)
 }
 
-/// Returns how many of some files, from the first on, fit one step.
-fn step_len(sizes: impl Iterator<Item = u64>) -> usize {
+/// Returns how many of some files, from the first on, fit one step. The first always does.
+pub(super) fn step_len(sizes: impl Iterator<Item = u64>) -> usize {
     let mut bytes = 0;
     sizes
         .take_while(|size| {
@@ -75,6 +79,7 @@ fn step_len(sizes: impl Iterator<Item = u64>) -> usize {
             bytes <= BYTES_MAX
         })
         .count()
+        .max(1)
 }
 
 /// Returns how many older files join a merge that is due anyway, to be rid of their deletes.
@@ -179,7 +184,7 @@ mod tests {
             let first = match request {
                 CompactionRequest::Due if !self.is_ordinary => return level_due(&self.files, 1),
                 CompactionRequest::Due => tier_due(&Vec::from_iter(facts.map(|file| file.bytes))),
-                _ => idle_due(&Vec::from_iter(facts), request),
+                _ => return idle_due(&Vec::from_iter(facts), request),
             };
             first.map(|first| first..self.files.len())
         }
@@ -188,6 +193,7 @@ mod tests {
             while let Some(range) = self.pick(request) {
                 let inputs = &self.files[range.clone()];
                 let bytes: u64 = inputs.iter().map(|(_, bytes)| bytes).sum();
+                assert!(bytes <= BYTES_MAX, "a step of {bytes} bytes");
                 let level = merged_level(inputs.iter().map(|(level, _)| *level));
                 let level = if inputs.len() == self.files.len() { LEVEL_MAX } else { level };
                 self.merged_bytes += bytes;
@@ -213,8 +219,16 @@ mod tests {
                 }
                 vnode.compact(CompactionRequest::Past);
                 let (rewrites, files) = (vnode.merged_bytes / vnode.flushed_bytes, vnode.files_max);
-                assert!(rewrites <= 20 && files <= 24, "{name}: {rewrites} times, {files} files");
-                assert!(vnode.files[0].1 * 10 >= vnode.flushed_bytes * 9, "{name}");
+                // Any two neighbours that stay apart for their size exceed a step together.
+                let full_files = (2 * vnode.flushed_bytes / BYTES_MAX) as usize;
+                assert!(
+                    rewrites <= 20 && files <= 24 + full_files,
+                    "{name}: {rewrites} times, {files} files"
+                );
+                assert!(
+                    vnode.files[0].1 >= (vnode.flushed_bytes * 9 / 10).min(BYTES_MAX / 2),
+                    "{name}"
+                );
             }
         }
     }
@@ -243,6 +257,6 @@ mod tests {
                 CompactionRequest::Idle,
             )
         };
-        assert_eq!([due(1), due(30_000)], [None, Some(0)]);
+        assert_eq!([due(1), due(30_000)], [None, Some(0..2)]);
     }
 }

@@ -32,7 +32,7 @@ const IDLE_DEAD_SHARE: u64 = 100;
 /// A file with its number.
 pub(crate) type NumberedFile = (u64, Arc<RowFile>);
 
-/// The newest files that are to become one.
+/// The neighbouring files that are to become one.
 pub(crate) struct RowMerge {
     inputs: Vec<NumberedFile>,
     deletes: Deletes,
@@ -93,16 +93,16 @@ impl Vnode {
         let merges_all = wish == CompactionRequest::Whole
             || dead * DEAD_SHARE >= entries
             || (is_idle && has_garbage && bytes <= COLD_BYTES);
-        let first = if merges_all {
-            (files.len() > 1 || dead > 0).then_some(0)?
+        let range = if merges_all {
+            (files.len() > 1 || dead > 0).then_some(0..files.len())?
         } else if is_idle {
             let facts = sizes.iter().map(|&bytes| FileFacts { bytes, ..FileFacts::default() });
             idle_due(&facts.collect::<Vec<_>>(), wish)?
         } else {
-            tier_due(&sizes)?
+            tier_due(&sizes)?..files.len()
         };
-        let deletes = if first == 0 { Deletes::Drop } else { Deletes::Keep };
-        Some(RowMerge { inputs: files[first..].to_vec(), deletes, dropped })
+        let deletes = if range.start == 0 { Deletes::Drop } else { Deletes::Keep };
+        Some(RowMerge { inputs: files[range].to_vec(), deletes, dropped })
     }
 
     /// Returns the spaces that both the catalog and the fences in the files have left.
