@@ -148,13 +148,22 @@ pub fn encode_write(id: WriteId, time_ns: i64, points: &[Points]) -> Bytes {
     assert!(points.iter().all(|points| points.keyless == keyless), "tables of one kind");
     let mut out = begin(if keyless { WRITE_KEYLESS } else { WRITE }, id, time_ns);
     out.put_varint(points.len() as u64);
-    for points in points {
-        // About enough unless there are texts: growing would copy all that was written.
-        let keys: usize = points.series.iter().map(|key| key.len() + 2).sum();
-        out.reserve(keys + (points.rows() + 1) * (12 + 8 * points.fields.len()));
-        points.encode(&mut out);
-    }
+    // Growing would copy all that was written.
+    out.reserve(points.iter().map(estimated_bytes).sum());
+    points.iter().for_each(|points| points.encode(&mut out));
     out.into()
+}
+
+/// Returns a little more than the size of an encoded batch.
+fn estimated_bytes(points: &Points) -> usize {
+    let rows = points.rows();
+    let of_field = |field: &model::points::PointsColumn| match field.value_type {
+        model::ValueType::Str => model::points::array_bytes(&field.values),
+        _ => 8 * rows,
+    };
+    let keys: usize = points.series.iter().map(|key| key.len() + 2).sum();
+    let fields: usize = points.fields.iter().map(|field| of_field(field) + rows / 8 + 8).sum();
+    keys + 12 * (rows + 1) + fields
 }
 
 /// Encodes a delete of the rows a batch names. Apply ignores its fields: they are for subscribers.

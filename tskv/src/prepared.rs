@@ -31,6 +31,8 @@ use file::Stored;
 const PREPARED_BYTES_MAX: usize = 256 << 20;
 /// One `resolve` applies parts until they have this many bytes. Replicas must agree on it.
 const STEP_BYTES: usize = 8 << 20;
+/// A part of this size is kept without a copy.
+const SHARED_BYTES_MIN: usize = 1 << 20;
 /// A transaction up to this size is applied even if the memcaches are full.
 const SMALL_BYTES_MAX: usize = 256 << 10;
 
@@ -200,8 +202,14 @@ impl Prepared {
     }
 
     /// Keeps a part; `changes` are those of `command`.
-    pub(crate) fn add(&mut self, part: Prepare, changes: &[Change], command: &[u8]) {
-        let place = Place::Memory(Bytes::copy_from_slice(command));
+    pub(crate) fn add(&mut self, part: Prepare, changes: &[Change], command: &Bytes) {
+        // A small part would keep the other commands of its entry in memory.
+        let is_shared = command.len() >= SHARED_BYTES_MIN;
+        let place = Place::Memory(if is_shared {
+            command.clone()
+        } else {
+            Bytes::copy_from_slice(command)
+        });
         self.push(part, changes, Logged { place, part_bytes: command.len() });
     }
 

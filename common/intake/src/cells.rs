@@ -164,14 +164,38 @@ impl CellBuilder {
         Some(times)
     }
 
-    /// Adds a double that is a few plain digits. Returns whether it was one.
+    /// Adds a double that is a few plain digits, or a string of ASCII. Returns whether it was one.
     #[inline]
     pub(crate) fn push_short(&mut self, text: &[u8], reader: &CellReader) -> bool {
-        let (Values::F64(values), true) = (&mut self.values, reader.is_plain) else { return false };
-        let Some(value) = short_decimal(text) else { return false };
-        values.push(value);
+        match &mut self.values {
+            Values::F64(values) if reader.is_plain => {
+                let Some(value) = short_decimal(text) else { return false };
+                values.push(value);
+            }
+            Values::Str(bytes, offsets) => {
+                let Ok(end) = i32::try_from(bytes.len() + text.len()) else { return false };
+                match text {
+                    // Flags and small numbers are not worth a call of memcpy.
+                    [byte] if byte.is_ascii() => bytes.push(*byte),
+                    _ if text.is_ascii() => bytes.extend_from_slice(text),
+                    _ => return false,
+                }
+                offsets.push(end);
+            }
+            _ => return false,
+        }
         self.nulls.append_non_null();
         true
+    }
+
+    /// Makes room for a few more strings than another builder has.
+    pub(crate) fn reserve_like(&mut self, other: &Self) {
+        if let (Values::Str(bytes, offsets), Values::Str(its_bytes, its_offsets)) =
+            (&mut self.values, &other.values)
+        {
+            bytes.reserve_exact(its_bytes.len() * 9 / 8);
+            offsets.reserve_exact(its_offsets.len() * 9 / 8);
+        }
     }
 
     /// Adds a value.

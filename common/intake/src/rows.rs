@@ -54,6 +54,15 @@ impl Rows {
         }
     }
 
+    /// Makes room for about as many strings as the rows before these had.
+    pub fn reserve_like(&mut self, before: &Self) {
+        for pair in self.builders.iter_mut().zip(&before.builders) {
+            if let (ColumnBuilder::Values(own), ColumnBuilder::Values(other)) = pair {
+                own.reserve_like(other);
+            }
+        }
+    }
+
     /// Returns the number of rows.
     pub fn count(&self) -> usize {
         self.count
@@ -83,7 +92,7 @@ impl Rows {
         }
     }
 
-    /// Adds the value of a column if it is of the commonest kind, a short double. Returns whether it did.
+    /// Adds the value of a column if it is of the commonest kinds: a short double, or ASCII. Returns whether it did.
     #[inline]
     pub(crate) fn push_short(&mut self, at: usize, text: &[u8], reader: &CellReader) -> bool {
         let ColumnBuilder::Values(builder) = &mut self.builders[at] else { return false };

@@ -11,6 +11,10 @@ use histogram::Histogram;
 use model::labels::{HISTOGRAM, VALUE};
 use model::{RowBatch, TagSet};
 
+/// A request usually has a few samples of each metric, so its first tables get room for them at once.
+const USUAL_ROWS: usize = 14;
+const ROOMY_TABLES_MAX: usize = 512;
+
 /// Samples of several metrics.
 #[derive(Debug, Default)]
 pub struct Samples {
@@ -20,7 +24,7 @@ pub struct Samples {
 
 type Tables<Value> = HashMap<String, Table<Value>, RandomState>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Table<Value> {
     numbers: HashMap<TagSet, u32, RandomState>,
     row_series: Vec<u32>,
@@ -67,7 +71,7 @@ impl Samples {
     }
 }
 
-fn add_to<Value: Default>(
+fn add_to<Value>(
     tables: &mut Tables<Value>,
     metric: &str,
     mut tags: Vec<(impl AsRef<str> + Ord, impl AsRef<str> + Ord)>,
@@ -78,9 +82,10 @@ fn add_to<Value: Default>(
     }
     tags.retain(|(_, value)| !value.as_ref().is_empty());
     tags.sort_unstable();
+    let rows = if tables.len() < ROOMY_TABLES_MAX { USUAL_ROWS } else { 1 };
     let table = match tables.get_mut(metric) {
         Some(table) => table,
-        None => tables.entry(metric.to_owned()).or_default(),
+        None => tables.entry(metric.to_owned()).or_insert_with(|| Table::with_capacity(rows)),
     };
     let next = table.numbers.len() as u32;
     let number = *table.numbers.entry(TagSet::new(&tags)).or_insert(next);
@@ -92,6 +97,15 @@ fn add_to<Value: Default>(
 }
 
 impl<Value> Table<Value> {
+    fn with_capacity(rows: usize) -> Self {
+        Self {
+            numbers: HashMap::with_capacity_and_hasher(rows, RandomState::default()),
+            row_series: Vec::with_capacity(rows),
+            times: Vec::with_capacity(rows),
+            values: Vec::with_capacity(rows),
+        }
+    }
+
     fn finish(
         self,
         table: String,

@@ -93,6 +93,8 @@ pub(crate) fn changes_of(command: &[u8]) -> Decoded<Vec<&[u8]>> {
 }
 
 fn put_changes(out: &mut Vec<u8>, changes: &[Bytes]) {
+    // With room for their lengths and for what follows them, because growing would copy them all.
+    out.reserve(changes.iter().map(|change| change.len() + 5).sum::<usize>() + 40);
     out.put_varint(changes.len() as u64);
     changes.iter().for_each(|change| out.put_bytes(change));
 }

@@ -138,36 +138,32 @@ impl Segments {
     /// Appends records as one batch and makes it durable. Returns where each stands.
     pub(super) fn append<'a>(
         &mut self,
-        records: impl Iterator<Item = &'a Record>,
+        records: impl Iterator<Item = &'a Record> + Clone,
     ) -> Result<Vec<Position>> {
-        let mut body = Vec::new();
-        let mut places = Vec::new();
-        for record in records {
-            let start = body.len();
-            record.encode(&mut body);
-            places.push((start as u64, (body.len() - start - RECORD_HEADER_BYTES) as u32));
-        }
-        let durable = self.end;
-        let padded = (BATCH_HEADER_BYTES + body.len()).next_multiple_of(BATCH_ALIGNMENT) as u64;
+        let (durable, body_bytes) = (self.end, records.clone().map(Record::size).sum::<usize>());
+        let padded = (BATCH_HEADER_BYTES + body_bytes).next_multiple_of(BATCH_ALIGNMENT) as u64;
         if self.end.offset + padded > self.segment_bytes && self.end.offset > SEGMENT_HEADER_BYTES {
             self.rotate()?;
         }
         let at = self.end;
-        let len = u32::try_from(body.len()).expect("a batch is far below 4 GiB");
+        let len = u32::try_from(body_bytes).expect("a batch is far below 4 GiB");
         let mut batch = BatchHeader { number: self.next_batch, durable, len }.encode(at);
-        batch.append(&mut body);
+        batch.reserve_exact(body_bytes);
+        let mut positions = Vec::new();
+        for record in records {
+            let (offset, len) =
+                (at.offset + batch.len() as u64, record.size() - RECORD_HEADER_BYTES);
+            positions.push(Position { segment: at.segment, offset, len: len as u32 });
+            record.encode(&mut batch);
+        }
+        assert_eq!(batch.len(), BATCH_HEADER_BYTES + body_bytes, "records know their size");
         let (path, file) = self.files.get(&self.folder, at.segment)?;
         file.write_at(at.offset, &batch).map_err(Error::io("append to", &path))?;
         file.sync().map_err(Error::io("sync", &path))?;
         self.next_batch += 1;
         self.end.offset += padded;
         self.is_closed = len == 0;
-        let position = |(start, len)| Position {
-            segment: at.segment,
-            offset: at.offset + BATCH_HEADER_BYTES as u64 + start,
-            len,
-        };
-        Ok(places.into_iter().map(position).collect())
+        Ok(positions)
     }
 
     /// Writes a batch without records, which says that the one before it was durable: damage to that one is then

@@ -9,6 +9,8 @@ use prost::encoding::{
 
 use super::Sample;
 
+const RECENT_LABELS: usize = 32;
+
 type Decoded<T> = Result<T, Box<dyn Error>>;
 
 /// A [`TimeSeries`](super::TimeSeries) that borrows from its request.
@@ -18,6 +20,8 @@ pub struct SentSeries<'a> {
     pub samples: Vec<Sample>,
     /// Each is a [`HistogramSample`](super::histograms::HistogramSample).
     pub histograms: Vec<&'a [u8]>,
+    /// The last label at each position, with its message. Neighbouring series share most labels.
+    recent_labels: [(&'a [u8], (&'a str, &'a str)); RECENT_LABELS],
 }
 
 impl<'a> SentSeries<'a> {
@@ -32,12 +36,21 @@ impl<'a> SentSeries<'a> {
         let rest = &mut message;
         while !rest.is_empty() {
             match decode_key(rest)? {
-                (1, kind) => self.labels.push(label(delimited(kind, rest)?)?),
+                (1, kind) => self.push_label(delimited(kind, rest)?)?,
                 (2, kind) => self.samples.push(Sample::decode(delimited(kind, rest)?)?),
                 (4, kind) => self.histograms.push(delimited(kind, rest)?),
                 (number, kind) => skip_field(kind, number, rest, DecodeContext::default())?,
             }
         }
+        Ok(())
+    }
+
+    fn push_label(&mut self, message: &'a [u8]) -> Decoded<()> {
+        let recent = &mut self.recent_labels[self.labels.len() % RECENT_LABELS];
+        if recent.0 != message {
+            *recent = (message, label(message)?);
+        }
+        self.labels.push(recent.1);
         Ok(())
     }
 }
@@ -97,6 +110,7 @@ mod tests {
             let mut message = whole.clone();
             message[at] = byte;
             let mut ours = SentSeries::default();
+            ours.decode(&whole).unwrap();
             let ours = ours.decode(&message).ok().map(|()| ours);
             let derived = Derived::decode(&*message).ok();
             let theirs = derived.as_ref().and_then(|series| {

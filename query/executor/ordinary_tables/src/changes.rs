@@ -3,8 +3,9 @@
 //! Invariant: a condition is about committed entries alone, and a range has one digest: a transaction that has seen
 //! two can never commit.
 
+mod sorted_map;
+
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +14,8 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use model::DatabaseId;
 use parking_lot::Mutex;
 use values::error::{Error, Result};
+
+use self::sorted_map::SortedMap;
 
 /// The most bytes of memory that a transaction holds.
 const HELD_BYTES_MAX: usize = 1 << 30;
@@ -39,8 +42,8 @@ struct State {
 
 #[derive(Debug, Default)]
 struct WriteSet {
-    writes: BTreeMap<Bytes, Option<Bytes>>,
-    conditions: BTreeMap<KeyRange, Digest>,
+    writes: SortedMap<Bytes, Option<Bytes>>,
+    conditions: SortedMap<KeyRange, Digest>,
 }
 
 #[derive(Debug)]
@@ -115,9 +118,9 @@ impl Changes {
         for (database, step) in undo.drain(kept.min(undo.len())..).rev() {
             let held = state.databases.entry(database).or_default();
             match step {
-                Undo::Added(key) => drop(held.writes.remove(&key)),
+                Undo::Added(key) => held.writes.remove(&key),
                 Undo::Replaced((key, value)) => drop(held.writes.insert(key, value)),
-                Undo::Condition(range) => drop(held.conditions.remove(&range)),
+                Undo::Condition(range) => held.conditions.remove(&range),
             }
         }
     }
@@ -142,10 +145,13 @@ impl Changes {
         let changes = |(database, held): (&DatabaseId, &WriteSet)| {
             let conditions = held
                 .conditions
-                .iter()
-                .map(|(range, digest)| Condition { range: range.clone(), digest: *digest });
-            let writes = held.writes.iter().map(|(key, value)| (key.clone(), value.clone()));
-            (*database, RowChanges { conditions: conditions.collect(), writes: writes.collect() })
+                .to_vec()
+                .into_iter()
+                .map(|(range, digest)| Condition { range, digest });
+            (
+                *database,
+                RowChanges { conditions: conditions.collect(), writes: held.writes.to_vec() },
+            )
         };
         all.map(changes).collect()
     }
@@ -153,15 +159,12 @@ impl Changes {
     pub(crate) fn write(&self, database: DatabaseId, (key, value): Written) -> Result<()> {
         let state = &mut *self.0.lock();
         state.reserve(key.len() + value.as_ref().map_or(0, Bytes::len))?;
-        let before = state.databases.entry(database).or_default().writes.insert(key.clone(), value);
-        if let Some(undo) = &mut state.undo {
-            undo.push((
-                database,
-                before.map_or_else(
-                    || Undo::Added(key.clone()),
-                    |value| Undo::Replaced((key.clone(), value)),
-                ),
-            ));
+        let undo = state.undo.as_mut().map(|undo| (undo, key.clone()));
+        let before = state.databases.entry(database).or_default().writes.insert(key, value);
+        match (undo, before) {
+            (Some((undo, key)), None) => undo.push((database, Undo::Added(key))),
+            (Some((undo, key)), Some(value)) => undo.push((database, Undo::Replaced((key, value)))),
+            (None, _) => {}
         }
         Ok(())
     }
@@ -176,17 +179,15 @@ impl Changes {
         Condition { range, digest }: Condition,
     ) -> Result<()> {
         let state = &mut *self.0.lock();
-
-        let free = match state.databases.entry(database).or_default().conditions.entry(range) {
-            Entry::Occupied(known) if *known.get() == digest => return Ok(()),
-            Entry::Occupied(_) => return Err(conflict()),
-            Entry::Vacant(free) => free,
-        };
-        let bytes = free.key().start.len() + free.key().end.len();
-        if let Some(undo) = &mut state.undo {
-            undo.push((database, Undo::Condition(free.key().clone())));
+        let conditions = &mut state.databases.entry(database).or_default().conditions;
+        if let Some(known) = conditions.get(&range) {
+            return if *known == digest { Ok(()) } else { Err(conflict()) };
         }
-        free.insert(digest);
+        let bytes = range.start.len() + range.end.len();
+        if let Some(undo) = &mut state.undo {
+            undo.push((database, Undo::Condition(range.clone())));
+        }
+        conditions.insert(range, digest);
         state.reserve(bytes)
     }
 
@@ -196,7 +197,7 @@ impl Changes {
             .lock()
             .databases
             .get(&database)
-            .is_some_and(|held| held.conditions.contains_key(range))
+            .is_some_and(|held| held.conditions.get(range).is_some())
     }
 
     /// Returns the transaction's own write of a key.
@@ -211,21 +212,17 @@ impl Changes {
             return false;
         };
         let state = self.0.lock();
-        state
-            .databases
-            .get(&database)
-            .is_some_and(|held| held.writes.range::<Bytes, _>(least..=greatest).next().is_some())
+        state.databases.get(&database).is_some_and(|held| {
+            held.writes.iter_from(least).next().is_some_and(|(key, _)| key <= greatest)
+        })
     }
 
     /// Returns the transaction's own writes within a range, in order.
     pub(crate) fn written_in(&self, database: DatabaseId, range: &KeyRange) -> Vec<Written> {
         let state = self.0.lock();
         let held = state.databases.get(&database).into_iter();
-        let writes = held.flat_map(|held| held.writes.range(range.start.clone()..));
-        writes
-            .take_while(|(key, _)| range.contains(key))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        let writes = held.flat_map(|held| held.writes.iter_from(&range.start));
+        writes.take_while(|(key, _)| range.contains(key)).cloned().collect()
     }
 }
 

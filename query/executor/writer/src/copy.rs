@@ -333,7 +333,11 @@ impl CopiedRows {
     }
 
     fn convert(&mut self) -> Result<()> {
-        let fresh = Rows::new(self.load.table.id, self.decoder.columns(), &[]);
+        let mut fresh = Rows::new(self.load.table.id, self.decoder.columns(), &[]);
+        // A part with a huge value says nothing about the next.
+        if !self.decoder.input().has_ended() && self.texts.bytes() < 2 * PART_BYTES {
+            fresh.reserve_like(&self.texts);
+        }
         let texts = std::mem::replace(&mut self.texts, fresh);
         self.load.add_texts(&self.targets, texts, &std::mem::take(&mut self.lines))
     }

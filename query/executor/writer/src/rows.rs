@@ -5,7 +5,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use cluster::KeyRange;
 use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::{not, nullif};
@@ -14,7 +14,7 @@ use model::ordinary::{Index, IndexKey, IndexKind};
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
 use ordinary_tables::access::Access;
 use ordinary_tables::key::{
-    IndexPrefix, column_key, computed_key, index_prefixes, row_key, series_keys, space_prefix,
+    IndexPrefix, column_key, computed_key, index_prefixes, series_keys, space_prefix,
 };
 use ordinary_tables::row::{RowId, StoredRow, decode_rows, encode_rows};
 use values::error::Result;
@@ -213,6 +213,17 @@ pub(super) fn further_entry(key: &Bytes, id: RowId) -> Bytes {
     [&key[..], id.bytes()].concat().into()
 }
 
+/// Returns each id after a prefix. They share one buffer, because a load has millions.
+fn with_prefix<'a>(prefix: &[u8], ids: impl ExactSizeIterator<Item = &'a RowId>) -> Vec<Bytes> {
+    let mut buffer = BytesMut::with_capacity(ids.len() * (prefix.len() + size_of::<RowId>()));
+    let joined = ids.map(|id| {
+        buffer.extend_from_slice(prefix);
+        buffer.extend_from_slice(id.bytes());
+        buffer.split().freeze()
+    });
+    joined.collect()
+}
+
 pub(super) fn first_null(values: &ArrayRef) -> Option<usize> {
     values.nulls().filter(|nulls| nulls.null_count() > 0)?.iter().position(|is_valid| !is_valid)
 }
@@ -223,7 +234,7 @@ pub(super) fn first_false(condition: &BooleanArray) -> Option<usize> {
 
 impl<'a> Table<'a> {
     pub(super) fn row_keys(&self, ids: &[RowId]) -> Vec<Bytes> {
-        ids.iter().map(|id| row_key(self.schema.id, self.definition.rows, *id)).collect()
+        with_prefix(&space_prefix(self.schema.id, self.definition.rows), ids.iter())
     }
 
     pub(super) fn decode(&self, stored: &[StoredRow]) -> Result<Found> {
@@ -517,14 +528,17 @@ impl<'a> Writer<'a> {
             values.push(after.map(|keys| keys.values).unwrap_or_default());
         }
         let existing = self.access.get(&unique).await?;
-        let mut seen = HashSet::with_capacity(unique.len());
+        // Ascending keys, such as those of a sequence, differ from each other.
+        let may_repeat = !unique.is_sorted_by(|key, next| key < next);
+        let mut seen = HashSet::with_capacity(if may_repeat { unique.len() } else { 0 });
         let taken = (0..unique.len())
-            .filter(|at| existing[*at].is_some() || !seen.insert(&unique[*at][..]));
+            .filter(|at| existing[*at].is_some() || (may_repeat && !seen.insert(&unique[*at][..])));
         if let Some((row, at)) = taken.map(|at| places[at]).min() {
             let key = Shown { columns: &values[at], row, zone: &self.ctx.clock.zone };
             return Err(violations::duplicate(table, &indexes[at], key));
         }
         exclusions?;
-        added.into_iter().try_for_each(|(key, id)| self.put_entry(key, id))
+        let ids = with_prefix(&[], added.iter().map(|(_, id)| id));
+        added.into_iter().zip(ids).try_for_each(|((key, _), id)| self.access.put(key, id))
     }
 }

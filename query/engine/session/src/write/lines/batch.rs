@@ -138,7 +138,10 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
         sent_tags.clear();
         sent_tags.extend(series.iter());
         for (tag, sent) in &tags {
-            let value = sent_tags.iter().find(|(name, _)| name == sent || *name == tag.name);
+            let has_suffix = sent.len() != tag.name.len();
+            let value = sent_tags
+                .iter()
+                .find(|(name, _)| name == sent || (has_suffix && *name == tag.name));
             let value = match value {
                 Some((_, value)) => Some(spelling(tag.declared, value)?),
                 None => match defaults.text(tag, target)? {
