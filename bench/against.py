@@ -3,7 +3,7 @@
 
     bench/against.py BEFORE AFTER [--runs 9] [--hosts 100] [--hours 12]
 
-BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, compacts them, and asks the
+BEFORE and AFTER are binaries of cnosdb. The rows and queries are those of tsbs.py; each run loads all rows anew, and asks the
 queries of TSBS three times; then it writes single rows to each kind of table. Prints the server's CPU-seconds of each run and the median of AFTER / BEFORE for each part.
 """
 
@@ -97,7 +97,7 @@ def main():
                 [(process, port)] = start(binary, folder, 1)
                 servers.append(process)
                 url = f"postgresql://root@127.0.0.1:{port}/cnosdb"
-                systems.append((name, connect(f"compacted={url}@{process.pid}", [CPU]), url))
+                systems.append((name, connect(f"cnosdb={url}@{process.pid}", [CPU]), url))
             ratios = {what: [] for what in ("loading", "queries", *WRITES)}
             for run in range(wanted.runs):
                 loads = load_in_turn([system for _, system, _ in systems], texts)

@@ -200,7 +200,6 @@ def main() -> int:
             load(judge, name, table)
             judge.execute(f"CREATE INDEX ON {name} (time)".encode())
             duck.from_arrow(table).create(name)
-        ours.execute("COMPACT DATABASE public")
         judge.execute("VACUUM ANALYZE")
         return compare(work, options.only, ours, judge, duck)
 

@@ -57,7 +57,6 @@ def server_cpu(node: Any, flight: Any, wire: Any, rows: int) -> None:
         db.execute(f"CREATE DATABASE {database}; CREATE TABLE {database}.cpu ({fields}, TAGS(host))")
         load = partial(cursor.adbc_ingest, "cpu", table.to_reader(65_536), "append", db_schema_name=database)
         seconds["in"][turn % 2].append(spent(node.cpu_seconds, load))
-        db.execute(f"COMPACT DATABASE {database}")
         seconds["out"][turn % 2].append(spent(node.cpu_seconds, partial(read, cursor, f"{database}.cpu", rows)))
     for direction, goal in ("in", 0.7), ("out", 0.3):
         own, other = map(statistics.median, seconds[direction])
@@ -67,7 +66,6 @@ def server_cpu(node: Any, flight: Any, wire: Any, rows: int) -> None:
 def data_frame(node: Any, flight: Any, rows: int) -> None:
     table = readings(rows, 100, 1)
     flight.adbc_ingest("wide", table.to_reader(8_192), db_schema_name="public")
-    node.connect().execute("COMPACT DATABASE public")
     duck = duckdb.connect(node.folder / "duckdb", config={"autoinstall_known_extensions": False})
     duck.from_arrow(table).create("wide")
     duck.execute("CHECKPOINT")

@@ -104,7 +104,6 @@ def stream_rows(server: Any, rows: int) -> None:
     lines = "".join(f"m,host=@ v={tick * 37 % 1000 / 10} {START + tick}\n" for tick in range(rows // SERIES))
     for first in range(0, SERIES, 10):
         server.post(204, "/write?db=many&precision=s", "".join(lines.replace("@", f"h{first + host}") for host in range(10)))
-    server.post(200, "/api/v1/sql", "COMPACT DATABASE many")
     for name, end in ("rows", ""), ("map", "|> map(fn: (r) => ({r with _value: r._value * 1.8 + 32.0}))"):
         # A new process has no freed memory that would hide the growth.
         server.stop()

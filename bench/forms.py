@@ -106,7 +106,6 @@ def load(db: Connection, form: Form, rows: int, devices: int) -> None:
     for first in range(0, rows, ROWS_OF_INSERT):
         numbers = f"generate_series({first}, {min(first + ROWS_OF_INSERT, rows) - 1}) AS g(i)"
         run(db, f"INSERT INTO t (time, k, v) SELECT {values} FROM {numbers} JOIN devices ON n = i % {devices}")
-    run(db, "COMPACT DATABASE public")
 
 
 def measure(db: Connection, query: str, answers: list[list[float | decimal.Decimal]]) -> float:

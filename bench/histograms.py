@@ -45,8 +45,6 @@ def main(binary: str, series: str = "500") -> None:
             for first in range(0, SCRAPES, SCRAPES_AT_ONCE):
                 for number, sent in enumerate(loaded):
                     native_histograms.write(url, "wait_seconds", sent[first : first + SCRAPES_AT_ONCE], job=f"job{number % 10}", pod=str(number))
-            if system == "CnosDB":
-                promql.request(url, "/api/v1/sql", b"COMPACT DATABASE public")
             for name, query in QUERIES.items():
                 parameters = urllib.parse.urlencode({"query": query, "start": start, "end": end, "step": 60})
                 seconds, result = promql.timed(url, f"/api/v1/query_range?{parameters}")

@@ -63,7 +63,6 @@ def joins(url):
         connection.execute("CREATE TABLE readings (value DOUBLE, TAGS(sensor))")
         connection.execute(f"""INSERT INTO readings SELECT to_timestamp(1767225600 + n / {DEVICES} * 60), 's' || n % {DEVICES}, n % 97
             FROM generate_series(0, {DEVICES * 500 - 1}) g(n)""")
-        connection.execute("COMPACT DATABASE public")
         assert connection.execute(JOINED).fetchall() == connection.execute(WRITTEN_OUT).fetchall()
         for name, query in (("join with a building", JOINED), ("its sensors written out", WRITTEN_OUT), ("newest row of each, by LATERAL", NEWEST)):
             print(f"{name}: {median_ms(lambda: connection.execute(query).fetchall(), 21):.1f} ms")

@@ -88,7 +88,7 @@ def main(binary, series="10000", hours="11"):
     end = int(time.time()) // 3_600 * 3_600 - 3_600
     start = end - hours * 3_600
     loaded = list(bodies(series, start, hours))
-    systems = [("CnosDB", lambda: servers.cnosdb_http(binary), ("/api/v1/sql", b"COMPACT DATABASE public"))]
+    systems = [("CnosDB", lambda: servers.cnosdb_http(binary), ("/ping",))]
     systems += [("VictoriaMetrics", victoria_metrics, ("/internal/force_flush",))] if shutil.which("victoria-metrics") else []
     systems += [("Prometheus", servers.prometheus, ("/-/ready",))] if shutil.which("prometheus") else []
     print(f"{series:,} series, {series * hours * 3_600 // INTERVAL:,} samples")

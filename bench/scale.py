@@ -49,7 +49,6 @@ def shuffles(cluster: Cluster, rows: int = 2_000_000) -> None:
     db.execute("CREATE DATABASE d WITH SHARD 2; CREATE TABLE d.m (v DOUBLE, n BIGINT, TAGS(host))")
     values = f"i, 'h' || i % 100, i % 7, i % {rows // 3}"
     db.execute(f"INSERT INTO d.m (time, host, v, n) SELECT {values} FROM generate_series(1, {rows}) AS g(i)")
-    db.execute("COMPACT DATABASE d")
     until(lambda: "input_tasks=3" in str(db.execute("EXPLAIN " + QUERIES["GROUP BY"]).fetchall()))
     for name, query in QUERIES.items():
         answers: set[object] = set()

@@ -153,7 +153,6 @@ def load(ours: Connection, judge: Connection, folder: pathlib.Path, shop: Shop) 
             own += seconds(copy, ours, table, lines)
             other += seconds(copy, judge, table, lines)
             copy_to_duckdb(table, lines)
-    own += seconds(run, ours, "COMPACT DATABASE public")
     other += sum(seconds(run, judge, one) for one in [*statements(folder / "postgres/benchmark.sh", "CREATE INDEX"), "VACUUM ANALYZE"])
     print(f"{'load':56} {own:9.1f} s  {other:9.1f} s  {own / other:6.2f}")
 

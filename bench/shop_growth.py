@@ -24,7 +24,6 @@ def load(db: Connection, folder: pathlib.Path, events: int) -> None:
     for table in TABLES:
         for lines in copies(getattr(shop, table)()):
             copy(db, table, lines)
-    run(db, "COMPACT DATABASE public")
 
 
 def compare(small: Connection, large: Connection, folder: pathlib.Path) -> None:

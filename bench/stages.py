@@ -34,7 +34,6 @@ def load(server, options, hosts, hours):
         for text in batches(hosts, hours):
             with connection.cursor().copy(f"COPY cpu (time, {', '.join(TAGS + FIELDS)}) FROM STDIN") as sink:
                 sink.write(text)
-        connection.execute("COMPACT DATABASE b")
 
 
 def ask(servers, hosts, hours, settings):

@@ -60,7 +60,6 @@ def fill_ours(ours, rows):
         f"INSERT INTO events (time, host, level) SELECT to_timestamp(1704067200 + (i / 100) * 30), "
         f"{host}, cast(i % 13 AS double precision) {series.format(0, rows // 10 - 1)}"
     )
-    ours.execute("COMPACT DATABASE public")
 
 
 def fill_duckdb(other, rows):

@@ -58,7 +58,6 @@ def time_max_rate(db: psycopg.Connection, rows: int) -> None:
     for machine in range(MACHINES):
         values = f"to_timestamp(1704067200 + 10 * n + n * n % 7), 'm{machine}', {SPOILED.format(machine, rows // MACHINES)}"
         run(db, f"INSERT INTO spoiled (time, machine, kwh) SELECT {values} FROM generate_series(1::bigint, {rows // MACHINES}) AS numbers (n)")
-    run(db, "COMPACT DATABASE public")
     ask, totals = functools.partial(run, db), "SELECT machine, {} FROM {} GROUP BY 1 ORDER BY 1"
     truth = ask(totals.format("consumption(time, kwh)", "readings")).fetchall()
     print(f"{'ms, consumption':44}{'plain':>8}{'max_rate':>10}{'ratio':>7}")
@@ -83,7 +82,6 @@ def main() -> None:
             insert = f"INSERT INTO readings (time, machine, kwh, kw, is_on) {ROWS.format(machine, wanted.rows // MACHINES)}"
             run(db, insert)
             duckdb.sql(insert)
-        run(db, "COMPACT DATABASE public")
         ask = functools.partial(run, db)
         for name, width in ("days", 86_400), ("hours", 3_600):
             print(f"{'ms, by machine and ' + name:44}{'CnosDB':>8}{'avg':>8}{'DuckDB':>8}{'one day':>9}")
