@@ -439,6 +439,10 @@ impl Connection {
         let Some(statement) = &prepared.statement else { return Ok(None) };
         let session = self.session()?;
         let style = Style::of(session);
+        let _clock =
+            portal.parameters.iter().zip(&prepared.parameters).find_map(|(text, wanted)| {
+                query::StatementClock::for_parameter(session, text.as_deref()?, wanted)
+            });
         let settings = decode::InputSettings {
             encoding: style.encoding,
             zone: query::parameter_zone(session, Some(&**statement)),

@@ -73,7 +73,7 @@ pub use statements::iceberg::listing as iceberg;
 pub use statements::ingest::{IfExists, Ingest, IngestTarget};
 pub use statements::output::Output;
 pub use statements::parameters::input::{
-    array_parameter, parameter_of_text, parameter_of_value, parameter_zone,
+    StatementClock, array_parameter, parameter_of_text, parameter_of_value, parameter_zone,
 };
 pub use statements::parameters::{number_placeholders, without_iox};
 pub use statements::parsing::parse;

@@ -138,6 +138,36 @@ class Values(Case):
         statements = [statements[2], statements[10].replace("k < 4", "k < '4'")]
         self.compare([(self.default, SERIES)], [*setup[:2], series], statements, cleanup)
 
+    def test_each_row_takes_its_numbers_before_the_next_in_joins_and_series(self):
+        setup = ["CREATE SEQUENCE s", f"CREATE TABLE t ({TIME}, k text, x bigint, y bigint, PRIMARY KEY (time, k)) STORAGE"]
+        own = "RETURNING k, x, currval('s')"
+        statements = [
+            "SELECT nextval('s'), nextval('s') FROM generate_series(1, 3)",
+            f"INSERT INTO t (k, x, y) SELECT g, nextval('s'), nextval('s') FROM generate_series(1, 3) g {own}",
+            f"INSERT INTO t (k, x) VALUES ('5', nextval('s')), ('4', nextval('s')) {own}",
+            f"INSERT INTO t (k, x) VALUES ('6', nextval('s')), ('1', nextval('s')), ('7', nextval('s')) ON CONFLICT DO NOTHING {own}",
+            "UPDATE t SET x = nextval('s') * 0 + n FROM (VALUES ('1', 1), ('2', 2), ('3', 3)) v (key, n) WHERE k = key RETURNING currval('s')",
+        ]
+        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES)], setup, statements, "DROP TABLE t; DROP SEQUENCE s")
+
+    def test_a_row_keeps_its_numbers_through_its_triggers(self):
+        body = "IF NEW.k = 2 THEN RETURN NULL; END IF; PERFORM nextval('s'); NEW.x := currval('t_id_seq'); RETURN NEW;"
+        setup = [
+            "CREATE SEQUENCE s",
+            f"CREATE TABLE t ({TIME}, id serial, k int NOT NULL, x bigint, UNIQUE (time, k)) STORAGE",
+            f"CREATE FUNCTION numbered() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {body} END $$",
+            "CREATE TRIGGER numbered BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION numbered()",
+        ]
+        own = "RETURNING k, currval('t_id_seq'), currval('s'), lastval()"
+        statements = [
+            f"INSERT INTO t (k) VALUES (1), (2), (3) {own}",
+            "INSERT INTO t (k) SELECT generate_series(4, 6)",
+            f"INSERT INTO t (k) VALUES (7), (1), (2), (8) ON CONFLICT (time, k) DO UPDATE SET x = 0 {own}",
+            "UPDATE t SET x = 0 RETURNING currval('s')",
+            "SELECT currval('t_id_seq'), lastval()",
+        ]
+        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], setup, statements, "DROP TABLE t; DROP SEQUENCE s; DROP FUNCTION numbered")
+
     def test_only_postgresql_mode_gives_a_new_table_the_domain_behind_values(self):
         for db, wanted in (self.mode, b"23514"), (self.default, []):
             db.execute("CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE TABLE t AS SELECT 1::positive AS p")

@@ -75,6 +75,8 @@ pub struct Settings {
     told: Option<Values>,
     /// `None` outside of a transaction.
     block: Option<Block>,
+    /// The time of the statement outside of a block, if a parameter such as `now` was read by it.
+    pub statement_now_ns: Option<i64>,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
     /// Which rows count. Expired ones do while a table is copied.
@@ -409,7 +411,8 @@ impl Settings {
         let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
         let zone = zone.unwrap_or_default().with_date_order(self.date_order());
         let zone = if self.is_postgresql() {
-            zone.strict().with_now(self.block.as_ref().and_then(|block| block.began_ns))
+            let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
+            zone.strict().with_now(began_ns.or(self.statement_now_ns))
         } else {
             zone
         };

@@ -7,6 +7,7 @@ use cluster::{Consistency, ReadFrom};
 use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
 use model::sqlstate;
+use sql::normalize::is_still;
 use sql::parser::DISCARD_TEMP;
 use sql::statement::definition::{Definition, UserAction};
 use sql::statement::{Show, Statement};
@@ -18,6 +19,7 @@ use crate::ddl::ordinary::truncate_tables;
 use crate::ddl::undecided;
 use crate::functions;
 use crate::output::Output;
+use crate::parameters::input::StatementClock;
 use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
 use crate::supervision::Supervision;
 use crate::{
@@ -328,6 +330,7 @@ async fn run_by_kind(
             prepared::prepare(session, name, types, statement, text).await
         }
         Statement::Execute(name, arguments) => {
+            let _clock = (!arguments.iter().all(is_still)).then(|| StatementClock::stop(session));
             let (statement, params) = prepared::to_execute(session, name, arguments).await?;
             let _nested =
                 session.routines.nest(|own| own.caller = functions::caller_of(&statement));

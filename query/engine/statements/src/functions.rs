@@ -35,6 +35,7 @@ use crate::ddl::skip;
 use crate::execute::run_refreshed;
 use crate::nodes::require_formats;
 use crate::output::Output;
+use crate::parameters::input::StatementClock;
 use crate::{audit, extensions, transaction};
 
 pub(crate) fn interpret<'a>(
@@ -127,6 +128,8 @@ pub(crate) fn run_nested<'a>(
             return Box::pin(end_transaction(session, statement)).await.map(|()| Executed::Done);
         }
         admit_nested(session, statement, volatility)?;
+        // The rows that a loop writes to a series at `now()` must not overwrite each other.
+        StatementClock::resume(session);
         let _nested = session.routines.nest(|own| own.volatility = volatility);
         let commands_count = session.deferred().map_or(0, |all| all.commands_count());
         let output = run_with_calls(session, statement, params).await;

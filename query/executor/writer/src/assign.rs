@@ -27,7 +27,7 @@ use datafusion::common::ScalarValue;
 use expressions::functions::text_input;
 use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::time::DAY_NS;
+use model::time::{DAY_NS, MICROSECOND_NS};
 use values::array::parse_nested;
 use values::declared::uuid;
 use values::error::{Error, Result};
@@ -53,6 +53,13 @@ pub struct Clock {
 }
 
 impl Clock {
+    /// Makes the clock of a statement. In the dialect `postgresql`, `'now'` is the time of `now()`.
+    pub fn new(zone: Zone, now_ns: i64) -> Self {
+        let own = zone.is_strict().then_some(now_ns / MICROSECOND_NS * MICROSECOND_NS);
+        let began_ns = zone.now_ns();
+        Self { zone: zone.with_now(began_ns.or(own)), now_ns }
+    }
+
     /// Returns `now()` in a zone, as fine as PostgreSQL's clock.
     pub(crate) fn now_in(&self, zone: Arc<str>) -> ScalarValue {
         let now_ns = self.zone.now_ns().unwrap_or(self.now_ns) / 1_000 * 1_000;

@@ -18,6 +18,7 @@ use values::error::Result;
 
 use self::key_lookup::KeyCondition;
 use crate::bound::{BoundAssignments, BoundChange, Returning, divide};
+use crate::row_numbers::NumberReplay;
 use crate::rows::{Found, Writer};
 use crate::triggers::changed_meanwhile;
 use crate::{ChangedRows, Context, Table, TypedArray, stale, take_rows};
@@ -106,9 +107,8 @@ impl<'a> ChangeRun<'a> {
     async fn new_rows(&self, matches: &Matches<'_>) -> Result<RecordBatch> {
         let old = &matches.old.rows;
         let Some(assignments) = &self.change.assignments else { return Ok(old.clone()) };
-        self.ctx
-            .updated(self.table, assignments, slice::from_ref(old), &matches.values, self.params)
-            .await
+        let inputs = [slice::from_ref(old), &matches.others].concat();
+        self.ctx.updated(self.table, assignments, &inputs, &matches.values, self.params).await
     }
 
     /// Writes each row before it computes the next, so that a volatile function sees the earlier ones.
@@ -120,6 +120,7 @@ impl<'a> ChangeRun<'a> {
         ctx.lock(&keys).await?;
         let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
         writer.assigned = assignments.columns(table);
+        let mut numbers = ctx.replay_numbers(self.returning, stored.len());
         for (row, seen) in stored.iter().enumerate() {
             let one = Found { ids: vec![seen.id], rows: old.rows.slice(row, 1) };
             let new =
@@ -131,8 +132,11 @@ impl<'a> ChangeRun<'a> {
             {
                 return Err(changed_meanwhile("a function"));
             }
-            written.push(writer.replace_each(table, &one, Some(&new)).await?.1);
+            let (kept, new) = writer.replace_each(table, &one, Some(&new)).await?;
+            numbers.keep(ctx, kept.len());
+            written.push(new);
         }
+        numbers.finish(ctx);
         let new = concat_batches(&table.columns, &written)?;
         let count = new.num_rows() as u64;
         let returned = ctx.returned(self.returning, &[new], params).await?;
@@ -146,8 +150,13 @@ impl<'a> ChangeRun<'a> {
             writer.assigned = assignments.columns(table);
         }
         if let Some(writer) = writer.as_mut().filter(|_| !table.definition.triggers.is_empty()) {
-            let (positions, written) =
-                Box::pin(writer.replace_each(table, &old, assignments.map(|_| &new))).await?;
+            let numbers = match table.has_before_triggers() {
+                true => self.ctx.replay_numbers(self.returning, new.num_rows()),
+                false => NumberReplay::default(),
+            };
+            let replaced =
+                writer.replace_with_numbers(table, &old, assignments.map(|_| &new), numbers);
+            let (positions, written) = Box::pin(replaced).await?;
             for rows in &mut inputs {
                 *rows = take_rows(rows, positions.iter().copied())?;
             }

@@ -208,9 +208,34 @@ impl<'a> InsertRun<'a> {
     ) -> Result<Unwritten<'a>> {
         let (table, inserted) = (self.table, rows.slice(0, 0));
         let mut writer = Writer::of(ctx, table).await?;
-        let Some(on_conflict) = &self.on_conflict else {
-            let all = writer.insert_each(table, rows).await?;
+        let mut numbers = ctx.replay_numbers(self.returning, rows.num_rows());
+        if !numbers.is_active() {
+            let all = self.write_triggered(ctx, &mut writer, rows, params).await?;
             return Ok(Unwritten { writer, replaced: None, inserted, all });
+        }
+        let mut written = Vec::new();
+        for row in 0..rows.num_rows() {
+            numbers.enter(ctx, row);
+            let kept = self.write_triggered(ctx, &mut writer, rows.slice(row, 1), params).await?;
+            numbers.keep(ctx, kept.num_rows());
+            written.push(kept);
+        }
+        numbers.finish(ctx);
+        let all = concat_batches(&table.columns, &written)?;
+        Ok(Unwritten { writer, replaced: None, inserted, all })
+    }
+
+    /// Returns the rows as their triggers and ON CONFLICT have left them.
+    async fn write_triggered(
+        &self,
+        ctx: &'a Context<'a>,
+        writer: &mut Writer<'a>,
+        rows: RecordBatch,
+        params: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        let table = self.table;
+        let Some(on_conflict) = &self.on_conflict else {
+            return writer.insert_each(table, rows).await;
         };
         writer.assigned = on_conflict.update.map(|all| all.columns(table)).unwrap_or_default();
         let mut all = Vec::new();
@@ -225,12 +250,7 @@ impl<'a> InsertRun<'a> {
                 all.push(one.inserted);
             }
         }
-        Ok(Unwritten {
-            writer,
-            replaced: None,
-            inserted,
-            all: concat_batches(&table.columns, &all)?,
-        })
+        Ok(concat_batches(&table.columns, &all)?)
     }
 
     /// Moves the rows of a query into the transaction as they come, which keeps them on disk.

@@ -117,7 +117,7 @@ impl<'a> MergeRun<'a> {
                     replaced.push(Replacement { stored, old, new });
                 }
                 MergeAction::Insert(all) => {
-                    let given = ctx.assigned(table, all, &relations, params).await?;
+                    let given = ctx.assigned(table, all, &relations, &[], params).await?;
                     let new = ctx.with_defaults(table, given, rows.len()).await?;
                     inserted.push(ctx.finished(table, new, &all.values).await?);
                 }

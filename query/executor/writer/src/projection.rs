@@ -134,13 +134,7 @@ impl Context<'_> {
         computed: &[TypedArray],
         params: &[ScalarValue],
     ) -> Result<RecordBatch> {
-        let given = match computed {
-            [] => self.assigned(table, assignments, inputs, params).await?,
-            _ => {
-                self.assigned_together(table, assignments, inputs, computed.to_vec(), params)
-                    .await?
-            }
-        };
+        let given = self.assigned(table, assignments, inputs, computed, params).await?;
         let old = &inputs[0];
         let columns = given
             .into_iter()
@@ -156,19 +150,25 @@ impl Context<'_> {
         table: &Table<'_>,
         assignments: &BoundAssignments,
         inputs: &[RecordBatch],
+        computed: &[TypedArray],
         params: &[ScalarValue],
     ) -> Result<Vec<Option<ArrayRef>>> {
         let count = inputs[0].num_rows();
         if !assignments.is_row_by_row || count < 2 {
-            return self.assigned_together(table, assignments, inputs, Vec::new(), params).await;
+            return self
+                .assigned_together(table, assignments, inputs, computed.to_vec(), params)
+                .await;
         }
         let (mut rows, mut numbers) = (Vec::with_capacity(count), self.host.current_numbers());
         for row in 0..count {
             self.host.pause().await?;
             let inputs: Vec<_> = inputs.iter().map(|input| input.slice(row, 1)).collect();
-            rows.push(
-                self.assigned_together(table, assignments, &inputs, Vec::new(), params).await?,
-            );
+            let of_row = |all: &TypedArray| TypedArray {
+                values: all.values.slice(row, 1),
+                ty: all.ty.clone(),
+            };
+            let computed = computed.iter().map(of_row).collect();
+            rows.push(self.assigned_together(table, assignments, &inputs, computed, params).await?);
             self.note_row(&mut numbers);
         }
         join_rows(&rows)

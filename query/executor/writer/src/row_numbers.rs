@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use values::error::Result;
 
 use crate::Context;
-use crate::bound::Subplan;
+use crate::bound::{Returning, Subplan};
 use crate::projection::check_returned_bytes;
 
 /// The last number of some sequences. The latest comes last.
@@ -21,6 +21,49 @@ pub type Numbers = Vec<(TableId, i64)>;
 /// The numbers of the rows that were computed one by one, in their order.
 #[derive(Debug, Default)]
 pub struct RowNumbers(Mutex<Vec<Numbers>>);
+
+/// Carries the numbers of rows through their BEFORE triggers, which may read them, take further
+/// ones, or skip a row. The default does nothing.
+#[derive(Default)]
+pub(super) struct NumberReplay {
+    /// The numbers of each row before its triggers; empty if nothing reads numbers.
+    proposed: Vec<Numbers>,
+    /// All current numbers after the triggers of each row that was kept.
+    kept: Vec<Numbers>,
+}
+
+impl NumberReplay {
+    pub(super) fn is_active(&self) -> bool {
+        !self.proposed.is_empty()
+    }
+
+    /// Makes the numbers of a row current, before its triggers run.
+    pub(super) fn enter(&self, ctx: &Context<'_>, row: usize) {
+        if let Some(numbers) = self.proposed.get(row) {
+            ctx.host.set_current_numbers(numbers);
+        }
+    }
+
+    /// Notes the current numbers for the rows that the triggers have made of one.
+    pub(super) fn keep(&mut self, ctx: &Context<'_>, rows_count: usize) {
+        if self.is_active() {
+            self.kept.extend(std::iter::repeat_n(ctx.host.current_numbers(), rows_count));
+        }
+    }
+
+    /// Hands the numbers of the kept rows to RETURNING.
+    pub(super) fn finish(self, ctx: &Context<'_>) {
+        if self.is_active() {
+            *ctx.row_numbers.0.lock() = self.kept;
+        }
+    }
+}
+
+impl From<Vec<Numbers>> for RowNumbers {
+    fn from(rows: Vec<Numbers>) -> Self {
+        Self(Mutex::new(rows))
+    }
+}
 
 impl RowNumbers {
     /// Returns how many rows it has.
@@ -47,7 +90,7 @@ impl RowNumbers {
     ) {
         let mut proposed = self.0.lock();
         let updated = proposed.split_off(noted_count);
-        // With triggers, the proposed rows come in parts.
+
         if noted_count == proposed_count || (noted_count == 0 && !updated.is_empty()) {
             let of_outcome = |at: &usize| -> Numbers {
                 let both = proposed.get(sources[*at]).into_iter().chain(updated.get(*at));
@@ -66,6 +109,20 @@ impl RowNumbers {
 }
 
 impl Context<'_> {
+    /// Takes the noted numbers of the rows that are about to pass their triggers.
+    pub(super) fn replay_numbers(
+        &self,
+        returning: Option<&Returning>,
+        rows_count: usize,
+    ) -> NumberReplay {
+        let are_read = matches!(returning, Some(Returning::Computed { reads_sequence: true, .. }));
+        let none_taken = || vec![Numbers::new(); if are_read { rows_count } else { 0 }];
+        NumberReplay {
+            proposed: self.row_numbers.take(rows_count).unwrap_or_else(none_taken),
+            kept: Vec::new(),
+        }
+    }
+
     /// Notes a row with the numbers that have changed since `before`, and updates that.
     pub(super) fn note_row(&self, before: &mut Numbers) {
         let taken = self.numbers_since(before);

@@ -11,6 +11,7 @@ use model::{ColumnId, Reason, TableSchema, sqlstate};
 use values::error::{Error, Result};
 
 use crate::assign::assign;
+use crate::row_numbers::NumberReplay;
 use crate::rows::{Found, Writer};
 use crate::{Context, PART_ROWS, Table};
 
@@ -44,10 +45,15 @@ impl Table<'_> {
         self.before_triggers().next().is_some()
     }
 
+    /// Returns the functions of its BEFORE triggers for rows.
+    pub fn before_functions(&self) -> Vec<String> {
+        self.before_triggers().map(|trigger| trigger.function.clone()).collect()
+    }
+
     /// Returns whether each row is written before the BEFORE triggers of the next one run.
     pub(super) fn is_row_by_row(&self, ctx: &Context<'_>) -> bool {
-        let functions = || Vec::from_iter(self.before_triggers().map(|one| one.function.clone()));
-        !self.schema.is_series() || ctx.host.triggers_may_read(self.schema, &functions())
+        !self.schema.is_series()
+            || ctx.host.triggers_may_read(self.schema, &self.before_functions())
     }
 
     /// Returns the parts of new rows whose BEFORE triggers run together, ahead of their writes.
@@ -171,6 +177,17 @@ impl<'a> Writer<'a> {
         old: &Found,
         new: Option<&RecordBatch>,
     ) -> Result<(Vec<usize>, RecordBatch)> {
+        self.replace_with_numbers(table, old, new, NumberReplay::default()).await
+    }
+
+    /// Does [`Self::replace_each`] for rows that have their own numbers of sequences.
+    pub(super) async fn replace_with_numbers(
+        &mut self,
+        table: &Table<'a>,
+        old: &Found,
+        new: Option<&RecordBatch>,
+        mut numbers: NumberReplay,
+    ) -> Result<(Vec<usize>, RecordBatch)> {
         if !table.has_before_triggers() {
             self.replace(table, old, new).await?;
             return Ok(((0..old.rows.num_rows()).collect(), new.unwrap_or(&old.rows).clone()));
@@ -189,6 +206,7 @@ impl<'a> Writer<'a> {
             || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
         for row in 0..old.rows.num_rows() {
             let count = is_row_by_row.then(changes_count);
+            numbers.enter(ctx, row);
             let result = changed.before(ctx, row).await?;
             has_trigger_written |= is_row_by_row.then(changes_count) != count;
             let Some(result) = result else { continue };
@@ -203,9 +221,11 @@ impl<'a> Writer<'a> {
                     replaced => replaced?,
                 }
             }
+            numbers.keep(ctx, 1);
             positions.push(row);
             written.push(result);
         }
+        numbers.finish(ctx);
         let written = concat_batches(&table.columns, &written)?;
         if !is_row_by_row {
             self.replace(table, &old.take(&positions)?, new.map(|_| &written)).await?;

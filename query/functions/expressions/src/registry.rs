@@ -18,8 +18,8 @@ pub use aggregates::{
 };
 pub use declared::declare;
 pub use scalars::{
-    Failure, ROUTINE_PREFIX, Role, ScalarProperties, Settings, arguments_of, has_role,
-    routine_name, scalar,
+    Failure, ROUTINE_PREFIX, Role, SEQUENCE_READERS, ScalarProperties, Settings, arguments_of,
+    has_role, routine_name, scalar, scalar_named,
 };
 
 /// How a window function numbers the rows of a partition from 1, in their order.

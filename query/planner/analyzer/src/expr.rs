@@ -157,7 +157,12 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let text = read_type(if value.ty.is_array() { "text[]" } else { "text" })?;
-        self.written_cast(&ast::CastKind::Cast, tree, &text)
+        let mut trimmed = self.written_cast(&ast::CastKind::Cast, tree, &text)?;
+        // The writer pads the elements again, if it assigns the whole array to a string.
+        if value.ty.is_array() && value.ty.modifier != TypeModifier::None {
+            (trimmed.ty.base, trimmed.ty.modifier) = (BPCHAR, value.ty.modifier);
+        }
+        Ok(trimmed)
     }
 
     pub(crate) fn exprs<'t>(

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Whitespace};
 use model::Dialect;
 
 pub use expressions::{
-    mark_in_dump, read_marked, read_stored, split_dialect, stored_text, with_dialect,
-    written_marked,
+    is_unmarked_literal, mark_in_dump, read_marked, read_stored, split_dialect, stored_text,
+    with_dialect, written_marked,
 };
 
 /// Returns the mark of a dialect, with a blank after it.

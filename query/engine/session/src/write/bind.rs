@@ -37,7 +37,7 @@ use runtime::database::session_memory::Lease;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::BoundTable;
-use writer::bound::{BoundWrite, Projection};
+use writer::bound::{BoundWrite, Projection, Subplan};
 
 pub(super) use self::assignments::with_rounded_half;
 pub(super) use self::change::SeriesQueries;
@@ -59,9 +59,16 @@ pub struct BoundStatement {
     /// Present for an UPDATE or DELETE of series.
     pub(super) series_queries: Option<Arc<SeriesQueries>>,
     /// The rows of an INSERT into a series table. They are bound when a run finds more than constants.
-    pub(super) series_rows: OnceLock<Projection>,
+    pub(super) series_rows: OnceLock<SeriesRows>,
     /// Whether ON CONFLICT or RETURNING has a subquery.
     pub(super) has_subquery: bool,
+}
+
+/// The computed rows of an INSERT into a series table.
+pub(super) enum SeriesRows {
+    Together(Projection),
+    /// Queries that compute one row at a time, because RETURNING reads their numbers of sequences.
+    OneByOne(Vec<Arc<dyn Subplan>>),
 }
 
 /// Whether a write fires the triggers of its table.

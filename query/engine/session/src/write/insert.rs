@@ -1,12 +1,15 @@
 //! INSERT into a series table: rows of constants go straight to columns, and all others are bound.
 
 use std::borrow::Cow;
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use chrono::DateTime;
 use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::compute::concat;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast;
 use execution::coalesce::coalesce_batches;
 use futures::StreamExt;
@@ -14,6 +17,7 @@ use futures::stream::BoxStream;
 use intake::cells::Cell;
 use model::Column;
 use model::ordinary::ColumnType;
+use model::points::array_bytes;
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
 use sql::ast::cast_to;
@@ -22,14 +26,17 @@ use values::declared;
 use values::error::{Error, Result};
 use values::numeric::arrays as numerics;
 use values::types::sql_type;
+use writer::bound::Subplan;
 pub(crate) use writer::in_column;
 use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
-use writer::{Clock, ConflictAction, series_cast};
+use writer::{Clock, ConflictAction, RowNumbers, series_cast};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::state::transaction::held::LOAD_BYTES_MAX;
-use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked, with_rounded_half};
+use crate::write::bind::{
+    Binder, BoundStatement, SeriesRows, Triggers, bind_checked, with_rounded_half,
+};
 use crate::write::commit::commit;
 use crate::write::conflict::{Proposal, action_of};
 use crate::write::defaults;
@@ -52,6 +59,8 @@ struct NewRows {
     points: Vec<model::Points>,
     /// Those of a query, if more follow than are worth gathering.
     rest: Option<BoxStream<'static, datafusion::error::Result<RecordBatch>>>,
+    /// What each row has taken from sequences, if RETURNING reads that.
+    numbers: RowNumbers,
 }
 
 /// Runs an INSERT into a series table.
@@ -80,7 +89,7 @@ pub(super) async fn insert(
                 .hint("split it by time, or leave out RETURNING and ON CONFLICT"));
         }
     }
-    let NewRows { count, points, .. } = rows;
+    let NewRows { count, points, numbers, .. } = rows;
     let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
     if !insert.source.as_deref().is_some_and(is_values) {
         make_buckets(session.database(), &target, &points).await?;
@@ -88,8 +97,15 @@ pub(super) async fn insert(
     let returning = insert.returning.as_deref();
     let are_told = is_whole || returning.is_none_or(|items| tells_all(&target, items));
     if count > 0 && !(are_told && is_blind) {
-        let proposal =
-            Proposal { bound, insert, params, target: &target, action, points, numbers: None };
+        let proposal = Proposal {
+            bound,
+            insert,
+            params,
+            target: &target,
+            action,
+            points,
+            numbers: Some(&numbers),
+        };
         let is_ready = is_unchecked && proposal.is_plain();
         if target.intake.holder.is_none()
             && action != ConflictAction::Move
@@ -104,8 +120,9 @@ pub(super) async fn insert(
     if let Some(returning) = &bound.write.returning {
         let (writing, series, rows) =
             (Writing::of(session), InTransaction(session), [rows_of(&target.table, &points)?]);
-        returned = Box::pin(writing.context_over(&series).returned(Some(returning), &rows, params))
-            .await?;
+        let ctx = writing.context_over(&series);
+        ctx.row_numbers.copy_from(&numbers);
+        returned = Box::pin(ctx.returned(Some(returning), &rows, params)).await?;
     }
     // An expression may have taken the error of a stop for a NULL.
     values::token::check()?;
@@ -151,7 +168,7 @@ async fn load(
 
 impl NewRows {
     fn all((count, points): (u64, Vec<model::Points>)) -> Self {
-        Self { count, points, rest: None }
+        Self { count, points, rest: None, numbers: RowNumbers::default() }
     }
 
     /// Reads on until the rows end, or take so many bytes.
@@ -178,11 +195,41 @@ fn points_of(
     count: usize,
     now_ns: i64,
 ) -> Result<Vec<model::Points>> {
+    target.new_points(&stored_columns(target, values, count)?, now_ns)
+}
+
+fn stored_columns(target: &Target, values: &[ArrayRef], count: usize) -> Result<Vec<ArrayRef>> {
     let arrays = target.columns.iter().enumerate().map(|(at, column)| match values.get(at) {
         Some(array) => convert(array, column, target).map_err(|error| in_column(error, column)),
         None => target.default_values(column, count),
     });
-    target.new_points(&arrays.collect::<Result<Vec<_>>>()?, now_ns)
+    arrays.collect()
+}
+
+/// Reads the rows of some queries, and notes after each the current numbers of sequences.
+async fn numbered_rows(
+    session: &Session,
+    target: &Target,
+    queries: &[Arc<dyn Subplan>],
+    params: &[ScalarValue],
+) -> Result<NewRows> {
+    let memory = MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool);
+    let (mut parts, mut numbers) = (Vec::new(), Vec::new());
+    for query in queries {
+        let mut stream = query.open(&[], params).await?;
+        check_width(stream.schema().fields().len(), target)?;
+        while let Some(batch) = stream.next().await.transpose()? {
+            let part = stored_columns(target, batch.columns(), batch.num_rows())?;
+            memory.try_grow(part.iter().map(array_bytes).sum())?;
+            parts.push(part);
+            numbers.extend(repeat_n(session.sequences.current(), batch.num_rows()));
+        }
+    }
+    let column =
+        |at: usize| Ok(concat(&Vec::from_iter(parts.iter().map(|part| part[at].as_ref())))?);
+    let columns = (0..parts.first().map_or(0, Vec::len)).map(column).collect::<Result<Vec<_>>>()?;
+    let points = target.new_points(&columns, session.now_ns())?;
+    Ok(NewRows { count: numbers.len() as u64, points, rest: None, numbers: numbers.into() })
 }
 
 /// Returns whether all that RETURNING asks for is inserted, so that it matters to no row whether another had its key.
@@ -257,7 +304,9 @@ impl Session {
         };
         match literal {
             Some(found) => Ok(NewRows::all(found)),
-            None => self.selected_rows(bound, target, source, params).await,
+            None => {
+                self.selected_rows(bound, target, source, insert.returning.as_deref(), params).await
+            }
         }
     }
 
@@ -323,16 +372,29 @@ impl Session {
         bound: &BoundStatement,
         target: &Target,
         source: &ast::Query,
+        returning: Option<&[ast::SelectItem]>,
         params: &[ScalarValue],
     ) -> Result<NewRows> {
-        let projection = match bound.series_rows.get() {
-            Some(projection) => projection,
+        let rows = match bound.series_rows.get() {
+            Some(rows) => rows,
             None => {
                 let mut source = source.clone();
                 without_defaults(&mut source, target)?;
                 warn_of_respelled_tag(self, &source, target);
                 with_types(&mut source, target);
-                bound.series_rows.get_or_init(|| Binder::new(self, params).bind_series_rows(source))
+                let binder = Binder::new(self, params);
+                bound.series_rows.get_or_init(|| {
+                    match binder.bind_ordered_rows(&source, returning) {
+                        Some(queries) => SeriesRows::OneByOne(queries),
+                        None => SeriesRows::Together(binder.bind_series_rows(source)),
+                    }
+                })
+            }
+        };
+        let projection = match rows {
+            SeriesRows::Together(projection) => projection,
+            SeriesRows::OneByOne(queries) => {
+                return Box::pin(numbered_rows(self, target, queries, params)).await;
             }
         };
         let clock = Clock { zone: target.intake.zone.clone(), now_ns: target.intake.now_ns };
@@ -343,8 +405,10 @@ impl Session {
         }
         let stream = projection.subplan.open(&[], params).await?;
         check_width(stream.schema().fields().len(), target)?;
-        let mut rows =
-            NewRows { count: 0, points: Vec::new(), rest: Some(coalesce_batches(stream).boxed()) };
+        let mut rows = NewRows {
+            rest: Some(coalesce_batches(stream).boxed()),
+            ..NewRows::all((0, Vec::new()))
+        };
         rows.gather(target, self.now_ns(), LOAD_BYTES_MAX).await?;
         Ok(rows)
     }

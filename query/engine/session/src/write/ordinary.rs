@@ -476,7 +476,7 @@ impl<'a> Writing<'a> {
             unfinished: session.compound().map(|whole| Arc::clone(&whole.unfinished)),
             announced: Default::default(),
             row_numbers: Default::default(),
-            clock: Clock { zone: session.zone(), now_ns: session.now_ns() },
+            clock: Clock::new(session.zone(), session.now_ns()),
             memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
             is_alone: self.is_alone,
         }

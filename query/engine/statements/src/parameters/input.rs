@@ -13,7 +13,9 @@ use datafusion::common::ScalarValue;
 use datafusion::common::utils::base_type;
 use expressions::functions::text_input;
 use model::sqlstate::{INVALID_DATETIME_FORMAT, INVALID_TEXT_REPRESENTATION};
+use model::time::MICROSECOND_NS;
 use session::Session;
+use sql::normalize::is_moving;
 use sql::statement::Statement;
 use values::array::{ArrayText, parse_nested};
 use values::error::{Error, Result};
@@ -24,6 +26,34 @@ use values::numeric::Numeric;
 use values::numeric::arrays::{self as numerics, by_arrow, is_free};
 use values::time_zone::{Zone, parse_any_date, parse_wall, parse_zoned_timestamp};
 use values::types::NUMERIC;
+
+/// While it lives, `now()` is the time that a parameter `now` is read as, also outside of a block.
+#[must_use]
+pub struct StatementClock<'a>(&'a Session);
+
+impl<'a> StatementClock<'a> {
+    /// Stops the clock if the text of a parameter is a time that depends on it.
+    pub fn for_parameter(session: &'a Session, text: &[u8], wanted: &DataType) -> Option<Self> {
+        let moves = base_type(wanted).is_temporal() && str::from_utf8(text).is_ok_and(is_moving);
+        moves.then(|| Self::stop(session))
+    }
+
+    pub(crate) fn stop(session: &'a Session) -> Self {
+        let now_ns = session.now_ns() / MICROSECOND_NS * MICROSECOND_NS;
+        session.settings.lock().statement_now_ns = Some(now_ns);
+        Self(session)
+    }
+
+    pub(crate) fn resume(session: &Session) {
+        session.settings.lock().statement_now_ns = None;
+    }
+}
+
+impl Drop for StatementClock<'_> {
+    fn drop(&mut self) {
+        Self::resume(self.0);
+    }
+}
 
 /// Returns the zone in which the parameters of a statement are read. For a write to a series table
 /// it lacks the time of BEGIN, at which the rows of a transaction would overwrite each other.

@@ -45,14 +45,16 @@ struct Call {
     sequence: Option<ScalarValue>,
 }
 
-/// Computes row by row the calls that read a sequence which others beside them advance.
+/// Computes row by row the calls that use a sequence which others beside them advance.
 pub fn keep_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
     if !plan.exists(|node| Ok(node.is::<AsyncFuncExec>()))? {
         return Ok(plan);
     }
     let shows_order = |calls: &[Call]| {
-        let mut reads = calls.iter().filter(|call| call.is_read);
-        reads.any(|read| calls.iter().any(|other| !other.is_read && read.may_share_sequence(other)))
+        let meet = |one: &Call, other: &Call| {
+            !(one.is_read && other.is_read) && one.may_share_sequence(other)
+        };
+        calls.iter().enumerate().any(|(at, call)| calls[..at].iter().any(|other| meet(call, other)))
     };
     plan.transform_down(|node| fused(node, &shows_order)).data()
 }
@@ -139,7 +141,7 @@ impl Call {
     fn of(call: &ScalarFunctionExpr) -> Option<Self> {
         let is_read = match registry::scalar(call.fun()).role? {
             Role::SequenceReader => true,
-            Role::SequenceWriter => false,
+            Role::SequenceAdvancer | Role::SequenceSetter => false,
             _ => return None,
         };
         let constant = call.args().first().and_then(|first| first.downcast_ref::<Literal>());

@@ -16,6 +16,8 @@ use crate::rules::timestamps::TIMEZONE;
 
 /// Begins the name of a user's function in a plan. No other scalar function has a space in its name.
 pub const ROUTINE_PREFIX: &str = "function ";
+/// The functions with [`Role::SequenceReader`].
+pub const SEQUENCE_READERS: [&str; 2] = ["currval", "lastval"];
 
 /// All that rules know of a scalar function, but for its volatility and what it does with a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,20 +78,27 @@ pub enum Role {
     TryLock,
     /// Returns the number that the session last took from a sequence.
     SequenceReader,
-    /// Takes or sets the number of a sequence.
-    SequenceWriter,
+    /// Takes the next number of a sequence.
+    SequenceAdvancer,
+    /// Sets the number of a sequence.
+    SequenceSetter,
 }
 
 /// Returns the properties of a scalar function.
 pub fn scalar(function: &ScalarUDF) -> ScalarProperties {
-    let name = function.name();
+    scalar_named(function.name())
+}
+
+/// Returns the properties of the scalar function that has a name in plans.
+pub fn scalar_named(name: &str) -> ScalarProperties {
     // These belong to a session, so this crate does not have them.
     if name.starts_with("pg_try_advisory") {
         return UNKNOWN.with_role(Role::TryLock);
     }
     match name {
-        "currval" | "lastval" => return UNKNOWN.with_role(Role::SequenceReader),
-        "nextval" | "setval" => return UNKNOWN.with_role(Role::SequenceWriter),
+        _ if SEQUENCE_READERS.contains(&name) => return UNKNOWN.with_role(Role::SequenceReader),
+        "nextval" => return UNKNOWN.with_role(Role::SequenceAdvancer),
+        "setval" => return UNKNOWN.with_role(Role::SequenceSetter),
         _ => {}
     }
     match name.strip_suffix(WORDS_SUFFIX) {

@@ -56,7 +56,10 @@ pub(super) fn numbered(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let mut count = 0_i64;
     rewrite_expressions(plan, |expr| match expr {
         Expr::ScalarFunction(mut call)
-            if matches!(call.name(), "nextval" | "currval") && call.args.len() == 1 =>
+            if matches!(
+                registry::scalar(&call.func).role,
+                Some(Role::SequenceAdvancer | Role::SequenceReader)
+            ) && call.args.len() == 1 =>
         {
             count += 1;
             call.args.push(lit(count));

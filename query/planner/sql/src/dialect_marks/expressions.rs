@@ -85,6 +85,11 @@ pub fn mark_in_dump(listed: &str, dump: Dialect) -> &'static str {
     if is_needless { "" } else { mark(own) }
 }
 
+/// Returns whether an expression is a literal, perhaps with a cast, that is stored without a mark.
+pub fn is_unmarked_literal(expression: &Expr) -> bool {
+    matches!(bare(expression), Expr::Value(_) | Expr::Cast { .. }) && is_alike(expression)
+}
+
 /// Returns whether an expression is too simple for the dialects to differ.
 fn is_alike(expression: &Expr) -> bool {
     match bare(expression) {

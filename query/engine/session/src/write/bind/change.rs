@@ -19,7 +19,7 @@ use writer::{BoundTable, Table};
 
 use super::assignments::{Assignments, has_set};
 use super::projection::numbered_items;
-use super::returning::{PlainColumns, add_names, carried_items, plain_column};
+use super::returning::{PlainColumns, add_names, can_be_carried, carried_items, plain_column};
 use super::{Binder, BoundStatement, with_casts};
 use crate::write::privileges;
 
@@ -119,8 +119,20 @@ impl Binder<'_> {
                 computed.clear();
             }
         }
-        let mut carried = Vec::new();
-        change.carried().iter().for_each(|other| add_names(other, &mut carried));
+        let (mut carried, mut carried_tables) = (Vec::new(), change.carried());
+        if let Some(bound) = assignments.as_mut().filter(|bound| bound.is_row_by_row)
+            && is_joined
+            && !change.is_narrow
+            && !computed.is_empty()
+            && change.others.iter().all(can_be_carried)
+        {
+            let mut names = vec![change.alias.clone()];
+            change.others.iter().for_each(|other| add_names(other, &mut names));
+            bound.computed = Some(self.bind_query_projection(names, &computed));
+            carried_tables = change.others;
+            computed.clear();
+        }
+        carried_tables.iter().for_each(|other| add_names(other, &mut carried));
         let mut query = change.reading(&computed, &carried);
         if is_ordinary {
             match computed

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use catalog::pg_catalog::objects::storage_id;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr};
+use expressions::registry::{self, Role, SEQUENCE_READERS};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
 use model::{Dialect, TableId};
 use sql::assignments::is_default;
-use sql::ast::{bare, element_type, literal_text, parts};
-use sql::dialect_marks::{marked, unmarked};
+use sql::ast::{element_type, literal_text, parts};
+use sql::dialect_marks::{is_unmarked_literal, marked, unmarked};
 use sql::visit::{SyntaxNode, visit_expressions};
 use sql::written::read_expression;
 use values::column_types::arrow_type;
@@ -28,9 +29,6 @@ use writer::{bare_name, is_text};
 use super::Binder;
 use super::subplans::DefaultQuery;
 use crate::write::defaults::is_now;
-
-/// The functions that return what a sequence has given last.
-const SEQUENCE_READERS: [&str; 2] = ["currval", "lastval"];
 
 impl Binder<'_> {
     /// Binds a value for a column. Returns `None` if it has to be computed.
@@ -92,7 +90,9 @@ impl Binder<'_> {
         let expression = read_expression(text)?;
         Ok(match self.bind_constant(&expression, column)? {
             None | Some(BoundValue::Default | BoundValue::Parameter(_)) => {
-                let text = match self.session.is_postgres_mode() && is_typed_string(&expression) {
+                // Such a default has no mark, so the tenant decides its dialect.
+                let text = match self.session.is_postgres_mode() && is_unmarked_literal(&expression)
+                {
                     true => marked(unmarked(text).1, Dialect::Postgresql),
                     false => text.clone(),
                 };
@@ -112,25 +112,26 @@ impl Binder<'_> {
         for expression in expressions {
             let ControlFlow::<Infallible>::Continue(()) = visit_expressions(*expression, |part| {
                 if let Expr::Function(call) = part {
-                    match parts(&call.name).unwrap_or_default().pop() {
-                        Some(name) if name == "nextval" => {
+                    let name = parts(&call.name).unwrap_or_default().pop().unwrap_or_default();
+                    match registry::scalar_named(&name).role {
+                        Some(Role::SequenceAdvancer) => {
                             sequences.advanced.push(self.find_sequence(call))
                         }
-                        Some(name) if name == "currval" => {
-                            sequences.read.push(self.find_sequence(call))
-                        }
-                        name => functions.extend(name),
+                        Some(Role::SequenceReader) => sequences.read.push(self.find_sequence(call)),
+                        _ => functions.push(name),
                     }
                 }
                 ControlFlow::Continue(())
             });
         }
-        let is_called = |reader: &str| {
-            functions.iter().any(|name| name == reader) || self.session.may_read(&functions, reader)
-        };
-        sequences.read.extend(SEQUENCE_READERS.into_iter().any(is_called).then_some(None));
+        sequences.read.extend(self.may_read_sequences(&functions).then_some(None));
         sequences.reads_current = !sequences.read.is_empty();
         sequences
+    }
+
+    /// Returns whether one of some users' functions may read the current number of a sequence.
+    pub(super) fn may_read_sequences(&self, functions: &[String]) -> bool {
+        SEQUENCE_READERS.iter().any(|reader| self.session.may_read(functions, reader))
     }
 
     /// Returns the sequence that a call names by a literal.
@@ -160,24 +161,6 @@ impl Binder<'_> {
             }
             BoundValue::Default | BoundValue::Column { .. } | BoundValue::Computed(_) => false,
         }
-    }
-}
-
-/// Returns whether a default is a literal of a type that the dialect `cnosdb` takes for `text`. Such
-/// a default is stored without its dialect, because the catalog lists every literal with a cast.
-fn is_typed_string(default: &Expr) -> bool {
-    match bare(default) {
-        Expr::Value(literal) => matches!(literal.value, ast::Value::NationalStringLiteral(_)),
-        Expr::Cast { expr, data_type, .. } if literal_text(expr).is_some() => {
-            let element = match data_type {
-                ast::DataType::Array(of) => element_type(of),
-                scalar => Some(scalar),
-            };
-            let Some(ast::DataType::Custom(name, _)) = element else { return false };
-            let name = parts(name).unwrap_or_default().pop();
-            matches!(name.as_deref(), Some("bpchar" | "cidr" | "inet"))
-        }
-        _ => false,
     }
 }
 

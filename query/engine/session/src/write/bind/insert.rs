@@ -240,7 +240,12 @@ impl Binder<'_> {
             (_, all) => {
                 BoundDefault::depend_on_order(defaults)
                     || (values.reads_current && !all.is_empty())
-                    || self.shows_order(&values, &own, insert.statement.returning.as_deref())
+                    || self.shows_order(
+                        insert.table,
+                        &values,
+                        &own,
+                        insert.statement.returning.as_deref(),
+                    )
             }
         };
         if !shows_order || computed.iter().copied().any(has_set) {

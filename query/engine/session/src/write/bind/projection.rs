@@ -87,6 +87,18 @@ impl Binder<'_> {
         }
     }
 
+    /// Does [`Self::bind_projection`] for relations whose columns only a run tells.
+    pub(super) fn bind_query_projection(
+        &self,
+        names: Vec<ast::Ident>,
+        expressions: &[&Expr],
+    ) -> Projection {
+        let mut items = numbered_items(expressions.iter().copied());
+        cast_parameters(&mut items, &self.cast_types());
+        let subplan = Arc::new(ValuesQuery { session: self.link(), names, items });
+        Projection { expressions: None, subplan }
+    }
+
     /// Binds the source of an INSERT into a series table. Only a single row of VALUES is compiled,
     /// because several get common types.
     pub(crate) fn bind_series_rows(&self, source: ast::Query) -> Projection {

@@ -229,6 +229,18 @@ pub(super) fn add_names(tables: &ast::TableWithJoins, names: &mut Vec<ast::Ident
     }
 }
 
+/// Returns whether the relations of an item of FROM have all its columns, under the same names.
+pub(super) fn can_be_carried(tables: &ast::TableWithJoins) -> bool {
+    use ast::JoinOperator::{CrossJoin, Inner, Join, Left, LeftOuter};
+    let merges_no_columns = |join: &ast::Join| match &join.join_operator {
+        Join(on) | Inner(on) | Left(on) | LeftOuter(on) => matches!(on, ast::JoinConstraint::On(_)),
+        other => matches!(other, CrossJoin(_)),
+    };
+    let mut names = Vec::new();
+    add_names(tables, &mut names);
+    names.len() == tables.joins.len() + 1 && tables.joins.iter().all(merges_no_columns)
+}
+
 /// Returns the items of a query that [`writer::bound::divide`] takes out again.
 pub(super) fn carried_items(names: &[ast::Ident]) -> impl Iterator<Item = SelectItem> {
     names.iter().enumerate().flat_map(|(at, name)| {

@@ -9,6 +9,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::TableId;
+use sql::ast::{of_query, template};
 use values::error::Result;
 use writer::Table;
 use writer::bound::{
@@ -17,6 +18,7 @@ use writer::bound::{
 
 use super::Binder;
 use super::assignments::{Assignments, has_set};
+use super::insert::is_plain;
 use super::projection::item_value;
 use super::subplans::{Opening, SessionLink};
 
@@ -45,17 +47,60 @@ impl Binder<'_> {
         self.find_sequence_use(&values).read
     }
 
+    /// Returns the sequences that are read once a row is made: by BEFORE triggers and by RETURNING.
+    fn sequences_read_later(
+        &self,
+        table: &Table<'_>,
+        returning: Option<&[SelectItem]>,
+    ) -> Vec<Option<TableId>> {
+        let mut read = self.sequences_read(returning);
+        read.extend(self.may_read_sequences(&table.before_functions()).then_some(None));
+        read
+    }
+
+    /// Returns the queries of a series INSERT whose RETURNING reads a sequence that its source
+    /// advances; `None` for any other. Each computes its rows one by one.
+    pub(crate) fn bind_ordered_rows(
+        &self,
+        source: &ast::Query,
+        returning: Option<&[SelectItem]>,
+    ) -> Option<Vec<Arc<dyn Subplan>>> {
+        let read = Some(self.sequences_read(returning)).filter(|read| !read.is_empty())?;
+        if !may_meet(&read, &self.find_sequence_use(&[source]).advanced) {
+            return None;
+        }
+        let on_demand = |query: ast::Query| -> Arc<dyn Subplan> {
+            let query = self.source_query(of_query(Box::new(query)));
+            Arc::new(OnDemand { session: self.link(), query })
+        };
+        Some(match source.body.as_ref() {
+            // A plan computes all rows of VALUES at once.
+            ast::SetExpr::Values(values) if source.with.is_none() && is_plain(source) => {
+                let rows =
+                    values.rows.chunks(1).map(|row| ast::Values { rows: row.to_vec(), ..*values });
+                rows.map(|row| ast::Query {
+                    body: Box::new(ast::SetExpr::Values(row)),
+                    ..template()
+                })
+                .map(on_demand)
+                .collect()
+            }
+            _ => vec![on_demand(source.clone())],
+        })
+    }
+
     /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
     ///
     /// Outside of PostgreSQL mode, values that read or advance the sequence of a default come before
     /// all defaults, on which released programs may rely.
     pub(super) fn shows_order(
         &self,
+        table: &Table<'_>,
         values: &SequenceUse,
         defaults: &SequenceUse,
         returning: Option<&[SelectItem]>,
     ) -> bool {
-        let returned = self.sequences_read(returning);
+        let returned = self.sequences_read_later(table, returning);
         let shares_default = may_meet(&values.read, &defaults.advanced)
             || may_meet(&values.advanced, &defaults.advanced);
         may_meet(&defaults.read, &values.advanced)
@@ -82,7 +127,8 @@ impl Binder<'_> {
         let omitted = defaults.iter().enumerate().filter(|(at, _)| !given.contains(at));
         let (values, omitted) =
             (self.find_sequence_use(&[query]), use_of(omitted.map(|(_, default)| default)));
-        let is_row_by_row = self.shows_order(&values, &omitted, statement.returning.as_deref());
+        let is_row_by_row =
+            self.shows_order(table, &values, &omitted, statement.returning.as_deref());
         if is_row_by_row && (values.reads_current || !values.advanced.is_empty()) {
             subplan = Arc::new(OnDemand { session: self.link(), query: subplan });
         }
@@ -102,7 +148,7 @@ impl Binder<'_> {
         returning: Option<&[SelectItem]>,
         bound: &mut BoundAssignments,
     ) -> Result<()> {
-        let returned = self.sequences_read(returning);
+        let returned = self.sequences_read_later(table, returning);
         let values: Vec<&Expr> = assignments.0.iter().map(|(_, value)| value).collect();
         if returned.is_empty() || values.iter().copied().any(has_set) {
             return Ok(());
