@@ -223,6 +223,7 @@ class BesidePostgres(unittest.TestCase):
         self.compare("SELECT date_bin('1 day', ts, $1) FROM t", "2020-06-01")
         self.compare("SELECT date_bin('1 day', $1, ts) FROM t", "2026-06-01")
         self.compare("UPDATE t SET f = f RETURNING date_bin('1 day', ts, $1)", "2020-06-01")
+        self.compare("WITH w AS (UPDATE t SET f = f RETURNING date_bin('1 day', ts, $1)) SELECT * FROM w", "2020-06-01")
         self.compare("SELECT generate_series($1, ts, interval '1 hour') FROM t", "2026-01-01 09:00")
         self.compare("SELECT * FROM generate_series(1, $1)", "2")
         self.compare("SELECT power(d, $1) FROM t", "2")

@@ -20,7 +20,7 @@ from postgres_mode import MODE
 STACK = contextlib.ExitStack()
 tearDownModule = STACK.close
 
-TEXT, INET, INET_ARRAY, BPCHAR_ARRAY, BPCHAR = 25, 869, 1041, 1014, 1042
+TEXT, INET, INET_ARRAY, BPCHAR_ARRAY, BPCHAR, JSONB = 25, 869, 1041, 1014, 1042, 3802
 #: A type, a value of it, and the types that it is assigned to. Each result differs from the string that holds the value.
 ASSIGNMENTS = [
     ("inet", "10.0.0.1", ["text", "varchar(20)", "citext"]),
@@ -45,8 +45,6 @@ ROUTES = {
     "field beside a volatile one": "CREATE TYPE pair AS (x {to}, y int); CREATE TABLE t (b pair); "
     "INSERT INTO t VALUES (ROW({value}, floor(random())::int))",
 }
-#: An expression of a table's definition gives an array of `char(n)` without its padding.
-WITHOUT_WIDTH = {("char(3)[]", "text", route) for route in ("default", "new column", "generated", "using")}
 COLUMNS = "id int PRIMARY KEY, s text, v varchar(9), c char(3), ss text[], cs char(3)[], ns int[], at timestamptz, ts timestamp"
 
 
@@ -100,6 +98,25 @@ class DefaultTenant(unittest.TestCase):
         self.alike(self.answered, "SELECT substring(s FROM $1 FOR $2) FROM o", [b'%#"b_#"%', b"#"])
         self.alike(self.answered, "SELECT substring(s FROM $1 FOR 2) FROM o", [b"2"])
 
+    def test_an_infinite_parameter_of_a_series_may_only_be_compared(self):
+        self.db.execute("CREATE TABLE bounded (time timestamptz PRIMARY KEY, v bigint) USING series")
+        self.db.execute("INSERT INTO bounded VALUES ('2026-01-01', 1)")
+        with psycopg.connect(self.url, autocommit=True, options="-c cnosdb.dialect=cnosdb") as db:
+            for sql in [
+                "SELECT $1 FROM bounded WHERE time < $1::timestamptz",
+                "SELECT v FROM bounded WHERE time < $1::timestamptz - INTERVAL '300 years'",
+                "SELECT v FROM bounded WHERE time IN (SELECT far - INTERVAL '300 years' FROM (SELECT $1::timestamptz AS far) q)",
+                "INSERT INTO bounded VALUES ($1, 1)",
+            ]:
+                with self.subTest(sql), self.assertRaises(psycopg.errors.DatetimeFieldOverflow):
+                    run(db, sql, [b"infinity"])
+            for sql in [
+                "SELECT v FROM bounded WHERE $1 IS NULL OR time < $1::timestamptz",
+                "WITH same AS (UPDATE bounded SET v = 1 RETURNING *) SELECT v FROM same WHERE time < $1",
+                "DELETE FROM bounded WHERE time BETWEEN '2020-01-01' AND coalesce($1, now()) RETURNING v",
+            ]:
+                self.assertEqual(cells(run(db, sql, [b"infinity"])), [[b"1"]], sql)
+
     def test_a_cursor_takes_parameters(self):
         def fetched(db):
             with db.transaction(), db.cursor("named") as cursor:
@@ -135,8 +152,7 @@ class PostgresMode(DefaultTenant):
         for of, text, targets in ASSIGNMENTS:
             for to in targets:
                 for route, script in ROUTES.items():
-                    if (of, to, route) not in WITHOUT_WIDTH:
-                        self.alike(self.stored, script.format(of=of, to=to, value=f"'{text}'::{of}"))
+                    self.alike(self.stored, script.format(of=of, to=to, value=f"'{text}'::{of}"))
 
     def test_the_name_of_an_object_is_assigned_to_strings_and_their_arrays(self):
         self.alike(self.answered, "UPDATE o SET ss = ARRAY['pg_class'::regclass], s = 'int4'::regtype RETURNING ss, s")
@@ -157,6 +173,23 @@ class PostgresMode(DefaultTenant):
             self.alike(self.answered, f"INSERT INTO o (id, {column}) VALUES (2, $1), (3, $1) RETURNING {column}", [value], [oid])
         self.alike(self.answered, "SELECT $1, $1 || '|', length($1), $1::text FROM o WHERE s = $1", [b"abc2  "], [BPCHAR])
         self.alike(lambda db: self.answered(db.execute("PREPARE padded (char(4)) AS SELECT $1 || '|'").connection, "EXECUTE padded ('a  ')"))
+
+    def test_a_jsonb_parameter_is_normalized_for_a_string(self):
+        for sql in "UPDATE o SET s = $1 RETURNING s", "INSERT INTO o (id, s) VALUES (2, $1) RETURNING s":
+            self.alike(self.answered, sql, [b'{"b":1,"a":2,"b":3}'], [JSONB])
+
+    def test_now_is_the_time_of_its_statement_outside_of_a_block(self):
+        self.db.execute("PREPARE alone (timestamptz) AS SELECT $1 = now()")
+        for sql, count in [
+            ("SELECT $1::timestamptz = now()", 1),
+            ("UPDATE o SET at = $1 RETURNING at = now()", 1),
+            ("UPDATE o SET at = 'now' RETURNING at = now()", 0),
+            ("SELECT 'now'::timestamptz = now()", 0),
+            ("EXECUTE alone ('now')", 0),
+        ]:
+            with self.subTest(sql):
+                self.assertEqual([cells(run(self.db, sql, [b"now"] * count)) for _ in range(3)], [[[b"t"]]] * 3)
+        self.assertEqual(self.db.execute("UPDATE o SET at = NULL WHERE at < now()").rowcount, 1)
 
     def test_now_is_the_start_of_the_transaction(self):
         self.alike(self.answered, "SELECT $1::timestamptz = now(), $2::timestamp = localtimestamp, $3::time = localtime", [b"now"] * 3)

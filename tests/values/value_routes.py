@@ -209,6 +209,16 @@ class SqlRoutes:
         self.check_write(execute, False)
         self.check_write(execute, True)
 
+    def test_variables_are_stored(self):
+        def declare(columns, key):
+            variables = ", ".join(f"v_{column.name}" for column in columns)
+            for row in range(ROWS):
+                declarations = " ".join(f"v_{column.name} {column.type} := {literal(column.values[TEXT][row])};" for column in columns)
+                insert = f"INSERT INTO target (time, k, {names(columns)}) VALUES ('{time_of(row)}', '{key}', {variables})"
+                self.db.execute(f"DO $body$ DECLARE {declarations} BEGIN {insert}; END $body$")
+
+        self.check_write(declare)
+
     def test_a_parameter_equals_its_value_and_no_other(self):
         def compare(columns, way, is_array):
             tests = ", ".join(f"{column.name} = {'ANY' * is_array} (${at + 1})" for at, column in enumerate(columns))

@@ -32,6 +32,7 @@ use values::error::{Error, Result};
 
 use crate::ddl::undecided::decide;
 use crate::output::{self, Output};
+use crate::parameters::places;
 use crate::prepare::prepare_statement;
 use crate::{describe_rows, execute};
 
@@ -168,7 +169,28 @@ fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, A
     Ok((name, table))
 }
 
+/// Returns the queries in which the expressions of all parts are analyzed.
+pub(crate) fn queries_of(
+    session: &Session,
+    query: &ast::Query,
+    known: &[Option<DataType>],
+) -> Vec<Statement> {
+    let Ok(all) = Parts::of(query) else { return Vec::new() };
+    let of_part = |at: usize| -> Result<Vec<Statement>> {
+        Ok(match all.part(at)? {
+            Part::Statement(statement) => places::queries_of(session, &statement, known),
+            Part::Merge(statement) => {
+                let (_, table) = merge_target(session, query)?;
+                describe_merge(&table, &statement, known, session.is_postgres_mode())?
+                    .into_queries()
+            }
+        })
+    };
+    all.order().into_iter().flatten().flat_map(of_part).flatten().collect()
+}
+
 /// Finds the parameters and columns of a statement: each part is described over the columns of those before it.
+/// `declared` has an entry for each parameter.
 pub(crate) fn prepare<'a>(
     session: &'a Session,
     query: Box<ast::Query>,
@@ -176,8 +198,7 @@ pub(crate) fn prepare<'a>(
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
         let is_postgres_mode = session.is_postgres_mode();
-        let hints = analyzer::type_hints(query.as_ref(), is_postgres_mode);
-        let mut known = analyzer::declared_or_hinted(&hints, declared);
+        let mut known = declared.to_vec();
         let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
         let (mut oids, mut columns) = (vec![None; known.len()], None);
         for at in all.order()? {

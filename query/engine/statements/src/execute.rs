@@ -20,6 +20,7 @@ use crate::ddl::undecided;
 use crate::functions;
 use crate::output::Output;
 use crate::parameters::input::StatementClock;
+use crate::parameters::places::check_infinite;
 use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
 use crate::supervision::Supervision;
 use crate::{
@@ -132,7 +133,6 @@ async fn execute_supervised(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
-    sql::time_bounds::check(statement, params)?;
     let (kind, text) = running::text_of(session, statement);
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
@@ -140,6 +140,7 @@ async fn execute_supervised(
         if needs_catalog(session, statement) {
             session.confirm_catalog().await?;
         }
+        check_infinite(session, statement, params).await?;
         let output = functions::run_outermost(session, statement, params).await?;
         if matches!(statement, Statement::Definition(_) | Statement::Timescale(_)) {
             // With IF EXISTS it may have relied on a change that is not acknowledged yet.

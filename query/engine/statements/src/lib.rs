@@ -7,7 +7,6 @@
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language |
 //! | `promql`      | the requests of PromQL, and the check of a rule                          |
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
-//! | `text_parameters` | the casts of parameters that are declared as strings                 |
 //! | `ingest`, `event_tables` | tables for Arrow batches, and for log records and spans       |
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
 //! | `view_stores`      | the task that stores the results of materialized views              |
@@ -71,7 +70,6 @@ pub mod sources;
 pub mod supervision;
 mod table_locks;
 mod temporary;
-mod text_parameters;
 pub mod timescale;
 pub mod transaction;
 pub mod unbound;

@@ -2,6 +2,7 @@
 
 pub(crate) mod declared;
 pub mod input;
+pub(crate) mod places;
 
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, Tokenizer, Word};
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;

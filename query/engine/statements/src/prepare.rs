@@ -1,14 +1,11 @@
 //! Finds out the parameters and columns of a statement before it runs.
 
-mod guessed_types;
+mod released_types;
 
 use std::sync::Arc;
 
 use crate::parsing::parse_one;
-use analyzer::{
-    cast_selected, declared_or_hinted, query_hints, statement_hints, type_hints, with_types,
-    without_decimals,
-};
+use analyzer::{Demand, Places, cast_selected, declared_or_demanded, with_types, without_decimals};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
@@ -25,9 +22,9 @@ use values::types::NUMERIC;
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows::complete;
-use crate::parameters::declared::with_declared_types;
+use crate::parameters::declared::{cast_beside_citext, with_declared_types};
+use crate::parameters::places::find_demands;
 use crate::supervision::Preparation;
-use crate::text_parameters::{cast_compared, text_type};
 use crate::transaction;
 use crate::{copy_into, explain, show};
 use runtime::database::plans::Description;
@@ -72,21 +69,20 @@ async fn prepare_text(
     transaction::check_not_failed(session, &statement)?;
     // If it cannot be confirmed, that is told when the statement runs.
     session.database().meta().confirm().await;
-    cast_compared(session, &mut statement, &Vec::from_iter(oids.iter().copied().map(text_type)));
+    cast_beside_citext(session, &mut statement, oids).await?;
     let typed = with_declared_types(session, &statement, oids);
     if let Statement::Query(query) = &mut statement {
         cast_selected(query, oids);
     }
     let prepare = |statement: Statement| {
         if !is_planned(&statement) {
-            return caught(prepare_statement(session, statement, declared)).boxed();
+            return caught(prepare_for_client(session, statement, declared)).boxed();
         }
         let (own, declared) = (Arc::clone(session), declared.to_vec());
-        let prepare = async move { prepare_statement(&own, statement, &declared).await };
+        let prepare = async move { prepare_for_client(&own, statement, &declared).await };
         run_inline_first(session.database().query_threads(), prepare).boxed()
     };
-    let hints = statement_hints(&statement, session.is_postgres_mode());
-    let mut prepared = if let Some(typed) = typed
+    let prepared = if let Some(typed) = typed
         && let Ok(prepared) = prepare(typed).await
     {
         prepared
@@ -99,12 +95,24 @@ async fn prepare_text(
             other => other,
         }?
     };
-    prepared.oids.resize(prepared.parameters.len(), None);
-    for ((oid, form), hint) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(hints) {
-        let hinted = hint.described_oid(form);
-        *oid = if hint.is_guess { oid.or(hinted) } else { hinted.or(*oid) };
-    }
     Ok(integers::described(prepared))
+}
+
+/// Does [`prepare_statement`], and tells a client also the demanded types that no physical type shows.
+async fn prepare_for_client(
+    session: &Session,
+    statement: Statement,
+    declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let demands = find_demands(session, &statement, declared).await?;
+    let mut prepared = prepare_statement_with(session, statement, declared, &demands).await?;
+    prepared.oids.resize(prepared.parameters.len(), None);
+    for ((oid, form), demand) in prepared.oids.iter_mut().zip(&prepared.parameters).zip(demands) {
+        let Some(demand) = demand else { continue };
+        let demanded = demand.described_oid(form);
+        *oid = if demand.is_weak { oid.or(demanded) } else { demanded.or(*oid) };
+    }
+    Ok(prepared)
 }
 
 /// Finds out the parameters and columns of a parsed statement.
@@ -112,6 +120,16 @@ pub(crate) async fn prepare_statement(
     session: &Session,
     statement: Statement,
     declared: &[Option<DataType>],
+) -> Result<Prepared> {
+    let demands = find_demands(session, &statement, declared).await?;
+    prepare_statement_with(session, statement, declared, &demands).await
+}
+
+async fn prepare_statement_with(
+    session: &Session,
+    statement: Statement,
+    declared: &[Option<DataType>],
+    demands: &[Option<Demand>],
 ) -> Result<Prepared> {
     let of_table = crate::views::write_of_table(session, &statement)?;
     let _permit =
@@ -135,27 +153,30 @@ pub(crate) async fn prepare_statement(
         return Ok(Prepared { statement: Some(Arc::new(declare)), columns: None, ..prepared });
     }
     let _preview = undecided::preview_decision(session, &statement)?;
-    Box::pin(guessed_types::prepare(session, statement, declared)).await
+    Box::pin(released_types::prepare(session, statement, declared, demands)).await
 }
 
-/// Describes a statement whose undeclared parameters get the types that their syntax suggests.
-async fn prepare_with_guesses(
+/// Describes a statement whose undeclared parameters get the types that their places demand.
+async fn prepare_as_demanded(
     session: &Session,
     statement: Statement,
     declared: &[Option<DataType>],
+    demands: &[Option<Demand>],
 ) -> Result<Prepared> {
+    let known = declared_or_demanded(declared, demands);
     match statement {
         Statement::Query(query) => {
-            Box::pin(prepare_query(session, query.into_inner(), declared, RowUse::Sent)).await
+            Box::pin(describe_query(session, query.into_inner(), known, RowUse::Sent)).await
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             let table = write::table_of(session, &statement)?;
             let prepared = match &statement {
                 Statement::Insert(insert) if table.is_plain_series() => {
-                    Box::pin(prepare_series_insert(session, &table, insert, declared)).await?
+                    Box::pin(prepare_series_insert(session, &table, insert, declared, demands))
+                        .await?
                 }
                 _ => {
-                    let found = describe(&table, &statement, declared, session.is_postgres_mode())?;
+                    let found = describe(&table, &statement, &known, session.is_postgres_mode())?;
                     Box::pin(complete(session, found)).await?
                 }
             };
@@ -167,7 +188,7 @@ async fn prepare_with_guesses(
         Statement::Routine(call) if matches!(*call, RoutineStatement::Call { .. }) => {
             Box::pin(crate::functions::prepare_call(session, *call, declared)).await
         }
-        Statement::Compound(query) => crate::compound::prepare(session, query, declared).await,
+        Statement::Compound(query) => crate::compound::prepare(session, query, &known).await,
         other => {
             let columns = match &other {
                 Statement::TrySource(trial) => {
@@ -180,14 +201,14 @@ async fn prepare_with_guesses(
     }
 }
 
-/// Finds out the parameters and columns of a query.
+/// Finds out the parameters and columns of a query of a write, which may have casts of its own.
 pub(crate) async fn prepare_query(
     session: &Session,
     query: DfStatement,
     declared: &[Option<DataType>],
     row_use: RowUse,
 ) -> Result<Prepared> {
-    let declared = declared_or_hinted(&query_hints(&query, session.is_postgres_mode()), declared);
+    let declared = declared_or_demanded(declared, &Places::find(&query).demands());
     describe_query(session, query, declared, row_use).await
 }
 
@@ -220,13 +241,15 @@ async fn prepare_series_insert(
     table: &TableSchema,
     insert: &ast::Insert,
     declared: &[Option<DataType>],
+    demands: &[Option<Demand>],
 ) -> Result<Prepared> {
-    let mut parameters = insert_parameters(session, insert, declared).await?;
+    let mut parameters = insert_parameters(session, insert, declared, demands).await?;
     if insert.on.is_none() && insert.returning.is_none() {
         return Ok(Prepared { parameters, ..Prepared::default() });
     }
     let clauses = Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
-    let found = describe(table, &clauses, declared, session.is_postgres_mode())?;
+    let known = declared_or_demanded(declared, &find_demands(session, &clauses, declared).await?);
+    let found = describe(table, &clauses, &known, session.is_postgres_mode())?;
     let found = complete(session, found).await?;
     parameters.resize(parameters.len().max(found.parameters.len()), DataType::Utf8);
     for (known, found) in parameters.iter_mut().zip(found.parameters) {
@@ -242,16 +265,16 @@ async fn insert_parameters(
     session: &Session,
     insert: &ast::Insert,
     declared: &[Option<DataType>],
+    demands: &[Option<Demand>],
 ) -> Result<Vec<DataType>> {
     let target = insert::target(session, insert)?;
     let mut types: Vec<Option<DataType>> = parameter_columns(insert, &target)
         .into_iter()
         .map(|column| column.map(|column| values::declared::field(column).data_type().clone()))
         .collect();
-    let hints = type_hints(insert, session.is_postgres_mode());
-    types.resize(types.len().max(declared.len()).max(hints.len()), None);
-    for (found, hint) in types.iter_mut().zip(&hints) {
-        *found = found.take().or_else(|| hint.form());
+    types.resize(types.len().max(declared.len()).max(demands.len()), None);
+    for (found, demand) in types.iter_mut().zip(demands) {
+        *found = found.take().or_else(|| demand.and_then(Demand::form));
     }
     let has_numerics = target
         .columns
@@ -280,7 +303,7 @@ async fn insert_parameters(
     {
         let query = ast::Statement::Query(source.clone());
         let query = DfStatement::Statement(Box::new(query));
-        let declared = declared_or_hinted(&hints, declared);
+        let declared = declared_or_demanded(declared, demands);
         return Ok(Box::pin(prepare_query(session, query, &declared, RowUse::Stored))
             .await?
             .parameters);
@@ -306,7 +329,7 @@ fn is_planned(statement: &Statement) -> bool {
 }
 
 fn has_parameters(query: &Statement) -> bool {
-    !statement_hints(query, false).is_empty()
+    Places::find(query).parameters_count() > 0
 }
 
 /// Returns the columns of a statement that needs no planning.

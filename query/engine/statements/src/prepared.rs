@@ -16,7 +16,7 @@ use values::types::with_element_type;
 use values::wire_type::{Codec, WireType};
 
 use crate::output::Output;
-use crate::parameters::declared::with_declared_types;
+use crate::parameters::declared::{cast_beside_citext, with_declared_types};
 use crate::parameters::input::{parameter_of_value, parameter_zone};
 use crate::parsing::parse_one;
 use crate::prepare;
@@ -45,10 +45,10 @@ async fn describe(
     types: &[ast::DataType],
     mut statement: Statement,
 ) -> Result<Prepared> {
-    crate::text_parameters::cast_compared(session, &mut statement, types);
     let types = resolve_types(session, types).await?;
     let declared: Vec<_> = types.iter().map(|ty| declared_form(session, ty)).collect();
     let oids: Vec<_> = types.iter().map(|ty| ty.oid.cast_unsigned()).collect();
+    cast_beside_citext(session, &mut statement, &oids).await?;
     let prepare = |statement| Box::pin(prepare::prepare_statement(session, statement, &declared));
     if let Some(typed) = with_declared_types(session, &statement, &oids)
         && let Ok(prepared) = prepare(typed).await

@@ -20,6 +20,7 @@ use values::time_zone::Zone;
 
 use crate::catalog::{Catalog, Mention, Resolved};
 use crate::parameters::Found;
+use crate::parameters::survey::Survey;
 use crate::query::with::NamedQuery;
 use crate::scope::{Level, Named};
 use crate::typed::Typed;
@@ -89,6 +90,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) catalog: &'a dyn Catalog,
     pub(crate) zone: Zone,
     pub(crate) parameters: Found<'a>,
+    /// Present if the analysis only looks at the places of parameters.
+    pub(crate) survey: Option<Box<Survey>>,
     pub(crate) context: Context,
     /// How many relations the statement reads so far.
     pub(crate) relations: usize,
@@ -208,6 +211,7 @@ impl<'a> Analyzer<'a> {
             zone: Zone::of_query(state.config_options())
                 .with_now(now.and_then(|now| now.timestamp_nanos_opt())),
             parameters,
+            survey: None,
             context: Context { dialect, ..Context::default() },
             relations: 0,
             repeated_terms: 0,

@@ -195,7 +195,8 @@ impl Analyzer<'_> {
         self.level()?.prefers_aliases &= !is_aggregate;
         clauses.within_group = self.sort_keys(within_group)?;
         let given = match called.as_str() {
-            "coalesce" => self.nested(Nested::Coalesces, |own| {
+            // A survey looks at each call by itself.
+            "coalesce" if self.survey.is_none() => self.nested(Nested::Coalesces, |own| {
                 own.written_arguments(&called, flattened(list), &mut clauses)
             })?,
             other if COALESCES.contains(&other) => self.nested(Nested::Coalesces, |own| {

@@ -126,6 +126,9 @@ impl Analyzer<'_> {
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
         self.count_nodes(1)?;
         let (Some(dialect), stored) = split_dialect(tree) else {
+            if self.survey.is_some() && self.is_in_own_text() {
+                return Ok(self.surveyed(tree, |own| own.with_checkpoints(tree)));
+            }
             return self.with_checkpoints(tree).at(tree);
         };
         let around = std::mem::replace(&mut self.context.dialect, dialect);

@@ -119,13 +119,12 @@ impl Analyzer<'_> {
                     None => self
                         .named(&idents(name)?, alias.as_ref())
                         .and_then(|table| self.sampled(table, sample.as_ref())),
-                    Some(ast::TableFunctionArgs { args, settings: _refused }) => self
-                        .function_in_from(
-                            lateral(),
-                            name,
-                            args,
-                            (alias.as_ref(), *with_ordinality),
-                        ),
+                    Some(ast::TableFunctionArgs { args, settings: _refused }) => {
+                        let naming = (alias.as_ref(), *with_ordinality);
+                        let source = self.function_in_from(lateral(), name, args, naming);
+                        self.survey_call(name, args);
+                        source
+                    }
                 }
             }
             ast::TableFactor::Function { lateral: _always, name, args, with_ordinality, alias } => {

@@ -40,9 +40,8 @@ pub use catalog::{
 };
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::casts::{cast_parameters, cast_selected, with_types, without_decimals};
-pub use parameters::hints::{
-    TypeHint, declared_or_hinted, query_hints, statement_hints, type_hints,
-};
+pub use parameters::places::{Demand, Place, Places, declared_or_demanded};
+pub use parameters::survey::survey;
 pub use parameters::{Input, Parameter, Parameters, SlotCheck};
 pub use typing::Dialect;
 pub use typing::is_built_in;

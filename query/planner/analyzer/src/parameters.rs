@@ -1,7 +1,9 @@
 //! `$1`: its value, or the type that its place gives it.
 
 pub(crate) mod casts;
-pub(crate) mod hints;
+pub(crate) mod places;
+mod released;
+pub(crate) mod survey;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -181,6 +181,9 @@ impl Analyzer<'_> {
         };
         rows.plan = self.limited(rows.plan, limit_clause.as_ref(), fetch.as_ref())?;
         self.context.with.truncate(known);
+        if let Some(survey) = &mut self.survey {
+            survey.note_columns(rows.columns.iter().map(|column| &column.ty));
+        }
         Ok(rows)
     }
 

@@ -7,7 +7,6 @@
 //! | `dialect`      | PostgreSQL's dialect, as we read it                                       |
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
 //! | `exclusion`    | `EXCLUDE` of a window's frame, which the syntax tree has no place for     |
-//! | `time_bounds`  | where a parameter may be `infinity`                                       |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
 //! | `tree`         | a shared syntax tree, with the values that are derived from it            |
@@ -53,7 +52,6 @@ pub mod relations;
 pub mod simple_view;
 pub mod statement;
 pub mod stored_expressions;
-pub mod time_bounds;
 pub mod timescale_functions;
 pub mod traversal;
 pub mod tree;

@@ -94,6 +94,45 @@ pub trait SyntaxNode {
     fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()>;
 }
 
+/// Only queries, cursors and writes have nodes. EXPLAIN has none.
+impl SyntaxNode for crate::statement::Statement {
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        match self {
+            Self::Query(query) => query.walk(visitor),
+            Self::Compound(query) => Query::walk(query, visitor),
+            Self::Insert(insert) => insert.walk(visitor),
+            Self::Update(update) => update.walk(visitor),
+            Self::Delete(delete) => delete.walk(visitor),
+            Self::Declare(_, _, query, _) => Self::walk(query, visitor),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        match self {
+            Self::Query(query) => query.walk_mut(visitor),
+            Self::Compound(query) => Query::walk_mut(query, visitor),
+            Self::Insert(insert) => insert.walk_mut(visitor),
+            Self::Update(update) => update.walk_mut(visitor),
+            Self::Delete(delete) => delete.walk_mut(visitor),
+            Self::Declare(_, _, query, _) => Self::walk_mut(query, visitor),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+impl SyntaxNode for datafusion::sql::parser::Statement {
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+        let Self::Statement(statement) = self else { return ControlFlow::Continue(()) };
+        Statement::walk(statement, visitor)
+    }
+
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+        let Self::Statement(statement) = self else { return ControlFlow::Continue(()) };
+        Statement::walk_mut(statement, visitor)
+    }
+}
+
 /// A blanket implementation would be generic again.
 macro_rules! impl_syntax_node {
     ($($node:ty),+ $(,)?) => {$(
@@ -197,6 +236,21 @@ pub fn visit_expressions<B>(
         }
     }
     visit(node, &mut Expressions(call))
+}
+
+/// Returns whether the name of a table, or of a function in FROM, passes a test.
+pub fn any_relation(node: &impl SyntaxNode, test: &dyn Fn(&[String]) -> bool) -> bool {
+    struct Relations<'a>(&'a dyn Fn(&[String]) -> bool);
+
+    impl Visitor for Relations<'_> {
+        type Break = ();
+
+        fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
+            let passes = crate::ast::parts(name).is_ok_and(|name| (self.0)(&name));
+            if passes { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        }
+    }
+    visit(node, &mut Relations(test)).is_break()
 }
 
 /// Lets `call` change each expression of a node, the innermost first.

@@ -1,6 +1,6 @@
 //! What a query tells before its parameters have values: their types, and its columns.
 
-use analyzer::{Analyzed, Parameters, with_types, without_decimals};
+use analyzer::{Analyzed, Parameters, Places, with_types, without_decimals};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::utils::base_type;
 use datafusion::sql::parser::Statement as DfStatement;
@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use model::Dialect;
 use runtime::database::plans::{Description, Phase};
 use runtime::database::threads::leave_connection_thread;
+use sql::statement::Statement;
 use values::date_style::DateOrder;
 use values::error::Result;
 use values::numeric::arrays::{free_form, is_free};
@@ -64,6 +65,20 @@ impl Session {
                 columns: origins::noted(self, &analyzed.plan, &analyzed.columns),
             })
         })
+    }
+
+    /// Does [`analyzer::survey`] with the tables of the session.
+    pub async fn survey(
+        &self,
+        places: Places,
+        statement: &Statement,
+        queries: &[Statement],
+    ) -> Result<Places> {
+        leave_connection_thread().await;
+        self.database().plans().count(Phase::Analyze);
+        let catalogs = self.catalogs(&BoundValues::default());
+        let (state, relations) = (self.database().template(), Relations::new(self, &catalogs));
+        analyzer::survey(places, statement, queries, (state, &relations), self.dialect())
     }
 
     /// Analyzes a query whose plan will not run. Copying the planner's state takes as long as most analyses, so the

@@ -2,23 +2,67 @@
 //!
 //! In PostgreSQL mode, `SELECT to_jsonb($1)` with a `jsonb` becomes `SELECT to_jsonb($1::jsonb)`.
 //! A parameter that is cast, assigned or compared with a column gets its type there. It stays
-//! bare, so that cached plans and lookups by key still apply. The exceptions are `bpchar` and
-//! `inet`, whose casts to other strings change their texts.
+//! bare, so that cached plans and lookups by key still apply. The exceptions are the types
+//! whose casts to strings change their texts, such as `inet`, and a string beside a `citext`.
 
 use std::cell::LazyCell;
 use std::ops::ControlFlow;
 
-use datafusion::sql::parser::Statement as DfStatement;
+use analyzer::Places;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, VisitorMut};
+use model::extension_type::ExtensionType;
+use model::ordinary::OrdinaryColumn;
 use session::Session;
 use session::write::bind::describe::describe;
 use sql::ast::{array_type, cast_to, quoted};
 use sql::statement::Statement;
-use sql::visit::visit_mut;
+use sql::visit::{any_relation, change_expressions, visit_mut};
+use values::error::Result;
 use values::parameter::placeholder;
 use values::pg_type as pg;
 use values::sql_type::SqlType;
 use values::wire_type::WireType;
+
+use super::places::survey;
+
+/// Casts the declared strings that are compared with a `citext`, so that their case counts. In
+/// other places a write reads a string as the type of its place, on which released programs rely.
+pub(crate) async fn cast_beside_citext(
+    session: &Session,
+    statement: &mut Statement,
+    oids: &[u32],
+) -> Result<()> {
+    let text_type = |at: usize| match oids.get(at)?.cast_signed() {
+        pg::TEXT | pg::VARCHAR => Some(ast::DataType::Text),
+        pg::TEXT_ARRAY | pg::VARCHAR_ARRAY => Some(array_type(ast::DataType::Text)),
+        _ => None,
+    };
+    if (0..oids.len()).all(|at| text_type(at).is_none()) || !may_read_citext(session, statement) {
+        return Ok(());
+    }
+    let mut places = Places::find(&*statement);
+    places.request(|at| text_type(at).is_some());
+    let places = survey(session, statement, places).await?;
+    change_expressions(statement, &mut |expr| {
+        let place = places.get(expr).filter(|place| place.is_beside_citext);
+        if let Some(ty) = place.and_then(|place| text_type(place.parameter)) {
+            *expr = cast_to(expr.clone(), ty);
+        }
+    });
+    Ok(())
+}
+
+/// Spares most statements the analysis. A query casts its scalar strings anyway.
+fn may_read_citext(session: &Session, statement: &Statement) -> bool {
+    let counts_views = session.is_postgres_mode() && !matches!(statement, Statement::Query(_));
+    let is_citext = |column: &OrdinaryColumn| {
+        column.column_type.extension_type() == Some(ExtensionType::Citext)
+    };
+    any_relation(statement, &|name| match session.relation_named(name) {
+        Some(table) => table.definition().is_some_and(|own| own.columns.iter().any(is_citext)),
+        None => counts_views && session.view_named(name).is_some(),
+    })
+}
 
 /// Returns a statement with casts to the types of these OIDs; `None` if it needs none.
 pub(crate) fn with_declared_types(
@@ -34,31 +78,23 @@ pub(crate) fn with_declared_types(
     let (mut types, targets) =
         (vec![None; oids.len()], LazyCell::new(|| target_types(session, statement)));
     for (at, name, element_oid) in oids.iter().enumerate().filter_map(declared) {
-        let is_converted = || match &*targets {
-            Some(targets) => targets.iter().any(|(own, base)| *own == at && *base != element_oid),
+        let may_become = |is_target: &dyn Fn(i32) -> bool| match &*targets {
+            Some(targets) => targets.iter().any(|(own, base)| *own == at && is_target(*base)),
             None => true,
         };
+        let is_string =
+            |base| matches!(base, pg::TEXT | pg::VARCHAR | pg::BPCHAR | pg::CITEXT | pg::JSON);
         let places = match element_oid {
-            pg::BPCHAR | pg::INET if is_converted() => Places::All,
-            pg::BPCHAR => Places::Operands,
-            _ => Places::Untyped,
+            pg::BPCHAR | pg::INET if may_become(&|base| base != element_oid) => CastScope::All,
+            pg::JSONB if may_become(&is_string) => CastScope::All,
+            pg::BPCHAR => CastScope::Operands,
+            _ => CastScope::Untyped,
         };
         types[at] = Some((name, places));
     }
     let mut statement = types.iter().any(Option::is_some).then(|| statement.clone())?;
     let mut casts = ParameterCasts { types, needs_cast: Vec::new() };
-    let walked = match &mut statement {
-        Statement::Query(query) => {
-            let DfStatement::Statement(query) = query.as_mut() else { return None };
-            visit_mut(query.as_mut(), &mut casts)
-        }
-        Statement::Compound(query) => visit_mut(query.as_mut(), &mut casts),
-        Statement::Insert(insert) => visit_mut(insert.as_mut(), &mut casts),
-        Statement::Update(update) => visit_mut(update.as_mut(), &mut casts),
-        Statement::Delete(delete) => visit_mut(delete.as_mut(), &mut casts),
-        _ => return None,
-    };
-    walked.is_continue().then_some(statement)
+    visit_mut(&mut statement, &mut casts).is_continue().then_some(statement)
 }
 
 /// Returns the position of each parameter that stands alone for a column, with the type of the
@@ -99,7 +135,7 @@ fn cast_type(session: &Session, oid: i32) -> Option<(ast::DataType, i32)> {
 
 /// The places in which a parameter is cast.
 #[derive(Clone, Copy)]
-enum Places {
+enum CastScope {
     /// Those that give it no type.
     Untyped,
     /// All but those where it stands alone for a column.
@@ -108,7 +144,7 @@ enum Places {
 }
 
 struct ParameterCasts {
-    types: Vec<Option<(ast::DataType, Places)>>,
+    types: Vec<Option<(ast::DataType, CastScope)>>,
     /// For each node around the current one, whether its operands must bring their own types.
     needs_cast: Vec<bool>,
 }
@@ -165,7 +201,7 @@ impl VisitorMut for ParameterCasts {
                 placeholder(name).and_then(|number| self.types.get(number - 1))
             && matches!(
                 (*places, self.needs_cast.as_slice()),
-                (Places::All, _) | (Places::Operands, [.., _, _]) | (_, [.., true, _])
+                (CastScope::All, _) | (CastScope::Operands, [.., _, _]) | (_, [.., true, _])
             )
         {
             *expr = cast_to(expr.clone(), ty.clone());

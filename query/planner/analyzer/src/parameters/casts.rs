@@ -13,17 +13,11 @@ use values::pg_type as pg;
 use values::types::sql_type;
 
 /// Writes the types a client declared into the text, as casts: that is where inference looks.
-pub fn with_types(query: DfStatement, declared: &[Option<DataType>]) -> DfStatement {
-    if declared.iter().all(Option::is_none) {
-        return query;
+pub fn with_types(mut query: DfStatement, declared: &[Option<DataType>]) -> DfStatement {
+    if declared.iter().any(Option::is_some) {
+        cast_parameters(&mut query, declared);
     }
-    match query {
-        DfStatement::Statement(mut statement) => {
-            cast_parameters(statement.as_mut(), declared);
-            DfStatement::Statement(statement)
-        }
-        other => other,
-    }
+    query
 }
 
 /// Returns the types that [`with_types`] may write before the values are known. A cast to a decimal

@@ -6,7 +6,6 @@
 #![cfg(test)]
 
 mod catalog;
-mod hints;
 mod stored_types;
 
 use std::io::Write;

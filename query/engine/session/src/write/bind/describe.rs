@@ -6,9 +6,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-use analyzer::{declared_or_hinted, statement_hints, type_hints};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
-use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use model::TableSchema;
 use model::ordinary::ColumnType;
@@ -60,7 +58,7 @@ struct Describer<'a> {
     is_postgres_mode: bool,
 }
 
-/// Describes a statement that changes a table. `declared` are the types that the client gave.
+/// Describes a statement that changes a table. `declared` are the types that are known already.
 ///
 /// # Errors
 /// Columns and constraints that the table does not have.
@@ -74,9 +72,7 @@ pub fn describe(
     let table = table.table();
     let name =
         target_name(statement).ok_or_else(|| Error::internal("a change of rows was expected"))?;
-    let parameters = declared_or_hinted(&statement_hints(statement, is_postgres_mode), declared);
-    let description =
-        Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
+    let description = Description::new(statement, declared);
     let is_insert = matches!(statement, Statement::Insert(_));
     let is_planned = table.schema.is_plain_series() || (table.schema.is_series() && !is_insert);
     let mut describer = Describer {
@@ -107,9 +103,7 @@ pub fn describe_merge(
     let table = TableDefinition::of(table)?;
     let table = table.table();
     let merge = Merge::of(&table, statement)?;
-    let parameters = declared_or_hinted(&type_hints(statement, is_postgres_mode), declared);
-    let description =
-        Description { oids: vec![None; parameters.len()], parameters, ..Description::default() };
+    let description = Description::new(statement, declared);
     let mut describer = Describer {
         table: &table,
         name: merge.name,
@@ -138,9 +132,21 @@ pub fn describe_merge(
 }
 
 impl Description {
+    fn new(statement: &impl SyntaxNode, declared: &[Option<DataType>]) -> Self {
+        let count = mentioned(statement).into_iter().max().map_or(0, |last| last + 1);
+        let mut parameters = declared.to_vec();
+        parameters.resize(count.max(declared.len()), None);
+        Self { oids: vec![None; parameters.len()], parameters, ..Self::default() }
+    }
+
+    /// Returns all queries in which the expressions of the statement stand.
+    pub fn into_queries(self) -> Vec<Statement> {
+        self.readings.into_iter().chain(self.returned).collect()
+    }
+
     /// Takes over the types that planning has found for the parameters of one of the queries.
     pub fn learn(&mut self, query: &Statement, found: &[DataType]) {
-        for at in mentioned_in(query) {
+        for at in mentioned(query) {
             if let (Some(known), Some(found)) = (self.parameters.get_mut(at), found.get(at))
                 && known.as_ref().is_none_or(is_declared_numeric)
                 && *found != DataType::Utf8
@@ -279,12 +285,8 @@ impl<'a> Describer<'a> {
     fn finish(self) -> Description {
         let is_lenient = self.table.definition.is_lenient();
         let Self { mut description, alone, .. } = self;
-        let planned: BTreeSet<usize> = description
-            .readings
-            .iter()
-            .chain(&description.returned)
-            .flat_map(mentioned_in)
-            .collect();
+        let planned: BTreeSet<usize> =
+            description.readings.iter().chain(&description.returned).flat_map(mentioned).collect();
         for (at, column_type) in alone {
             let known = &mut description.parameters[at];
             let is_numeric = known.as_ref() == Some(&NUMERIC);
@@ -344,14 +346,4 @@ pub(super) fn mentioned(node: &impl SyntaxNode) -> Vec<usize> {
         ControlFlow::Continue(())
     });
     found
-}
-
-fn mentioned_in(query: &Statement) -> Vec<usize> {
-    match query {
-        Statement::Query(query) => match query.as_ref() {
-            DfStatement::Statement(query) => mentioned(query.as_ref()),
-            _ => Vec::new(),
-        },
-        _ => Vec::new(),
-    }
 }
