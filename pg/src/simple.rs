@@ -11,7 +11,7 @@ use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
-use query::{Error, Output, Session, Statement, TransactionState};
+use query::{Error, Output, Script, Session, Statement, TransactionState};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::copy;
@@ -22,7 +22,8 @@ use crate::encode::{Form, Style};
 impl Connection {
     pub(crate) async fn on_query(&self, client: &mut Socket, query: Query) -> PgWireResult<()> {
         let text = query.query.as_str();
-        let statements = query::parse(self.session()?, text).map_err(wire_error)?;
+        let Script { statements, params } =
+            query::read_script(self.session()?, text).await.map_err(wire_error)?;
         if statements.is_empty() {
             let empty = PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new());
             client.feed(empty).await?;
@@ -36,7 +37,7 @@ impl Connection {
                 send_execution_response(client, tag).await?;
                 continue;
             }
-            let output = self.execute(client, statement, &[], text).await;
+            let output = self.execute(client, statement, &params, text).await;
             // Notices belong to the statement that gave them, also where it failed.
             self.send_asides(client).await?;
             let output = output?;

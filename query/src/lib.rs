@@ -80,6 +80,7 @@ pub use statements::parsing::parse;
 pub use statements::prepare::prepare;
 pub use statements::prepared::with_tree;
 pub use statements::promql;
+pub use statements::templates::{Script, read_script};
 pub use statements::transaction::{check_not_failed, commit_implicit};
 pub use statements::upload::{Upload, UploadTarget};
 pub use values::bytes::{NEGATIVE_SIGN, numeric_text, put_digits, put_numeric_text};

@@ -110,3 +110,8 @@ fn cached_and_fresh_runs_agree_under_random_ddl_revoke_and_set() {
 fn parameters_get_the_types_that_postgresql_infers() {
     crate::clients::unittest("plans/prepared_plans.py", &["BesidePostgres"]);
 }
+
+#[test]
+fn a_repeated_text_is_parsed_once_and_answers_as_a_new_one() {
+    crate::clients::unittest("plans/repeated_texts.py", &[]);
+}

@@ -14,6 +14,7 @@ mod lookup;
 pub mod notice;
 pub(crate) mod outliving_views;
 pub mod prepared;
+pub mod recent_statements;
 pub mod routines;
 pub mod table_locks;
 pub mod transaction;

@@ -133,7 +133,7 @@ async fn execute_supervised(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
-    let (kind, text) = running::text_of(session, statement);
+    let (kind, text) = running::text_of(session, statement, params);
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
     let work = async {

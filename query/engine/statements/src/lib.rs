@@ -3,6 +3,7 @@
 //! | module        | holds                                                                    |
 //! |---------------|--------------------------------------------------------------------------|
 //! | `prepare`     | finding a statement's parameters and columns                             |
+//! | `templates`   | repeated texts of the simple protocol, as prepared statements            |
 //! | `execute`     | running a statement                                                      |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language |
 //! | `promql`      | the requests of PromQL, and the check of a rule                          |
@@ -69,6 +70,7 @@ pub mod snapshots;
 pub mod sources;
 pub mod supervision;
 mod table_locks;
+pub mod templates;
 mod temporary;
 pub mod timescale;
 pub mod transaction;

@@ -15,6 +15,7 @@ use model::TableSchema;
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use sql::statement::routines::RoutineStatement;
+use sql::visit::any_relation;
 use values::error::{Error, Result};
 use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
@@ -33,9 +34,16 @@ use session::Session;
 use session::planning::parameters::RowUse;
 use session::planning::{integers, plan_cache};
 use session::state::prepared::Prepared;
+use session::state::recent_statements::{Lookup, TEXT_BYTES_MAX};
 use session::write::bind::describe::describe;
 use session::write::insert::parameter_columns;
 use session::write::{self, insert};
+
+/// The outcome of a Parse message that repeats.
+struct ParsedText {
+    declared: Vec<Option<DataType>>,
+    prepared: Prepared,
+}
 
 /// Parses a statement and finds out its parameters and columns. `declared` are the types the
 /// client gave, by parameter, and `oids` their OIDs.
@@ -49,12 +57,66 @@ pub fn prepare<'a>(
     oids: &'a [u32],
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
-        let work = prepare_text(session, text, declared, oids).boxed();
-        match Preparation::begin(session) {
-            Some(preparation) => preparation.run(work).await,
-            None => work.await,
+        // If it cannot be confirmed, that is told when the statement runs.
+        session.database().meta().confirm().await;
+        // Drivers declare the type of each value, so one text may come with several.
+        let key = (text.len() <= TEXT_BYTES_MAX).then(|| format!("${oids:?}{text}"));
+        let lookup =
+            key.map_or(Lookup::Miss, |key| session.kept.recent.find::<ParsedText>(session, &key));
+        if let Lookup::Hit(known) = &lookup
+            && known.declared == declared
+            && let Some(statement) = &known.prepared.statement
+        {
+            transaction::check_not_failed(session, statement)?;
+            return Ok(known.prepared.clone());
         }
+        let notices_count = session.notices_count();
+        let prepared =
+            supervised(session, prepare_text(session, text, declared, oids).boxed()).await?;
+        if let Lookup::Repeated(vacancy) = lookup
+            && session.notices_count() == notices_count
+            && prepared.statement.as_ref().is_some_and(|own| is_described_by_catalog(session, own))
+        {
+            let parsed = ParsedText { declared: declared.to_vec(), prepared: prepared.clone() };
+            vacancy.fill(session, Arc::new(parsed), prepared.size_bytes());
+        }
+        Ok(prepared)
     })
+}
+
+/// Does [`prepare`] for a parsed statement, whose declared types need no casts.
+pub(crate) fn prepare_parsed<'a>(
+    session: &'a Arc<Session>,
+    statement: Statement,
+    declared: &'a [Option<DataType>],
+) -> BoxFuture<'a, Result<Prepared>> {
+    let work = if is_planned(&statement) {
+        let (own, declared) = (Arc::clone(session), declared.to_vec());
+        let prepare = async move { prepare_for_client(&own, statement, &declared).await };
+        run_inline_first(session.database().query_threads(), prepare).boxed()
+    } else {
+        caught(prepare_for_client(session, statement, declared)).boxed()
+    };
+    supervised(session, work).boxed()
+}
+
+async fn supervised(session: &Session, work: BoxFuture<'_, Result<Prepared>>) -> Result<Prepared> {
+    match Preparation::begin(session) {
+        Some(preparation) => preparation.run(work).await,
+        None => work.await,
+    }
+}
+
+/// Returns whether a description lasts as long as the statement context. That of a query of files
+/// or with a pivot depends on rows.
+fn is_described_by_catalog(session: &Session, statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(query) => plan_cache::has_plan(session, query),
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+            !any_relation(statement, &|name| session.relation_named(name).is_none())
+        }
+        _ => false,
+    }
 }
 
 async fn prepare_text(
@@ -67,21 +129,12 @@ async fn prepare_text(
         return Ok(Prepared::default());
     };
     transaction::check_not_failed(session, &statement)?;
-    // If it cannot be confirmed, that is told when the statement runs.
-    session.database().meta().confirm().await;
     cast_beside_citext(session, &mut statement, oids).await?;
     let typed = with_declared_types(session, &statement, oids);
     if let Statement::Query(query) = &mut statement {
         cast_selected(query, oids);
     }
-    let prepare = |statement: Statement| {
-        if !is_planned(&statement) {
-            return caught(prepare_for_client(session, statement, declared)).boxed();
-        }
-        let (own, declared) = (Arc::clone(session), declared.to_vec());
-        let prepare = async move { prepare_for_client(&own, statement, &declared).await };
-        run_inline_first(session.database().query_threads(), prepare).boxed()
-    };
+    let prepare = |statement| prepare_parsed(session, statement, declared);
     let prepared = if let Some(typed) = typed
         && let Ok(prepared) = prepare(typed).await
     {

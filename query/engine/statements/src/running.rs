@@ -1,8 +1,8 @@
 //! What is shown of running statements; SHOW QUERIES and KILL.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use datafusion::common::ScalarValue;
 use futures::future::join_all;
 use model::{NodeId, sqlstate};
 use sql::statement::Statement;
@@ -19,12 +19,66 @@ use session::Session;
 /// How long SHOW ALL QUERIES waits for a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns what people may see of a statement; never a definition, which may hold a password.
-pub(crate) fn text_of(session: &Session, statement: &Statement) -> (&'static str, StatementText) {
-    Arc::unwrap_or_clone(statement.derived(|| print(session, statement)))
+/// What a syntax tree keeps for the list of running statements.
+struct Listing {
+    kind: &'static str,
+    text: StatementText,
+    /// The text of a template, in which each run shows its own literals.
+    template: Option<String>,
 }
 
-fn print(session: &Session, statement: &Statement) -> (&'static str, StatementText) {
+/// Returns what people may see of a statement; never a definition, which may hold a password.
+pub(crate) fn text_of(
+    session: &Session,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> (&'static str, StatementText) {
+    let listing = statement.derived(|| {
+        let (kind, text) = print(session, statement);
+        Listing { kind, text: without_secrets(text).into(), template: None }
+    });
+    let text = match &listing.template {
+        Some(template) => {
+            listing.text.with_constants(without_secrets(with_literals(template, params)))
+        }
+        None => listing.text.clone(),
+    };
+    (listing.kind, text)
+}
+
+/// Has a template listed as the `written` statements that it stands for. Returns `None` if these
+/// have a dollar sign, which could be taken for a parameter.
+pub(crate) fn show_parameters(
+    session: &Session,
+    template: &Statement,
+    written: &Statement,
+) -> Option<()> {
+    let (kind, text) = Some(print(session, written)).filter(|(_, text)| !text.contains('$'))?;
+    let with_parameters = Some(print(session, template).1).filter(|own| *own != text);
+    template.derived(|| Listing {
+        kind,
+        text: without_secrets(text).into(),
+        template: with_parameters,
+    });
+    Some(())
+}
+
+/// Writes values in the place of `$1` and so on. The result is only shown, and never runs.
+fn with_literals(template: &str, params: &[ScalarValue]) -> String {
+    let mut parts = template.split('$');
+    let mut text = String::with_capacity(2 * template.len()) + parts.next().unwrap_or_default();
+    for part in parts {
+        let (number, rest) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+        match number.parse::<usize>().ok().and_then(|number| params.get(number.checked_sub(1)?)) {
+            Some(ScalarValue::Utf8(Some(string))) => text.extend(["'", string, "'"]),
+            value => text.extend(value.map(ScalarValue::to_string)),
+        }
+        text.push_str(rest);
+    }
+    text
+}
+
+fn print(session: &Session, statement: &Statement) -> (&'static str, String) {
     let (kind, text) = match statement {
         Statement::Query(query) => ("SELECT", query.to_string()),
         Statement::Insert(insert) => ("INSERT", format!("INSERT INTO {} …", insert.table)),
@@ -46,7 +100,7 @@ fn print(session: &Session, statement: &Statement) -> (&'static str, StatementTe
     if text != HIDDEN_TEXT && !matches!(statement, Statement::Execute(..)) {
         session.database().plans().count(Phase::Print);
     }
-    (kind, without_secrets(text).into())
+    (kind, text)
 }
 
 /// Stops a statement of this node: it ends with 57014.

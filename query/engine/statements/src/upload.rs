@@ -153,7 +153,7 @@ impl Upload {
         copy.options.push(("preview".to_owned(), target.is_preview.to_string()));
         Box::pin(async move {
             let statement = Statement::CopyInto(Box::new(copy.clone()));
-            let (kind, text) = running::text_of(session, &statement);
+            let (kind, text) = running::text_of(session, &statement, &[]);
             let supervision = Supervision::begin(session, kind, text)?;
             let work = copy_into::copy_from(session, &copy, Some(self.location()?)).boxed();
             let mut outcome = supervision.run(Some(Counted::Writes), work).await;

@@ -9,6 +9,7 @@
 //! | `exclusion`    | `EXCLUDE` of a window's frame, which the syntax tree has no place for     |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
+//! | `shape`        | a text without its literals, which finds its prepared statement           |
 //! | `tree`         | a shared syntax tree, with the values that are derived from it            |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
 //! | `assignments`  | the list of SET                                                           |
@@ -49,6 +50,7 @@ pub mod parser;
 pub mod partitions;
 pub mod position;
 pub mod relations;
+pub mod shape;
 pub mod simple_view;
 pub mod statement;
 pub mod stored_expressions;

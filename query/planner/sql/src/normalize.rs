@@ -9,10 +9,12 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
+use datafusion::sql::sqlparser::tokenizer::Location;
 use values::moment::Moment;
 use values::parameter::{PARAMETERS_MAX, placeholder};
 use values::time_zone::{Zone, parse_zoned_timestamp};
 
+use crate::statement::Statement;
 use crate::visit::{SyntaxNode, visit, visit_mut};
 
 /// Texts that are another time whenever they are read.
@@ -72,6 +74,48 @@ pub struct NormalizedQuery {
     pub constants: Vec<Constant>,
 }
 
+/// A constant that has become a parameter.
+#[derive(Debug)]
+pub struct LiftedConstant {
+    pub constant: Constant,
+    /// Where its token begins, behind any sign.
+    pub start: Location,
+    /// Whether it is the whole value of a column that is written.
+    pub is_assigned: bool,
+}
+
+/// Does [`normalize`] for a query or a write without parameters. A write also loses the constants
+/// that it assigns, and those that it adds to a column.
+pub fn lift_constants(statement: &mut Statement) -> Option<Vec<LiftedConstant>> {
+    let mut taking = Taking { parameters: 0, lifted: Vec::new() };
+    match statement {
+        Statement::Query(_) => {}
+        Statement::Insert(insert) => {
+            let source = insert.source.as_mut()?;
+            let is_whole = source.order_by.is_none()
+                && source.limit_clause.is_none()
+                && source.fetch.is_none();
+            let (ast::SetExpr::Values(values), true) = (source.body.as_mut(), is_whole) else {
+                return None;
+            };
+            values
+                .rows
+                .iter_mut()
+                .flat_map(|row| &mut row.content)
+                .for_each(|value| taking.assigned(value));
+        }
+        Statement::Update(update) => {
+            update.assignments.iter_mut().for_each(|assignment| taking.assignment(assignment));
+            update.selection.iter_mut().for_each(|condition| taking.condition(condition));
+        }
+        Statement::Delete(delete) => {
+            delete.selection.iter_mut().for_each(|condition| taking.condition(condition))
+        }
+        _ => return None,
+    }
+    visit_mut(statement, &mut taking).is_continue().then_some(taking.lifted)
+}
+
 /// Takes the constants out of a query. `None` where the rest is not the same at all times, or no query.
 pub fn normalize(query: &DfStatement) -> Option<NormalizedQuery> {
     let DfStatement::Statement(statement) = query else { return None };
@@ -82,9 +126,10 @@ pub fn normalize(query: &DfStatement) -> Option<NormalizedQuery> {
     let mut numbered = Parameters(0);
     let mut still = visit(statement.as_ref(), &mut numbered).is_continue();
     let parameters = numbered.0;
-    let mut taking = Taking { parameters, constants: Vec::new() };
+    let mut taking = Taking { parameters, lifted: Vec::new() };
     still &= visit_mut(statement.as_mut(), &mut taking).is_continue();
-    let (query, constants) = (DfStatement::Statement(statement), taking.constants);
+    let constants = Vec::from_iter(taking.lifted.into_iter().map(|lifted| lifted.constant));
+    let query = DfStatement::Statement(statement);
     (still && parameters + constants.len() <= PARAMETERS_MAX).then_some(NormalizedQuery {
         query,
         parameters,
@@ -108,7 +153,7 @@ impl Visitor for Parameters {
 
 struct Taking {
     parameters: usize,
-    constants: Vec<Constant>,
+    lifted: Vec<LiftedConstant>,
 }
 
 impl VisitorMut for Taking {
@@ -170,22 +215,51 @@ impl Taking {
         match expr {
             ast::Expr::Nested(inner) => self.compared(inner),
             ast::Expr::Cast { expr: inner, data_type, .. } if is_instant(data_type) => {
-                if let Some(constant @ Constant::Text(_)) = constant(inner) {
-                    **inner = self.put(constant);
+                if matches!(constant(inner), Some(Constant::Text(_))) {
+                    self.lift(inner);
                 }
             }
             _ => {
-                if let Some(constant) = constant(expr) {
-                    *expr = self.put(constant);
-                }
+                self.lift(expr);
             }
         }
     }
 
-    fn put(&mut self, constant: Constant) -> ast::Expr {
-        self.constants.push(constant);
-        let name = format!("${}", self.parameters + self.constants.len());
-        ast::Expr::Value(ast::Value::Placeholder(name).with_empty_span())
+    fn assignment(&mut self, assignment: &mut ast::Assignment) {
+        use ast::BinaryOperator::{Minus, Plus};
+        let ast::AssignmentTarget::ColumnName(name) = &assignment.target else { return };
+        let [ast::ObjectNamePart::Identifier(column)] = name.0.as_slice() else { return };
+        match &mut assignment.value {
+            // The sum must fit the column, in however many bits it is computed.
+            ast::Expr::BinaryOp { left, op: Plus | Minus, right }
+                if matches!(&**left, ast::Expr::Identifier(own) if own == column)
+                    && matches!(constant(right), Some(Constant::Number(_))) =>
+            {
+                self.lift(right);
+            }
+            value => self.assigned(value),
+        }
+    }
+
+    fn assigned(&mut self, value: &mut ast::Expr) {
+        if let Some(lifted) = self.lift(value) {
+            lifted.is_assigned = true;
+        }
+    }
+
+    /// Makes the next parameter of an expression that is a constant.
+    fn lift(&mut self, expr: &mut ast::Expr) -> Option<&mut LiftedConstant> {
+        let constant = constant(expr)?;
+        let unsigned = if let ast::Expr::UnaryOp { expr, .. } = &*expr { &**expr } else { &*expr };
+        let ast::Expr::Value(literal) = unsigned else { return None };
+        self.lifted.push(LiftedConstant {
+            constant,
+            start: literal.span.start,
+            is_assigned: false,
+        });
+        let name = format!("${}", self.parameters + self.lifted.len());
+        *expr = ast::Expr::Value(ast::Value::Placeholder(name).with_empty_span());
+        self.lifted.last_mut()
     }
 }
 
@@ -244,7 +318,6 @@ impl Visitor for Still {
 mod tests {
     use super::*;
     use crate::parser::parse_one;
-    use crate::statement::Statement;
 
     fn taken(sql: &str) -> Option<(String, Vec<Constant>)> {
         let Ok(Some(Statement::Query(query))) = parse_one(sql) else { panic!("{sql}") };

@@ -66,6 +66,14 @@ pub struct StatementText {
     normalized: Arc<OnceLock<String>>,
 }
 
+impl StatementText {
+    /// Returns the text of a statement that differs from this one only in its constants.
+    #[must_use]
+    pub fn with_constants(&self, text: String) -> Self {
+        Self { normalized: Arc::clone(&self.normalized), ..text.into() }
+    }
+}
+
 impl From<String> for StatementText {
     fn from(mut text: String) -> Self {
         if text.len() > TEXT_BYTES_MAX {

@@ -82,13 +82,9 @@ pub async fn description(
 ) -> Result<Description> {
     let in_text = |declared: &DataType| sql_type(declared).is_some() && !declared.is_decimal();
     let find = || {
-        let (context, fingerprint) =
-            (session.statement_context(), Fingerprint::from_tree(session, query)?);
-        let plan = session.database().plans().get(&fingerprint.kind(&context)?)?.newest()?;
-        (declared.len() <= fingerprint.parameters_count
-            && declared.iter().flatten().all(in_text)
-            && dependencies::are_current(&plan.dependencies, session, &context))
-        .then_some(plan)
+        let count = Fingerprint::from_tree(session, query)?.parameters_count;
+        newest_plan(session, query)
+            .filter(|_| declared.len() <= count && declared.iter().flatten().all(in_text))
     };
     let Some(plan) = find() else { return describe.await };
     if let Some(description) = plan.description.get() {
@@ -96,6 +92,18 @@ pub async fn description(
     }
     let description = describe.await?;
     Ok(plan.description.get_or_init(|| description).clone())
+}
+
+/// Returns whether a query has a generic plan, so that only the catalog decides its columns.
+pub fn has_plan(session: &Session, query: &Tree<DfStatement>) -> bool {
+    newest_plan(session, query).is_some()
+}
+
+fn newest_plan(session: &Session, query: &Tree<DfStatement>) -> Option<Arc<GenericPlan>> {
+    let (context, fingerprint) =
+        (session.statement_context(), Fingerprint::from_tree(session, query)?);
+    let plan = session.database().plans().get(&fingerprint.kind(&context)?)?.newest()?;
+    dependencies::are_current(&plan.dependencies, session, &context).then_some(plan)
 }
 
 impl Fingerprint {

@@ -15,6 +15,7 @@ use values::wire_type::WireType;
 
 use crate::state::Session;
 use crate::state::cursor::CursorRows;
+use crate::state::recent_statements::RecentStatements;
 
 /// The most statements a session keeps.
 const PREPARED_MAX: usize = 10_000;
@@ -29,6 +30,7 @@ pub const CURSORS_MAX: usize = 64;
 pub struct PreparedStatements {
     pub prepared: SyncMutex<HashMap<String, (Arc<Prepared>, Lease)>>,
     pub cursors: SyncMutex<HashMap<String, Cursor>>,
+    pub recent: RecentStatements,
 }
 
 #[derive(Clone)]
@@ -192,6 +194,7 @@ impl Session {
             return self.kept.prepared(name).map(|_| self.forget_prepared(name));
         }
         self.kept.prepared.lock().clear();
+        self.kept.recent.clear();
         self.system.prepared.remove(None);
         Ok(())
     }
