@@ -11,6 +11,7 @@ pub mod texts;
 mod timescale;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
@@ -99,6 +100,8 @@ pub struct Settings {
     role_ids: BTreeMap<String, model::UserId>,
     system: Weak<crate::SystemCatalog>,
     memory: memory::Counted,
+    /// The last value of `TimeZone` that was looked up, with its zone.
+    named_zone: RefCell<(Option<String>, Zone)>,
 }
 
 type Values = BTreeMap<Cow<'static, str>, String>;
@@ -408,8 +411,11 @@ impl Settings {
 
     /// Returns the zone that instants are read and written in.
     pub fn zone(&self) -> Zone {
-        let zone = self.changed.get(TIME_ZONE).and_then(|name| Zone::named(name));
-        let zone = zone.unwrap_or_default().with_date_order(self.date_order());
+        let (name, mut known) = (self.changed.get(TIME_ZONE), self.named_zone.borrow_mut());
+        if known.0.as_ref() != name {
+            *known = (name.cloned(), name.and_then(|name| Zone::named(name)).unwrap_or_default());
+        }
+        let zone = known.1.clone().with_date_order(self.date_order());
         let zone = if self.is_postgresql() {
             let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
             zone.strict().with_now(began_ns.or(self.statement_now_ns))

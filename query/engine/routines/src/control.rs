@@ -74,6 +74,7 @@ impl Frame<'_> {
             .find(|(caught, _)| caught.iter().any(|one| catches(one, error.sqlstate)));
         let Some((_, handler)) = found else { return Err(error) };
         self.session.start_again(&savepoint).await;
+        self.forget_session_state();
         self.close_cursors_except(&cursors);
         // In PostgreSQL the handler may not have run.
         if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED
@@ -270,7 +271,7 @@ impl Frame<'_> {
                     "this form of RETURN does not fit what the function returns",
                 ));
             }
-            Step::Raise(raise) => self.raise(raise).await?,
+            Step::Raise(raise) => Box::pin(self.raise(raise)).await?,
             Step::RaiseAgain => {
                 return Err(self.caught.last().cloned().unwrap_or_else(|| {
                     Error::new(
@@ -282,7 +283,7 @@ impl Frame<'_> {
             Step::Cursor(number, name, action) => {
                 Box::pin(self.use_cursor(*number, name, action)).await?
             }
-            Step::Run(source, destination) => self.run_into(source, destination).await?,
+            Step::Run(source, destination) => Box::pin(self.run_into(source, destination)).await?,
         }
         Ok(Flow::Next)
     }

@@ -1,7 +1,7 @@
 //! One run of a body: it computes expressions, runs SQL, assigns to variables, and gathers the result.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use catalog::routines::TextRow;
 use datafusion::arrow::array::ArrayRef;
@@ -18,16 +18,22 @@ use model::points::array_bytes;
 use model::routine::Volatility;
 use model::sqlstate;
 use session::Session;
-use session::planning::constant_row;
+use session::planning::constant_value;
+use session::state::context::StatementContext;
 use sql::statement::Statement;
 use sql::tree::Tree;
 use values::error::{Error, Result};
-use writer::texts;
+use values::named::is_named;
+use values::time_zone::Zone;
+use writer::first_text;
 
 use crate::control::no_rows;
-use crate::prepared::{Conversion, PreparedStep, length_of};
+use crate::prepared::{Conversion, PreparedStep, are_synonyms, length_of};
 use crate::program::{ROW_COUNT, Source, Target};
 use crate::variables::{Content, Fields, Value, Variables, no_field, result_column};
+
+/// Memory is reserved in steps of this size, because most values are tiny.
+const RESERVATION_STEP_BYTES: usize = 1 << 10;
 
 /// Runs a statement within the one that a session is running. The volatility is that of its function, if it has one.
 pub type Executor = for<'a> fn(
@@ -91,8 +97,19 @@ pub(crate) struct Frame<'a> {
     /// The errors whose handlers are running.
     pub caught: Vec<Error>,
     pub cursors: BTreeMap<usize, crate::cursors::Cursor>,
+    /// The size of all rows that it has emitted, also for earlier calls.
+    rows_bytes: usize,
     rows_memory: MemoryReservation,
     variables_memory: MemoryReservation,
+    /// It lasts until the body runs a statement or rolls back, because nothing else changes it.
+    session_state: Mutex<Option<Arc<SessionState>>>,
+}
+
+/// What expressions read of their session.
+struct SessionState {
+    /// That of the dialect `postgresql`.
+    context: Arc<StatementContext>,
+    zone: Zone,
 }
 
 impl<'a> Frame<'a> {
@@ -118,9 +135,27 @@ impl<'a> Frame<'a> {
             rows,
             caught,
             cursors: BTreeMap::new(),
+            rows_bytes: 0,
+            session_state: Mutex::default(),
             variables_memory: rows_memory.new_empty(),
             rows_memory,
         }
+    }
+
+    fn session_state(&self) -> Arc<SessionState> {
+        let mut known = self.session_state.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(known.get_or_insert_with(|| {
+            let _imposed = self.session.impose(Dialect::Postgresql);
+            Arc::new(SessionState {
+                context: self.session.statement_context(),
+                zone: self.session.zone(),
+            })
+        }))
+    }
+
+    /// Notes that the settings, the role or the catalog may change.
+    pub(crate) fn forget_session_state(&self) {
+        *self.session_state.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Runs a statement whose variables are bound, and keeps about its first `rows_max` rows.
@@ -130,6 +165,7 @@ impl<'a> Frame<'a> {
         params: &[ScalarValue],
         rows_max: u64,
     ) -> Result<Outcome> {
+        self.forget_session_state();
         // Values keep their exact types. Definitions are made in the session's own dialect.
         let has_values = matches!(
             statement,
@@ -166,7 +202,8 @@ impl<'a> Frame<'a> {
             domains.extend(found.into_iter().map(|one| Some(one?.name())));
         }
         let columns = rows.iter().flat_map(|rows| {
-            (0..rows.num_columns()).map(|index| result_column(self.session, rows, index))
+            let pairs = rows.schema_ref().fields().iter().zip(rows.columns());
+            pairs.map(|(field, values)| result_column(self.session, field, values))
         });
         Ok(Outcome { columns: columns.collect(), rows, count, domains, _memory: memory })
     }
@@ -192,7 +229,7 @@ impl<'a> Frame<'a> {
         rows_max: u64,
     ) -> Result<Outcome> {
         let step = PreparedStep::from_statement(self.session, statement, variables)?;
-        self.run_bound(&step.statement, &step.parameters(variables)?, rows_max).await
+        Box::pin(self.run_bound(&step.statement, &step.parameters(variables)?, rows_max)).await
     }
 
     pub(crate) async fn run(&self, source: &Source, rows_max: u64) -> Result<Outcome> {
@@ -276,6 +313,9 @@ impl<'a> Frame<'a> {
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
         let Some(to) = ty.filter(|_| value.ty.as_ref() != ty) else { return Ok(value) };
+        if !value.is_null() && value.ty.as_ref().is_some_and(|from| are_synonyms(from, to)) {
+            return Ok(Value::new(value.array, Some(to.clone())));
+        }
         let conversion = Conversion::prepare(self.session, &value, to)?;
         self.compute(&conversion.statement, value.parameter()?.as_slice(), ty).await
     }
@@ -321,15 +361,20 @@ impl<'a> Frame<'a> {
         params: &[ScalarValue],
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        let row = {
+        let computed = {
+            let context = Arc::clone(&self.session_state().context);
             let _imposed = self.session.impose(Dialect::Postgresql);
-            constant_row(self.session, query, params)
-                .filter(|row| (row.num_rows(), row.num_columns()) == (1, 1))
+            constant_value(self.session, context, query, params)
         };
         // Only a statement finds the domain of a NULL.
-        let row = row.filter(|row| row.column(0).logical_null_count() == 0 || !self.has_domain());
-        let mut value = match row.map(|row| result_column(self.session, &row, 0)) {
-            Some((ty, array)) => Value::new(array, ty),
+        let computed =
+            computed.filter(|(_, value)| value.logical_null_count() == 0 || !self.has_domain());
+        let mut value = match computed {
+            Some((field, array)) if ty.is_none() || is_named(field.data_type()) => {
+                let (ty, array) = result_column(self.session, &field, &array);
+                Value::new(array, ty)
+            }
+            Some((_, array)) => Value::new(array, None),
             None => {
                 let outcome = Box::pin(self.run_bound(query, params, 1)).await?;
                 let only = outcome
@@ -376,7 +421,7 @@ impl<'a> Frame<'a> {
         if value.is_null() {
             return Ok(None);
         }
-        Ok(Some(texts(&value.array, &self.session.zone())?.value(0).to_owned()))
+        first_text(&value.array, &self.session_state().zone)
     }
 
     /// Computes a record; `None` if it is NULL.
@@ -496,7 +541,7 @@ impl<'a> Frame<'a> {
                 fields.iter().map(|(_, value)| array_bytes(&value.array)).sum()
             }
         });
-        Ok(self.variables_memory.try_resize(bytes.sum())?)
+        reserve(&self.variables_memory, bytes.sum())
     }
 
     /// Adds the value of an expression to the result, or else those of the output variables.
@@ -591,11 +636,16 @@ impl<'a> Frame<'a> {
             let ty = if self.table_of(ty).is_some() { &ast::DataType::Text } else { ty };
             texts.push(self.text_of(&self.converted(value, Some(ty)).await?)?);
         }
-        self.rows_memory.try_grow(catalog::routines::row_bytes(&texts))?;
+        self.rows_bytes += catalog::routines::row_bytes(&texts);
+        reserve(&self.rows_memory, self.rows_bytes)?;
         self.rows.push(texts);
         tokio::task::consume_budget().await;
         Ok(())
     }
+}
+
+fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
+    Ok(memory.try_resize(bytes.next_multiple_of(RESERVATION_STEP_BYTES))?)
 }
 
 /// Returns the fields of `(a, b)` or `ROW(a, b)`.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use catalog::routines::{Answer, Callee, Invocation, TextRow, row_bytes};
+use catalog::routines::{Answer, Callee, Invocation, TextRow};
 use catalog::settings::role::Loan;
 use datafusion::arrow::array::{ArrayRef, AsArray, ListBuilder, StringBuilder};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::execution::memory_pool::MemoryConsumer;
+use datafusion::sql::sqlparser::ast;
 use futures::future::{BoxFuture, poll_fn};
 use model::routine::{Language, VOID, Volatility};
 use model::sqlstate;
@@ -26,6 +26,15 @@ use crate::variables::{Content, Fields, Value};
 /// The stack that a nested statement may need, and how much is added if less is left.
 const STACK_BYTES_MIN: usize = 1 << 20;
 const STACK_STEP_BYTES: usize = 8 << 20;
+
+/// An argument that each call gives a value.
+struct InputArgument<'c> {
+    /// The position of its variable.
+    variable: usize,
+    /// The name and the type of each field, if it is the row of a table.
+    columns: Option<&'c [(String, String)]>,
+    domains: Vec<Option<Value>>,
+}
 
 /// Polls nested work with enough stack, however deep it is.
 pub fn with_stack<'a, T: 'a>(mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
@@ -95,67 +104,82 @@ async fn calls(
     callee: &Callee,
     arguments: &[ArrayRef],
 ) -> Result<Vec<Vec<TextRow>>> {
-    let (routine, mut results) = (&callee.routine, Vec::new());
+    let routine = &callee.routine;
     let compiled = compiled::routine(session, callee.database, routine, None)?;
-    let columns = callee
-        .columns
-        .iter()
-        .filter(|_| routine.returns != VOID)
-        .map(|(_, name)| named_type(session, name))
-        .collect::<Result<Vec<_>>>()?;
-    let result_domains = domains(session, callee, &routine.returns)?;
-    let memory =
-        MemoryConsumer::new("results of a function").register(&session.runtime().memory_pool);
+    let columns = callee.columns.iter().filter(|_| routine.returns != VOID);
+    // All calls share one frame, whose variables get their first values again for each.
+    let mut frame =
+        Frame::new(session, execute, (!routine.is_procedure).then_some(routine.volatility));
+    frame.columns = columns.map(|(_, name)| named_type(session, name)).collect::<Result<_>>()?;
+    frame.returns_set = routine.returns_set;
+    frame.result_domains = domains(session, callee, &routine.returns)?;
+    let inputs = declare_arguments(&mut frame, callee, &compiled.argument_types).await?;
+    let initial =
+        Vec::from_iter(frame.variables.all.iter().map(|variable| variable.content.clone()));
+    let checked = if routine.is_strict { arguments } else { &arguments[..1] };
+    let mut results = Vec::with_capacity(arguments[0].len());
     for row in 0..arguments[0].len() {
-        let checked = if routine.is_strict { arguments } else { &arguments[..1] };
         if checked.iter().any(|values| values.is_null(row)) {
             results.push(Vec::new());
             continue;
         }
-        let mut frame =
-            Frame::new(session, execute, (!routine.is_procedure).then_some(routine.volatility));
-        (frame.columns, frame.returns_set) = (columns.clone(), routine.returns_set);
-        frame.result_domains.clone_from(&result_domains);
-        frame.variables.prefers_columns = routine.language == Language::Sql;
-        let mut inputs = arguments[1..].iter();
-        for (argument, ty) in routine.arguments.iter().zip(&compiled.argument_types) {
-            let mut value = frame.null_of(ty)?;
-            if argument.is_input()
-                && let Some(values) = inputs.next()
+        for (variable, content) in frame.variables.all.iter_mut().zip(&initial) {
+            variable.content.clone_from(content);
+        }
+        frame.cursors.clear();
+        for (input, values) in inputs.iter().zip(&arguments[1..]) {
+            let array = values.slice(row, 1);
+            if let Some(columns) = input.columns {
+                let value = Value::new(array, None);
+                let record =
+                    Box::pin(row_argument(&frame, &value, columns, &input.domains)).await?;
+                frame.variables.all[input.variable].content = record;
+            } else if let Content::Scalar(value) = &mut frame.variables.all[input.variable].content
             {
-                value.array = values.slice(row, 1);
-            } else if routine.language == Language::Sql {
-                continue;
-            }
-            let at = frame.variables.all.len();
-            frame.variables.numbered.push(at);
-            frame.outputs.extend((argument.mode != model::routine::Mode::In).then_some(at));
-            match frame.table_of(ty).filter(|_| !argument.is_input()) {
-                Some(table) => {
-                    let fields = frame.row_type(&table).await?;
-                    frame.variables.add(
-                        &argument.name,
-                        Content::Record { fields, is_null: true, is_typed: true },
-                    );
-                }
-                None if let Some(columns) = callee.row_types.get(&argument.type_name) => {
-                    let domains = domains(session, callee, &argument.type_name)?;
-                    let row = row_argument(&frame, &value, columns, &domains).await?;
-                    frame.variables.add(&argument.name, row);
-                }
-                None => frame.variables.add_value(&argument.name, value),
+                value.array = array;
             }
         }
-        frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
-        Box::pin(run_body(&mut frame, &compiled.body)).await?;
+        run_body(&mut frame, &compiled.body).await?;
         if routine.returns == VOID {
             let value = (routine.language != Language::Sql).then(String::new);
             frame.rows = Vec::from_iter((!routine.returns_set).then(|| vec![value]));
         }
-        memory.try_grow(frame.rows.iter().map(|row| row_bytes(row)).sum())?;
-        results.push(frame.rows);
+        results.push(std::mem::take(&mut frame.rows));
     }
     Ok(results)
+}
+
+/// Adds a variable without a value for each argument of a function, and returns the inputs.
+async fn declare_arguments<'c>(
+    frame: &mut Frame<'_>,
+    callee: &'c Callee,
+    types: &[ast::DataType],
+) -> Result<Vec<InputArgument<'c>>> {
+    let (routine, mut inputs) = (&callee.routine, Vec::new());
+    frame.variables.prefers_columns = routine.language == Language::Sql;
+    for (argument, ty) in routine.arguments.iter().zip(types) {
+        let (variable, mut content) =
+            (frame.variables.all.len(), Content::Scalar(frame.null_of(ty)?));
+        if argument.is_input() {
+            let columns = callee.row_types.get(&argument.type_name).map(Vec::as_slice);
+            let domains = columns.map(|_| domains(frame.session, callee, &argument.type_name));
+            inputs.push(InputArgument {
+                variable,
+                columns,
+                domains: domains.transpose()?.unwrap_or_default(),
+            });
+        } else if routine.language == Language::Sql {
+            continue;
+        } else if let Some(table) = frame.table_of(ty) {
+            let fields = Box::pin(frame.row_type(&table)).await?;
+            content = Content::Record { fields, is_null: true, is_typed: true };
+        }
+        frame.variables.numbered.push(variable);
+        frame.outputs.extend((argument.mode != model::routine::Mode::In).then_some(variable));
+        frame.variables.add(&argument.name, content);
+    }
+    frame.variables.labels.push((routine.name.clone(), frame.variables.all.len()));
+    Ok(inputs)
 }
 
 /// Returns a NULL of each column's domain, if a type is the row of a table.
@@ -281,6 +305,7 @@ async fn fire(
     );
     frame.volatility = Some(routine.volatility);
     let _environment = Environment::enter(session, database.id, routine)?;
+    frame.forget_session_state();
     let function = compiled::routine(session, database.id, routine, Some(table.id))?;
     let Body::Plpgsql(block) = &function.body else { return Err(missing()) };
     let Flow::Return(row) = frame.block(block).await? else {

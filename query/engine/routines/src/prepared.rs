@@ -187,6 +187,18 @@ pub(crate) fn length_of(ty: &ast::DataType) -> Option<u64> {
     }
 }
 
+/// Returns whether two spellings name one type, so that a value needs no conversion.
+pub(crate) fn are_synonyms(one: &ast::DataType, other: &ast::DataType) -> bool {
+    use ast::DataType::{BigInt, Bool, Boolean, DoublePrecision, Float8, Int, Int4, Int8, Integer};
+    matches!(
+        (one, other),
+        (Int(None) | Int4(None) | Integer(None), Int(None) | Int4(None) | Integer(None))
+            | (BigInt(None) | Int8(None), BigInt(None) | Int8(None))
+            | (DoublePrecision | Float8, DoublePrecision | Float8)
+            | (Bool | Boolean, Bool | Boolean)
+    )
+}
+
 fn select_as(expression: Expr, ty: Option<&ast::DataType>) -> Statement {
     // A cast would cut a string that an assignment refuses.
     let cast = ty.map(|ty| if length_of(ty).is_some() { ast::DataType::Text } else { ty.clone() });

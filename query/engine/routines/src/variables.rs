@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, StringArray};
 use datafusion::arrow::datatypes::{DataType, Field};
-use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArg, FunctionArgExpr, SelectItem, VisitorMut,
@@ -199,10 +198,9 @@ fn type_of(session: &Session, field: &Field) -> Option<ast::DataType> {
 /// Returns the type and the values of a column of a result.
 pub(crate) fn result_column(
     session: &Session,
-    rows: &RecordBatch,
-    index: usize,
+    field: &Field,
+    values: &ArrayRef,
 ) -> (Option<ast::DataType>, ArrayRef) {
-    let (field, values) = (rows.schema_ref().field(index), rows.column(index));
     match values
         .as_struct_opt()
         .filter(|_| is_named(field.data_type()) && reads_otherwise(type_oid(field)))

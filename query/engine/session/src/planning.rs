@@ -6,7 +6,7 @@
 //! |------------|----------------------------------------------------------------------------------|
 //! | its tokens | `sql::parser`: limits, and the clauses that sqlparser lacks                      |
 //! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table |
-//! |            | `sql::parameters`: types that a client declared                                  |
+//! |            | `analyzer`: casts to the types of parameters                                     |
 //! |            | `files`: tables in the place of `read_csv` and its like                          |
 //! |            | `analyzer`: names and types, with the tables and views of `relations`            |
 //! | its plan   | the rules of `runtime::database::rules`                                          |
@@ -39,7 +39,8 @@ use std::sync::Arc;
 
 use ::stored_views::ViewRows;
 use analyzer::{Analyzed, Dialect, Parameters};
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::error::DataFusionError;
@@ -173,15 +174,16 @@ pub fn answer<'a>(
     )
 }
 
-/// Computes a query without FROM on this thread. Returns `None` if it has no direct plan yet or
-/// fails, and must run as a statement.
-pub fn constant_row(
+/// Computes a query of one value without FROM on this thread. Returns `None` if it has no direct plan
+/// yet or fails, and must run as a statement.
+pub fn constant_value(
     session: &Session,
+    context: Arc<StatementContext>,
     query: &Statement,
     params: &[ScalarValue],
-) -> Option<RecordBatch> {
+) -> Option<(FieldRef, ArrayRef)> {
     let Statement::Query(query) = query else { return None };
-    PlanLookup::new(session, query, params)?.run_constant(session)
+    PlanLookup::in_context(session, context, query, params)?.run_scalar(session)
 }
 
 /// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
@@ -265,6 +267,11 @@ async fn run_query(
     let lookup = PlanLookup::new(session, query, params);
     if let Some(lookup) = lookup.as_ref().filter(|lookup| lookup.is_brief())
         && let Some(batch) = lookup.run_directly(session).await
+    {
+        return Ok(stream_of(batch));
+    }
+    if let Some(lookup) = &lookup
+        && let Some(batch) = lookup.run_calls(session).await?
     {
         return Ok(stream_of(batch));
     }

@@ -5,6 +5,7 @@
 
 mod batch_step;
 pub mod direct;
+pub mod slot_expression;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -169,6 +169,16 @@ pub fn texts(values: &ArrayRef, zone: &Zone) -> Result<StringArray> {
     Ok(texts.finish())
 }
 
+/// Does [`texts`] for the first value.
+///
+/// # Errors
+/// As [`texts`].
+pub fn first_text(values: &ArrayRef, zone: &Zone) -> Result<Option<String>> {
+    let mut text = BytesMut::new();
+    let is_valid = typed_column(values, zone)?.put_text(0, &mut text)?;
+    Ok(is_valid.then(|| String::from_utf8_lossy(&text).into_owned()))
+}
+
 /// Returns the name of a type without its length or digits.
 pub fn bare_name(column_type: &ColumnType) -> String {
     match column_type {

@@ -18,8 +18,9 @@ use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility, ident};
-use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
-use execution::plan_template::{slot, with_constants};
+use datafusion::physical_expr::create_physical_expr;
+use execution::plan_template::slot;
+use execution::plan_template::slot_expression::SlotExpression;
 use expressions::functions::characters::PADDED;
 use expressions::rules::float_matches::with_float_matches;
 use expressions::rules::simplify::simplified;
@@ -29,7 +30,7 @@ use typing::{SqlType, source_type};
 use values::parameter::placeholder;
 
 pub use self::cache::{ExpressionCache, ExpressionKey};
-use crate::compiled::{RANDOM, evaluated};
+use crate::compiled::RANDOM;
 use crate::{Clock, TypedArray, batch_of};
 
 /// The largest constant in a compiled expression.
@@ -59,7 +60,7 @@ pub enum Input {
 #[derive(Debug)]
 pub struct CompiledExpression {
     logical: Expr,
-    physical: Arc<dyn PhysicalExpr>,
+    physical: SlotExpression,
     /// The columns of all relations.
     schema: SchemaRef,
     /// As in [`TypedArray`].
@@ -103,11 +104,8 @@ impl BoundExpression {
         let columns: Vec<ArrayRef> =
             relations.iter().flat_map(RecordBatch::columns).cloned().collect();
         let rows = batch_of(Arc::clone(&code.schema), columns, count).ok()?;
-        let physical = match inputs.is_empty() {
-            true => Arc::clone(&code.physical),
-            false => with_constants(&code.physical, &code.schema, &inputs).ok()?,
-        };
-        Some(TypedArray { values: evaluated(&physical, &rows).ok()?, ty: code.ty.clone() })
+        let values = code.physical.evaluate(&rows, &inputs).ok()?.into_array_of_size(count).ok()?;
+        Some(TypedArray { values, ty: code.ty.clone() })
     }
 }
 
@@ -205,6 +203,7 @@ impl CompiledExpression {
         let physical =
             create_physical_expr(&expression, schema, state.execution_props(), &planning).ok()?;
         let (schema, ty) = (Arc::clone(schema.inner()), source_type(column));
+        let physical = SlotExpression::new(&physical, &schema, state.config_options()).ok()?;
         Some(Self { logical, physical, schema, ty, now_zone, rounds })
     }
 

@@ -88,7 +88,7 @@ use values::error::{Error, Result};
 pub use assign::lenient::{counts_time, lenient_parameter};
 pub use assign::series::{in_column, series_cast};
 pub use assign::typed::TypedArray;
-pub use assign::{Clock, bare_name, is_text, texts};
+pub use assign::{Clock, bare_name, first_text, is_text, texts};
 pub use binary::series_binary_reader;
 use bound::{BoundAction, BoundDefault, BoundWrite, Projection, Subplan};
 use change::ChangeRun;

@@ -67,7 +67,7 @@ impl Definition {
 
     /// Finds a setting by its name in any case.
     pub fn find(name: &str) -> Option<Self> {
-        let of_row = |row: &str| lower(row.split('|').next().unwrap_or_default()).cmp(lower(name));
+        let of_row = |row: &str| lower(row).take_while(|byte| *byte != b'|').cmp(lower(name));
         let at = ROWS.binary_search_by(|row| of_row(row)).ok()?;
         Some(Self::of(ROWS[at]))
     }

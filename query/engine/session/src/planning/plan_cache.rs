@@ -17,7 +17,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
@@ -26,7 +27,6 @@ use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::sql::parser::Statement as DfStatement;
-use execution::plan_template::direct::one_row;
 use execution::storage_error::storage_error;
 use execution::table::context::ScanContext;
 use futures::{StreamExt, stream};
@@ -169,8 +169,17 @@ impl PlanLookup {
         query: &Tree<DfStatement>,
         params: &[ScalarValue],
     ) -> Option<Self> {
-        let context =
-            Some(session.statement_context()).filter(|context| context.plan_scope.is_some())?;
+        Self::in_context(session, session.statement_context(), query, params)
+    }
+
+    /// Does [`Self::new`] for a caller that has the present context.
+    pub(super) fn in_context(
+        session: &Session,
+        context: Arc<StatementContext>,
+        query: &Tree<DfStatement>,
+        params: &[ScalarValue],
+    ) -> Option<Self> {
+        context.plan_scope.as_ref()?;
         let mut fingerprint = Fingerprint::from_tree(session, query)?;
         let params = params.get(..fingerprint.parameters_count)?.to_vec();
         let mut plans = fingerprint.plans(session, &context)?;
@@ -214,24 +223,54 @@ impl PlanLookup {
             .is_some_and(|direct| direct.is_brief)
     }
 
-    /// Computes a query without FROM by its direct plan.
-    pub(super) fn run_constant(&self, session: &Session) -> Option<RecordBatch> {
-        let plan = self.found.as_ref()?;
-        plan.direct.as_ref().filter(|direct| direct.source.is_none())?;
-        self.finish_directly(session, one_row().ok()?, &self.slot_values(session, &plan.inputs)?)
+    /// Computes a query of one value without FROM by its direct plan.
+    pub(super) fn run_scalar(&self, session: &Session) -> Option<(FieldRef, ArrayRef)> {
+        let plan = self
+            .found
+            .as_ref()
+            .filter(|plan| plan.inputs.page.is_none() && !plan.calls_routines)?;
+        let (direct, field) = (plan.direct.as_ref()?, plan.columns.fields().first()?);
+        let value = direct.run_scalar(&self.slot_values(session, &plan.inputs)?)?.ok()?;
+        if field.metadata().is_empty() {
+            return Some((Arc::clone(field), value));
+        }
+        // The value may be an OID, which gets its name.
+        let row = RecordBatch::try_new(Arc::clone(&plan.columns), vec![value]).ok()?;
+        let row = ResultColumns::new(session, &self.context, &plan.columns, &plan.columns)
+            .apply(row)
+            .ok()?;
+        Some((Arc::clone(&row.schema_ref().fields()[0]), Arc::clone(row.column(0))))
     }
 
     /// Computes a constant or a key lookup by its direct plan.
     pub(super) async fn run_directly(&self, session: &Session) -> Option<RecordBatch> {
-        let plan = self.found.as_ref()?;
-        let Some(source) = &plan.direct.as_ref()?.source else { return self.run_constant(session) };
+        let plan = self.found.as_ref().filter(|plan| !plan.calls_routines)?;
+        let direct = plan.direct.as_ref()?;
         let values = self.slot_values(session, &plan.inputs)?;
+        let Some(source) = &direct.source else {
+            return self.finish_directly(session, direct.one_row.clone(), &values);
+        };
         let row_scans = Some(session.row_scans()).filter(|scans| scans.are_unchecked())?;
         let scans = session.scan_context(session.transaction_scans());
         let scan = source.downcast_ref::<RowScanExec>()?.reopened(&row_scans, &scans, &values, &[]);
         let rows = scan.await.ok()?.only_batch()?;
         scans.view.confirm().await.ok().filter(|is_consistent| *is_consistent)?;
         self.finish_directly(session, rows, &values)
+    }
+
+    /// Computes a query without FROM that calls users' functions, on the task that runs their bodies.
+    /// They may have effects, so a run that fails is not planned again.
+    pub(super) async fn run_calls(&self, session: &Session) -> Result<Option<RecordBatch>> {
+        let Some(plan) = self.found.as_ref().filter(|plan| plan.calls_routines) else {
+            return Ok(None);
+        };
+        let Some(direct) = &plan.direct else { return Ok(None) };
+        let Some(values) = self.slot_values(session, &plan.inputs) else { return Ok(None) };
+        let config = self.context.config_with_calls(session);
+        let rows = Box::pin(direct.run_with_calls(&values, config.options())).await?;
+        session.database().plans().hits.fetch_add(1, Ordering::Relaxed);
+        let result = ResultColumns::new(session, &self.context, rows.schema_ref(), &plan.columns);
+        Ok(Some(result.apply(rows)?))
     }
 
     fn finish_directly(

@@ -97,9 +97,14 @@ impl StatementContext {
 
     /// Returns the same for a plan that calls users' functions, which the running statement answers.
     pub(crate) fn task_with_calls(&self, session: &Session) -> Arc<TaskContext> {
+        task_context(session, self.config_with_calls(session))
+    }
+
+    /// Returns the settings of that environment.
+    pub(crate) fn config_with_calls(&self, session: &Session) -> SessionConfig {
         let mut config = self.task(session).session_config().clone();
         config.options_mut().extensions.insert(session.routines.calls.plan_calls());
-        task_context(session, config)
+        config
     }
 
     /// Returns the session's own instance of a function such as `current_user`.

@@ -13,6 +13,7 @@ use datafusion::common::cast::as_boolean_array;
 use datafusion::common::tree_node::{TreeNodeIterator, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -27,9 +28,9 @@ use crate::plan_template::with_constants;
 
 /// The work of an operator that keeps nothing between batches.
 #[derive(Clone, Debug)]
-pub(super) enum BatchStep {
-    Filter { predicate: Arc<dyn PhysicalExpr>, projection: Option<Arc<[usize]>> },
-    Project { columns: Vec<Arc<dyn PhysicalExpr>>, schema: SchemaRef },
+pub(super) enum BatchStep<Expr = Arc<dyn PhysicalExpr>> {
+    Filter { predicate: Expr, projection: Option<Arc<[usize]>> },
+    Project { columns: Vec<Expr>, schema: SchemaRef },
 }
 
 /// Takes the place of an operator with slots, whose properties hold for all their values.
@@ -54,22 +55,38 @@ impl BatchStep {
 
     /// Returns the step with values in its slots.
     pub(super) fn fill(&self, input: &Schema, values: &[ScalarValue]) -> Result<Self> {
-        let fill = |expr| with_constants(expr, input, values);
+        self.map(|expr| with_constants(expr, input, values))
+    }
+
+    /// Returns the step with other expressions.
+    pub(super) fn map<Expr>(
+        &self,
+        convert: impl Fn(&Arc<dyn PhysicalExpr>) -> Result<Expr>,
+    ) -> Result<BatchStep<Expr>> {
         Ok(match self {
             Self::Filter { predicate, projection } => {
-                Self::Filter { predicate: fill(predicate)?, projection: projection.clone() }
+                BatchStep::Filter { predicate: convert(predicate)?, projection: projection.clone() }
             }
-            Self::Project { columns, schema } => Self::Project {
-                columns: columns.iter().map(fill).collect::<Result<_>>()?,
+            Self::Project { columns, schema } => BatchStep::Project {
+                columns: columns.iter().map(convert).collect::<Result<_>>()?,
                 schema: Arc::clone(schema),
             },
         })
     }
 
-    pub(super) fn apply(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let evaluate = |expr: &Arc<dyn PhysicalExpr>| {
-            expr.evaluate(batch)?.into_array_of_size(batch.num_rows())
-        };
+    fn apply(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        self.apply_by(batch, |expr| expr.evaluate(batch))
+    }
+}
+
+impl<Expr> BatchStep<Expr> {
+    /// Does the step with a function that computes its expressions over the batch.
+    pub(super) fn apply_by(
+        &self,
+        batch: &RecordBatch,
+        compute: impl Fn(&Expr) -> Result<ColumnarValue>,
+    ) -> Result<RecordBatch> {
+        let evaluate = |expr: &Expr| compute(expr)?.into_array_of_size(batch.num_rows());
         Ok(match self {
             Self::Filter { predicate, projection } => {
                 let passes = evaluate(predicate)?;

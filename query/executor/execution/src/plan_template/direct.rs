@@ -1,24 +1,30 @@
-//! Runs a plan of filters, projections and limits over one batch, without streams or tasks.
+//! Runs a plan of filters, projections, calls and limits over one batch, without streams or tasks.
 //!
 //! `SELECT n + $2 FROM t WHERE id = $1 LIMIT 1` becomes the scan of `t` and three operations. They
 //! are taken from the optimized plan, so they compute its own physical expressions.
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue};
+use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::async_scalar_function::AsyncFuncExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use expressions::walk::Walk;
+use values::error::Error;
 
 use crate::plan_template::batch_step::BatchStep;
+use crate::plan_template::slot_expression::{Call, SlotExpression};
 
 /// A chain of operations above one source.
 #[derive(Debug)]
@@ -30,21 +36,34 @@ pub struct DirectPlan {
     /// The topmost comes first.
     operations: Vec<Operation>,
     schema: SchemaRef,
+    /// The input of a query without FROM.
+    pub one_row: RecordBatch,
 }
 
 #[derive(Debug)]
 enum Operation {
-    Compute(BatchStep),
-    Limit { skip: usize, fetch: usize },
+    Compute(BatchStep<SlotExpression>),
+    Limit {
+        skip: usize,
+        fetch: usize,
+    },
+    /// Appends a column for each call of a user's function.
+    Call {
+        calls: Vec<Call>,
+        schema: SchemaRef,
+    },
 }
 
 impl DirectPlan {
     /// Takes the longest such chain from the top of a plan.
-    pub fn new(plan: &Arc<dyn ExecutionPlan>) -> Self {
+    pub fn new(plan: &Arc<dyn ExecutionPlan>, options: &Arc<ConfigOptions>) -> Result<Self> {
         let (mut node, mut operations, mut is_brief) = (plan, Vec::new(), true);
         while let [input] = node.children()[..] {
             let step = BatchStep::from_operator(node);
-            if step.is_none() && !only_passes_rows(node) {
+            if node.is::<AsyncFuncExec>() {
+                let calls = calls_of(node, &input.schema(), options)?;
+                operations.push(Operation::Call { calls, schema: node.schema() });
+            } else if step.is_none() && !only_passes_rows(node) {
                 break;
             }
             let skip = node.downcast_ref().map_or(0, GlobalLimitExec::skip);
@@ -52,35 +71,99 @@ impl DirectPlan {
                 operations
                     .push(Operation::Limit { skip, fetch: node.fetch().unwrap_or(usize::MAX) });
             }
-            operations.extend(step.map(Operation::Compute));
+            if let Some(step) = step {
+                let step = step.map(|expr| SlotExpression::new(expr, &input.schema(), options))?;
+                operations.push(Operation::Compute(step));
+            }
             is_brief &= !may_take_long(node, &input.schema()).unwrap_or(true);
             node = input;
         }
         let is_one_row = node.is::<PlaceholderRowExec>() && node.schema().fields().is_empty();
         let source = (!is_one_row).then(|| Arc::clone(node));
-        Self { source, is_brief, operations, schema: plan.schema() }
+        Ok(Self { source, is_brief, operations, schema: plan.schema(), one_row: one_row()? })
+    }
+
+    /// Computes a query of one value without FROM; `None` for any other.
+    pub fn run_scalar(&self, values: &[ScalarValue]) -> Option<Result<ArrayRef>> {
+        if self.source.is_some() || self.schema.fields().len() != 1 {
+            return None;
+        }
+        if let [Operation::Compute(BatchStep::Project { columns, .. })] = &self.operations[..] {
+            return Some(
+                columns[0]
+                    .evaluate(&self.one_row, values)
+                    .and_then(|value| value.into_array_of_size(1)),
+            );
+        }
+        let rows = self.run(self.one_row.clone(), values);
+        rows.map(|mut rows| (rows.num_rows() == 1).then(|| rows.remove_column(0))).transpose()
     }
 
     /// Computes the result from all rows of the source, and the values of the slots.
-    pub fn run(&self, mut rows: RecordBatch, values: &[ScalarValue]) -> Result<RecordBatch> {
+    pub fn run(&self, rows: RecordBatch, values: &[ScalarValue]) -> Result<RecordBatch> {
+        self.operations
+            .iter()
+            .rev()
+            .try_fold(rows, |rows, operation| self.apply(operation, &rows, values))
+    }
+
+    /// Computes a query without FROM that calls users' functions. `options` name their statement.
+    pub async fn run_with_calls(
+        &self,
+        values: &[ScalarValue],
+        options: &Arc<ConfigOptions>,
+    ) -> Result<RecordBatch> {
+        let mut rows = self.one_row.clone();
         for operation in self.operations.iter().rev() {
             rows = match operation {
-                _ if rows.num_rows() == 0 => {
-                    return Ok(RecordBatch::new_empty(Arc::clone(&self.schema)));
+                Operation::Call { calls, schema } if rows.num_rows() > 0 => {
+                    let mut columns = rows.columns().to_vec();
+                    for call in calls {
+                        columns.push(call.evaluate_async(&rows, values, options).await?);
+                    }
+                    RecordBatch::try_new(Arc::clone(schema), columns)?
                 }
-                Operation::Compute(step) => step.fill(rows.schema_ref(), values)?.apply(&rows)?,
-                Operation::Limit { skip, fetch } => {
-                    let skip = rows.num_rows().min(*skip);
-                    rows.slice(skip, (rows.num_rows() - skip).min(*fetch))
-                }
+                other => self.apply(other, &rows, values)?,
             };
         }
         Ok(rows)
     }
+
+    fn apply(
+        &self,
+        operation: &Operation,
+        rows: &RecordBatch,
+        values: &[ScalarValue],
+    ) -> Result<RecordBatch> {
+        match operation {
+            _ if rows.num_rows() == 0 => Ok(RecordBatch::new_empty(Arc::clone(&self.schema))),
+            Operation::Compute(step) => step.apply_by(rows, |expr| expr.evaluate(rows, values)),
+            Operation::Limit { skip, fetch } => {
+                let skip = rows.num_rows().min(*skip);
+                Ok(rows.slice(skip, (rows.num_rows() - skip).min(*fetch)))
+            }
+            Operation::Call { .. } => Err(Error::internal("a call needs its statement").into()),
+        }
+    }
+}
+
+fn calls_of(
+    node: &Arc<dyn ExecutionPlan>,
+    input: &Schema,
+    options: &Arc<ConfigOptions>,
+) -> Result<Vec<Call>> {
+    let mut calls = Vec::new();
+    node.apply_expressions(&mut |expr| {
+        let call = expr.downcast_ref::<AsyncFuncExpr>().and_then(|call| call.func.downcast_ref());
+        let call = call.ok_or_else(|| Error::internal("an asynchronous call was expected"))?;
+        calls.push(Call::new(call, input, options, 0)?);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(calls)
 }
 
 /// Returns the row without columns over which constants are computed.
-pub fn one_row() -> Result<RecordBatch> {
+pub(super) fn one_row() -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(1));
     Ok(RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?)
 }

@@ -6,6 +6,7 @@ use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, nullif};
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use model::sqlstate::{DIVISION_BY_ZERO, NUMERIC_VALUE_OUT_OF_RANGE};
 use values::error::{Error, Result};
 use values::floats::with_one_nan;
@@ -48,6 +49,22 @@ impl FloatOperation {
             ("nullif", 2) => Some(Self::NullIf),
             _ => None,
         }
+    }
+
+    /// Computes two doubles without making arrays of them. Returns `None` if the result needs a check.
+    pub(crate) fn compute_normal(self, left: &ScalarValue, right: &ScalarValue) -> Option<f64> {
+        let (ScalarValue::Float64(Some(left)), ScalarValue::Float64(Some(right))) = (left, right)
+        else {
+            return None;
+        };
+        let result = match self {
+            Self::Add => left + right,
+            Self::Subtract => left - right,
+            Self::Multiply => left * right,
+            Self::Divide => left / right,
+            Self::Least | Self::Greatest | Self::NullIf => return None,
+        };
+        result.is_normal().then_some(result)
     }
 
     pub(crate) fn compute(self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {

@@ -332,6 +332,14 @@ impl ScalarUDFImpl for Function {
         &self,
         args: ScalarFunctionArgs,
     ) -> datafusion::common::Result<ColumnarValue> {
+        if let (
+            Kernel::Float(operation),
+            [ColumnarValue::Scalar(left), ColumnarValue::Scalar(right)],
+        ) = (self.kernel, args.args.as_slice())
+            && let Some(result) = operation.compute_normal(left, right)
+        {
+            return Ok(ColumnarValue::Scalar(result.into()));
+        }
         let rows = row_count(&args.args);
         // One value may become a constant of the plan, which older nodes must be able to read.
         let layout = if rows == 1 { Layout::Sortable } else { self.layout };

@@ -105,7 +105,8 @@ impl PlanLookup {
                 dependencies,
                 columns: labelled(&filled.schema(), &analyzed.columns),
                 description: OnceLock::new(),
-                direct: direct_plan(&cached, bound.known()?),
+                direct: direct_plan(&cached, &state, bound.known()?)
+                    .filter(|direct| !facts.calls_routines || direct.source.is_none()),
                 layouts: LayoutPlans::new(cached),
                 calls_routines: facts.calls_routines,
             };
@@ -317,8 +318,12 @@ fn reads_tables(plan: &LogicalPlan) -> Result<bool> {
 }
 
 /// Returns the direct form of a constant or of a key lookup.
-fn direct_plan(cached: &CachedPlan, values: &[ScalarValue]) -> Option<DirectPlan> {
-    let direct = DirectPlan::new(&cached.plan);
+fn direct_plan(
+    cached: &CachedPlan,
+    state: &SessionState,
+    values: &[ScalarValue],
+) -> Option<DirectPlan> {
+    let direct = DirectPlan::new(&cached.plan, state.config_options()).ok()?;
     let is_lookup = |source: &Plan| {
         source.downcast_ref::<RowScanExec>().is_some_and(|scan| scan.is_key_lookup(values))
     };
