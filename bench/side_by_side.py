@@ -24,17 +24,26 @@ def family(pid):
             continue
 
 
+def ticks(pid):
+    """Returns the CPU time of a process and that of its reaped children; zeros if it has ended."""
+    try:
+        with open(f"/proc/{pid}/stat") as stat:
+            user, system, children_user, children_system = map(int, stat.read().rsplit(")", 1)[1].split()[11:15])
+    except OSError:
+        return 0, 0
+    return user + system, children_user + children_system
+
+
 def cpu_seconds(pid):
-    """User and system time of a process and of all its children, ended ones too."""
-    total = 0
-    for one in family(pid):
-        try:
-            with open(f"/proc/{one}/stat") as stat:
-                parts = stat.read().rsplit(")", 1)[1].split()
-        except OSError:
-            continue
-        total += sum(map(int, parts[11:15] if one == int(pid) else parts[11:13]))
-    return total / os.sysconf("SC_CLK_TCK")
+    """User and system time of a process and of all its children, ended ones too.
+
+    A child that is reaped during a reading is in neither its own count nor its parent's, so that reading is repeated.
+    """
+    while True:
+        _, reaped = ticks(pid)
+        living = sum(ticks(member)[0] for member in family(pid))
+        if ticks(pid)[1] == reaped:
+            return (living + reaped) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mb(pid):
