@@ -62,6 +62,8 @@ pub use coordination::lock_table::{
 };
 pub use coordination::locks::{AdvisoryLocks, OnLockLost};
 pub use coordination::relay::Relay;
+pub use coordination::row_locks::{RowLock, RowLocks};
+pub use coordination::row_queues::{EXACT_KEYS_MAX, RowLockMode, RowOutcome, RowRequest, RowSpan};
 pub use coordination::table_locks::{Confirmation, ListedTableLock, TableLock, TableLocks};
 pub use coordination::table_queues::{LockedTable, TableRequest};
 pub use error::{Error, Result, SentFailure};

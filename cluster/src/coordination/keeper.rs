@@ -3,10 +3,11 @@
 //! Invariant: a lock goes to another session only after its holder's node has given it up or has seen its lease end.
 //! So a lease is renewed only while a majority confirms the leader, and a new leader first lets all leases run out.
 //! Meanwhile, nodes whose lease still runs reclaim their locks from it, as in the grace period of NFS.
-//! Locks of rows are exempt and granted at once: they only make writers wait, and commits check the rows in any case.
-//! Table locks are not reclaimed: a commit that relies on one names the keeper's term.
+//! Locks of tables and rows are granted without that grace, and are not reclaimed: a commit that relies on one asks
+//! whether it is still held.
 // FORMAT: docs/formats/rpc.md, v1
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +23,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::coordination::lock_table::{
-    Claim, LockKey, LockOutcome, LockTable, Renewal, SessionWait,
+    Claim, LockKey, LockOutcome, LockOwner, LockTable, Renewal, SessionWait,
 };
+use crate::coordination::row_queues::{RowOutcome, RowRequest};
+use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{NodeView, Report, TableQueues};
 use crate::rpc::{decode, encode};
 
@@ -49,9 +52,39 @@ pub(super) enum Request {
     List(TenantId),
     /// Open a lease with the locks that an earlier keeper has granted. Nodes up to 0.4.0 refuse it.
     Reclaim(Renewal, Vec<Claim>),
-    /// Replace the table locks of a node. This and the next need `Formats::TABLE_LOCKS`.
+    /// Replace the table locks of a node. This and all later ones need `Formats::TABLE_LOCKS`.
     Tables(Report),
     Waits(TenantId),
+    /// Grant the rows that are free, and queue for the others.
+    LockRows(RowClaim),
+    /// Answer when all rows of a claim are granted, or after a round.
+    AwaitRows {
+        id: Stamp,
+        wide: Option<Stamp>,
+        owner: LockOwner,
+    },
+    ReleaseRows(Vec<Stamp>),
+    RenewRows(RowRenewal),
+    ConfirmRows(Vec<Stamp>),
+}
+
+/// A request for rows.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RowClaim {
+    pub(super) id: Stamp,
+    pub(super) request: RowRequest,
+    /// The lock that it joins if it is widened.
+    pub(super) wide: Option<Stamp>,
+    /// Locks of its node that are released first.
+    pub(super) released: Vec<Stamp>,
+}
+
+/// Renews the lease of a node's row locks, and releases those before `stamp` that are not `live`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RowRenewal {
+    pub(super) node: NodeId,
+    pub(super) stamp: Stamp,
+    pub(super) live: BTreeSet<Stamp>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,6 +104,13 @@ pub(super) enum Response {
         catalog_version: u64,
     },
     Waits(Vec<SessionWait>),
+    /// Without an outcome if nothing was claimed, or if the claim was released meanwhile.
+    Rows(Option<RowOutcome>),
+    RowsConfirmed {
+        term: Option<u64>,
+        /// The position of the first lock that the keeper does not have.
+        lost: Option<usize>,
+    },
     NotLeader,
 }
 
@@ -82,6 +122,7 @@ pub(super) struct Keeper {
     state: Mutex<State>,
     released: Notify,
     tables_changed: Notify,
+    rows_released: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -103,8 +144,8 @@ impl Drop for Waiting<'_> {
 
 impl Keeper {
     pub(super) fn new(node: NodeId, meta: MetaClient) -> Self {
-        let (state, released, tables_changed) = Default::default();
-        Self { node, meta, state, released, tables_changed }
+        let (state, released, tables_changed, rows_released) = Default::default();
+        Self { node, meta, state, released, tables_changed, rows_released }
     }
 
     pub(super) fn is_alone(&self) -> bool {
@@ -137,12 +178,18 @@ impl Keeper {
             *state = State { term, grants_from, table };
         }
         state.table.expire(Instant::now());
+        if state.table.rows.expire(Instant::now()) {
+            self.rows_released.notify_waiters();
+        }
         true
     }
 
     pub(super) async fn answer(&self, request: &Request) -> Response {
         let arrived = Instant::now();
-        if !self.confirm_term().await {
+        // Rows that a deposed leader grants are found lost at COMMIT, so no majority is asked.
+        let is_unconfirmed = matches!(request, Request::LockRows(_) | Request::ReleaseRows(_))
+            && self.meta.leading_term().is_some_and(|term| self.state.lock().term == Some(term));
+        if !is_unconfirmed && !self.confirm_term().await {
             return Response::NotLeader;
         }
         match request {
@@ -152,7 +199,77 @@ impl Keeper {
             Request::List(tenant) => Response::Claims(self.state.lock().table.claims(*tenant)),
             Request::Tables(report) => self.answer_report(report, arrived + REPORT_HELD).await,
             Request::Waits(tenant) => Response::Waits(self.state.lock().table.waits(*tenant)),
+            Request::LockRows(claim) => Response::Rows(self.lock_rows(claim)),
+            Request::AwaitRows { id, wide, owner } => {
+                Response::Rows(self.await_rows(*id, *wide, *owner).await)
+            }
+            Request::ReleaseRows(ids) => {
+                self.release_rows(ids);
+                Response::Rows(None)
+            }
+            Request::RenewRows(RowRenewal { node, stamp, live }) => {
+                self.renew_rows(*node);
+                let forgotten = self.state.lock().table.rows.forgotten(*node, *stamp, live);
+                self.release_rows(&forgotten);
+                Response::Rows(None)
+            }
+            Request::ConfirmRows(ids) => {
+                let state = self.state.lock();
+                let lost = ids.iter().position(|id| !state.table.rows.has(*id));
+                Response::RowsConfirmed { term: state.term, lost }
+            }
         }
+    }
+
+    /// Returns whether it had any of these locks.
+    pub(super) fn release_rows(&self, ids: &[Stamp]) -> bool {
+        let had_any = self.state.lock().table.rows.release(ids);
+        if had_any {
+            self.rows_released.notify_waiters();
+        }
+        had_any
+    }
+
+    fn renew_rows(&self, node: NodeId) {
+        if node != self.node {
+            self.state.lock().table.rows.renew(node, Instant::now() + LEASE_KEPT);
+        }
+    }
+
+    fn lock_rows(&self, claim: &RowClaim) -> Option<RowOutcome> {
+        self.release_rows(&claim.released);
+        self.renew_rows(claim.request.owner.node);
+        let rows = &mut self.state.lock().table.rows;
+        // A client that only skips locked rows would never see those of a lost node freed.
+        if rows.expire(Instant::now()) {
+            self.rows_released.notify_waiters();
+        }
+        rows.request(claim.id, &claim.request);
+        rows.outcome(claim.id, claim.wide)
+    }
+
+    async fn await_rows(
+        &self,
+        id: Stamp,
+        wide: Option<Stamp>,
+        owner: LockOwner,
+    ) -> Option<RowOutcome> {
+        let deadline = Instant::now() + ROUND;
+        // Made before each check, so that no release is missed.
+        let mut released = self.rows_released.notified();
+        let mut outcome = self.state.lock().table.rows.outcome(id, wide)?;
+        while outcome == RowOutcome::Waiting {
+            if Instant::now() >= deadline || timeout_at(deadline, released).await.is_err() {
+                if self.state.lock().table.break_row_deadlock(id, owner) {
+                    self.rows_released.notify_waiters();
+                    outcome = RowOutcome::Deadlock;
+                }
+                break;
+            }
+            released = self.rows_released.notified();
+            outcome = self.state.lock().table.rows.outcome(id, wide)?;
+        }
+        Some(outcome)
     }
 
     async fn answer_report(&self, report: &Report, deadline: Instant) -> Response {

@@ -1,5 +1,5 @@
-//! Who holds and who awaits which lock. It reads no clock and sends nothing. Table locks have their
-//! own part, `table_queues`; deadlocks are found among the waits of both.
+//! Who holds and who awaits which lock. It reads no clock and sends nothing. Tables and rows have their
+//! own parts, `table_queues` and `row_queues`; deadlocks are found among the waits of all three.
 //! Invariant: the lock of a key has one holder, or all its holders share it.
 // FORMAT: docs/formats/rpc.md, v1
 
@@ -9,6 +9,7 @@ use model::{NodeId, TableId, TenantId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::coordination::row_queues::RowQueues;
 use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{TableQueues, Waits};
 
@@ -22,7 +23,7 @@ pub enum LockKey {
     One(i64),
     /// A pair of numbers, which never conflicts with a single one.
     Pair(i32, i32),
-    /// The hash of a key of an ordinary table. No function of SQL names one.
+    /// A hash, whose loss ends no session: of a slot, of a view's store, or of a row beside older nodes.
     Row(u64),
     /// A materialized view: any number of dumps hold it in one mode, or of seals in the other.
     View(TableId),
@@ -81,6 +82,8 @@ pub struct SessionWait {
     pub waiter: i32,
     /// The one that holds a conflicting lock, or is ahead in the queue for one.
     pub blocker: i32,
+    /// Whether that is the lock of a row.
+    pub is_for_row: bool,
 }
 
 /// Renews the lease of a node and releases some of its locks.
@@ -108,6 +111,7 @@ pub(super) struct LockTable {
     held: Holders,
     awaited: HashMap<LockOwner, Claim>,
     pub(super) tables: TableQueues,
+    pub(super) rows: RowQueues,
 }
 
 type Holders = HashMap<TenantId, HashMap<LockKey, Vec<Claim>>>;
@@ -203,15 +207,27 @@ impl LockTable {
 
     /// Returns whether the sessions in the way of a claim wait for its owner, directly or through others.
     pub(super) fn is_deadlocked(&self, claim: Claim) -> bool {
-        let of_keys = |owner: LockOwner| key_waits(&self.held, self.awaited.get(&owner));
-        let first = blockers(&self.held, claim).collect();
-        self.tables.leads_to(first, claim.owner, Waits::Unbounded, &of_keys)
+        self.leads_to(blockers(&self.held, claim).collect(), claim.owner)
+    }
+
+    /// Withdraws a request for rows whose holders wait for its owner. Returns whether it did.
+    pub(super) fn break_row_deadlock(&mut self, id: Stamp, owner: LockOwner) -> bool {
+        self.rows.begin_search(id)
+            && self.leads_to(self.rows.blockers(owner), owner)
+            && self.rows.release(&[id])
+    }
+
+    fn leads_to(&self, first: Vec<LockOwner>, owner: LockOwner) -> bool {
+        let Self { held, awaited, tables, rows, .. } = self;
+        let others = |owner| [key_waits(held, awaited.get(&owner)), rows.blockers(owner)].concat();
+        tables.leads_to(first, owner, Waits::Unbounded, &others)
     }
 
     /// Decides the requests for table locks. Returns whether anything changed.
     pub(super) fn advance_tables(&mut self, now: Instant) -> bool {
-        let Self { held, awaited, tables, .. } = self;
-        tables.advance(now, &|owner: LockOwner| key_waits(held, awaited.get(&owner)))
+        let Self { held, awaited, tables, rows, .. } = self;
+        let others = |owner| [key_waits(held, awaited.get(&owner)), rows.blockers(owner)].concat();
+        tables.advance(now, &others)
     }
 
     /// Lists who waits for whom in a tenant.
@@ -220,10 +236,15 @@ impl LockTable {
         let for_keys = for_keys.map(|claim| (claim.owner, key_waits(&self.held, Some(claim))));
         let for_tables = self.tables.waiters(tenant);
         let for_tables = for_tables.map(|owner| (owner, self.tables.blockers(owner, Waits::All)));
+        let for_rows = self.rows.waiters(tenant).map(|owner| (owner, self.rows.blockers(owner)));
         let mut waits = Vec::new();
-        for (waiter, blockers) in for_keys.chain(for_tables) {
-            let wait =
-                |blocker: &LockOwner| SessionWait { waiter: waiter.pid, blocker: blocker.pid };
+        let others = for_keys.chain(for_tables).map(|wait| (wait, false));
+        for ((waiter, blockers), is_for_row) in others.chain(for_rows.map(|wait| (wait, true))) {
+            let wait = |blocker: &LockOwner| SessionWait {
+                waiter: waiter.pid,
+                blocker: blocker.pid,
+                is_for_row,
+            };
             waits.extend(blockers.iter().map(wait));
         }
         waits

@@ -13,6 +13,8 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
+    pub(super) const MAX: Self = Self { session: u64::MAX, sequence: u64::MAX };
+
     pub(super) fn advance(&mut self) -> Self {
         self.sequence += 1;
         *self
