@@ -268,6 +268,11 @@ pub fn rows_written(command: &[u8]) -> Decoded<Vec<Points>> {
     Ok(Command::decode(command)?.change.written().into_iter().cloned().collect())
 }
 
+/// Returns the series tables whose rows a command changes; `None` if it does anything else.
+pub fn tables_changed(command: &[u8]) -> Option<Vec<TableId>> {
+    Command::decode(command).ok()?.change.series_tables()
+}
+
 /// Returns whether a command only writes rows of series, outside of a transaction.
 pub fn is_plain_write(command: &[u8]) -> bool {
     matches!(command.get(1).copied(), Some(WRITE | WRITE_KEYLESS))
@@ -406,6 +411,19 @@ impl Change {
             | Self::SwitchLog(_)
             | Self::Close(_)
             | Self::End { .. } => Vec::new(),
+        }
+    }
+
+    fn series_tables(&self) -> Option<Vec<TableId>> {
+        match self {
+            Self::Write(_) | Self::DeleteRows(_) | Self::Move { .. } => {
+                Some(self.batches().iter().map(|points| points.table).collect())
+            }
+            Self::DeleteMatching { table, .. } => Some(vec![*table]),
+            Self::Transaction { changes, .. } | Self::Prepare { changes, .. } => {
+                Some(changes.iter().map(Self::series_tables).collect::<Option<Vec<_>>>()?.concat())
+            }
+            _ => None,
         }
     }
 

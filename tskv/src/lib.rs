@@ -103,7 +103,7 @@ pub use command::{
     encode_checksum, encode_close, encode_copied, encode_delete_matching, encode_delete_rows,
     encode_end, encode_expire, encode_fill, encode_log_switch, encode_move, encode_prepare,
     encode_resolve, encode_rows, encode_transaction, encode_write, is_plain_write,
-    recorded_changes, renumber, row_bytes, row_commit, rows_written,
+    recorded_changes, renumber, row_bytes, row_commit, rows_written, tables_changed,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};

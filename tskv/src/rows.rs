@@ -23,6 +23,11 @@ pub struct RowSnapshot {
 }
 
 impl RowSnapshot {
+    /// See [`Snapshot::memory_runs`].
+    pub fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.snapshot.memory_runs()
+    }
+
     /// See [`Snapshot::segments`].
     pub fn segments(&self, space: &KeyRange) -> Vec<Segment> {
         self.snapshot.segments(space)

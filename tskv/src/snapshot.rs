@@ -72,6 +72,11 @@ impl Sources {
         self.memcaches.iter().flatten().flat_map(|tables| tables.values())
     }
 
+    fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
+        let runs = self.in_memory().flat_map(|rows| &rows.runs);
+        runs.map(|held| (Arc::as_ptr(&held.run).addr(), held.run.bytes()))
+    }
+
     pub(crate) fn tables(&self) -> BTreeSet<TableId> {
         let in_memory = self.memcaches.iter().flatten().flat_map(|tables| tables.keys().copied());
         let in_files = self.version.files.iter().flat_map(|one| one.file.tables());
@@ -91,6 +96,12 @@ impl Sources {
 }
 
 impl Vnode {
+    /// Returns the address and the size of each run in its memcaches.
+    pub fn memory_runs(&self) -> Vec<(usize, usize)> {
+        let series = Sources::of(&self.state.lock());
+        series.memory_runs().chain(self.row_snapshot().0.memory_runs()).collect()
+    }
+
     /// Like [`Self::scan`], as if the encoded writes and deletes in `held` had just been applied.
     ///
     /// # Errors
@@ -122,6 +133,11 @@ impl Snapshot {
         held: &[Bytes],
     ) -> Option<Result<VnodeScan>> {
         (!self.in_doubt.contains(&request.table)).then(|| self.open(request, held))
+    }
+
+    /// Returns the address and the size of each run that it keeps in memory.
+    pub fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.sources.memory_runs()
     }
 
     /// Returns how many series the vnode has.

@@ -74,6 +74,13 @@ struct Lookup<'a> {
 }
 
 impl Snapshot {
+    /// Returns the address and the size of each run that it keeps in memory.
+    pub fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.runs
+            .iter()
+            .map(|run| (Arc::as_ptr(run).addr(), run.entries.bytes() + run.filter.bytes()))
+    }
+
     /// Takes files and memtables, each oldest first.
     pub fn new<'a>(
         files: impl IntoIterator<Item = Arc<RowFile>>,
