@@ -30,6 +30,11 @@ pub enum Error {
         /// The table.
         table: String,
     },
+    /// The snapshot of a transaction was ended to free memory.
+    #[error(
+        "snapshot too old: open transactions have pinned more rows than the memcaches of a node may hold: run the transaction again, and end idle ones"
+    )]
+    SnapshotEvicted,
     /// A column got a constraint while rows were on their way that may not meet it. They are not stored.
     #[error("column \"{column}\" of table \"{table}\" was altered meanwhile: send the rows again")]
     Altered {
@@ -169,6 +174,7 @@ impl Error {
             Self::Altered { .. }
             | Self::ChunksDropped { .. }
             | Self::SnapshotOutdated { .. }
+            | Self::SnapshotEvicted
             | Self::Replaced { .. } => ErrorKind::Conflict,
             Self::Meta(error) => error.kind(),
             Self::Storage(error) => error.kind(),

@@ -89,6 +89,7 @@ pub use read::table_changes::{Positions, TableChanges};
 pub use read::table_snapshot::TableSnapshot;
 pub use read::{ReadFrom, ReadOptions, Scan, ScanPart, Scans};
 pub use replicas::balance::stranded_replicas;
+pub use replicas::change_queue::ChangeScope;
 pub use replicas::copies::CopyLimits;
 pub use replicas::eviction::{OpenLimits, VnodeBudget};
 pub use replicas::growth::{grow_sets, short_sets};

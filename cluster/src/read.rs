@@ -3,6 +3,7 @@
 //! - `messages`, `host`: the requests to a replica, and what the replica does with them
 //! - `read_any`: the scans of any replica, the first that answers
 //! - `read_view`: scans of a statement that see the same transactions
+//! - `pinned_memory`: the limit on what the snapshots of transactions keep
 //! - `read_mark`: whether a table was written since it was read
 //! - `remote_scan`: a scan on another node
 //! - `sieve`: the late rows among dropped ones that are still stored
@@ -15,6 +16,7 @@ pub(crate) mod former_windows;
 pub(crate) mod host;
 pub(crate) mod messages;
 pub(crate) mod moments;
+pub(crate) mod pinned_memory;
 pub(crate) mod read_any;
 pub(crate) mod read_mark;
 pub(crate) mod read_view;
@@ -26,6 +28,7 @@ pub(crate) mod table_snapshot;
 pub(crate) mod wire_batch;
 mod written_times;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -55,7 +58,7 @@ use crate::read::read_view::ReadView;
 use crate::read::remote_scan::RemoteScan;
 use crate::replicas::leader::{Leader, Search};
 use crate::rpc::Response;
-use crate::transaction::write_set::UncommittedChange;
+use crate::transaction::write_set::{NO_ID, UncommittedChange};
 
 /// Replica sets whose scans are opened at once.
 const OPENED_AT_ONCE: usize = 16;
@@ -454,7 +457,21 @@ impl Cluster {
         if !buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read) {
             shared.has_late_moments.store(true, Ordering::Release);
         }
-        let scans = self.open_scans(wanted, buckets, view).await?;
+        // In a bucket that is newer than its snapshot, a transaction sees only its own rows.
+        let is_new = |bucket: &&Arc<Bucket>| {
+            view.is_of_transaction() && shared.catalog.bucket(bucket.id).is_none()
+        };
+        let hidden = buckets.iter().filter(is_new).flat_map(|bucket| &bucket.replica_sets);
+        let hidden: Vec<ReplicaSetId> = hidden.map(|set| set.id).collect();
+        let mut wanted = Cow::Borrowed(wanted);
+        for set in &hidden {
+            let all = (&SeriesFilter::default(), TimeRange::ALL);
+            let delete = tskv::encode_delete_matching(NO_ID, 0, wanted.request.table, all);
+            wanted.to_mut().held.entry(*set).or_default().insert(0, delete);
+        }
+        let mut scans = self.open_scans(&wanted, buckets, view).await?;
+        shared.check_not_evicted().inspect_err(|_| shared.moments.clear())?;
+        scans.mark.sets.retain(|set| !hidden.contains(&set.id));
         let may_be_torn = |part: &ScanPart| {
             let seen = part.scan.seen_commits();
             let is_new = seen.two_phase.is_some_and(|age| age <= shared.began.elapsed());
@@ -568,6 +585,7 @@ impl Cluster {
 }
 
 /// A request for the rows of a table, with the changes of its transaction placed.
+#[derive(Clone)]
 struct Wanted<'a> {
     database: DatabaseId,
     request: &'a ScanRequest,

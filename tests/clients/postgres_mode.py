@@ -511,16 +511,16 @@ class Transactions(WithApplication):
             db.execute("SELECT v FROM readings")
             self.assertEqual(outcome(db, "INSERT INTO devices VALUES ('c'); COMMIT"), "40001", time)
 
-    def test_a_write_of_nothing_lets_no_unrepeatable_read_commit(self):
+    def test_a_write_of_nothing_leaves_reads_repeatable(self):
         self.app.execute(READINGS)
         db = self.connect("app")
         for table, change in ("devices", "INSERT INTO devices VALUES ('c')"), ("readings", "UPDATE readings SET v = 2"):
             begin = f"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM {table}; DELETE FROM devices WHERE id = ''"
             db.execute(begin + "; COMMIT")
             db.execute(begin)
+            before = outcome(db, f"SELECT * FROM {table}")
             self.app.execute(change)
-            self.assertEqual(outcome(db, f"SELECT * FROM {table}; COMMIT"), "40001", table)
-            db.execute("ROLLBACK")
+            self.assertEqual(outcome(db, f"SELECT * FROM {table}; COMMIT"), before, table)
 
     def test_a_snapshot_refuses_a_table_that_was_rewritten(self):
         self.app.execute(READINGS)

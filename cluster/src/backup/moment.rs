@@ -17,6 +17,7 @@ use super::pins::PinnedSet;
 use super::unavailable;
 use crate::Cluster;
 use crate::error::Result;
+use crate::replicas::change_queue::ChangeScope;
 use crate::transaction::write_set::{Placed, changes_of};
 
 /// Replica sets that are asked at once.
@@ -61,7 +62,7 @@ impl Cluster {
             let (bucket, set) = self.living_set(*id)?;
             changes_of(&mut locked, &bucket, &set);
         }
-        let lock = self.lock_sets(&[], &locked, None).await?;
+        let lock = self.lock_sets(&[], &locked, ChangeScope::All, None).await?;
         let pins: Vec<_> = sets.iter().map(|(id, vnode)| self.pin_set(*id, *vnode)).collect();
         let pinned = stream::iter(pins).buffer_unordered(PINNED_AT_ONCE).try_collect().await?;
         // After the files: they may lack rows of a table that an older catalog still has.

@@ -18,6 +18,7 @@ use super::rounds::{Probes, Round, probe_all};
 use super::{ChangeLog, databases_of, sets_of, unavailable};
 use crate::error::{Error, Result};
 use crate::read::read_view::ReadView;
+use crate::replicas::change_queue::ChangeScope;
 use crate::transaction::write_set::{Placed, changes_of};
 
 /// No attempt begins after this long.
@@ -109,7 +110,7 @@ impl ChangeLog {
         for (bucket, set) in written.iter().filter_map(|id| known.replica_set(*id)) {
             changes_of(&mut locked, bucket, set);
         }
-        let lock = cluster.lock_sets(&[], &locked, None).await?;
+        let lock = cluster.lock_sets(&[], &locked, ChangeScope::All, None).await?;
         let earlier = self.newest_catalog().await?;
         if !databases
             .iter()

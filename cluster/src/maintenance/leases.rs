@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use crate::backup::pins::HeldPins;
 use crate::read::host::HeldScans;
+use crate::read::pinned_memory::PinnedMemory;
 use crate::read::table_snapshot::host::HeldSnapshots;
 use crate::rpc::LockId;
 use crate::transaction::change_locks::host::HeldLocks;
@@ -18,6 +19,7 @@ pub(crate) struct PinnedResources {
     pub(crate) scans: HeldScans,
     pub(crate) snapshots: HeldSnapshots,
     pub(crate) pins: HeldPins,
+    pub(crate) memory: PinnedMemory,
 }
 
 impl PinnedResources {

@@ -19,6 +19,7 @@ use super::compaction::{flush_for_rewrite, prepare_rewrite};
 use super::turns::Turn;
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::ChangeScope;
 use crate::replicas::vnodes::{HostedVnode, idle};
 use crate::transaction::change_locks::host::exclude_writers;
 
@@ -212,7 +213,8 @@ impl Place<'_> {
         }
         let vnode = Arc::clone(&hosted.replica.vnode);
         let (unused, vnode) = blocking(move || Ok((UnusedSeries::of(&vnode)?, vnode))).await?;
-        let Ok(Ok((guard, term))) = timeout(LOCK_TIMEOUT, Box::pin(exclude_writers(hosted))).await
+        let Ok(Ok((guard, term))) =
+            timeout(LOCK_TIMEOUT, Box::pin(exclude_writers(hosted, ChangeScope::All))).await
         else {
             return Ok(false);
         };

@@ -22,6 +22,7 @@ use crate::read::messages::{
     PinnedScan, ReadReply, ReadRequest, SCAN_LEASE, ScanInfo, StateReport, WireScan,
 };
 use crate::read::moments::scan_snapshot;
+use crate::read::pinned_memory::MemoryRuns;
 use crate::read::{Scan, SetScan, UNCONFIRMED, wire_batch};
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::{APPLY_TIMEOUT, read_index, wait_for_resolved};
@@ -95,6 +96,20 @@ impl Handler for ReadRequest {
             Self::ChangedTimes { scan, since } => {
                 let times = cluster.held.scans.renew(scan)?.changed_since(since);
                 Response::Reply(ReadReply::Times(times))
+            }
+            Self::ReportPins { snapshot, pins } => {
+                let (held, mut runs) = (&cluster.held, MemoryRuns::new());
+                for scan in pins.scans {
+                    runs.extend(held.scans.renew(scan)?.snapshot().memory_runs());
+                }
+                for tables in pins.tables {
+                    runs.extend(held.snapshots.renew(tables)?.memory_runs());
+                }
+                if held.memory.admit(cluster, snapshot, runs) {
+                    Response::Done
+                } else {
+                    Response::Busy
+                }
             }
             Self::CloseScan { scan } => {
                 cluster.held.scans.0.lock().remove(&scan);

@@ -7,7 +7,7 @@ use model::{TableId, TimeRange, VnodeId};
 use serde::{Deserialize, Serialize};
 use tskv::{ExactCounts, ScanColumn, ScanCounts, SeenCommits, SeriesFilter, ValueTest};
 
-use crate::rpc::Request;
+use crate::rpc::{LockId, Request};
 
 /// A scan nobody reads is let go of after so long.
 pub(crate) const SCAN_LEASE: Duration = Duration::from_secs(120);
@@ -33,6 +33,15 @@ pub(crate) enum ReadRequest {
     ChangedTimes { scan: u64, since: Option<tskv::Position> },
     /// Read ordinary tables.
     Tables(TablesRequest),
+    /// Count the memory that the snapshot of a transaction pins; answer `Busy` if it must end.
+    ReportPins { snapshot: LockId, pins: RemotePins },
+}
+
+/// The scans and the snapshots of table sets that a node keeps for one transaction.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct RemotePins {
+    pub(crate) scans: Vec<u64>,
+    pub(crate) tables: Vec<u64>,
 }
 
 /// The replies that only these requests have.

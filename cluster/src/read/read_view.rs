@@ -6,13 +6,14 @@
 //!
 //! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
 
-use std::sync::atomic::AtomicBool;
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use meta::Catalog;
-use model::{DatabaseId, ErrorKind, NodeId, TableId, TenantId, TimeRange};
+use model::{DatabaseId, ErrorKind, NodeId, TableId, TableSchema, TenantId, TimeRange};
 use parking_lot::Mutex;
 use rowstore::CONTROL_TABLE;
 use tokio::runtime::Handle;
@@ -22,11 +23,12 @@ use tskv::SeenCommits;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::read::messages::SCAN_LEASE;
+use crate::read::messages::{ReadRequest, SCAN_LEASE};
 use crate::read::moments::Moments;
+use crate::read::pinned_memory::{Pins, REPORT_INTERVAL};
 use crate::read::table_snapshot::TableSnapshot;
 use crate::read::{ReadFrom, ReadOptions, without_series};
-use crate::rpc::LockId;
+use crate::rpc::{LockId, Response};
 use crate::transaction::commit_gate::DRAIN_TIMEOUT;
 use crate::transaction::messages::TransactionRequest;
 
@@ -37,6 +39,12 @@ const ATTEMPTS_MAX: u32 = 32;
 /// A pause ends by itself after this long, plus twice the time that the last attempt took.
 const LEASE: Duration = Duration::from_secs(1);
 const LEASE_MAX: Duration = Duration::from_secs(10);
+/// The most buckets of a table that are pinned because a statement may read them.
+const ACTIVE_BUCKETS_MAX: usize = 32;
+/// So many of the newest buckets count as active although this node has none of their vnodes open.
+const RECENT_BUCKETS: usize = 4;
+/// How long a statement waits for replica sets that it may not need.
+const ANTICIPATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Shared by the scans of one statement while they are opened.
 #[derive(Debug)]
@@ -45,6 +53,8 @@ pub struct ReadView {
     /// `None` once it is confirmed.
     attempt: Mutex<Option<Attempt>>,
     shared: Mutex<Arc<Shared>>,
+    /// The tables that the statement may read while it runs. `CONTROL_TABLE` stands for ordinary ones.
+    anticipated: Mutex<Vec<ExpectedScan>>,
 }
 
 /// What the scans of one attempt share, also those that are opened after its confirmation.
@@ -56,8 +66,12 @@ pub(crate) struct Shared {
     pub(crate) began: Instant,
     /// Whether a table was first read in some replica set after the confirmation.
     pub(crate) has_late_moments: AtomicBool,
-    /// The databases that were pinned as a whole, each with its ordinary tables.
-    fixed: OnceLock<Vec<(DatabaseId, TableSnapshot)>>,
+    /// The databases that were pinned as a whole.
+    fixed: OnceLock<Vec<DatabaseId>>,
+    /// The ordinary tables of those, and of the databases that are anticipated.
+    ordinary: Mutex<Vec<(DatabaseId, TableSnapshot)>>,
+    /// Whether it has given up all that it had pinned.
+    is_evicted: AtomicBool,
     /// The tables that were pinned for all times before the confirmation.
     whole_tables: OnceLock<Vec<TableId>>,
     /// Keeps the moments of other nodes while the statement runs. It ends with the view.
@@ -72,13 +86,44 @@ impl Shared {
             began: Instant::now(),
             has_late_moments: AtomicBool::new(false),
             fixed: OnceLock::new(),
+            ordinary: Mutex::default(),
+            is_evicted: AtomicBool::new(false),
             whole_tables: OnceLock::new(),
             renewal: Mutex::default(),
         })
     }
 
-    pub(crate) fn fixed(&self, database: DatabaseId) -> Option<&TableSnapshot> {
-        self.fixed.get()?.iter().find(|(id, _)| *id == database).map(|(_, tables)| tables)
+    fn fix(&self, snapshots: Vec<(DatabaseId, TableSnapshot)>) {
+        self.fixed.get_or_init(|| snapshots.iter().map(|(database, _)| *database).collect());
+        *self.ordinary.lock() = snapshots;
+    }
+
+    /// Refuses a read that may have missed the pins. So it is called after they are looked up.
+    pub(crate) fn check_not_evicted(&self) -> Result<()> {
+        if self.is_evicted.load(Ordering::Acquire) { Err(Error::SnapshotEvicted) } else { Ok(()) }
+    }
+
+    /// Tells the nodes what the snapshot pins there, until it ends or one of them has no room for it.
+    async fn report_pins(shared: Weak<Self>, cluster: Weak<Cluster>, snapshot: LockId) {
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            let Some((shared, cluster)) = shared.upgrade().zip(cluster.upgrade()) else { return };
+            let mut pins = Pins::default();
+            shared.moments.add_pins(&mut pins);
+            shared.ordinary.lock().iter().for_each(|(_, tables)| tables.add_pins(&mut pins));
+            let mut has_room = cluster.held.memory.admit(&cluster, snapshot, pins.here);
+            for (node, pins) in pins.elsewhere {
+                let Some(peers) = &cluster.peers else { break };
+                let request = ReadRequest::ReportPins { snapshot, pins };
+                let answer = peers.ask(node, &request, &[], REPORT_INTERVAL).await;
+                has_room &= !matches!(answer, Ok((Response::Busy, _)));
+            }
+            if !has_room {
+                shared.is_evicted.store(true, Ordering::Release);
+                shared.moments.clear();
+                return shared.ordinary.lock().clear();
+            }
+        }
     }
 
     /// Refuses a scan that would miss rows which the view of a transaction has: they are in a newer table, or their bucket has expired.
@@ -101,7 +146,7 @@ impl Shared {
 
     /// Returns whether all moments of a table are known to agree.
     pub(crate) fn has_whole(&self, database: DatabaseId, table: TableId) -> bool {
-        self.fixed(database).is_some()
+        self.fixed.get().is_some_and(|all| all.contains(&database))
             || self.whole_tables.get().is_some_and(|all| all.contains(&table))
     }
 
@@ -128,6 +173,8 @@ struct Attempt {
     tables: Vec<TableId>,
     /// What the statement will scan while it runs.
     expected: Vec<ExpectedScan>,
+    /// How many of the anticipated tables are pinned.
+    anticipated_count: usize,
     scans: usize,
     /// One for all ordinary tables of a database, so that they agree.
     snapshots: Vec<(DatabaseId, TableSnapshot)>,
@@ -167,6 +214,7 @@ impl Cluster {
             cluster: Weak::clone(&self.this),
             attempt,
             shared: Mutex::new(Shared::begin(self)),
+            anticipated: Mutex::default(),
         }
     }
 
@@ -199,7 +247,7 @@ impl ReadView {
             fixed.push((database, cluster.table_snapshot(database, None).await?));
         }
         *view.attempt.lock() = None;
-        view.shared().fixed.get_or_init(|| fixed);
+        view.shared().fix(fixed);
         view.shared().start_renewal();
         Ok(view)
     }
@@ -246,7 +294,10 @@ impl ReadView {
             .map(|one| (one.database, one.id))
             .collect();
         let (view, snapshots) = Self::of_tables(cluster, &series, &databases).await?;
-        view.shared().fixed.get_or_init(|| snapshots);
+        let (shared, id) = (view.shared(), cluster.held.lock_id(cluster.vnodes.session()));
+        shared.fix(snapshots);
+        let reports = Shared::report_pins(Arc::downgrade(&shared), Weak::clone(&cluster.this), id);
+        shared.renewal.lock().spawn(reports);
         Ok(view)
     }
 
@@ -275,6 +326,20 @@ impl ReadView {
                 self.confirm().await
             });
         }
+        let anticipated = self.attempt.lock().as_mut().map(|attempt| {
+            let all = self.anticipated.lock();
+            all[std::mem::replace(&mut attempt.anticipated_count, all.len())..].to_vec()
+        });
+        if let Some(scans) = anticipated.filter(|scans| !scans.is_empty()) {
+            return Box::pin(async move {
+                let pinned =
+                    tokio::time::timeout(ANTICIPATION_TIMEOUT, self.pin_active(scans)).await;
+                if !matches!(pinned, Ok(Ok(()))) {
+                    tracing::debug!(target: LOG_TARGET, ?pinned, "replica sets are pinned when first read");
+                }
+                self.confirm().await
+            });
+        }
         let failed = self.attempt.lock().take().filter(Attempt::may_be_torn);
         match failed {
             None => Box::pin(std::future::ready(Ok(true))),
@@ -295,6 +360,37 @@ impl ReadView {
         }
     }
 
+    /// Pins the active buckets of a table that the statement may read, before the confirmation. The
+    /// others stay closed until they are read, and one that is unavailable fails no statement.
+    pub fn anticipate(&self, table: &TableSchema, from: ReadFrom) {
+        let (database, times) = (table.database, TimeRange::ALL);
+        let table = if table.is_series() { table.id } else { CONTROL_TABLE };
+        let (scan, mut all) =
+            (ExpectedScan { database, table, times, from }, self.anticipated.lock());
+        if !all.contains(&scan) {
+            all.push(scan);
+        }
+    }
+
+    async fn pin_active(&self, scans: Vec<ExpectedScan>) -> Result<()> {
+        let (Some(cluster), shared) = (self.cluster.upgrade(), self.shared()) else {
+            return Ok(());
+        };
+        if cluster.peers.is_some() {
+            shared.start_renewal();
+        }
+        for scan in scans {
+            if scan.table == CONTROL_TABLE {
+                let tables = cluster.table_snapshot(scan.database, Some(self)).await?;
+                shared.ordinary.lock().push((scan.database, tables));
+                continue;
+            }
+            let active = active_times(&cluster, &shared.catalog, scan.database).into_iter();
+            self.pin(active.map(|times| ExpectedScan { times, ..scan }).collect()).await?;
+        }
+        Ok(())
+    }
+
     async fn pin(&self, expected: Vec<ExpectedScan>) -> Result<()> {
         let Some(cluster) = self.cluster.upgrade() else { return Ok(()) };
         for ExpectedScan { database, table, times, from } in expected {
@@ -304,7 +400,8 @@ impl ReadView {
         Ok(())
     }
 
-    pub(crate) fn is_confirmed(&self) -> bool {
+    /// Returns whether the moments of its first scans are final.
+    pub fn is_confirmed(&self) -> bool {
         self.attempt.lock().is_none()
     }
 
@@ -331,7 +428,13 @@ impl ReadView {
     }
 
     pub(crate) fn table_snapshot(&self, database: DatabaseId) -> Option<TableSnapshot> {
-        let fixed = self.shared().fixed(database).cloned();
+        let shared = self.shared();
+        let fixed = shared
+            .ordinary
+            .lock()
+            .iter()
+            .find(|(id, _)| *id == database)
+            .map(|(_, tables)| tables.clone());
         fixed.or_else(|| self.attempt.lock().as_ref()?.snapshot_of(database))
     }
 
@@ -390,6 +493,26 @@ impl ReadView {
     }
 }
 
+/// Returns the times of the buckets that are likely to be written: a write leaves its vnodes open.
+fn active_times(cluster: &Cluster, catalog: &Catalog, database: DatabaseId) -> Vec<TimeRange> {
+    let open = cluster.vnodes.open_now();
+    let open: HashSet<_> = open.iter().map(|(_, hosted)| hosted.replica.vnode.id()).collect();
+    let buckets = catalog.buckets(database, TimeRange::ALL);
+    let active = buckets.iter().rev().enumerate().filter(|(age, bucket)| {
+        let mut vnodes = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
+        *age < RECENT_BUCKETS || vnodes.any(|vnode| open.contains(&vnode.id))
+    });
+    let mut times: Vec<_> =
+        active.take(ACTIVE_BUCKETS_MAX).map(|(_, bucket)| bucket.times).collect();
+    // Adjacent buckets are pinned together.
+    times.dedup_by(|earlier, later| {
+        let is_adjacent = earlier.max.checked_add(1) == Some(later.min);
+        later.min = if is_adjacent { earlier.min } else { later.min };
+        is_adjacent
+    });
+    times
+}
+
 impl Attempt {
     fn begin(cluster: &Cluster, number: u32, pause: Option<Pause>) -> Self {
         Self {
@@ -398,6 +521,7 @@ impl Attempt {
             catalog_version: cluster.meta.catalog().version(),
             tables: Vec::new(),
             expected: Vec::new(),
+            anticipated_count: 0,
             scans: 0,
             snapshots: Vec::new(),
             saw_new_one_phase: false,

@@ -20,6 +20,7 @@ use tskv::{RowSnapshot, SeenCommits};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::read::messages::{ReadReply, ReadRequest, TablesRequest};
+use crate::read::pinned_memory::Pins;
 use crate::read::read_view::ReadView;
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::{Peers, Response, not_answered};
@@ -71,6 +72,7 @@ impl Cluster {
             if let Some(shared) = view.and_then(|view| view.table_snapshot(database)) {
                 return Ok(shared);
             }
+            view.map_or(Ok(()), |view| view.shared().check_not_evicted())?;
             if self.meta.catalog().table_bucket(database).is_none() {
                 // Another node may have just created it.
                 self.meta.refresh().await;
@@ -114,6 +116,15 @@ impl Cluster {
 }
 
 impl TableSnapshot {
+    pub(crate) fn add_pins(&self, pins: &mut Pins) {
+        match &*self.0 {
+            Source::Here(snapshot) => pins.here.extend(snapshot.memory_runs()),
+            Source::There { remote, .. } => {
+                pins.elsewhere.entry(remote.node).or_default().tables.push(remote.snapshot);
+            }
+        }
+    }
+
     /// Divides all keys of one space into segments. `None` if the leader runs a version without them.
     ///
     /// # Errors

@@ -20,6 +20,7 @@ use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::maintenance::priority::at_low_priority;
 use crate::replicas::balance::target;
+use crate::replicas::change_queue::ChangeScope;
 use crate::replicas::copies::{Copies, CopyLimits, sender};
 use crate::replicas::lacks_majority;
 use crate::replicas::messages::{GroupReport, ReplicaReply, ReplicaRequest};
@@ -105,7 +106,7 @@ impl Cluster {
         to: VnodeId,
         patience: Duration,
     ) -> Result<()> {
-        let changes = Arc::clone(&hosted.replica.changes).write_owned();
+        let changes = hosted.replica.changes.lock(ChangeScope::All);
         let seconds = patience.as_secs();
         let _no_change =
             tokio::time::timeout(patience, changes).await.map_err(|_| Error::Locked { seconds })?;

@@ -11,7 +11,6 @@ use model::{NodeId, ReplicaSetId, VnodeId};
 use parking_lot::Mutex;
 use replication::RaftHost;
 use replication::{Group, GroupConfig, Origin};
-use tokio::sync::RwLock;
 use tokio::time::Instant;
 use tskv::reopening::Carryover;
 use tskv::wal::VnodeLog;
@@ -22,6 +21,7 @@ use crate::census::vnodes::SizeCache;
 use crate::error::{Error, Result};
 use crate::health::Health;
 use crate::maintenance::{all_read_states, deferred_sync};
+use crate::replicas::change_queue::ChangeQueue;
 use crate::replicas::copies::FetchPacer;
 use crate::replicas::eviction::VnodeBudget;
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
@@ -38,8 +38,7 @@ const DOUBT_TIME: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct OpenVnode {
     pub(crate) vnode: Arc<Vnode>,
-    /// Writers share it; who changes rows it has read holds it alone.
-    pub(crate) changes: Arc<RwLock<()>>,
+    pub(crate) changes: Arc<ChangeQueue>,
     /// What all that was acknowledged had at a moment, of others too.
     pub(crate) fresh: Mutex<Option<(Instant, u64)>>,
     last_use: Mutex<LastUse>,

@@ -1,7 +1,8 @@
 //! Change locks, as their owner sees them.
 //!
 //! Whoever reads rows to change them holds the replica sets' change locks from before the reading
-//! until the change is applied, so that nothing written in between is lost. Writers wait meanwhile.
+//! until the change is applied, so that nothing written in between is lost. Writers of the tables
+//! in its scope wait meanwhile.
 
 pub(crate) mod host;
 
@@ -21,6 +22,7 @@ use tskv::WriteId;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::ChangeScope;
 use crate::replicas::leader::Search;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::LOCK_TIMEOUT;
@@ -47,6 +49,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct ChangeLock {
     /// The times that are read under it.
     read: Vec<(DatabaseId, TimeRange)>,
+    scope: ChangeScope,
     sets: BTreeMap<ReplicaSetId, LockedSet>,
 }
 
@@ -76,7 +79,9 @@ impl Cluster {
         database: DatabaseId,
         times: TimeRange,
     ) -> BoxFuture<'_, Result<ChangeLock>> {
-        Box::pin(async move { self.lock_sets(&[(database, times)], &Placed::new(), None).await })
+        Box::pin(async move {
+            self.lock_sets(&[(database, times)], &Placed::new(), ChangeScope::All, None).await
+        })
     }
 
     /// Locks the replica sets that may have rows of the times in `read`, and those that `held` changes.
@@ -87,11 +92,12 @@ impl Cluster {
         self: &'a Arc<Self>,
         read: &'a [(DatabaseId, TimeRange)],
         held: &'a [UncommittedChange],
+        scope: ChangeScope,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<ChangeLock>> {
         Box::pin(async move {
             let (_, written) = self.place_changes(held).await?;
-            self.lock_sets(read, &written, Some(timeout)).await
+            self.lock_sets(read, &written, scope, Some(timeout)).await
         })
     }
 
@@ -99,6 +105,7 @@ impl Cluster {
         self: &Arc<Self>,
         read: &[(DatabaseId, TimeRange)],
         written: &Placed,
+        scope: ChangeScope,
         timeout: Option<Duration>,
     ) -> Result<ChangeLock> {
         let mut sets = sets_of(&self.meta.catalog(), read);
@@ -109,12 +116,14 @@ impl Cluster {
             (bucket.database, bucket.times.min, shard, set.id)
         });
         sets.dedup_by_key(|(_, set)| set.id);
-        let mut lock = ChangeLock { read: read.to_vec(), sets: BTreeMap::new() };
+        let mut lock =
+            ChangeLock { read: read.to_vec(), scope: scope.clone(), sets: BTreeMap::new() };
         for (bucket, set) in sets {
             let locked = async {
                 loop {
                     // In a task, so that a lock granted after the caller gave up is released at once.
-                    let asked = Arc::clone(self).lock_set(Arc::clone(&bucket), set.clone());
+                    let asked =
+                        Arc::clone(self).lock_set(Arc::clone(&bucket), set.clone(), scope.clone());
                     match tokio::spawn(asked).await.map_err(Error::internal)? {
                         Err(Error::Locked { .. }) if timeout.is_some() => {}
                         locked => return locked,
@@ -129,16 +138,28 @@ impl Cluster {
         Ok(lock)
     }
 
-    async fn lock_set(self: Arc<Self>, bucket: Arc<Bucket>, set: ReplicaSet) -> Result<LockedSet> {
+    async fn lock_set(
+        self: Arc<Self>,
+        bucket: Arc<Bucket>,
+        set: ReplicaSet,
+        scope: ChangeScope,
+    ) -> Result<LockedSet> {
+        let scope = &scope;
         let (cluster, lock) = (&self, self.held.lock_id(self.vnodes.session()));
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((cluster.lock_here(hosted, lock, None, false).await?, Bytes::new()))
+            Ok((cluster.lock_here(hosted, lock, scope.clone(), None, false).await?, Bytes::new()))
         };
         let asked = Mutex::new(None);
         let request = |vnode| {
             *asked.lock() =
                 set.vnodes.iter().find(|place| place.id == vnode).map(|place| place.node);
-            TransactionRequest::Lock { vnode, lock, lease: Some(LEASE), renews_while_waiting: true }
+            TransactionRequest::Lock {
+                vnode,
+                lock,
+                lease: Some(LEASE),
+                renews_while_waiting: true,
+                scope: scope.clone(),
+            }
         };
         let (node, response, _) = tokio::select! {
             biased;
@@ -252,6 +273,11 @@ impl Cluster {
 impl ChangeLock {
     pub(crate) fn holds(&self, set: ReplicaSetId) -> bool {
         self.sets.contains_key(&set)
+    }
+
+    /// Returns whether it keeps out the writers of all tables of a replica set.
+    pub(crate) fn holds_whole(&self, set: ReplicaSetId) -> bool {
+        self.scope.is_all() && self.holds(set)
     }
 
     /// Returns whether no replica set was added to the times that were read.

@@ -18,6 +18,7 @@ use tskv::{adds_rows, encode_transaction, renumber};
 use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::ChangeScope;
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::stamp_check::check_stamps;
 use crate::transaction::table_set::encode_rows;
@@ -155,7 +156,7 @@ impl Cluster {
             }
             check_size(&placed)?;
             if attempt > UNLOCKED_ATTEMPTS {
-                lock = Some(self.lock_sets(&[], &placed, None).await?);
+                lock = Some(self.lock_sets(&[], &placed, scope_of(&tables, &ddl), None).await?);
                 // It may have waited for DDL, and under a lock no leader checks its catalog.
                 self.meta.refresh().await;
                 check(&self.meta.catalog())?;
@@ -293,6 +294,10 @@ fn replaceable_tables(
         | RowChange::Fill { .. } => false,
     });
     replaceable.map(UncommittedChange::table).filter(|table| !is_new(*table)).collect()
+}
+
+fn scope_of(tables: &BTreeSet<TableId>, ddl: &[Command]) -> ChangeScope {
+    if ddl.is_empty() { ChangeScope::Tables(tables.clone()) } else { ChangeScope::All }
 }
 
 fn check_size(placed: &Placed) -> Result<()> {

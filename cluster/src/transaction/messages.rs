@@ -6,6 +6,7 @@ use std::time::Duration;
 use model::{TableId, TransactionId, VnodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::replicas::change_queue::ChangeScope;
 use crate::rpc::{LockId, NoReply, Request};
 
 /// A request about a lock or a commit.
@@ -21,6 +22,9 @@ pub(crate) enum TransactionRequest {
         /// Whether the lease is renewed while the request waits. It then counts from the last renewal.
         #[serde(default)]
         renews_while_waiting: bool,
+        /// Nodes up to 0.4.0 ignore it, and lock all tables.
+        #[serde(default, skip_serializing_if = "ChangeScope::is_all")]
+        scope: ChangeScope,
     },
     /// Confirm that a lock is still held, and that its vnode has led all the time.
     CheckLock { lock: LockId },

@@ -11,6 +11,7 @@ use rowstore::RowChanges;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::ChangeScope;
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::commit::PART_BYTES;
 use crate::transaction::write_set::{Encoded, Placed, changes_of};
@@ -56,7 +57,7 @@ impl Cluster {
             let cluster = self.this.upgrade().ok_or_else(|| Error::internal("the node stopped"))?;
             let ((bucket, set), mut locked) = (self.make_table_set(database).await?, Placed::new());
             changes_of(&mut locked, &bucket, &set);
-            cluster.lock_sets(&[], &locked, Some(timeout)).await
+            cluster.lock_sets(&[], &locked, ChangeScope::All, Some(timeout)).await
         })
     }
 

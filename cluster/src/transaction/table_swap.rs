@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meta::{AlterTable, Catalog, Command, ExpiryCommand};
-use model::{ErrorKind, TableId, TableSchema, TimeRange};
+use model::{ErrorKind, Points, TableId, TableSchema, TimeRange};
 use tskv::{CommitStep, commit_step, rows_written};
 
 use crate::Cluster;
@@ -18,6 +18,10 @@ use crate::rpc::Response;
 
 /// How long a writer whose catalog is too old waits for the newest.
 pub(crate) const CATALOG_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The version that a writer names whose catalog is too old, and which cannot get a newer one.
+// FORMAT: docs/formats/rpc.md, v1
+pub(crate) const STALE_CATALOG: u64 = u64::MAX;
 
 /// Returns commands that refuse a transaction if the database of such a table, or of one that comes to refuse
 /// NULL, to have a column with a default or to hide rows, gets a bucket that `locked` has not.
@@ -66,6 +70,16 @@ fn replaces(command: &Command, table: TableId) -> bool {
     matches!(command, Command::CopyGrants { from, .. } if *from == table)
 }
 
+/// Returns the table of some rows, if it has lost one of their fields and got a newer column.
+fn with_replaced_field<'a>(catalog: &'a Catalog, rows: &Points) -> Option<&'a TableSchema> {
+    let table = catalog.table_by_id(rows.table)?;
+    let ids = || table.columns.iter().map(|column| column.id);
+    let newest = ids().max()?;
+    let is_dropped = |id| id < newest && ids().all(|known| known != id);
+    let written = || rows.fields.iter().map(|field| field.id);
+    (written().any(is_dropped) && written().all(|id| id != newest)).then_some(table)
+}
+
 /// Returns whether a table is gone as a series table.
 pub(crate) fn was_replaced(catalog: &Catalog, table: TableId) -> bool {
     catalog
@@ -96,15 +110,25 @@ impl Cluster {
     }
 
     /// Refuses rows of a table that was dropped after their writer's catalog, of version `checked`.
+    /// A writer that cannot get the catalog has no table lock, so its columns are checked too.
     pub(crate) fn refuse_dropped_tables(&self, command: &[u8], checked: Option<u64>) -> Result<()> {
         let catalog = self.meta.catalog();
         // A prepared transaction may create its tables.
-        if checked.is_none_or(|checked| checked >= catalog.version())
+        if checked.is_none_or(|checked| (catalog.version()..STALE_CATALOG).contains(&checked))
             || commit_step(command) == Some(CommitStep::Prepare)
         {
             return Ok(());
         }
         let rows = rows_written(command).map_err(Error::internal)?;
+        if checked == Some(STALE_CATALOG)
+            && let Some(table) = rows.iter().find_map(|rows| with_replaced_field(&catalog, rows))
+        {
+            let message = format!(
+                "a column of \"{}\" was replaced meanwhile: send the rows to another node",
+                table.name
+            );
+            return Err(Error::of_kind(ErrorKind::Conflict, message));
+        }
         match rows.iter().find(|rows| catalog.table_was_dropped(rows.table)) {
             None => Ok(()),
             Some(rows) => Err(Error::of_kind(

@@ -15,6 +15,7 @@ use tskv::{CommitStep, Outcome, RowCommit, commit_step};
 use crate::Cluster;
 use crate::change_log::host as log_host;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::ChangeScope;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::{APPLY_TIMEOUT, LOCK_TIMEOUT, wait_for_resolved};
 use crate::rpc::service::Handler;
@@ -122,7 +123,7 @@ impl Cluster {
             return Box::pin(self.propose_past_lock(hosted, bucket, command)).await;
         }
         // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
-        let shared = Arc::clone(&hosted.replica.changes).read_owned();
+        let shared = hosted.replica.changes.admit(&command);
         let is_prepare = step == Some(CommitStep::Prepare);
         let shared = if is_prepare {
             tokio::time::timeout(PREPARE_TIMEOUT, shared).await.ok()
@@ -159,7 +160,8 @@ impl Cluster {
         command: Bytes,
     ) -> Result<(u8, u64)> {
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
-        let (guard, term) = Box::pin(exclude_writers(hosted)).await?;
+        let (guard, term) =
+            Box::pin(exclude_writers(hosted, ChangeScope::of_command(&command))).await?;
         if self.is_outdated(hosted, checked) {
             return Ok((OUTDATED, 0));
         }

@@ -12,7 +12,7 @@ use model::{Column, ColumnKind, Points, TableId, TableSchema, series_key};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::replicas::vnodes::HostedVnode;
-use crate::transaction::table_swap::{CATALOG_TIMEOUT, was_replaced};
+use crate::transaction::table_swap::{CATALOG_TIMEOUT, STALE_CATALOG, was_replaced};
 use crate::write::stamps::check_stamp;
 
 /// The name of these messages in `log.filter`.
@@ -79,7 +79,8 @@ fn may_break(rows: &Points, column: &Column) -> bool {
 impl Cluster {
     /// Returns the version that a writer names, which has checked its rows against a catalog.
     pub(crate) fn checked_version(&self, catalog: &Catalog) -> u64 {
-        catalog.version().max(self.missed_catalog.load(Ordering::Acquire))
+        let has_missed = catalog.version() < self.missed_catalog.load(Ordering::Acquire);
+        if has_missed { STALE_CATALOG } else { catalog.version() }
     }
 
     /// Returns whether a vnode has applied a change of the catalog that a writer has not seen.

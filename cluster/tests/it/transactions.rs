@@ -151,8 +151,13 @@ async fn a_lock_excludes_others_and_is_lost_to_a_new_bucket() {
     let (_folder, node) = start().await;
     let (cluster, read) = (node.cluster(), [(node.database(), TimeRange::ALL)]);
     let transaction = writing(&node, 0..20, 1);
-    let lock = cluster.lock_for_commit(&read, &transaction.changes, Duration::MAX).await.unwrap();
-    let second = cluster.lock_for_commit(&read, &[], Duration::from_millis(10)).await;
+    let lock = cluster
+        .lock_for_commit(&read, &transaction.changes, cluster::ChangeScope::All, Duration::MAX)
+        .await
+        .unwrap();
+    let second = cluster
+        .lock_for_commit(&read, &[], cluster::ChangeScope::All, Duration::from_millis(10))
+        .await;
     assert!(matches!(second, Err(Error::Locked { .. })));
     node.write(&[(1, i64::MAX / 2, 1)]).await;
     let committed = cluster.commit(Transaction { lock: Some(lock), ..transaction }).await;

@@ -206,7 +206,8 @@ impl Bank {
         let (mut rows, mark) = self.read(cluster, options).await?;
         assert!(rows.contains_key(&(LEDGER.to_owned(), number)), "its own row");
         let read = [(DATABASE, TimeRange { min: 0, max: 0 })];
-        let lock = cluster.lock_for_commit(&read, &changes, Duration::from_secs(3)).await?;
+        let scope = cluster::ChangeScope::Tables(changes.iter().map(|held| held.table()).collect());
+        let lock = cluster.lock_for_commit(&read, &changes, scope, Duration::from_secs(3)).await?;
         if cluster.written_since(&mark).await? {
             rows = self.read(cluster, options).await?.0;
         }

@@ -51,7 +51,7 @@ impl HeldSnapshots {
         Ok(())
     }
 
-    fn renew(&self, number: u64) -> Result<Arc<RowSnapshot>> {
+    pub(crate) fn renew(&self, number: u64) -> Result<Arc<RowSnapshot>> {
         let mut held = self.0.lock();
         let (snapshot, until) = held.get_mut(&number).ok_or_else(|| {
             Error::of_kind(

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use model::{ErrorKind, VnodeId};
 use parking_lot::Mutex;
-use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::Instant;
 use tskv::{Outcome, WriteId};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::change_queue::{ChangeGuard, ChangeScope};
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::LOCK_TIMEOUT;
 use crate::rpc::{LockId, NoReply, Response};
@@ -34,7 +34,7 @@ pub(crate) struct HeldLock {
     pub(crate) hosted: Arc<HostedVnode>,
     /// The term in which the rows were read: in another one others may have written.
     pub(crate) term: u64,
-    pub(crate) guard: Arc<OwnedRwLockWriteGuard<()>>,
+    pub(crate) guard: Arc<ChangeGuard>,
     pub(crate) lease: Duration,
     pub(crate) until: Instant,
 }
@@ -91,6 +91,7 @@ impl Cluster {
         &self,
         hosted: Arc<HostedVnode>,
         lock: LockId,
+        scope: ChangeScope,
         lease: Option<Duration>,
         renews_while_waiting: bool,
     ) -> Result<Response<NoReply>> {
@@ -102,10 +103,14 @@ impl Cluster {
             locks.waiting.lock().insert(lock, Instant::now());
             Waiting(locks, lock)
         });
-        let (guard, term) = match exclude_writers(&hosted).await {
+        let is_partial = !scope.is_all();
+        let (mut guard, term) = match exclude_writers(&hosted, scope).await {
             Err(Error::Locked { .. }) if lease.is_some() => return Ok(Response::Busy),
             excluded => excluded?,
         };
+        if is_partial {
+            guard.admit_other_tables();
+        }
         let (lease, now) = (lease.unwrap_or(LOCK_LEASE), Instant::now());
         let until = locks.waiting.lock().get(&lock).copied().unwrap_or(now) + lease;
         if until <= now {
@@ -151,9 +156,10 @@ impl Cluster {
 /// Takes the change lock of a vnode that leads, and waits until nothing is prepared there. Also returns the term.
 pub(crate) async fn exclude_writers(
     hosted: &HostedVnode,
-) -> Result<(OwnedRwLockWriteGuard<()>, u64)> {
+    scope: ChangeScope,
+) -> Result<(ChangeGuard, u64)> {
     let excluded = async {
-        let guard = Arc::clone(&hosted.replica.changes).write_owned().await;
+        let guard = hosted.replica.changes.lock(scope).await;
         // Before the barrier: a term that begins later is another one.
         let term = hosted.group.status().term;
         hosted.group.read_barrier().await?;

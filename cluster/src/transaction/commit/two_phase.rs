@@ -189,7 +189,9 @@ impl Cluster {
         lock: Option<&ChangeLock>,
         which: Parts,
     ) -> Result<()> {
-        let is_exclusive = lock.is_some_and(|lock| lock.holds(changes.set.id));
+        let is_locked = lock.is_some_and(|lock| lock.holds(changes.set.id));
+        // Other tables may have prepared transactions beside a lock of some.
+        let is_exclusive = lock.is_some_and(|lock| lock.holds_whole(changes.set.id));
         let part = Prepare { transaction, is_last: which == Parts::Last, is_exclusive };
         let parts = pack(&changes.commands);
         let (early, last) = parts.split_at(parts.len().saturating_sub(1));
@@ -201,7 +203,7 @@ impl Cluster {
             self.propose_under(lock, changes, command).await.map_err(|error| match error {
                 // Whether or not it is prepared, it will be aborted and can be tried again.
                 Error::Partial { .. } => Error::Busy,
-                Error::Unanswered(_) if is_exclusive => Error::LockLost,
+                Error::Unanswered(_) if is_locked => Error::LockLost,
                 error => self.ended_if_gone(changes, error),
             })?;
         }

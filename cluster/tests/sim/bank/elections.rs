@@ -49,7 +49,10 @@ fn a_locked_commit_knows_its_outcome_whenever_its_leader_stalls() {
                 (bank.nodes.get(ALL[step % 3]).unwrap().0, ALL[(step + 1 + step / 3 % 2) % 3]);
             let (tag, began) = (format!("row{step}"), Instant::now());
             let changes = vec![write(&[(&tag, 0)], 1)];
-            let lock = writer.lock_for_commit(&[], &changes, Duration::from_secs(9)).await.unwrap();
+            let lock = writer
+                .lock_for_commit(&[], &changes, cluster::ChangeScope::All, Duration::from_secs(9))
+                .await
+                .unwrap();
             let stall = async {
                 sleep(Duration::from_millis(step as u64 / 6 * 2)).await;
                 bank.nodes.wires.hold(stalled, Duration::from_secs(6));

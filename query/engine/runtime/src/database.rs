@@ -13,6 +13,7 @@ pub mod plans;
 pub mod problems;
 pub mod quotas;
 pub mod row_changes;
+pub mod row_locks;
 mod rules;
 pub mod running;
 pub mod session_memory;

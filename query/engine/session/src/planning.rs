@@ -5,7 +5,7 @@
 //! | on         | by                                                                               |
 //! |------------|----------------------------------------------------------------------------------|
 //! | its tokens | `sql::parser`: limits, and the clauses that sqlparser lacks                      |
-//! | its tree   | `skip_locked`: the rows that SKIP LOCKED has locked, in the place of their table |
+//! | its tree   | `locked_rows`: the rows that a query has locked, in the place of their table     |
 //! |            | `analyzer`: casts to the types of parameters                                     |
 //! |            | `files`: tables in the place of `read_csv` and its like                          |
 //! |            | `analyzer`: names and types, with the tables and views of `relations`            |
@@ -21,6 +21,7 @@ mod explained;
 pub mod files;
 pub mod fixed_times;
 pub mod integers;
+mod locked_rows;
 pub mod measurement;
 mod on_demand;
 mod origins;
@@ -28,7 +29,6 @@ pub mod parameters;
 pub mod pivots;
 pub mod plan_cache;
 mod relations;
-mod skip_locked;
 pub mod stored_views;
 pub mod uses;
 pub(crate) mod view_owners;
@@ -62,7 +62,6 @@ use expressions::functions::characters::without_blanks;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use ordinary_tables::read::with_build_keys;
-use sql::locking::skip::skips_locked;
 use sql::statement::Statement;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
@@ -234,11 +233,18 @@ pub(crate) fn padded_query<'a>(
     if let Err(error) = checked::check_may_lock(session, query) {
         return Box::pin(std::future::ready(Err(error)));
     }
-    if sql::locking::locks_rows(query)
-        && let Some(skipping) = sql::locking::tree(query).filter(|query| skips_locked(query))
-    {
-        return skip_locked::query(session, skipping, params);
+    if sql::locking::locks_rows(query) {
+        return locked_rows::query(session, query, params);
     }
+    unclaimed_query(session, query, params)
+}
+
+/// Runs a query whose rows are not locked before.
+fn unclaimed_query<'a>(
+    session: &'a Arc<Session>,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
     if session.is_in_block() {
         return checked::query(session, query, params);
     }
@@ -376,7 +382,7 @@ pub fn physical_plan<'a>(
 impl Session {
     async fn start_query(
         self: &Arc<Self>,
-        query: &DfStatement,
+        query: &sql::tree::Tree<DfStatement>,
         params: Vec<ScalarValue>,
         lookup: Option<PlanLookup>,
     ) -> Result<SendableRecordBatchStream> {
@@ -400,13 +406,14 @@ impl Session {
     /// node may be lost), all rows are read from here instead: what is wrong then is told as it is.
     async fn rows(
         self: &Arc<Self>,
-        query: &DfStatement,
+        query: &sql::tree::Tree<DfStatement>,
         params: Vec<ScalarValue>,
         lookup: Option<PlanLookup>,
         mut explained: Option<&explained::Planning>,
     ) -> Result<(SendableRecordBatchStream, SchemaRef)> {
         let transaction = self.transaction_scans();
         let mut scans = self.scan_context(transaction.clone());
+        self.share_view(query, &scans.view);
         if let Some(lookup) = lookup
             && let Some(started) = lookup.start(self, &scans).await?
         {
@@ -417,7 +424,7 @@ impl Session {
         loop {
             let notices = scans.notices.clone();
             let (mut plan, columns) =
-                self.consistent_plan(&mut state, (query, &params), scans).await?;
+                self.consistent_plan(&mut state, (query.as_ref(), &params), scans).await?;
             if self.transaction.lock().is_on_demand {
                 plan = all_row_by_row(plan)?;
             }
@@ -451,14 +458,13 @@ impl Session {
                 None => return Ok((Box::pin(EmptyRecordBatchStream::new(schema)), columns)),
             }
             scans = self.scan_context(transaction.clone());
+            self.share_view(query, &scans.view);
         }
     }
 
     pub(crate) fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
-        let snapshot = self.transaction.lock().snapshot.clone();
-        let snapshot = snapshot.or_else(|| self.compound()?.view.clone());
         Arc::new(ScanContext {
-            view: snapshot.unwrap_or_else(|| self.database().cluster().read_view().into()),
+            view: self.fixed_view().unwrap_or_else(|| self.database().cluster().read_view().into()),
             transaction,
             notices: ScanNotices::default(),
             stored_rows: self.settings.lock().stored_rows,
@@ -568,6 +574,7 @@ impl Session {
         let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
         if execution::apply::has_inner_queries(&physical) {
             ViewRows::pin_sealed(&plan, state).await?;
+            ordinary_tables::read::anticipate_scans(&plan, state.config())?;
         }
         Ok((physical, columns))
     }

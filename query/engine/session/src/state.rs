@@ -16,6 +16,8 @@ pub(crate) mod outliving_views;
 pub mod prepared;
 pub mod recent_statements;
 pub mod routines;
+pub(crate) mod row_locks;
+pub(crate) mod statement_view;
 pub mod table_locks;
 pub mod transaction;
 
@@ -218,6 +220,7 @@ impl Session {
     /// Ends the statements that came together, outside of a block. Returns what the session has heard on the
     /// channels that it listens on.
     pub fn take_notifications(&self) -> Vec<Notification> {
+        self.actor.rows.unlock_after(0);
         self.actor.owner.unlock_all(Until::BlockEnds);
         let dropped = self.actor.mailbox.take_dropped_count();
         if dropped > 0 {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cluster::{LockKey, LockMode};
+use cluster::{LockKey, LockMode, RowLockMode};
 use datafusion::common::TableReference;
 use meta::Privileges;
 use model::{TableLockMode, TableSchema};
@@ -91,9 +91,9 @@ async fn lock_beside_older_nodes(
     {
         return Err(not_available(&table));
     }
-    let mode = if excludes_writers { LockMode::Exclusive } else { LockMode::Shared };
+    let mode = if excludes_writers { RowLockMode::Update } else { RowLockMode::Share };
     let limit = if asked.is_nowait { Some(std::time::Duration::ZERO) } else { limit };
-    owner.lock_rows(&[cluster::fence_key(table.id)], mode, limit, false).await?;
+    session.lock_fence(table.id, mode, limit).await?;
     if excludes_writers {
         session::write::ordinary::pause_writers(session, &table).await?;
     }

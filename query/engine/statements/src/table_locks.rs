@@ -26,6 +26,7 @@ pub(crate) async fn lock_targets(
 ) -> Result<StatementLocks> {
     if session.is_in_block() && stores_query(statement) {
         session.note_copy();
+        session.witness_locked_tables().await?;
     }
     if !matches!(statement, Statement::Compound(_)) && target_name(statement).is_none() {
         return Ok(StatementLocks::default());
@@ -38,7 +39,8 @@ pub(crate) async fn lock_targets(
             _ => Vec::from_iter(target_of(session, statement)),
         })
     };
-    session.lock_tables(LockPurpose::Write, &find).await
+    let locks = session.lock_tables(LockPurpose::Write, &find).await?;
+    session.witness_locked_tables().await.map(|()| locks)
 }
 
 /// Takes the writers' lock of the table that a COPY loads.

@@ -113,10 +113,22 @@ pub(crate) fn admit<'a>(
             session.check_still_allowed()?;
         }
         if change(statement).is_some() {
+            if !keeps_snapshot(statement) {
+                session.leave_snapshot();
+            }
             session.start_holding().await?;
         }
         Ok(())
     })
+}
+
+/// Returns whether a statement that changes something can do so in the snapshot of its transaction.
+fn keeps_snapshot(statement: &Statement) -> bool {
+    use Statement::{Compound, Copy, CreateTemporary, Delete, Insert, Lock, Update};
+    matches!(
+        statement,
+        Insert(_) | Update(_) | Delete(_) | Compound(_) | Copy(_) | Lock(_) | CreateTemporary(_)
+    )
 }
 
 /// Returns whether a statement divides a message or a pipeline: the statements before it are committed first.
@@ -173,12 +185,15 @@ pub(crate) fn control<'a>(
             }
             Statement::SetTransaction(modes) => {
                 if let Some(number) = modes.slot_snapshot {
-                    session.use_snapshot(
-                        session
-                            .database()
-                            .exported_snapshots()
-                            .import(session.identity().tenant, number)?,
-                    )?;
+                    match session
+                        .database()
+                        .exported_snapshots()
+                        .import(session.identity().tenant, number)
+                    {
+                        Ok(snapshot) => session.use_snapshot(snapshot)?,
+                        // A worker may have been given another node.
+                        Err(error) => session.dump_without_snapshot(error)?,
+                    }
                 } else if modes.imports_snapshot {
                     let message = "snapshots are not shared: each statement reads the newest rows";
                     session.notice(Notice::warning("01000", message));

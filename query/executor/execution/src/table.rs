@@ -276,6 +276,9 @@ impl TskvTable {
         let times = ranges.fold(TimeRange::ALL, |times, range| times.intersect(&range));
         let (database, table) = (self.table.database.id, self.table.table.id);
         context.view.expect(ExpectedScan { database, table, times, from });
+        if times.is_empty() {
+            context.view.anticipate(&self.table.table, from);
+        }
     }
 
     /// Returns the table as an aggregation by windows of time reads it.

@@ -17,8 +17,6 @@ use crate::changes::{Changes, Earlier, Written};
 use crate::row::RowId;
 use crate::temporary::TemporaryRows;
 
-/// The most keys that a statement locks. One that changes more rows relies on the conditions of its commit.
-pub const LOCKED_KEYS_MAX: usize = 64;
 /// Entries that are read at once.
 pub(crate) const PAGE_ENTRIES: usize = 8_192;
 
@@ -32,6 +30,8 @@ pub struct Access {
     earlier: Option<Arc<Earlier>>,
     /// Whether reads become conditions.
     is_checked: bool,
+    /// Takes those conditions in the place of `changes`.
+    read_set: Option<Arc<Changes>>,
 }
 
 #[derive(Clone, Debug)]
@@ -87,12 +87,14 @@ impl Access {
         Ok(Self::of(database, snapshot, changes))
     }
 
-    pub(crate) fn of(database: DatabaseId, snapshot: TableSnapshot, changes: Arc<Changes>) -> Self {
+    /// Reads a snapshot that was taken before.
+    pub fn of(database: DatabaseId, snapshot: TableSnapshot, changes: Arc<Changes>) -> Self {
         Self {
             database,
             store: Store::Committed(snapshot),
             changes,
             earlier: None,
+            read_set: None,
             is_checked: true,
         }
     }
@@ -110,12 +112,21 @@ impl Access {
 
     pub fn temporary(rows: &Arc<TemporaryRows>, changes: Arc<Changes>) -> Self {
         let (database, store) = (DatabaseId::TEMPORARY, Store::Temporary(Arc::clone(rows)));
-        Self { database, store, changes, earlier: None, is_checked: false }
+        Self { database, store, changes, earlier: None, read_set: None, is_checked: false }
     }
 
     /// Hides what the transaction has written since a position of its changes.
     pub(crate) fn before(self, position: usize) -> Self {
         Self { earlier: Some(Arc::new(self.changes.since(position))), ..self }
+    }
+
+    /// Keeps the conditions of its reads apart from those of the commit.
+    pub(crate) fn noting_in(self, read_set: Option<Arc<Changes>>) -> Self {
+        Self { read_set, ..self }
+    }
+
+    fn depend_on(&self, condition: Condition) -> Result<()> {
+        self.read_set.as_ref().unwrap_or(&self.changes).depend_on(self.database, condition)
     }
 
     fn is_temporary(&self) -> bool {
@@ -170,7 +181,7 @@ impl Access {
         let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
         let is_paused = pauses(fence.as_deref(), table).ok_or_else(|| outdated(table))?;
         if is_checked && !is_own {
-            self.changes.depend_on(self.database, Condition::key(&key, fence.as_deref()))?;
+            self.depend_on(Condition::key(&key, fence.as_deref()))?;
         }
         Ok(is_paused)
     }
@@ -212,8 +223,7 @@ impl Access {
         let found = snapshot.get(&asked).await.map_err(storage_error)?;
         for (at, value) in places.into_iter().zip(found) {
             if self.is_checked {
-                self.changes
-                    .depend_on(self.database, Condition::key(&keys[at], value.as_deref()))?;
+                self.depend_on(Condition::key(&keys[at], value.as_deref()))?;
             }
             values[at] = value;
         }
@@ -311,7 +321,7 @@ impl Cursor {
     /// Like [`Self::next_page`], with at most so many committed entries.
     pub async fn next_entries(&mut self, most: usize) -> Result<Option<Vec<(Bytes, Bytes)>>> {
         let Some(rest) = self.rest.take() else { return Ok(None) };
-        let Access { database, store, changes, is_checked, .. } = &self.access;
+        let Access { store, is_checked, .. } = &self.access;
         let direction = self.direction;
         let page = match store {
             Store::Committed(snapshot) => {
@@ -337,7 +347,7 @@ impl Cursor {
                 (Some(next), Direction::Forward) => KeyRange { end: next.start.clone(), ..rest },
                 (Some(next), Direction::Backward) => KeyRange { start: next.end.clone(), ..rest },
             };
-            changes.depend_on(*database, Condition { range, digest })?;
+            self.access.depend_on(Condition { range, digest })?;
         }
         let mut entries = Vec::with_capacity(page.entries.len());
         for (key, value) in page.entries {

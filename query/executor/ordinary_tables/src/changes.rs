@@ -192,7 +192,7 @@ impl Changes {
     }
 
     /// Returns whether the commit depends on a range.
-    pub(crate) fn depends_on(&self, database: DatabaseId, range: &KeyRange) -> bool {
+    pub fn depends_on(&self, database: DatabaseId, range: &KeyRange) -> bool {
         self.0
             .lock()
             .databases

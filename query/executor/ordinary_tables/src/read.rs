@@ -26,13 +26,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
-use cluster::{Cluster, KeyRange, ReadView, TableSnapshot};
+use cluster::{Cluster, KeyRange, ReadFrom, ReadView, TableSnapshot};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, Result as PlanResult, project_schema};
+use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::memory_pool::UnboundedMemoryPool;
@@ -40,7 +42,7 @@ use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::physical_plan::ExecutionPlan;
 use execution::apply::parameters::{OuterValues, reads_parameters};
@@ -50,6 +52,7 @@ use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::context::ScanContext;
 use execution::table::key_filter::KeyFilter;
+use expressions::walk::WalkPlan;
 use futures::future::BoxFuture;
 use model::ordinary::OrdinaryTable;
 use model::{DatabaseId, TableSchema};
@@ -57,7 +60,6 @@ use parking_lot::Mutex;
 use sql::ast::STORED;
 use values::error::{Error, Result};
 
-use crate::access::LOCKED_KEYS_MAX;
 use crate::access::{Access, Cursor};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
@@ -125,6 +127,8 @@ pub struct RowScans {
     protects: Protects,
     moment: Option<Arc<Moment>>,
     locker: Option<Locker>,
+    /// Takes the conditions of `Protects::Ranges` in the place of `changes`.
+    read_set: Option<Arc<Changes>>,
     snapshots: tokio::sync::Mutex<HashMap<DatabaseId, Access>>,
     /// Scans that were opened for the keys of a join, until its plan is made: they need not be opened again.
     opened: Mutex<Vec<RowScanExec>>,
@@ -134,7 +138,15 @@ impl RowScans {
     /// Starts the scans of a query that sees these changes.
     pub fn new(changes: Option<Arc<Changes>>, protects: Protects) -> Self {
         let snapshots = tokio::sync::Mutex::default();
-        Self { changes, protects, moment: None, locker: None, snapshots, opened: Mutex::default() }
+        Self {
+            changes,
+            protects,
+            moment: None,
+            locker: None,
+            read_set: None,
+            snapshots,
+            opened: Mutex::default(),
+        }
     }
 
     /// Returns unchecked scans of the same statement, which share no snapshot with earlier ones.
@@ -164,12 +176,21 @@ impl RowScans {
         }
         let view = context.map(|context| context.view.as_ref());
         let checked = self.access(&table.cluster, table.table.database, view).await?;
-        let unchecked = checked.unchecked();
-        if self.are_unchecked() { &unchecked } else { &checked }.enter(&table.table).await?;
-        Ok((if self.protects == Protects::Ranges { checked.clone() } else { unchecked }, checked))
+        let read = match self.protects {
+            Protects::Ranges => checked.clone().noting_in(self.read_set.clone()),
+            Protects::Nothing | Protects::Rows => checked.unchecked(),
+        };
+        if self.protects == Protects::Rows { &checked } else { &read }.enter(&table.table).await?;
+        Ok((read, checked))
     }
 
-    /// Has each scan lock its rows before it reads them, if they are few.
+    /// Notes what the scans read apart from the transaction's changes, so that COMMIT need not check it.
+    #[must_use]
+    pub fn noting_in(self, read_set: Option<Arc<Changes>>) -> Self {
+        Self { read_set, ..self }
+    }
+
+    /// Has each scan lock its rows before it reads them.
     #[must_use]
     pub fn locking(self, locker: Option<Locker>) -> Self {
         Self { locker, ..self }
@@ -390,8 +411,7 @@ impl OrdinaryRows {
             {
                 let locked = locked();
                 let condition = self.condition(&locked)?;
-                let keys = Box::pin(self.keys_to_lock(changes, &locked, condition)).await?;
-                locker.0(&self.table, keys).await?;
+                Box::pin(self.lock_rows(locker, changes, &locked, condition)).await?;
             }
             let (access, checked) = scans.enter(self, config.get_extension().as_deref()).await?;
             let is_claimed =
@@ -414,12 +434,13 @@ impl OrdinaryRows {
     }
 
     /// Looks at an earlier snapshot than the query's, which must have what the holders of the locks commit.
-    async fn keys_to_lock(
+    async fn lock_rows(
         &self,
+        locker: &Locker,
         changes: &Arc<Changes>,
         filters: &[Expr],
         condition: Option<Arc<dyn PhysicalExpr>>,
-    ) -> Result<Vec<Bytes>> {
+    ) -> Result<()> {
         let access = Access::open(&self.cluster, self.table.database, Arc::clone(changes))
             .await?
             .unchecked();
@@ -427,19 +448,17 @@ impl OrdinaryRows {
         let passing_keys = |rows: &[StoredRow]| -> Result<Vec<Bytes>> {
             Ok(self.passing(rows, condition.as_ref())?.into_iter().map(|(key, _)| key).collect())
         };
-        let mut keys = Vec::new();
         let (paths, reader) = (self.paths(filters), IndexReader::new(&access, self, filters));
         if let Some(found) = paths.rows(&reader, None).await? {
-            keys = passing_keys(&found.rows)?;
-        } else {
-            let mut cursor = access.cursor(&self.all_rows());
-            while keys.len() <= LOCKED_KEYS_MAX
-                && let Some(rows) = next_rows(&mut cursor).await?
-            {
-                keys.extend(passing_keys(&rows)?);
-            }
+            let mut keys = passing_keys(&found.rows)?;
+            keys.sort_unstable();
+            return locker.0(&self.table, keys).await;
         }
-        Ok(if keys.len() > LOCKED_KEYS_MAX { Vec::new() } else { keys })
+        let mut cursor = access.cursor(&self.all_rows());
+        while let Some(rows) = next_rows(&mut cursor).await? {
+            locker.0(&self.table, passing_keys(&rows)?).await?;
+        }
+        Ok(())
     }
 
     /// Returns the rows for which a condition is true, with their keys.
@@ -515,6 +534,26 @@ impl TableProvider for OrdinaryRows {
     }
 
     scan_by!(plan_scan);
+}
+
+/// Makes the ordinary tables of a plan part of its view, because inner queries open their scans late.
+pub fn anticipate_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
+    // A scan that locks must see what the last holders of its rows have committed.
+    let locks = RowScans::of(config)?.locker.is_some();
+    let Some(context) = config.get_extension::<ScanContext>().filter(|_| !locks) else {
+        return Ok(());
+    };
+    plan.inspect_with_subqueries(&mut |node| {
+        if let LogicalPlan::TableScan(scan) = node
+            && let Ok(provider) = source_as_provider(&scan.source)
+            && let Some(rows) = provider.downcast_ref::<OrdinaryRows>()
+            && rows.temporary.is_none()
+        {
+            context.view.anticipate(&rows.table, ReadFrom::Leader);
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(())
 }
 
 /// Returns decoded columns as rows whose times are in the zone of a schema.

@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::slice;
 
 use bytes::Bytes;
+use cluster::RowLockMode;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -65,15 +66,24 @@ impl<'a> ChangeRun<'a> {
         if !stored.is_empty() {
             let (keys, kept) = (table.row_keys(&old.ids), assignments.is_some().then_some(&new));
             if writer.is_none() {
-                ctx.lock(&keys).await?;
+                ctx.lock(self.lock_mode(), &keys).await?;
                 *writer = Some(unchanged(ctx, table, (&keys, stored)).await?);
             }
             // Only now: the keys of rows that have changed meanwhile are not worth a wait.
-            if ctx.lock_references(table, Some(&old.rows), kept).await? {
+            if Box::pin(ctx.lock_changed_keys(table, old, kept)).await? {
                 *writer = Some(unchanged(ctx, table, (&keys, stored)).await?);
             }
         }
         self.write(matches, new).await
+    }
+
+    /// An UPDATE takes the stronger mode later, if it turns out to change a key.
+    fn lock_mode(&self) -> RowLockMode {
+        if self.change.assignments.is_some() {
+            RowLockMode::NoKeyUpdate
+        } else {
+            RowLockMode::Update
+        }
     }
 
     /// Finds the rows by their key if that is possible, and else by the source.
@@ -81,7 +91,7 @@ impl<'a> ChangeRun<'a> {
         let Self { ctx, table, change, params, .. } = *self;
         let lookup = change.key.as_ref().filter(|_| ctx.host.may_skip_query(table.schema));
         if let Some(key) = lookup.and_then(|lookup| KeyCondition::new(ctx, table, lookup, params)) {
-            let (stored, old, writer) = match key.lock_row(ctx, table).await? {
+            let (stored, old, writer) = match key.lock_row(ctx, table, self.lock_mode()).await? {
                 Some((row, old, writer)) => (vec![row], old, Some(writer)),
                 None => (Vec::new(), table.decode(&[])?, None),
             };
@@ -117,7 +127,7 @@ impl<'a> ChangeRun<'a> {
         let Matches { stored, old, .. } = self.read_source().await?;
         ctx.announce_change(table, Some(assignments)).await?;
         let (keys, mut written) = (table.row_keys(&old.ids), Vec::new());
-        ctx.lock(&keys).await?;
+        ctx.lock(self.lock_mode(), &keys).await?;
         let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
         writer.assigned = assignments.columns(table);
         let mut numbers = ctx.replay_numbers(self.returning, stored.len());

@@ -1,12 +1,16 @@
 //! ON CONFLICT: what becomes of the rows whose key is taken.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster::RowLockMode;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use execution::storage_error::storage_error;
 use model::ColumnId;
 use model::ordinary::Index;
+use ordinary_tables::access::Access;
 use ordinary_tables::row::RowId;
 use values::error::{Error, Result};
 
@@ -201,6 +205,7 @@ impl<'a> OnConflict<'a> {
             (self.table, Owners::default(), Vec::new(), 0);
         for index in &self.arbiters {
             let rows = ctx.series.find(table.schema, &table.key_columns(index), proposed).await?;
+            ctx.host.check_in_snapshot(table.schema, &rows).await?;
             let keys = ctx.keys(table, index, &rows).await?;
             let owner = |row| Some((keys.unique(row)?.clone(), count + row));
             owners.positions.extend((0..rows.num_rows()).filter_map(owner));
@@ -223,7 +228,10 @@ impl<'a> OnConflict<'a> {
         let entries: Vec<Bytes> = keys.iter().flat_map(unique).collect();
         let mut writer = Writer::open(ctx, self.table.schema.database).await?;
         writer.enter(self.table).await?;
-        let found = writer.access.get(&entries).await?;
+        // A skipped row stays skipped, and the insert of another depends on its free key by itself.
+        let is_final = ctx.host.locks_all_rows() && ctx.host.snapshot().is_none();
+        let access = if is_final { writer.access.unchecked() } else { writer.access.clone() };
+        let found = access.get(&entries).await?;
         let (mut owners, mut firsts) = (Owners::default(), HashMap::new());
         for (entry, id) in entries.iter().zip(&found) {
             let Some(id) = id else { continue };
@@ -235,10 +243,21 @@ impl<'a> OnConflict<'a> {
             owners.positions.insert(entry.clone(), *at);
         }
         if self.update.is_some() && !owners.ids.is_empty() {
-            ctx.lock(&self.table.row_keys(&owners.ids)).await?;
+            let moves = self.action() == ConflictAction::Move;
+            let mode = if moves { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+            ctx.lock(mode, &self.table.row_keys(&owners.ids)).await?;
             writer = Writer::open(ctx, self.table.schema.database).await?;
             writer.enter(self.table).await?;
             if writer.access.unchecked().get(&entries).await? != found {
+                return Err(stale());
+            }
+        }
+        if let Some(view) = ctx.host.snapshot().filter(|_| !self.table.schema.id.is_temporary()) {
+            let (database, keys) = (self.table.schema.database, self.table.row_keys(&owners.ids));
+            let then =
+                ctx.cluster.table_snapshot(database, Some(&view)).await.map_err(storage_error)?;
+            let then = Access::of(database, then, Arc::clone(&ctx.changes)).unchecked();
+            if then.get(&keys).await? != writer.access.unchecked().get(&keys).await? {
                 return Err(stale());
             }
         }

@@ -4,7 +4,6 @@ mod source;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -22,7 +21,7 @@ use crate::bound::{
 };
 use crate::conflict::{ConflictAction, OnConflict};
 use crate::rows::{Found, Writer};
-use crate::{ChangedRows, Context, LOCKED_KEYS_MAX, Table};
+use crate::{ChangedRows, Context, Table};
 
 /// The rows of a query go into a hypertable each time they take so many bytes.
 const LOADED_BYTES: usize = 16 << 20;
@@ -86,29 +85,6 @@ pub fn insert_rows<'a>(
     })
 }
 
-impl Context<'_> {
-    /// Waits for the transactions that insert the same keys.
-    pub(super) async fn lock_keys(
-        &self,
-        table: &Table<'_>,
-        indexes: &[&Index],
-        rows: &RecordBatch,
-    ) -> Result<()> {
-        if rows.num_rows() > LOCKED_KEYS_MAX {
-            return Ok(());
-        }
-        let mut all = self.partition_keys(table, rows).await?;
-        for index in indexes {
-            all.push(self.keys(table, index, rows).await?);
-        }
-        let mut locked: Vec<Bytes> = Vec::new();
-        for keys in all {
-            locked.extend((0..rows.num_rows()).filter_map(|row| keys.unique(row).cloned()));
-        }
-        self.lock(&locked).await
-    }
-}
-
 impl<'a> InsertRun<'a> {
     pub(super) fn new(
         table: &'a Table<'a>,
@@ -170,14 +146,8 @@ impl<'a> InsertRun<'a> {
         if let Some(all) = update {
             ctx.announce_change(table, Some(all)).await?;
         }
-        if !table.schema.is_series() {
-            if !ctx.is_alone || self.on_conflict.is_some() {
-                ctx.lock_keys(table, contended, &rows).await?;
-            }
-            ctx.lock_references(table, None, Some(&rows)).await?;
-        } else if update.is_some() && !ctx.series.may_repeat() {
-            ctx.lock_keys(table, contended, &rows).await?;
-        }
+        let action = self.on_conflict.as_ref().map_or(ConflictAction::None, OnConflict::action);
+        Box::pin(ctx.lock_inserted(table, contended, &rows, action)).await?;
         let Unwritten { mut writer, replaced, inserted, all } = match &self.on_conflict {
             _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
                 Box::pin(self.triggered(ctx, rows, params)).await?

@@ -18,6 +18,7 @@
 //! | `partitions` | the bounds of a partitioned table                                      |
 //! | `partition_rules` | the constraints that only some of its partitions have             |
 //! | `references` | foreign keys and their actions                                         |
+//! | `locks`      | which keys a write locks                                               |
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
 //! | `triggers`   | when row triggers run, and for which rows                              |
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
@@ -46,6 +47,7 @@ mod explain;
 pub mod expression;
 pub mod hypertable;
 mod insert;
+pub mod locks;
 mod merge;
 pub mod partition_rules;
 pub mod partitions;
@@ -65,7 +67,7 @@ mod violations;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Cluster, LockMode, RowChanges, RunningJob};
+use cluster::{Cluster, ReadView, RowChanges, RowLockMode, RunningJob};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt32Array};
 use datafusion::arrow::compute::{cast, concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
@@ -80,7 +82,6 @@ use model::ordinary::{ForeignKey, OrdinaryColumn};
 use model::points::array_bytes;
 use model::schema::TIME_ZONE;
 use model::{DatabaseId, TableId, TableSchema};
-use ordinary_tables::access::LOCKED_KEYS_MAX;
 use ordinary_tables::changes::Changes;
 use ordinary_tables::temporary::TemporaryRows;
 use values::error::{Error, Result};
@@ -109,7 +110,7 @@ pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
 pub use row_numbers::{Numbers, RowNumbers};
-use series::SeriesStore;
+use series::{RowsBound, SeriesStore};
 pub use statement_triggers::Announced;
 pub use table::{BoundTable, LazySchema, Table, TableDefinition};
 pub use triggers::Firing;
@@ -175,8 +176,30 @@ pub trait Host: Send + Sync {
     fn lock<'a>(
         &'a self,
         keys: &'a [Bytes],
-        mode: LockMode,
+        mode: RowLockMode,
         is_alone: bool,
+    ) -> BoxFuture<'a, Result<()>>;
+
+    /// Returns whether the session locks rows as PostgreSQL does.
+    fn locks_all_rows(&self) -> bool;
+
+    /// Returns about how many keys the transaction has locked.
+    fn locked_keys_count(&self) -> usize;
+
+    /// Returns how many locks it has taken for them.
+    fn locks_count(&self) -> usize;
+
+    /// Releases the locks after the first so many, except for some of their keys.
+    fn narrow_locks<'a>(&'a self, count: usize, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>>;
+
+    /// Returns the snapshot that all queries of the transaction read, if there is one.
+    fn snapshot(&self) -> Option<Arc<ReadView>>;
+
+    /// Refuses stored rows of series that this snapshot does not have.
+    fn check_in_snapshot<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: &'a RecordBatch,
     ) -> BoxFuture<'a, Result<()>>;
 
     /// Takes the writers' lock of a table that the action of a foreign key changes.
@@ -240,6 +263,8 @@ pub struct Context<'a> {
     pub memory: MemoryReservation,
     /// Whether the statement commits by itself, so that it can run again after a conflict.
     pub is_alone: bool,
+    /// Present if a change of series must be small.
+    pub rows_bound: Option<&'a RowsBound>,
 }
 
 /// What a statement did.
@@ -322,20 +347,6 @@ impl<'a> Context<'a> {
     /// Returns rows as queries see them: their instants are in the session's zone.
     fn in_zone(&self, rows: &RecordBatch) -> Result<RecordBatch> {
         with_zone(rows, self.clock.zone.arrow())
-    }
-
-    /// Locks keys unless they are too many.
-    async fn lock(&self, keys: &[Bytes]) -> Result<()> {
-        self.lock_in(LockMode::Exclusive, keys).await
-    }
-
-    async fn lock_in(&self, mode: LockMode, keys: &[Bytes]) -> Result<()> {
-        if keys.len() > LOCKED_KEYS_MAX
-            || keys.first().is_some_and(|key| ordinary_tables::key::is_temporary(key))
-        {
-            return Ok(());
-        }
-        self.host.lock(keys, mode, self.is_alone).await
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use cluster::RowLockMode;
 use datafusion::arrow::array::Array;
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -16,7 +17,7 @@ use values::error::{Error, Result};
 use crate::bound::{BoundAssignments, BoundMerge, MergeAction, MergeClause, divide};
 use crate::change::{unchanged, unless_outdated};
 use crate::rows::{Found, Writer};
-use crate::{Context, Table, take_rows};
+use crate::{ConflictAction, Context, Table, take_rows};
 
 /// One run of a MERGE.
 pub(super) struct MergeRun<'a> {
@@ -175,12 +176,16 @@ async fn lock<'a>(
         return Err(affected_twice());
     }
     let (keys, indexes): (_, Vec<_>) = (table.row_keys(&ids), table.unique_indexes().collect());
-    ctx.lock(&keys).await?;
-    ctx.lock_keys(table, &indexes, inserted).await?;
-    ctx.lock_references(table, None, Some(inserted)).await?;
-    for Replacement { old, new, .. } in replaced {
-        let new = new.as_ref().map(|(rows, _)| rows);
-        ctx.lock_references(table, Some(old), new).await?;
+    let only_deletes = replaced.iter().all(|one| one.new.is_none() || one.stored.is_empty());
+    ctx.lock(if only_deletes { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }, &keys)
+        .await?;
+    ctx.lock_inserted(table, &indexes, inserted, ConflictAction::Skip).await?;
+    for Replacement { stored, old, new } in replaced {
+        let old = Found { ids: stored.iter().map(|row| row.id).collect(), rows: old.clone() };
+        if new.is_none() {
+            ctx.lock(RowLockMode::Update, &table.row_keys(&old.ids)).await?;
+        }
+        ctx.lock_changed_keys(table, &old, new.as_ref().map(|(rows, _)| rows)).await?;
     }
     unchanged(ctx, table, (&keys, &stored)).await
 }

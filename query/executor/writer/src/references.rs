@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{KeyRange, LockMode};
+use cluster::{KeyRange, RowLockMode};
 use datafusion::arrow::array::{ArrayRef, new_null_array};
 use datafusion::arrow::compute::take;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -21,7 +21,7 @@ use values::error::{Error, Result};
 use crate::assign::assign;
 use crate::rows::Writer;
 use crate::violations::{self, Shown};
-use crate::{Context, LOCKED_KEYS_MAX, Table, indices};
+use crate::{Context, Table, indices};
 
 /// How many foreign key actions may follow from one another.
 const CASCADE_DEPTH_MAX: usize = 10_000;
@@ -81,8 +81,14 @@ impl Context<'_> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<bool> {
-        if old.or(new).is_none_or(|rows| rows.num_rows() > LOCKED_KEYS_MAX) {
-            return Ok(false);
+        let has_parents = match new.filter(|_| !table.definition.foreign_keys.is_empty()) {
+            Some(new) if self.host.locks_all_rows() => {
+                Box::pin(self.lock_parents(table, old, new)).await?
+            }
+            _ => false,
+        };
+        if old.or(new).is_none_or(|rows| !self.has_room_for(rows.num_rows())) {
+            return Ok(has_parents);
         }
         // The locks of the keys that some columns have in `rows` and not in `others`.
         let names = |key: &ForeignKey, columns: &[ColumnId], rows, others: Option<&RecordBatch>| {
@@ -110,10 +116,11 @@ impl Context<'_> {
             }
         }
         let has_any = !(removed.is_empty() && referred.is_empty());
-        for (mode, mut names) in [(LockMode::Exclusive, removed), (LockMode::Shared, referred)] {
+        for (mode, mut names) in [(RowLockMode::Update, removed), (RowLockMode::KeyShare, referred)]
+        {
             names.sort_unstable();
             names.dedup();
-            self.lock_in(mode, &names).await?;
+            self.lock(mode, &names).await?;
         }
         Ok(has_any)
     }
@@ -386,6 +393,10 @@ impl<'a> Writer<'a> {
             return Err(Error::new("54001", message).hint("change the deepest rows first"));
         }
         self.depth = depth;
+        if ctx.host.locks_all_rows() {
+            let mode = if deletes { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+            self.lock_found(&child, mode, &ids).await?;
+        }
         let old = self.read(&child, ids).await?;
         if deletes {
             return self.replace_each(&child, &old, None).await.map(drop);
@@ -461,7 +472,7 @@ pub(super) fn finds_children(index: &Index, foreign_key: &ForeignKey) -> bool {
 }
 
 /// Returns whether a change assigns no column that a foreign key could refer to.
-fn keeps_keys(table: &Table<'_>, old: &RecordBatch, new: Option<&RecordBatch>) -> bool {
+pub(super) fn keeps_keys(table: &Table<'_>, old: &RecordBatch, new: Option<&RecordBatch>) -> bool {
     let Some(new) = new else { return false };
     let is_kept = |at| Arc::ptr_eq(old.column(at), new.column(at));
     table
@@ -471,7 +482,7 @@ fn keeps_keys(table: &Table<'_>, old: &RecordBatch, new: Option<&RecordBatch>) -
 }
 
 /// Returns the rows whose key has no NULL and is not their key in `others`.
-fn differing(keys: &[ArrayRef], others: Option<&[ArrayRef]>) -> Result<Vec<usize>> {
+pub(super) fn differing(keys: &[ArrayRef], others: Option<&[ArrayRef]>) -> Result<Vec<usize>> {
     let Some(others) = others else {
         let is_whole = |row: &usize| keys.iter().all(|key| key.is_valid(*row));
         return Ok((0..keys.first().map_or(0, |key| key.len())).filter(is_whole).collect());

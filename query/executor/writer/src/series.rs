@@ -4,7 +4,10 @@
 //! store looks for their keys with queries.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
+use cluster::RowLockMode;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::row::{RowConverter, SortField};
@@ -20,7 +23,7 @@ use values::time_zone::Zone;
 use crate::bound::BoundValue;
 use crate::rows::Writer;
 use crate::violations::{self, Shown};
-use crate::{Context, LOCKED_KEYS_MAX, Styles, Table, TableDefinition, stale, take_rows};
+use crate::{Context, Styles, Table, TableDefinition, stale, take_rows};
 
 /// The most rows that a statement gathers before it stores the first.
 pub const GATHERED_ROWS_MAX: usize = 10_000_000;
@@ -100,6 +103,12 @@ pub struct Gathered {
     bytes: usize,
 }
 
+/// Bounds the rows of an UPDATE or DELETE whose caller has another way for more.
+#[derive(Debug, Default)]
+pub struct RowsBound {
+    is_exceeded: AtomicBool,
+}
+
 /// Pairs some rows with stored ones that have the same values.
 pub struct EqualRows {
     converter: RowConverter,
@@ -160,6 +169,24 @@ impl Key {
     }
 }
 
+impl RowsBound {
+    const ROWS_MAX: usize = 10_000;
+    const BYTES_MAX: usize = 8 << 20;
+
+    /// Returns whether it has ended the statement, before any row was locked or written.
+    pub fn is_exceeded(&self) -> bool {
+        self.is_exceeded.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn check(&self, size: &Gathered) -> Result<()> {
+        if size.rows <= Self::ROWS_MAX && size.bytes <= Self::BYTES_MAX {
+            return Ok(());
+        }
+        self.is_exceeded.store(true, Ordering::Relaxed);
+        Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "too many rows to lock one by one"))
+    }
+}
+
 impl Gathered {
     /// Counts further rows.
     ///
@@ -212,8 +239,15 @@ impl Table<'_> {
         index.leading_columns().filter_map(|id| self.definition.position(id)).collect()
     }
 
+    /// Returns lock keys for rows that have no other name than their values.
+    pub(super) fn keys_of_values(&self, rows: &RecordBatch) -> Result<Vec<Bytes>> {
+        let prefix = space_prefix(self.schema.id, self.definition.rows);
+        let rows = converter(rows)?.convert_columns(rows.columns())?;
+        Ok(rows.iter().map(|row| [&prefix, row.data()].concat().into()).collect())
+    }
+
     /// Returns whether a new row takes the place of the one with its key.
-    fn upserts(&self) -> bool {
+    pub(super) fn upserts(&self) -> bool {
         self.schema.hypertable().is_some_and(|own| own.upserts() && own.has_only_stored_key())
     }
 
@@ -262,18 +296,6 @@ impl Context<'_> {
         let distinct = EqualRows::new(&take_rows(matches, once.iter().copied())?)?.unpaired.len();
         if distinct < equal.unpaired.len() { Err(stale()) } else { Ok(once) }
     }
-
-    /// Waits for the transactions that change the same rows. Without a key, a row is its own name.
-    pub(super) async fn lock_series(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
-        let keys: Vec<_> = table.unique_indexes().collect();
-        if !keys.is_empty() || rows.num_rows() > LOCKED_KEYS_MAX {
-            return self.lock_keys(table, &keys, rows).await;
-        }
-        let prefix = space_prefix(table.schema.id, table.definition.rows);
-        let rows = converter(rows)?.convert_columns(rows.columns())?;
-        let names: Vec<_> = rows.iter().map(|row| [&prefix, row.data()].concat().into()).collect();
-        self.lock(&names).await
-    }
 }
 
 impl Writer<'_> {
@@ -298,6 +320,11 @@ impl Writer<'_> {
             written = self.written(table, old, new);
             ctx.check_columns(table, new, &|at| written.contains(&at)).await?;
             ctx.check_parents(table, new, &|at| written.contains(&at)).await?;
+        }
+        if ctx.host.locks_all_rows() {
+            let keeps_keys = new.is_some() && !written.iter().any(|at| table.is_in_key(*at));
+            let mode = if keeps_keys { RowLockMode::NoKeyUpdate } else { RowLockMode::Update };
+            ctx.lock_series(table, mode, old).await?;
         }
         let is_blind = self.moves_as_new && table.upserts();
         let is_moved = |index: &&Index| {

@@ -1,6 +1,6 @@
 //! FOR UPDATE and FOR SHARE: which rows a query wants protected. The planner ignores these clauses.
 
-pub mod skip;
+pub mod claims;
 pub(crate) mod tokens;
 
 use std::ops::ControlFlow;
@@ -13,19 +13,63 @@ use crate::parser::fold;
 use crate::statement::Statement;
 use crate::visit::visit;
 
-/// Whether a query waits for rows that others have locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a query does about rows that others have locked. Of several, the last in this list counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Waiting {
-    /// It does.
+    /// It waits.
     Allowed,
+    /// SKIP LOCKED.
+    Skipped,
     /// NOWAIT.
     Refused,
 }
 
-/// Returns how a query waits, if it ends with FOR UPDATE.
-pub fn update_lock(query: &Statement) -> Option<Waiting> {
-    let lock = tree(query)?.locks.iter().find(|lock| lock.lock_type == ast::LockType::Update)?;
-    Some(if lock.nonblock.is_some() { Waiting::Refused } else { Waiting::Allowed })
+/// The strengths of locking clauses, from the weakest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Strength {
+    KeyShare,
+    Share,
+    NoKeyUpdate,
+    Update,
+}
+
+/// What one or several locking clauses ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LockingClause {
+    pub strength: Strength,
+    pub waiting: Waiting,
+}
+
+impl LockingClause {
+    /// Returns the clauses with which a query ends, taken together.
+    pub fn of_query(query: &Statement) -> Option<Self> {
+        Self::each(tree(query)?).map(|(_, clause)| clause).reduce(Self::with)
+    }
+
+    /// Reads the clauses of a query as `tokens` has spelled them.
+    fn each(query: &ast::Query) -> impl Iterator<Item = (&ast::LockClause, Self)> {
+        query.locks.chunk_by(PartialEq::eq).map(|same| {
+            let strength = match (same[0].lock_type, same.len()) {
+                (ast::LockType::Share, 1) => Strength::Share,
+                (ast::LockType::Share, _) => Strength::KeyShare,
+                (ast::LockType::Update, 1) => Strength::Update,
+                (ast::LockType::Update, _) => Strength::NoKeyUpdate,
+            };
+            let waiting = match same[0].nonblock {
+                None => Waiting::Allowed,
+                Some(ast::NonBlock::SkipLocked) => Waiting::Skipped,
+                Some(ast::NonBlock::Nowait) => Waiting::Refused,
+            };
+            (&same[0], Self { strength, waiting })
+        })
+    }
+
+    fn with(self, other: Self) -> Self {
+        Self {
+            strength: self.strength.max(other.strength),
+            waiting: self.waiting.max(other.waiting),
+        }
+    }
 }
 
 /// Returns whether a query or one of its subqueries has a locking clause.

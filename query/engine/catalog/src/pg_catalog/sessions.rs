@@ -15,7 +15,7 @@ use crate::pg_catalog::rows::Rows;
 
 pub(super) const PG_LOCKS: &str = "pg_locks";
 
-/// Returns `pg_locks`: the tenant's advisory locks and table locks on all nodes.
+/// Returns `pg_locks`: the tenant's advisory locks, table locks and waits for rows on all nodes.
 pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
     let tenant = system.identity.tenant;
     let claims = system.database.cluster().advisory_locks().claims(tenant).await;
@@ -23,6 +23,21 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
     let table = exported()?.table(PG_CATALOG_OID, PG_LOCKS);
     let table = table.ok_or_else(|| Error::internal("pg_catalog has pg_locks"))?;
     let mut rows = Rows::new(table);
+    let table_locks = system.database.cluster().table_locks();
+    if table_locks.are_enabled() {
+        let waits = table_locks.waits(tenant).await.map_err(storage_error)?;
+        let waiters = waits.iter().filter(|wait| wait.is_for_row).map(|wait| wait.waiter);
+        // PostgreSQL shows them as waits for the transaction that holds the row.
+        for pid in waiters.collect::<BTreeSet<_>>() {
+            rows.add([
+                ("locktype", "transactionid".into()),
+                ("pid", pid.into()),
+                ("mode", "ShareLock".into()),
+                ("granted", false.into()),
+                ("fastpath", false.into()),
+            ]);
+        }
+    }
     for (claim, is_granted) in claims.map_err(storage_error)? {
         let (high, low, count) = match claim.key {
             LockKey::One(key) => ((key >> 32) as i32, key as i32, 1_i32),

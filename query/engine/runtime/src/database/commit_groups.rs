@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{RowChange, RowChanges, Transaction, UncommittedChange};
+use cluster::{ChangeScope, RowChange, RowChanges, Transaction, UncommittedChange};
 use execution::storage_error::storage_error;
 use model::{Points, TableId, TableSchema, TimeRange, sqlstate};
 use parking_lot::Mutex;
@@ -156,7 +156,7 @@ impl Committer {
         let read =
             [(table.database, TimeRange { min: self.id.bucket_start, max: self.id.bucket_end })];
         let lock = match cluster
-            .lock_for_commit(&read, &[], self.lock_timeout)
+            .lock_for_commit(&read, &[], ChangeScope::of_table(table.id), self.lock_timeout)
             .await
             .map_err(storage_error)
         {

@@ -1,9 +1,7 @@
 //! Queries whose rows COMMIT checks: those with FOR UPDATE, and all of a serializable transaction.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use cluster::LockMode;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -11,20 +9,23 @@ use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
 use meta::{Catalog, Privileges};
-use model::{Dialect, TableSchema};
+use model::{Dialect, TableSchema, sqlstate};
 use ordinary_tables::read::Locker;
 use runtime::access::{Identity, Need, Object, check};
-use sql::locking::{Waiting, locked_relations, locks_rows, update_lock, whole_rows};
+use runtime::database::row_locks::LockedRows;
+use sql::locking::{LockingClause, Strength, locked_relations, locks_rows, whole_rows};
 use sql::statement::Statement;
 use values::error::Result;
 
-use crate::planning::skip_locked::{claim_waiting, needs_own_tables};
+use crate::planning::locked_rows::{claim_waiting, needs_own_tables};
 use crate::planning::unchecked_query;
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading};
 
 /// Later queries of a serializable transaction are not kept: any write to their tables is a conflict.
 const REPEATABLE_MAX: usize = 10_000;
+/// The most rows of a page for which a user waits who may not lock them.
+const AWAITED_ROWS_MAX: usize = 64;
 
 /// While it lives, scans of ordinary tables lock their rows.
 struct Locking<'a>(&'a Session);
@@ -42,26 +43,28 @@ impl Drop for Locking<'_> {
     }
 }
 
-/// Returns what locks the rows of a query, if it ends with FOR UPDATE.
+/// Returns what locks the rows of a query that ends with a locking clause. FOR SHARE needs a strict session.
 fn locker_of(session: &Session, query: &Statement) -> Option<Locker> {
-    let limit = match update_lock(query)? {
-        Waiting::Allowed => session.settings.lock().lock_timeout(),
-        Waiting::Refused => Some(Duration::ZERO),
-    };
-    let owner = Arc::clone(&session.actor.owner);
-    let (catalog, who) = (session.catalog(), session.identity());
+    let clause = LockingClause::of_query(query)?;
+    if clause.strength <= Strength::Share && !session.locks_all_rows() {
+        return None;
+    }
+    // COMMIT compares whole rows, so no update may pass.
+    let strength = clause.strength.max(Strength::Share);
+    let options = session.clause_locking(LockingClause { strength, ..clause });
+    let (rows, catalog, who) =
+        (Arc::clone(&session.actor.rows), session.catalog(), session.identity());
     Some(Locker(Arc::new(move |table, keys| {
-        let owner = Arc::clone(&owner);
-        let may_hold = may_hold_rows(&catalog, who, table);
+        let (rows, may_hold) = (Arc::clone(&rows), may_hold_rows(&catalog, who, table));
         Box::pin(async move {
             if may_hold {
-                return owner.lock_rows(&keys, LockMode::Exclusive, limit, false).await;
+                return rows.lock(LockedRows::Keys(&keys), options, &|| {}).await.map(drop);
             }
             // It waits for the writers of each row, but no writer waits for it.
-            for key in keys {
-                let count = owner.rows_count();
-                owner.lock_rows(&[key], LockMode::Exclusive, limit, false).await?;
-                owner.unlock_rows_after(count);
+            for key in keys.chunks(1).take(AWAITED_ROWS_MAX) {
+                let count = rows.count();
+                rows.lock(LockedRows::Keys(key), options, &|| {}).await?;
+                rows.unlock_after(count);
             }
             Ok(())
         })
@@ -103,10 +106,20 @@ pub(super) fn query<'a>(
             return unchecked_query(session, query, params).await;
         }
         // A transaction that cannot write has nothing for COMMIT to check.
-        let has_snapshot =
-            session.is_postgres_mode() && session.transaction.lock().snapshot.is_some();
+        let has_snapshot = session
+            .transaction
+            .lock()
+            .snapshot
+            .as_ref()
+            .is_some_and(|view| view.is_of_transaction());
         if has_snapshot && !locks && session.settings.lock().is_read_only() {
-            return unchecked_query(session, query, params).await;
+            let ended = [sqlstate::SERIALIZATION_FAILURE, sqlstate::CANNOT_CONNECT_NOW];
+            match unchecked_query(session, query, params).await {
+                Err(error) if ended.contains(&error.sqlstate) => {
+                    session.dump_without_snapshot(error)?
+                }
+                rows => return rows,
+            }
         }
         let is_full = session.transaction.lock().checks.all.len() >= REPEATABLE_MAX;
         if !locks && (is_full || sql::timescale_functions::is_called_in(query)) {
@@ -114,8 +127,9 @@ pub(super) fn query<'a>(
             let _reading = Reading::begin(session).logging_to(log as Arc<dyn ScanObserver>);
             return unchecked_query(session, query, params).await;
         }
-        if let Some(locker) = locker_of(session, query)
-            && let Some(claimed) = Box::pin(claim_waiting(session, query, params, &locker)).await?
+        if locks
+            && !session.locks_all_rows()
+            && let Some(claimed) = Box::pin(claim_waiting(session, query, params)).await?
         {
             match locked_and_noted(session, &claimed, params).await {
                 Err(error) if needs_own_tables(&error) => {}

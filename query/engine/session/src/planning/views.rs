@@ -8,7 +8,7 @@ use meta::{Catalog, Dependent, TextForm, Used, View};
 use model::UserId;
 use model::sqlstate::INVALID_OBJECT_DEFINITION;
 use sql::early_views;
-use sql::locking::skip::skips_locked;
+use sql::locking::claims::skips_locked;
 use sql::relations::each_table;
 use sql::windowed::after_stored;
 use sql::{dialect_marks, view_sources};

@@ -27,6 +27,7 @@ use runtime::access::Identity;
 use runtime::database::advisory_locks::{IfBusy, Owner, Until};
 use runtime::database::backends::{Backend, Signal};
 use runtime::database::notifications::Mailbox;
+use runtime::database::row_locks::RowOwner;
 use runtime::database::{QueryRuntime, messages};
 
 /// How often `pg_terminate_backend` with a timeout asks whether the connection has ended.
@@ -85,6 +86,7 @@ const FUNCTIONS: [(&str, Action); 15] = [
 #[derive(Clone)]
 pub struct Actor {
     pub owner: Arc<Owner>,
+    pub(crate) rows: Arc<RowOwner>,
     pub mailbox: Arc<Mailbox>,
     pub settings: Arc<Mutex<Settings>>,
     pub(crate) backend: Arc<Backend>,
@@ -99,8 +101,14 @@ impl Actor {
     ) -> Self {
         let backend = Arc::new(Backend::new(who));
         let locks = Arc::clone(database.cluster().advisory_locks());
+        let owner = Arc::new(Owner::new(locks, Arc::clone(&backend)));
         Self {
-            owner: Arc::new(Owner::new(locks, Arc::clone(&backend))),
+            rows: Arc::new(RowOwner::new(
+                Arc::clone(database.cluster()),
+                Arc::clone(&owner),
+                who.tenant,
+            )),
+            owner,
             mailbox: Arc::new(Mailbox::new(Arc::clone(database.listeners()), Arc::clone(&backend))),
             settings: Arc::clone(settings),
             backend,

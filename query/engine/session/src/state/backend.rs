@@ -71,8 +71,9 @@ impl Session {
         self.running_now().upgrade().is_some_and(|running| running.applies())
     }
 
-    /// Waits until the advisory locks that the session released are free on all nodes.
+    /// Waits until the locks that the session released are free on all nodes.
     pub async fn flush_released_locks(&self) {
         self.actor.owner.flush().await;
+        self.actor.rows.flush().await;
     }
 }

@@ -20,6 +20,7 @@ use runtime::database::session_memory::Lease;
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::statement_view::StatementViews;
 
 /// Runs a function or a trigger.
 pub type Interpreter =
@@ -35,6 +36,7 @@ pub struct Routines {
     /// How many transactions procedures and DO blocks have ended. After one, their statement must not start again.
     pub ends_count: AtomicUsize,
     nesting: Mutex<Nesting>,
+    pub(crate) views: StatementViews,
     pub compiled: CompiledCode,
 }
 
@@ -168,6 +170,7 @@ impl Session {
         mut work: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
         let mut level = self.routines.calls.enter()?;
+        let _views = self.routines.views.enter();
         loop {
             let request = tokio::select! {
                 biased;
@@ -190,6 +193,7 @@ impl Session {
         };
         // It sees what the statement has written so far.
         let _apart = is_volatile.then(|| self.enter_compound(None));
+        let _views = self.routines.views.call(is_volatile);
         let interpreter = self.routines.interpreter.get();
         interpreter.ok_or_else(|| Error::unsupported("a trigger outside of SQL"))?(self, invocation)
             .await

@@ -6,6 +6,8 @@
 //! Invariant: a transaction that removes a table or a column, whose values it may have copied,
 //! commits only if no writer has passed its lock.
 
+mod witness;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +21,7 @@ use runtime::access::{Need, Object, check};
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::table_locks::witness::Witness;
 
 /// How long a session that is not strict waits for another that is not.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -67,6 +70,7 @@ struct HeldLock {
     purpose: LockPurpose,
     request: TableRequest,
     lock: Arc<TableLock>,
+    witness: Option<Witness>,
 }
 
 impl HeldLock {
@@ -87,6 +91,10 @@ impl TransactionLocks {
         }
     }
 
+    fn may_have_copied(&self, table: &TableSchema) -> bool {
+        self.may_have_copied || self.keys.contains(&(table.object_id(), LockPurpose::Write))
+    }
+
     fn push(&mut self, lock: HeldLock) {
         self.keys.insert(lock.key());
         self.held.push(lock);
@@ -97,6 +105,13 @@ impl Session {
     /// Returns whether PostgreSQL mode or the setting asks for PostgreSQL's locks.
     pub fn has_strict_transactions(&self) -> bool {
         self.is_postgres_mode() || self.settings.lock().has_strict_transactions()
+    }
+
+    /// Returns whether it waits for locks without a bound. The server's own tasks have no connection,
+    /// and do not: one may use two sessions, and wait for itself.
+    pub(crate) fn is_strict(&self) -> bool {
+        let is_set = self.settings.lock().has_strict_transactions();
+        is_set || (self.is_postgres_mode() && self.pid() != 0)
     }
 
     /// Returns whether all nodes take table locks.
@@ -197,6 +212,29 @@ impl Session {
         })
     }
 
+    /// Notes the state of the tables that the transaction has closed to writers, before a statement
+    /// that may copy their values.
+    ///
+    /// # Errors
+    /// 57P03 if their rows are unavailable.
+    pub async fn witness_locked_tables(&self) -> Result<()> {
+        let next = || {
+            let locks = &self.transaction.lock().table_locks;
+            let mut held = locks.held.iter().enumerate();
+            let due = held.find(|(_, held)| {
+                held.request.mode.excludes_writers()
+                    && held.witness.is_none()
+                    && locks.may_have_copied(&held.table)
+            });
+            due.map(|(position, held)| (position, held.table.id))
+        };
+        while let Some((position, table)) = next() {
+            let witness = Box::pin(Witness::take(self, table)).await?;
+            self.transaction.lock().table_locks.held[position].witness = Some(witness);
+        }
+        Ok(())
+    }
+
     /// Gives the locks of a statement to the transaction that it has begun, if there is one.
     pub fn keep_until_commit(&self, mut locks: StatementLocks) -> StatementLocks {
         if self.is_in_block() {
@@ -251,8 +289,7 @@ impl Session {
             let settings = self.settings.lock();
             (settings.has_strict_transactions(), settings.lock_timeout())
         };
-        // The server's own tasks have no connection. One may use two sessions, and wait for itself.
-        let is_strict = is_set || (self.is_postgres_mode() && self.pid() != 0);
+        let is_strict = self.is_strict();
         let patience = limit.map_or(PATIENCE, |limit| limit.min(PATIENCE));
         let (mode, is_firm, patience) = match purpose {
             LockPurpose::Write => (TableLockMode::RowExclusive, is_strict, patience),
@@ -280,7 +317,7 @@ impl Session {
         if !lock.is_immediate() {
             Box::pin(self.wait_for(&lock, table, purpose)).await?;
         }
-        Ok(HeldLock { table: Arc::clone(table), purpose, request, lock })
+        Ok(HeldLock { table: Arc::clone(table), purpose, request, lock, witness: None })
     }
 
     async fn wait_for(
@@ -340,6 +377,11 @@ impl Session {
         if needed.is_empty() {
             return Ok(None);
         }
+        for held in &needed {
+            if let Some(witness) = held.witness.as_ref().filter(|_| self.may_lose_values(held)) {
+                Box::pin(witness.require_unchanged(self)).await?;
+            }
+        }
         let locks: Vec<_> = needed.iter().map(|held| Arc::clone(&held.lock)).collect();
         let confirmed = self.database.cluster().table_locks().confirm(&locks).await;
         let (position, what, hint) = match confirmed.map_err(storage_error)? {
@@ -362,10 +404,7 @@ impl Session {
     /// Returns whether the transaction drops a table or a column whose values it may have copied.
     fn may_lose_values(&self, held: &HeldLock) -> bool {
         let old = &*held.table;
-        let may_have_copied = {
-            let locks = &self.transaction.lock().table_locks;
-            locks.may_have_copied || locks.keys.contains(&(old.object_id(), LockPurpose::Write))
-        };
+        let may_have_copied = self.transaction.lock().table_locks.may_have_copied(old);
         let Some(deferred) = self.deferred().filter(|_| may_have_copied) else { return false };
         match self.catalog().table_by_id(old.id) {
             Some(new) => !column_ids(old).is_subset(&column_ids(new)),

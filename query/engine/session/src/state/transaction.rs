@@ -5,6 +5,7 @@
 //! | `held`        | changes of rows, held until COMMIT                                     |
 //! | `definitions` | catalog changes: deferred until COMMIT, or done at once and undone     |
 //! | `checks`      | what statements have read, for the check at COMMIT (`write::commit`)   |
+//! | `snapshot`    | what all queries read above READ COMMITTED                             |
 //! | `compound`    | what the parts of a statement with several changes share               |
 //! | `digest`      | rows as hashes                                                         |
 //!
@@ -15,14 +16,13 @@ pub mod compound;
 pub mod definitions;
 pub(crate) mod digest;
 pub mod held;
+pub(crate) mod snapshot;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use catalog::settings::role::Loan;
 use cluster::ChangeLock;
-use execution::storage_error::storage_error;
 use execution::table::context::StoredRows;
 use futures::future::BoxFuture;
 use ordinary_tables::changes::Changes;
@@ -64,10 +64,16 @@ pub enum TransactionState {
 #[derive(Debug, Default)]
 pub struct Transaction {
     pub state: TransactionState,
-    /// What all its queries read: an imported snapshot, or its own until it writes.
+    /// What all its queries read: an imported snapshot, or its own.
     pub snapshot: Option<Arc<cluster::ReadView>>,
     /// Whether it has given its own snapshot up, so that COMMIT checks its queries even if nothing has changed.
     pub(crate) has_left_snapshot: bool,
+    /// Whether it takes none any more.
+    is_past_snapshot: bool,
+    /// What it has read of ordinary tables there, if COMMIT checks that only after it has left.
+    snapshot_reads: Option<Arc<Changes>>,
+    /// Set by `ReadingNewest`.
+    reads_newest: bool,
     /// The catalog at its start, if it is that of `pg_dump`.
     pub dump_catalog: Option<Arc<meta::Catalog>>,
     /// `None` until the first statement that writes.
@@ -138,7 +144,7 @@ pub struct Savepoint {
     held: Position,
     rows: usize,
     postponed: PostponedPosition,
-    locked_rows_count: usize,
+    row_locks_count: usize,
     table_locks_count: usize,
     checks_count: usize,
     created_count: usize,
@@ -171,9 +177,9 @@ impl Session {
                     let mut transaction = self.transaction.lock();
                     transaction.state = TransactionState::Failed;
                     let last = transaction.savepoints.last().map(|(_, last)| last);
-                    let rows_count = last.map_or(0, |last| last.locked_rows_count);
+                    let rows_count = last.map_or(0, |last| last.row_locks_count);
                     let tables_count = last.map_or(0, |last| last.table_locks_count);
-                    self.actor.owner.unlock_rows_after(rows_count);
+                    self.actor.rows.unlock_after(rows_count);
                     transaction.table_locks.truncate(tables_count);
                 }
                 TransactionState::Idle | TransactionState::Failed => {}
@@ -194,37 +200,6 @@ impl Session {
             );
         }
         self.roll_back()
-    }
-
-    /// Has the rest of the transaction read a slot's snapshot. It cannot write then.
-    pub fn use_snapshot(&self, snapshot: Arc<cluster::ReadView>) -> Result<()> {
-        if !self.is_in_block() || self.held().is_some() {
-            let message = "a snapshot needs a transaction that has written nothing";
-            return Err(Error::new(model::sqlstate::INVALID_TRANSACTION_STATE, message));
-        }
-        self.system.transaction.lock().snapshot = None;
-        self.transaction.lock().snapshot = Some(snapshot);
-
-        Ok(())
-    }
-
-    /// In PostgreSQL mode, takes the snapshot of a REPEATABLE READ block before its first query.
-    pub(crate) async fn take_snapshot(&self) -> Result<()> {
-        let is_wanted = self.is_postgres_mode() && self.settings.lock().is_serializable();
-        let is_first = |own: &Transaction| {
-            own.state == TransactionState::Explicit && own.snapshot.is_none() && own.held.is_none()
-        };
-        if !is_wanted || !is_first(&self.transaction.lock()) {
-            return Ok(());
-        }
-        let view =
-            Box::pin(cluster::ReadView::of_tenant(self.database.cluster(), self.identity.tenant));
-        let view = Arc::new(view.await.map_err(storage_error)?);
-        self.system.transaction.lock().snapshot =
-            Some(self.database.exported_snapshots().export(self.identity.tenant, &view));
-        self.transaction.lock().snapshot = Some(view);
-
-        Ok(())
     }
 
     pub fn is_in_block(&self) -> bool {
@@ -261,8 +236,10 @@ impl Session {
         let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
         let mut transaction = self.transaction.lock();
         let scans = RowScans::new(transaction.rows.clone(), protects).at(moment);
-        let scans = Arc::new(scans.locking(transaction.locker.clone()));
-        if is_serializable && transaction.held.is_none() {
+        let read_set = transaction.snapshot.as_ref().and(transaction.snapshot_reads.clone());
+        let scans = Arc::new(scans.noting_in(read_set).locking(transaction.locker.clone()));
+        let has_had_snapshot = transaction.snapshot.is_some() || transaction.has_left_snapshot;
+        if is_serializable && transaction.held.is_none() && !has_had_snapshot {
             return Arc::clone(transaction.first_row_scans.get_or_insert(scans));
         }
         scans
@@ -311,14 +288,10 @@ impl Session {
 
     /// Prepares the transaction for a statement that writes.
     pub async fn start_holding(&self) -> Result<()> {
-        // Changes need the newest rows. COMMIT checks that the queries so far still give the same.
-        // It cannot check those of the sessions that have imported the snapshot.
-        let is_exported = self.system.transaction.lock().has_exported;
-        if !is_exported && self.system.transaction.lock().snapshot.take().is_some() {
-            let mut transaction = self.transaction.lock();
-            (transaction.snapshot, transaction.has_left_snapshot) = (None, true);
+        if !self.locks_all_rows() {
+            self.leave_snapshot();
         }
-        if self.transaction.lock().snapshot.is_some() {
+        if self.shares_snapshot() {
             let message = "a transaction that shares its snapshot with a slot or another session cannot write";
             return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
@@ -411,7 +384,7 @@ impl Session {
             transaction.state = TransactionState::Explicit;
             transaction.savepoints[index].1.clone()
         };
-        self.actor.owner.unlock_rows_after(savepoint.locked_rows_count);
+        self.actor.rows.unlock_after(savepoint.row_locks_count);
         self.transaction.lock().table_locks.truncate(savepoint.table_locks_count);
         self.drop_created(self.restore(&savepoint)).await;
         Ok(())
@@ -437,6 +410,7 @@ impl Session {
         self.system.transaction.lock().has_exported = false;
         self.system.transaction.lock().snapshot = None;
         self.temporary.end_transaction();
+        self.actor.rows.unlock_after(0);
         self.actor.owner.unlock_all(Until::BlockEnds);
         if let Err(error) = self.actor.mailbox.end_block(true) {
             self.notice(Notice::warning(error.sqlstate, error.message));
@@ -445,23 +419,8 @@ impl Session {
 
     /// Undoes what a statement has done since a savepoint of its own. Its locks stay until it has to wait for another.
     pub async fn start_again(&self, savepoint: &Savepoint) {
-        self.actor.owner.loosen_rows_after(savepoint.locked_rows_count);
+        self.actor.rows.loosen_after(savepoint.row_locks_count);
         self.drop_created(self.restore(savepoint)).await;
-    }
-
-    /// Waits for the transactions that have locked these keys of ordinary tables, and locks them.
-    pub(crate) async fn lock_rows(
-        &self,
-        keys: &[Bytes],
-        mode: cluster::LockMode,
-        is_alone: bool,
-    ) -> Result<()> {
-        // The holder of a row could never commit.
-        if self.transaction.lock().tables_lock.is_some() {
-            return Ok(());
-        }
-        let limit = self.settings.lock().lock_timeout();
-        self.actor.owner.lock_rows(keys, mode, limit, is_alone).await
     }
 
     pub fn savepoint(&self) -> Savepoint {
@@ -473,7 +432,7 @@ impl Session {
             held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
             rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
             postponed: transaction.postponed.position(),
-            locked_rows_count: self.actor.owner.rows_count(),
+            row_locks_count: self.actor.rows.count(),
             table_locks_count: transaction.table_locks.count(),
             checks_count: transaction.checks.all.len(),
             created_count: transaction.created.len(),

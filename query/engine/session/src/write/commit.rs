@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ChangeLock, Consistency, RowChange, Transaction, UncommittedChange};
+use cluster::{ChangeLock, ChangeScope, Consistency, RowChange, Transaction, UncommittedChange};
 use execution::storage_error::{LOCK_LOST, storage_error};
 use futures::future::BoxFuture;
 use meta::{Catalog, Command};
@@ -41,15 +41,22 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         session.temporary.commit(|| session.catalog())?;
         let has_left = session.transaction.lock().has_left_snapshot;
         let is_checked = has_left && !session.catalog().is_read_only();
+        if is_checked {
+            session.start_holding().await?;
+        }
         let Some(held) = session.held().filter(|_| is_checked || session.has_changes()) else {
             if session.transaction.lock().snapshot.is_none() {
                 session.warn_of_unrepeatable_reads().await;
             }
             return Ok(());
         };
-        let (lock_term, mut attempts) = (Box::pin(session.secure_table_locks()).await?, 1);
+        session.end_snapshot()?;
+        let (tables_term, mut attempts) = (Box::pin(session.secure_table_locks()).await?, 1);
         loop {
-            let transaction = session.checked_transaction(&held, lock_term).await?;
+            let mut transaction = session.checked_transaction(&held).await?;
+            // Last, because the check may have waited.
+            let lock_term = tables_term.or(session.actor.rows.confirm().await?);
+            transaction.lock_term = lock_term;
             session.check_still_allowed()?;
             let needs_catalog = !transaction.catalog.is_empty() || lock_term.is_some();
             session.refuse_cancel()?;
@@ -86,7 +93,18 @@ impl Session {
         read: &[(DatabaseId, TimeRange)],
         changes: &[UncommittedChange],
     ) -> Result<ChangeLock> {
-        let locked = self.database().cluster().lock_for_commit(read, changes, self.lock_timeout());
+        self.lock_within(ChangeScope::All, read, changes).await
+    }
+
+    /// Does [`Self::lock_sets`] for the writers of some tables.
+    pub(super) async fn lock_within(
+        &self,
+        scope: ChangeScope,
+        read: &[(DatabaseId, TimeRange)],
+        changes: &[UncommittedChange],
+    ) -> Result<ChangeLock> {
+        let locked =
+            self.database().cluster().lock_for_commit(read, changes, scope, self.lock_timeout());
         locked.await.map_err(storage_error)
     }
 
@@ -119,11 +137,7 @@ impl Session {
         }
     }
 
-    async fn checked_transaction(
-        self: &Arc<Self>,
-        held: &WriteSet,
-        lock_term: Option<u64>,
-    ) -> Result<Transaction> {
+    async fn checked_transaction(self: &Arc<Self>, held: &WriteSet) -> Result<Transaction> {
         let mut read = self.ranges_read();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
@@ -142,7 +156,7 @@ impl Session {
             let taken =
                 self.transaction.lock().series_lock.take().and_then(|lock| lock.lock().take());
             lock = match taken.filter(|_| read == all) {
-                None => Some(self.lock_sets(&read, &changes).await?),
+                None => Some(self.lock_within(self.change_scope(&changes), &read, &changes).await?),
                 taken => taken,
             };
         }
@@ -165,7 +179,7 @@ impl Session {
             lock: lock.or(tables_lock),
             catalog,
             consistency: held.consistency(),
-            lock_term,
+            lock_term: None,
         })
     }
 

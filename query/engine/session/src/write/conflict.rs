@@ -2,11 +2,14 @@
 //! they leave as they are.
 //!
 //! Those rows are read under the change locks of their replica sets, so that no other writer comes
-//! between the reading and the writing. In a transaction COMMIT checks them instead.
+//! between the reading and the writing. In a transaction COMMIT checks them instead. A strict session
+//! locks the keys of ON CONFLICT before.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use cluster::RowLockMode;
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -57,6 +60,24 @@ impl<'a> Proposal<'a> {
             && self.bound.write.returning.is_none()
     }
 
+    /// Waits for the transactions that write the same keys, if the session is strict.
+    pub(super) async fn lock(&self, session: &Session, is_alone: bool) -> Result<()> {
+        if self.insert.on.is_none() || self.target.table.keyless || !session.locks_all_rows() {
+            return Ok(());
+        }
+        session
+            .lock_written(self.lock_keys(&self.points)?, RowLockMode::NoKeyUpdate, is_alone)
+            .await
+    }
+
+    fn lock_keys(&self, points: &[Points]) -> Result<Vec<Bytes>> {
+        if points.is_empty() {
+            return Ok(Vec::new());
+        }
+        let table = self.bound.write.target.table()?;
+        table.lock_keys_of_rows(&rows_in(Arc::clone(&table.columns), table.schema, points)?)
+    }
+
     /// Stores its rows, once those with their keys are read.
     pub(super) fn insert(self, session: &'a Arc<Session>) -> BoxFuture<'a, Result<ChangedRows>> {
         Box::pin(async move {
@@ -66,6 +87,8 @@ impl<'a> Proposal<'a> {
                 return atomically(session, database, || Box::pin(self.insert_moving(session)))
                     .await;
             }
+            let locks_count = session.actor.rows.count();
+            self.lock(session, target.intake.holder.is_none()).await?;
             cluster.settle_buckets(database, &self.points).await.map_err(storage_error)?;
             let compute = async {
                 let computed = self.resolve(session, None).await?;
@@ -83,6 +106,15 @@ impl<'a> Proposal<'a> {
             }
             let reading = Reading::begin(session);
             let Computed { changes, rows, .. } = compute.await?;
+            let has_skipped =
+                rows.count < self.points.iter().map(Points::rows).sum::<usize>() as u64;
+            if action == ConflictAction::Skip
+                && has_skipped
+                && session.actor.rows.count() > locks_count
+            {
+                let inserted: Vec<_> = changes.iter().filter_map(points_of).cloned().collect();
+                session.actor.rows.narrow_after(locks_count, &self.lock_keys(&inserted)?).await?;
+            }
             let statement =
                 Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
             let is_strict = session.settings.lock().is_serializable();

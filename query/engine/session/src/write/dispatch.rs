@@ -1,5 +1,7 @@
 //! Chooses how an INSERT, UPDATE or DELETE is kept apart from other writers.
 
+mod locked_change;
+
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
@@ -11,6 +13,7 @@ use values::error::{Error, Result};
 use writer::ChangedRows;
 
 use crate::state::Session;
+use crate::state::row_locks::StatementRows;
 use crate::write::bind::{BoundStatement, bind_checked};
 use crate::write::{change, insert, ordinary};
 
@@ -21,7 +24,8 @@ pub fn run<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
-        let mut attempt = 1;
+        session.take_snapshot().await?;
+        let (_rows, mut attempt) = (StatementRows::begin(session), 1);
         // Each attempt finds the table as it is now.
         loop {
             if ordinary::target(session, statement).is_some() {
@@ -35,6 +39,9 @@ pub fn run<'a>(
             }
             let changed = match statement {
                 Statement::Insert(rows) => insert::insert(session, statement, rows, params).await,
+                _ if session.locks_all_rows() => {
+                    locked_change::attempt(session, statement, params, attempt).await
+                }
                 _ => change::attempt(session, statement, params, attempt).await,
             };
             match changed {

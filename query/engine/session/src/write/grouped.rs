@@ -43,6 +43,7 @@ pub(super) fn insert<'a>(
         if !may_join(session, target, proposed) || bound.has_subquery {
             return Ok(None);
         }
+        proposal.lock(session, true).await?;
         let (runtime, database) = (session.database(), target.database.id);
         runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
         let joined = commit_groups::join(runtime, &target.table, proposed, session.lock_timeout());

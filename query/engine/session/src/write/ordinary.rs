@@ -12,7 +12,7 @@ use analyzer::{Analyzed, Dialect, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
 use catalog::settings::SavedSettings;
-use cluster::{LockMode, RowChanges, RunningJob, Transaction};
+use cluster::{ReadView, RowChanges, RowLockMode, RunningJob, Transaction};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -51,12 +51,13 @@ use crate::state::notice::Notice;
 use crate::state::table_locks::LockPurpose;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
+use crate::state::transaction::snapshot::ReadingNewest;
 use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked};
 use crate::write::commit::commit;
 use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, rows_of};
-use crate::write::series::InTransaction;
+use crate::write::series::{self, InTransaction};
 use crate::write::{constraint_queries, hypertable, privileges};
 use model::sqlstate;
 use runtime::access::{Need, Object};
@@ -479,6 +480,7 @@ impl<'a> Writing<'a> {
             clock: Clock::new(session.zone(), session.now_ns()),
             memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
             is_alone: self.is_alone,
+            rows_bound: None,
         }
     }
 }
@@ -546,11 +548,17 @@ impl Host for Writing<'_> {
         foreign_key: &'a ForeignKey,
         firsts: ArrayRef,
     ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
-        Box::pin(constraint_queries::child_keys(self.session, child, foreign_key, firsts))
+        Box::pin(async move {
+            let _newest = ReadingNewest::begin(self.session);
+            constraint_queries::child_keys(self.session, child, foreign_key, firsts).await
+        })
     }
 
     fn change_children<'a>(&'a self, action: ChildAction<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(constraint_queries::change_children(self.session, action))
+        Box::pin(async move {
+            let _newest = ReadingNewest::begin(self.session);
+            constraint_queries::change_children(self.session, action).await
+        })
     }
 
     fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool {
@@ -594,10 +602,46 @@ impl Host for Writing<'_> {
     fn lock<'a>(
         &'a self,
         keys: &'a [Bytes],
-        mode: LockMode,
+        mode: RowLockMode,
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.session.lock_rows(keys, mode, is_alone))
+        // A last attempt keeps its change lock, so it cannot wait.
+        let is_last_attempt = self.session.transaction.lock().tables_lock.is_some();
+        if is_last_attempt && !self.locks_all_rows() {
+            return Box::pin(std::future::ready(Ok(())));
+        }
+        Box::pin(self.session.lock_written(keys.to_vec(), mode, is_alone))
+    }
+
+    fn locks_all_rows(&self) -> bool {
+        self.session.locks_all_rows()
+    }
+
+    fn locked_keys_count(&self) -> usize {
+        self.session.actor.rows.keys_count()
+    }
+
+    fn locks_count(&self) -> usize {
+        self.session.actor.rows.count()
+    }
+
+    fn narrow_locks<'a>(&'a self, count: usize, keys: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.session.actor.rows.narrow_after(count, keys))
+    }
+
+    fn snapshot(&self) -> Option<Arc<ReadView>> {
+        self.session.transaction.lock().snapshot.clone()
+    }
+
+    fn check_in_snapshot<'a>(
+        &'a self,
+        table: &'a TableSchema,
+        rows: &'a RecordBatch,
+    ) -> BoxFuture<'a, Result<()>> {
+        match self.snapshot() {
+            Some(_) => Box::pin(series::check_in_snapshot(self.session, table, rows)),
+            None => Box::pin(std::future::ready(Ok(()))),
+        }
     }
 
     fn lock_child<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<()>> {
@@ -629,7 +673,7 @@ impl Host for Writing<'_> {
 
     fn lock_fence<'a>(&'a self, fence: &'a Bytes) -> BoxFuture<'a, Result<()>> {
         self.session.release_change_locks();
-        self.lock(std::slice::from_ref(fence), LockMode::Exclusive, false)
+        self.lock(std::slice::from_ref(fence), RowLockMode::Update, false)
     }
 
     fn begin_job<'a>(&'a self, table: &'a TableSchema) -> BoxFuture<'a, Result<Arc<RunningJob>>> {

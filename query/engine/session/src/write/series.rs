@@ -324,6 +324,16 @@ pub(super) async fn changes_if_unchanged(
     Ok(changes_of(session, &target, rows).await?.0)
 }
 
+/// Does [`writer::Host::check_in_snapshot`].
+pub(super) async fn check_in_snapshot(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    rows: &RecordBatch,
+) -> Result<()> {
+    let (target, key) = (whole_target(session, table)?, stored_key(table));
+    if keys::are_in_snapshot(session, &target, &key, rows).await? { Ok(()) } else { Err(stale()) }
+}
+
 /// Refuses an UPDATE that gives a late row the key of a dropped one, which its windows still count.
 async fn check_dropped_keys(
     session: &Arc<Session>,

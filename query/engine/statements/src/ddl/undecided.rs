@@ -112,6 +112,7 @@ pub(crate) async fn decide(
     table: &TableSchema,
 ) -> Result<bool> {
     let Some(step) = undecided::decision(table) else { return Ok(false) };
+    session.leave_snapshot();
     let any = Fragment::dotted(name).clause("SELECT 1 FROM {0} LIMIT 1").statement()?;
     if count_checked(session, table, &any).await? > 0 {
         return Ok(false);

@@ -72,6 +72,7 @@ impl<'a> ViewDelete<'a> {
                 Ok(sealed_count + self.delete_history(session, params).await?)
             })
         };
+        session.leave_snapshot();
         let count = atomically(session, self.view.database, work).await?;
         session.notice(Notice::plain(format!(
             "only expired windows of \"{}\" are deleted: it still shows the rows of its table",

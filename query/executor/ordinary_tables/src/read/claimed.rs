@@ -26,6 +26,8 @@ pub enum Selection {
     Candidates(Arc<[RowId]>),
     /// These rows, with the table's own columns. The commit depends on them.
     Claimed(Arc<[RowId]>),
+    /// The same, but others may change them: FOR KEY SHARE.
+    Referenced(Arc<[RowId]>),
 }
 
 impl Selection {
@@ -36,6 +38,7 @@ impl Selection {
             Self::All => {}
             Self::Candidates(_) => name.push_str(" candidates"),
             Self::Claimed(_) => name.push_str(" claimed"),
+            Self::Referenced(_) => name.push_str(" referenced"),
         }
         for id in self.ids().unwrap_or_default() {
             let number = id.bytes().iter().fold(0, |number, byte| number << 8 | u128::from(*byte));
@@ -57,6 +60,7 @@ impl Selection {
             None => Some((table, Self::All)),
             Some("candidates") => Some((table, Self::Candidates(ids))),
             Some("claimed") => Some((table, Self::Claimed(ids))),
+            Some("referenced") => Some((table, Self::Referenced(ids))),
             Some(_) => None,
         }
     }
@@ -64,7 +68,7 @@ impl Selection {
     pub(super) fn ids(&self) -> Option<&[RowId]> {
         match self {
             Self::All => None,
-            Self::Candidates(ids) | Self::Claimed(ids) => Some(ids),
+            Self::Candidates(ids) | Self::Claimed(ids) | Self::Referenced(ids) => Some(ids),
         }
     }
 }
@@ -73,7 +77,7 @@ impl OrdinaryRows {
     /// Returns the table that a name of [`STORED_SCHEMA`] stands for.
     #[must_use]
     pub fn selected(self, selection: Selection) -> Self {
-        let is_claimed = matches!(selection, Selection::Claimed(_));
+        let is_claimed = matches!(selection, Selection::Claimed(_) | Selection::Referenced(_));
         Self { selection, ..if is_claimed { self } else { self.with_stored() } }
     }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster::RowLockMode;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use model::ordinary::{ColumnType, OrdinaryColumn};
@@ -59,6 +60,7 @@ impl KeyCondition {
         &self,
         ctx: &'a Context<'a>,
         table: &Table<'_>,
+        mode: RowLockMode,
     ) -> Result<Option<(StoredRow, Found, Writer<'a>)>> {
         let earlier = Writer::open(ctx, table.schema.database).await?.access.unchecked();
         earlier.enter(table.schema).await?;
@@ -72,7 +74,7 @@ impl KeyCondition {
         let mut row = StoredRow { id, value };
         let Some(mut found) = self.matching(table, &row)? else { return Ok(None) };
         drop(earlier);
-        ctx.lock(&key).await?;
+        ctx.lock(mode, &key).await?;
         let mut writer = Writer::open(ctx, table.schema.database).await?;
         writer.enter(table).await?;
         let value = writer.access.get(&key).await?.pop().flatten().ok_or_else(stale)?;

@@ -28,6 +28,7 @@ impl ChangeRun<'_> {
         let (mut batches, mut count) = (Vec::new(), 0);
         while let Some(mut found) = stream.try_next().await? {
             size.add(&found, "a change")?;
+            ctx.rows_bound.map_or(Ok(()), |bound| bound.check(&size))?;
             if change.repeats_rows && !table.schema.keyless {
                 found =
                     filter_record_batch(&found, &self.unseen(&self.old_rows(&found)?, &mut seen)?)?;
@@ -84,9 +85,7 @@ impl ChangeRun<'_> {
             writer: Some(Writer::of(ctx, self.table).await?),
         };
         let new = self.new_rows(&matches).await?;
-        if !ctx.series.may_repeat() {
-            ctx.lock_series(self.table, &matches.old.rows).await?;
-        }
+        ctx.lock_series(self.table, self.lock_mode(), &matches.old.rows).await?;
         Box::pin(self.write(matches, new)).await
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster::{Condition, KeyRange, LockMode, RowChanges, fence_key, fence_value};
+use cluster::{Condition, KeyRange, RowChanges, RowLockMode, fence_key, fence_value};
 use meta::Formats;
 use model::{DatabaseId, TableId};
 use ordinary_tables::access::{Access, paused_fence};
@@ -118,7 +118,7 @@ impl Writer<'_> {
     /// Waits for the transaction that has paused a table, and ends the pause if that has not.
     pub(crate) async fn end_pause(&self, table: &Table<'_>) -> Result<()> {
         let (ctx, id) = (self.ctx, table.schema.id);
-        ctx.host.lock(&[fence_key(id)], LockMode::Shared, false).await?;
+        ctx.host.lock(&[fence_key(id)], RowLockMode::Share, false).await?;
         let now = Self::open(ctx, table.schema.database).await?.access;
         match now.is_paused(table.schema).await? {
             true => self.access.set_fence(id, Some(table.definition.epoch)),

@@ -2,9 +2,12 @@
 //!
 //! | written | read |
 //! |---|---|
-//! | `FOR NO KEY UPDATE`, `FOR KEY SHARE` | `FOR UPDATE`, `FOR SHARE`, which protect at least as much |
+//! | `FOR NO KEY UPDATE`, `FOR KEY SHARE` | `FOR UPDATE`, `FOR SHARE`, each twice: the tree has only two strengths |
+//! | `FOR UPDATE FOR UPDATE` | `FOR UPDATE` |
 //! | `FOR UPDATE OF a, b NOWAIT` | `FOR UPDATE OF a NOWAIT FOR UPDATE OF b NOWAIT` |
 //! | `FOR UPDATE SKIP LOCKED LIMIT 1` | `LIMIT 1 FOR UPDATE SKIP LOCKED` |
+
+use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::keywords::Keyword::{
     self, FETCH, FOR, KEY, LIMIT, LOCKED, NO, NOWAIT, OF, OFFSET, ON, RETURNING, SHARE, SKIP,
@@ -26,6 +29,7 @@ pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         while let Some(clause) = reader.clause() {
             clauses.extend(clause);
         }
+        let clauses = spell(&clauses);
         if !clauses.is_empty() && reader.clone().take(&[LIMIT, OFFSET, FETCH]).is_some() {
             moved.push((depth, clauses));
         } else {
@@ -48,6 +52,30 @@ pub(crate) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     rewritten
 }
 
+/// A locking clause for one table or for all, without the words NO and KEY.
+struct Clause {
+    tokens: Vec<TokenWithSpan>,
+    is_weaker: bool,
+}
+
+/// Writes each clause of a query once, or twice if all its occurrences are of the weaker strength.
+fn spell(clauses: &[Clause]) -> Vec<TokenWithSpan> {
+    let word = |token: &TokenWithSpan| match &token.token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
+        other => other.to_string(),
+    };
+    let words = |clause: &Clause| clause.tokens.iter().map(word).collect::<Vec<_>>();
+    let strong: HashSet<_> = clauses.iter().filter(|clause| !clause.is_weaker).map(words).collect();
+    let (mut seen, mut tokens) = (HashSet::new(), Vec::new());
+    for clause in clauses.iter().filter(|clause| seen.insert(words(clause))) {
+        tokens.extend_from_slice(&clause.tokens);
+        if !strong.contains(&words(clause)) {
+            tokens.extend_from_slice(&clause.tokens);
+        }
+    }
+    tokens
+}
+
 fn is(token: &TokenWithSpan, keywords: &[Keyword]) -> bool {
     matches!(&token.token, Token::Word(word) if keywords.contains(&word.keyword))
 }
@@ -56,8 +84,8 @@ fn is(token: &TokenWithSpan, keywords: &[Keyword]) -> bool {
 struct Reader<'a>(&'a [TokenWithSpan]);
 
 impl Reader<'_> {
-    /// Reads one clause, if the very next token begins one.
-    fn clause(&mut self) -> Option<Vec<TokenWithSpan>> {
+    /// Reads one clause, if the very next token begins one. Returns it once for each of its tables.
+    fn clause(&mut self) -> Option<Vec<Clause>> {
         self.0.first().filter(|token| is(token, &[FOR]))?;
         let mut ahead = self.clone();
         let start = ahead.take(&[FOR])?;
@@ -80,7 +108,11 @@ impl Reader<'_> {
         };
         ahead.skip_blanks();
         *self = ahead;
-        Some(targets.iter().flat_map(|of| [&head[..], of, &waiting].concat()).collect())
+        let clause = |of: &Vec<_>| Clause {
+            tokens: [&head[..], of, &waiting].concat(),
+            is_weaker: weaker.1,
+        };
+        Some(targets.iter().map(clause).collect())
     }
 
     /// Reads dotted names with commas between them.

@@ -1,4 +1,4 @@
-//! What the statements of a transaction have read, and what their client was told. No lock is held meanwhile;
+//! What the statements of a transaction have read, and what their client was told. Not every writer heeds locks, so
 //! COMMIT runs a statement again if its tables were written since (`write::commit`).
 
 use std::collections::HashMap;
@@ -126,6 +126,12 @@ impl Checks {
         for check in self.all.drain(count..).filter(|check| check.is_strict) {
             check.scans.all().into_iter().for_each(|scan| self.unrepeatable.opened(scan));
         }
+    }
+
+    /// Leaves only the checks of rows that were written or locked.
+    pub(super) fn forget_queries(&mut self) {
+        self.all.retain(|check| !(check.is_strict && matches!(check.expected, Expected::Rows)));
+        self.unrepeatable = Arc::default();
     }
 
     /// Returns whether a query without a check has read a table after a statement.

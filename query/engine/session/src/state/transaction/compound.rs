@@ -58,6 +58,8 @@ impl Compound {
             return Err(Error::unsupported("this statement while the cluster has no transactions")
                 .hint("look at SHOW NODES"));
         };
+        session.take_snapshot().await?;
+        let has_snapshot = session.transaction.lock().snapshot.is_some();
         let tables = if parts_count > 1 { tables_read(session, query)? } else { Vec::new() };
         let (mut series, mut ordinary) = (Vec::new(), Vec::new());
         for table in &tables {
@@ -67,7 +69,7 @@ impl Compound {
             }
         }
         let (mut view, mut snapshots) = (None, Vec::new());
-        if tables.len() > 1 && !series.is_empty() {
+        if tables.len() > 1 && !series.is_empty() && !has_snapshot {
             let pinned = ReadView::of_tables(session.database().cluster(), &series, &ordinary);
             let pinned = Box::pin(pinned).await.map_err(storage_error)?;
             (view, snapshots) = (Some(Arc::new(pinned.0)), pinned.1);

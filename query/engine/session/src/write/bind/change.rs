@@ -64,7 +64,8 @@ impl Binder<'_> {
             series_queries = Some(Arc::new(change.series_queries()?));
             // A value that reads a sequence is computed after the source, and may read any column.
             let values: Vec<_> = change.assigned().iter().map(|(_, value)| value).collect();
-            let needs_rows = table.may_orphan || self.find_sequence_use(&values).reads_current;
+            let needs_rows =
+                target.fires_triggers() || self.find_sequence_use(&values).reads_current;
             if let Some(definition) = change.narrow_definition().filter(|_| !needs_rows) {
                 drop(change);
                 drop(table);

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ReadMark, UncommittedChange};
+use cluster::{ChangeScope, ReadMark, UncommittedChange};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
@@ -70,6 +70,17 @@ impl Session {
             }
         }
         ranges
+    }
+
+    /// Returns the tables whose writers must wait during the check and the commit.
+    pub(super) fn change_scope(&self, changes: &[UncommittedChange]) -> ChangeScope {
+        if self.deferred().is_some() {
+            return ChangeScope::All;
+        }
+        let checks = &self.transaction.lock().checks;
+        let scans = checks.all.iter().flat_map(|check| check.scans.all());
+        let read = scans.chain(checks.unrepeatable.all()).map(|scan| scan.table);
+        ChangeScope::Tables(read.chain(changes.iter().map(UncommittedChange::table)).collect())
     }
 
     /// Warns a serializable transaction without changes if its queries may have seen different states.
@@ -144,7 +155,10 @@ impl Session {
                 && !Digest::of_changes(old)?.equals(&Digest::of_changes(&new)?)
             {
                 let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
-                if (was_seen || check.is_strict) && !matches!(check.expected, Expected::Backfill) {
+                // These differ only by the rows of other sessions.
+                let is_same =
+                    matches!(check.expected, Expected::Backfill | Expected::Unchanged(..));
+                if (was_seen || check.is_strict) && !is_same {
                     return Err(self.conflict(table));
                 }
                 revised.insert(table);

@@ -18,16 +18,24 @@ use ordinary_tables::read::in_schema;
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
 use writer::hypertable::distinct_rows;
-use writer::series::{Gathered, Key, is_key};
+use writer::series::{EqualRows, Gathered, Key, is_key};
 use writer::stale;
 
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{KeyQuery, NewKeys};
+use crate::state::transaction::snapshot::ReadingNewest;
 use crate::write::points::Target;
 
 /// Storage is asked for single values of a tag if there are no more than these.
 const LISTED_VALUES_MAX: usize = 100;
+
+/// Which rows a transaction with a snapshot looks at.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moment {
+    Newest,
+    Snapshot,
+}
 
 impl KeyQuery {
     /// Returns the query of the `key` columns, or of whole rows. The time is among the former.
@@ -73,8 +81,14 @@ impl KeyQuery {
     }
 
     /// Runs it whether or not the user may read the table.
-    async fn run(&self, session: &Arc<Session>) -> Result<SendableRecordBatchStream> {
+    async fn run(
+        &self,
+        session: &Arc<Session>,
+        moment: Moment,
+    ) -> Result<SendableRecordBatchStream> {
         let _open = session.open_table(self.table);
+        let _newest = (moment == Moment::Newest && session.locks_all_rows())
+            .then(|| ReadingNewest::begin(session));
         planning::query(session, &self.query, &self.params).await
     }
 }
@@ -95,13 +109,31 @@ pub(super) async fn for_each_found(
     let keys_of = |rows: &RecordBatch| series_keys(rows.project(&compared)?.columns(), true);
     let (keys, query) = (keys_of(rows)?, KeyQuery::of(target, key, rows, true)?);
     let wanted: HashSet<&[u8]> = keys.iter().flatten().collect();
-    let mut stream = coalesce_batches(query.run(session).await?);
+    let mut stream = coalesce_batches(query.run(session, Moment::Newest).await?);
     while let Some(found) = stream.try_next().await? {
         let found = in_schema(rows.schema_ref(), found.columns(), found.num_rows())?;
         let are_wanted = BooleanArray::from_unary(&keys_of(&found)?, |key| wanted.contains(key));
         take(filter_record_batch(&found, &are_wanted)?)?;
     }
     Ok(())
+}
+
+/// Returns whether the snapshot of the transaction has all of some stored rows.
+pub(super) async fn are_in_snapshot(
+    session: &Arc<Session>,
+    target: &Target,
+    key: &[usize],
+    rows: &RecordBatch,
+) -> Result<bool> {
+    if rows.num_rows() == 0 {
+        return Ok(true);
+    }
+    let (query, mut equal) = (KeyQuery::of(target, key, rows, true)?, EqualRows::new(rows)?);
+    let mut stream = query.run(session, Moment::Snapshot).await?;
+    while let Some(found) = stream.try_next().await? {
+        equal.pair(&in_schema(rows.schema_ref(), found.columns(), found.num_rows())?)?;
+    }
+    Ok(equal.unpaired_max() == 0)
 }
 
 /// Returns all rows of [`for_each_found`].
@@ -166,7 +198,7 @@ impl NewKeys {
 
     /// Returns the position of the first key that a stored row or an earlier one has.
     pub(crate) async fn first_taken(&self, session: &Arc<Session>) -> Result<Option<usize>> {
-        let mut stored = self.stored.run(session).await?.peekable();
+        let mut stored = self.stored.run(session, Moment::Newest).await?.peekable();
         // Rows that come in the order of time meet no others.
         if Pin::new(&mut stored).peek().await.is_none()
             && !self.nulls_are_equal

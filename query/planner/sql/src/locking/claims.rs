@@ -1,4 +1,4 @@
-//! The syntax of SKIP LOCKED: which tables a query locks, and the queries that `session` runs to choose their rows.
+//! Which tables a query locks, and the queries that `session` runs to choose their rows.
 //!
 //! A statement may have several such queries. They are taken one at a time, each before those that may read it.
 
@@ -11,18 +11,35 @@ use values::error::{Error, Result};
 
 use crate::ast::{name_of, number};
 use crate::ast::{of_query, parts, quoted, template};
-use crate::locking::replace_items;
+use crate::locking::{LockingClause, Strength, Waiting, replace_items};
 use crate::parser::fold;
 use crate::partitions::BoundedRows;
 use crate::statement::Statement;
 use crate::visit::{visit, visit_expressions, visit_mut};
 
-/// A query whose rows are locked before it runs: one with SKIP LOCKED, or [a waiting one](Self::waiting).
+/// A query whose rows are locked before it runs.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SkippingQuery {
+pub struct LockingQuery {
     query: ast::Query,
     /// The WITH queries that it can see, the outermost first.
     around: Vec<ast::With>,
+    clauses: Clauses,
+}
+
+/// The locking clauses whose rows are chosen before their query runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clauses {
+    All,
+    SkipLocked,
+    ForUpdate,
+}
+
+/// Keeps a query to some rows of its tables.
+#[derive(Clone, Debug, Default)]
+pub struct Restriction {
+    pub tables: Vec<Replacement>,
+    /// Further terms of its WHERE.
+    pub conditions: Vec<Expr>,
 }
 
 /// A table whose rows a query locks.
@@ -31,8 +48,7 @@ pub struct LockedTable {
     pub name: Vec<String>,
     /// What the query calls it.
     pub alias: String,
-    /// Whether the clause is FOR UPDATE, not FOR SHARE.
-    pub is_exclusive: bool,
+    pub clause: LockingClause,
 }
 
 /// The table that a query reads in the place of the one with an alias.
@@ -59,64 +75,100 @@ fn skips(lock: &ast::LockClause) -> bool {
     lock.nonblock == Some(ast::NonBlock::SkipLocked)
 }
 
-/// Has the query that [`SkippingQuery::first`] finds read other tables, without SKIP LOCKED.
-pub fn resolve_first(statement: &mut ast::Query, replacements: &[Replacement]) {
-    struct Resolver<'a>(&'a [Replacement]);
+impl Clauses {
+    fn include(self, lock: &ast::LockClause) -> bool {
+        match self {
+            Self::All => true,
+            Self::SkipLocked => skips(lock),
+            Self::ForUpdate => lock.lock_type == ast::LockType::Update,
+        }
+    }
+
+    fn are_in(self, query: &ast::Query) -> bool {
+        query.locks.iter().any(|lock| self.include(lock))
+    }
+}
+
+impl Restriction {
+    /// Restricts a query.
+    pub fn apply(&self, query: &mut ast::Query) {
+        replace_tables(query, &self.tables);
+        let ast::SetExpr::Select(select) = query.body.as_mut() else { return };
+        let nested = |term| Box::new(Expr::Nested(Box::new(term)));
+        let and = |left, right| Expr::BinaryOp {
+            left: nested(left),
+            op: ast::BinaryOperator::And,
+            right: nested(right),
+        };
+        select.selection =
+            self.conditions.iter().cloned().chain(select.selection.take()).reduce(and);
+    }
+}
+
+/// Restricts the query that [`LockingQuery::first`] finds, and takes these clauses from it.
+pub fn resolve_first(statement: &mut ast::Query, clauses: Clauses, restriction: &Restriction) {
+    struct Resolver<'a>(Clauses, &'a Restriction);
 
     impl VisitorMut for Resolver<'_> {
         type Break = ();
 
         fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
-            if !query.locks.iter().any(skips) {
+            if !self.0.are_in(query) {
                 return ControlFlow::Continue(());
             }
-            query.locks.retain(|lock| !skips(lock));
-            replace_tables(query, self.0);
+            query.locks.retain(|lock| !self.0.include(lock));
+            self.1.apply(query);
             ControlFlow::Break(())
         }
     }
-    let walked = visit_mut(statement, &mut Resolver(replacements));
-    debug_assert!(walked.is_break(), "the statement has SKIP LOCKED");
+    let walked = visit_mut(statement, &mut Resolver(clauses, restriction));
+    debug_assert!(walked.is_break(), "the statement has such a clause");
 }
 
-impl SkippingQuery {
-    /// Finds the first query with SKIP LOCKED that has none within it.
-    pub fn first(statement: &ast::Query) -> Option<Self> {
-        visit(statement, &mut First(Vec::new())).break_value().map(|found| *found)
+impl LockingQuery {
+    /// Finds the first query with such clauses that has none within it.
+    pub fn first(statement: &ast::Query, clauses: Clauses) -> Option<Self> {
+        visit(statement, &mut First(Vec::new(), clauses)).break_value().map(|found| *found)
     }
 
     /// Returns a statement without SKIP LOCKED that has FOR UPDATE, and NOWAIT or a limit.
     pub fn waiting(statement: &Statement) -> Option<Self> {
-        let (waiting, query) = (super::update_lock(statement)?, super::tree(statement)?);
+        let (clause, query) = (LockingClause::of_query(statement)?, super::tree(statement)?);
         let is_limited = query.limit_clause.is_some() || query.fetch.is_some();
-        (is_limited || waiting == super::Waiting::Refused)
-            .then(|| Self { query: query.clone(), around: Vec::new() })
+        (clause.strength > Strength::Share && (is_limited || clause.waiting == Waiting::Refused))
+            .then(|| Self { query: query.clone(), around: Vec::new(), clauses: Clauses::ForUpdate })
     }
 
-    /// Returns the statement over other tables. Returns `None` if it may need more than their first
-    /// rows: for ties, a window, or a function that returns no rows.
-    pub fn over(
-        &self,
-        tables: &[Replacement],
-        is_scalar: &dyn Fn(&ast::Function) -> bool,
-    ) -> Option<Statement> {
-        let select =
-            self.select().ok().filter(|select| select.qualify.is_none() && !self.keeps_ties())?;
+    /// Returns whether it has SKIP LOCKED.
+    pub fn skips(&self) -> bool {
+        Clauses::SkipLocked.are_in(&self.query)
+    }
+
+    /// Returns whether it may need more than the first rows of its tables: for ties, a window, or a
+    /// function that returns no rows.
+    pub fn needs_more_rows(&self, is_scalar: &dyn Fn(&ast::Function) -> bool) -> bool {
+        let Ok(select) = self.select() else { return true };
         let check = |part: &Expr| match part {
             Expr::Function(call) if call.over.is_some() || !is_scalar(call) => {
                 ControlFlow::Break(())
             }
             _ => ControlFlow::Continue(()),
         };
-        visit_expressions(&select.projection, check).continue_value()?;
-        if let Some(ast::OrderByKind::Expressions(keys)) =
-            self.query.order_by.as_ref().map(|by| &by.kind)
-        {
-            keys.iter().try_for_each(|key| visit_expressions(&key.expr, check)).continue_value()?;
-        }
+        let keys = match self.query.order_by.as_ref().map(|by| &by.kind) {
+            Some(ast::OrderByKind::Expressions(keys)) => keys.as_slice(),
+            _ => &[],
+        };
+        select.qualify.is_some()
+            || self.keeps_ties()
+            || visit_expressions(&select.projection, check).is_break()
+            || keys.iter().any(|key| visit_expressions(&key.expr, check).is_break())
+    }
+
+    /// Returns the statement over some rows.
+    pub fn over(&self, restriction: &Restriction) -> Statement {
         let mut query = Box::new(self.query.clone());
-        replace_tables(&mut query, tables);
-        Some(of_query(query))
+        restriction.apply(&mut query);
+        of_query(query)
     }
 
     /// Returns whether it is a subquery of a statement, and not all of it.
@@ -154,11 +206,9 @@ impl SkippingQuery {
         self.select()?.from.iter().for_each(|from| add_relations(from, &mut relations));
         let alias_of = |relation: &TableFactor| name_of(relation).as_ref().map(fold);
         let mut locks = Vec::new();
-        let waits = !self.query.locks.iter().any(skips);
-        let is_taken = |lock: &&ast::LockClause| {
-            skips(lock) || (waits && lock.lock_type == ast::LockType::Update)
-        };
-        for lock in self.query.locks.iter().filter(is_taken) {
+        for (lock, clause) in
+            LockingClause::each(&self.query).filter(|(lock, _)| self.clauses.include(lock))
+        {
             let of = lock.of.as_ref().map(parts).transpose()?.and_then(|mut name| name.pop());
             if let Some(name) = &of
                 && relations.iter().all(|(relation, _)| alias_of(relation) != of)
@@ -167,13 +217,13 @@ impl SkippingQuery {
                     format!("relation \"{name}\" in FOR UPDATE clause not found in FROM clause");
                 return Err(Error::new("42P01", message));
             }
-            locks.push((of, lock.lock_type == ast::LockType::Update));
+            locks.push((of, clause));
         }
         let mut tables = Vec::new();
         for (relation, is_nullable) in relations {
             let alias = alias_of(relation);
             let own = locks.iter().filter(|(of, _)| of.is_none() || *of == alias);
-            let Some(is_exclusive) = own.map(|(_, is_exclusive)| *is_exclusive).max() else {
+            let Some(clause) = own.map(|(_, clause)| *clause).reduce(LockingClause::with) else {
                 continue;
             };
             let Some((name, alias)) = self.table_of(relation)?.zip(alias) else { continue };
@@ -181,7 +231,7 @@ impl SkippingQuery {
                 let message = "SKIP LOCKED cannot be applied to the nullable side of an outer join";
                 return Err(Error::new("0A000", message).hint("name the other table after OF"));
             }
-            tables.push(LockedTable { name, alias, is_exclusive });
+            tables.push(LockedTable { name, alias, clause });
         }
         Ok(tables)
     }
@@ -243,13 +293,13 @@ impl SkippingQuery {
         self.query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties)
     }
 
-    /// Returns the query of its first rows out of other tables. Its last columns are `column` of each of those.
-    pub fn rows(&self, tables: &[Replacement], column: &str, limit: usize) -> Statement {
+    /// Returns the query of its first rows within a restriction. It ends with these columns.
+    pub fn rows(&self, restriction: &Restriction, columns: &[Expr], limit: usize) -> Statement {
         let mut query = ast::Query { locks: Vec::new(), fetch: None, ..self.query.clone() };
-        replace_tables(&mut query, tables);
-        let items = tables.iter().enumerate().map(|(at, (alias, _))| SelectItem::ExprWithAlias {
-            expr: Expr::CompoundIdentifier(vec![quoted(alias), quoted(column)]),
-            alias: quoted(&format!("{column}{at}")),
+        restriction.apply(&mut query);
+        let items = columns.iter().enumerate().map(|(at, column)| SelectItem::ExprWithAlias {
+            expr: column.clone(),
+            alias: quoted(&format!("?locked?{at}")),
         });
         let is_wildcard = |item: &SelectItem| {
             matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
@@ -277,10 +327,10 @@ impl SkippingQuery {
 }
 
 /// For each query around the visited one: its WITH clause, and how many queries of that have been left.
-struct First(Vec<(Option<ast::With>, usize)>);
+struct First(Vec<(Option<ast::With>, usize)>, Clauses);
 
 impl Visitor for First {
-    type Break = Box<SkippingQuery>;
+    type Break = Box<LockingQuery>;
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<Self::Break> {
         self.0.push((query.with.clone(), 0));
@@ -289,7 +339,7 @@ impl Visitor for First {
 
     fn post_visit_query(&mut self, query: &ast::Query) -> ControlFlow<Self::Break> {
         self.0.pop();
-        if !query.locks.iter().any(skips) {
+        if !self.1.are_in(query) {
             // The walk meets the WITH queries of a query before all its other subqueries.
             self.0.last_mut().into_iter().for_each(|(_, left)| *left += 1);
             return ControlFlow::Continue(());
@@ -299,9 +349,10 @@ impl Visitor for First {
             with.cte_tables.truncate(left);
             Some(with)
         });
-        ControlFlow::Break(Box::new(SkippingQuery {
+        ControlFlow::Break(Box::new(LockingQuery {
             query: query.clone(),
             around: visible.collect(),
+            clauses: self.1,
         }))
     }
 }

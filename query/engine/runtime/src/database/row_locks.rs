@@ -1,0 +1,398 @@
+//! The row locks of one session, in the order in which it took them, and its waits for more. The
+//! keeper decides who gets a row. Beside nodes up to 0.4.0, a key is an advisory lock of its hash.
+//!
+//! Invariant: `modes` has only keys of the locks in `held`.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::{
+    Cluster, Confirmation, EXACT_KEYS_MAX, LockKey, LockMode, RowLock, RowLockMode, RowOutcome,
+    RowRequest, RowSpan,
+};
+use execution::storage_error::storage_error;
+use futures::future::BoxFuture;
+use model::{TenantId, sqlstate};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use values::error::{Error, Result};
+
+use crate::database::advisory_locks::{IfBusy, Owner, Until};
+
+/// The most keys of one request to the keeper.
+const REQUEST_KEYS_MAX: usize = 4_096;
+/// A range counts as so many keys, because the keeper searches ranges one by one.
+const KEYS_OF_RANGE: usize = 1_024;
+/// The most keys that one call locks beside older nodes, where each takes a round trip.
+const HASHED_KEYS_MAX: usize = 64;
+/// The shortest wait: a release that was acknowledged on another node may be on its way.
+const WAIT_MIN: Duration = Duration::from_millis(20);
+
+/// What is locked.
+#[derive(Clone, Copy, Debug)]
+pub enum LockedRows<'a> {
+    /// These keys, in this order.
+    Keys(&'a [Bytes]),
+    /// All keys of a span, also those that no row has yet.
+    Range(RowSpan),
+}
+
+/// How rows are locked.
+#[derive(Clone, Copy, Debug)]
+pub struct RowLockOptions {
+    pub mode: RowLockMode,
+    pub if_busy: IfBusy,
+    /// After so long without a keeper, the statement goes on without the lock. `None`: it fails.
+    pub patience: Option<Duration>,
+    pub at_commit: AtCommit,
+}
+
+/// What COMMIT does about a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AtCommit {
+    /// Nothing, because its own check of the rows is enough.
+    Ignore,
+    /// It fails if the lock is lost.
+    Confirm,
+    /// Unless the rows are written too, it also commits only in the term of the keeper.
+    Fence,
+}
+
+/// A session as the owner of row locks.
+#[derive(Debug)]
+pub struct RowOwner {
+    cluster: Arc<Cluster>,
+    owner: Arc<Owner>,
+    tenant: TenantId,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    held: Vec<HeldLock>,
+    /// Those of an undone start of a statement.
+    loose: Vec<HeldLock>,
+    /// The strongest mode of each key that is known to be held.
+    modes: HashMap<RowSpan, RowLockMode>,
+    /// The keys for which COMMIT is fenced.
+    unwritten: HashSet<RowSpan>,
+    /// Whether a client may count on a release that the keeper has not heard of.
+    needs_flush: bool,
+}
+
+#[derive(Debug)]
+struct HeldLock {
+    grant: Grant,
+    options: RowLockOptions,
+    /// What it has replaced in `modes`.
+    before: Vec<(RowSpan, Option<RowLockMode>)>,
+    /// How many keys it and all earlier locks have.
+    keys_count: usize,
+}
+
+#[derive(Debug)]
+enum Grant {
+    Exact(Arc<RowLock>),
+    Wide(Arc<RowLock>),
+    Hashed(Arc<Owner>, LockKey, LockMode),
+}
+
+/// Is called before a wait, to give up what the holder may need.
+pub type BeforeWait<'a> = dyn Fn() + Send + Sync + 'a;
+
+impl RowOwner {
+    pub fn new(cluster: Arc<Cluster>, owner: Arc<Owner>, tenant: TenantId) -> Self {
+        Self { cluster, owner, tenant, state: Mutex::default() }
+    }
+
+    /// Locks rows. Returns false if it has given up because another session is in the way.
+    ///
+    /// # Errors
+    /// 55P03 after too long a wait, 40P01 in a deadlock, 57P03 without a keeper.
+    pub fn lock<'a>(
+        &'a self,
+        rows: LockedRows<'a>,
+        options: RowLockOptions,
+        before_wait: &'a BeforeWait<'a>,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let locked = match (rows, self.cluster.table_locks().are_enabled()) {
+                (LockedRows::Keys(keys), true) => self.lock_keys(keys, options, before_wait).await,
+                (LockedRows::Range(span), true) => {
+                    self.lock_spans(vec![span], KEYS_OF_RANGE, options, before_wait).await
+                }
+                (LockedRows::Keys(keys), false) if keys.len() <= HASHED_KEYS_MAX => {
+                    Box::pin(self.lock_hashes(keys, options, before_wait)).await
+                }
+                (_, false) => Ok(true),
+            };
+            match locked {
+                Err(error) if error.sqlstate == sqlstate::DEADLOCK_DETECTED => {
+                    Err(error.hint("change rows in the same order in all transactions"))
+                }
+                Err(error)
+                    if error.sqlstate != sqlstate::LOCK_NOT_AVAILABLE
+                        && options.patience.is_some() =>
+                {
+                    Ok(true)
+                }
+                locked => locked,
+            }
+        })
+    }
+
+    /// Returns how many locks it holds, each of any number of rows.
+    pub fn count(&self) -> usize {
+        self.state.lock().held.len()
+    }
+
+    /// Returns about how many keys it holds.
+    pub fn keys_count(&self) -> usize {
+        self.state.lock().keys_count()
+    }
+
+    /// Releases the locks after the first so many.
+    pub fn unlock_after(&self, count: usize) {
+        let mut state = self.state.lock();
+        let released = state.split_off(count);
+        state.needs_flush |= released.iter().any(|lock| lock.options.at_commit != AtCommit::Ignore);
+        state.loose.clear();
+    }
+
+    /// Waits until sessions on other nodes can take the rows that a transaction has relied on.
+    pub async fn flush(&self) {
+        let needs_flush = std::mem::take(&mut self.state.lock().needs_flush);
+        if needs_flush {
+            self.cluster.row_locks().flush().await;
+        }
+    }
+
+    /// Keeps the locks after the first so many only until the session has to wait for another row. So a
+    /// statement that starts again does not lose its turn, and causes no deadlock.
+    pub fn loosen_after(&self, count: usize) {
+        let mut state = self.state.lock();
+        state.loose = state.split_off(count);
+    }
+
+    /// Releases the locks after the first so many, except for some of their keys.
+    ///
+    /// # Errors
+    /// As [`Self::lock`].
+    pub async fn narrow_after(&self, count: usize, keys: &[Bytes]) -> Result<()> {
+        let later = self.state.lock().split_off(count);
+        let Some(last) = later.last() else { return Ok(()) };
+        self.lock(LockedRows::Keys(keys), last.options, &|| {}).await.map(drop)
+    }
+
+    /// Checks the locks that a commit relies on. Returns the term of the keeper if it must commit in that.
+    ///
+    /// # Errors
+    /// 40001 if one is lost, 57P03 without a keeper.
+    pub async fn confirm(&self) -> Result<Option<u64>> {
+        let (mut locks, mut patience) = (Vec::new(), Some(Duration::ZERO));
+        for HeldLock { grant, options, .. } in &self.state.lock().held {
+            if let Grant::Exact(lock) | Grant::Wide(lock) = grant
+                && options.at_commit != AtCommit::Ignore
+            {
+                locks.push(Arc::clone(lock));
+                patience = patience.and(options.patience);
+            }
+        }
+        if locks.is_empty() {
+            return Ok(None);
+        }
+        let confirmed =
+            async { self.cluster.row_locks().confirm(&locks).await.map_err(storage_error) };
+        match within_patience(patience, confirmed).await {
+            Ok(Confirmation::Intact(term)) => {
+                Ok(term.filter(|_| !self.state.lock().unwritten.is_empty()))
+            }
+            Ok(Confirmation::Lost(_) | Confirmation::Breached(_)) => {
+                let message = "the transaction has lost its row locks, because the leader of the catalog changed or was unreachable";
+                Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message)
+                    .hint("run the transaction again"))
+            }
+            Err(_) if patience.is_some() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn lock_keys(
+        &self,
+        keys: &[Bytes],
+        options: RowLockOptions,
+        before_wait: &BeforeWait<'_>,
+    ) -> Result<bool> {
+        for (number, keys) in keys.chunks(REQUEST_KEYS_MAX).enumerate() {
+            if number > 0 {
+                tokio::task::yield_now().await;
+            }
+            let spans = keys.iter().map(|key| RowSpan::of_key(key)).collect();
+            if !self.lock_spans(spans, 1, options, before_wait).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Each span counts as `weight` keys.
+    async fn lock_spans(
+        &self,
+        mut spans: Vec<RowSpan>,
+        weight: usize,
+        options: RowLockOptions,
+        before_wait: &BeforeWait<'_>,
+    ) -> Result<bool> {
+        self.state.lock().remove_held(&mut spans, options);
+        if spans.is_empty() {
+            return Ok(true);
+        }
+        let (tenant, owner, mode) = (self.tenant, self.owner.id(), options.mode);
+        let keys_count = self.keys_count() + weight * spans.len();
+        let request = &RowRequest { tenant, owner, mode, spans, keys_count };
+        let (lock, wide) = (self.cluster.row_locks().begin(), self.state.lock().wide_lock(options));
+        let asked = async { lock.request(request, wide.as_deref()).await.map_err(storage_error) };
+        let mut outcome = within_patience(options.patience, asked).await?;
+        if let (RowOutcome::Waiting, IfBusy::Wait(limit)) = (outcome, options.if_busy) {
+            self.prepare_wait(before_wait);
+            let waited = async {
+                while outcome == RowOutcome::Waiting {
+                    outcome = lock.wait(request, wide.as_deref()).await.map_err(storage_error)?;
+                }
+                Ok::<_, Error>(())
+            };
+            let longest = limit.map_or(Duration::MAX, |limit| limit.max(WAIT_MIN));
+            timeout(longest, waited).await.map_err(|_| not_available(limit))??;
+        }
+        let grant = match outcome {
+            RowOutcome::Granted => Grant::Exact(Arc::new(lock)),
+            RowOutcome::Widened => Grant::Wide(Arc::new(lock)),
+            RowOutcome::Merged => return Ok(true),
+            RowOutcome::Waiting => return Ok(false),
+            RowOutcome::Deadlock => {
+                return Err(Error::new(sqlstate::DEADLOCK_DETECTED, "deadlock detected"));
+            }
+        };
+        self.state.lock().push(grant, &request.spans, options, keys_count);
+        Ok(true)
+    }
+
+    async fn lock_hashes(
+        &self,
+        keys: &[Bytes],
+        options: RowLockOptions,
+        before_wait: &BeforeWait<'_>,
+    ) -> Result<bool> {
+        let mode =
+            if options.mode > RowLockMode::Share { LockMode::Exclusive } else { LockMode::Shared };
+        let hash = |key: &Bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(&key[..]);
+        let mut hashes: Vec<u64> = keys.iter().map(hash).collect();
+        hashes.sort_unstable();
+        for key in hashes.into_iter().map(LockKey::Row) {
+            let lock = |if_busy| self.owner.lock(key, mode, Until::SessionEnds, if_busy);
+            if !within_patience(options.patience, lock(IfBusy::GiveUp)).await? {
+                let IfBusy::Wait(limit) = options.if_busy else { return Ok(false) };
+                self.prepare_wait(before_wait);
+                lock(IfBusy::Wait(limit.map(|limit| limit.max(WAIT_MIN)))).await?;
+            }
+            let (grant, keys_count) =
+                (Grant::Hashed(Arc::clone(&self.owner), key, mode), self.keys_count() + 1);
+            self.state.lock().push(grant, &[], options, keys_count);
+        }
+        Ok(true)
+    }
+
+    fn prepare_wait(&self, before_wait: &BeforeWait<'_>) {
+        // These were not taken in the order of this start: the holder may be waiting for one of them.
+        self.state.lock().loose.clear();
+        before_wait();
+    }
+}
+
+impl State {
+    fn keys_count(&self) -> usize {
+        self.held.last().map_or(0, |last| last.keys_count)
+    }
+
+    /// Leaves the spans that the keeper must be asked for.
+    fn remove_held(&mut self, spans: &mut Vec<RowSpan>, options: RowLockOptions) {
+        let is_write = options.at_commit != AtCommit::Fence && options.mode > RowLockMode::Share;
+        spans.retain(|span| {
+            if is_write {
+                self.unwritten.remove(span);
+            }
+            self.modes.get(span).is_none_or(|held| *held < options.mode)
+        });
+    }
+
+    /// Returns the lock that a widened one joins. Widened locks are among the last.
+    fn wide_lock(&self, options: RowLockOptions) -> Option<Arc<RowLock>> {
+        let mut wide = self.held.iter().rev().map_while(|held| match &held.grant {
+            Grant::Wide(lock) => Some((held.options, lock)),
+            _ => None,
+        });
+        let found =
+            wide.find(|(held, _)| held.mode == options.mode && held.at_commit == options.at_commit);
+        found.map(|(_, lock)| Arc::clone(lock))
+    }
+
+    fn push(
+        &mut self,
+        grant: Grant,
+        spans: &[RowSpan],
+        options: RowLockOptions,
+        keys_count: usize,
+    ) {
+        if options.at_commit == AtCommit::Fence && self.unwritten.len() <= EXACT_KEYS_MAX {
+            self.unwritten.extend(spans);
+        }
+        let before =
+            spans.iter().map(|span| (*span, self.modes.insert(*span, options.mode))).collect();
+        self.held.push(HeldLock { grant, options, before, keys_count });
+    }
+
+    fn split_off(&mut self, count: usize) -> Vec<HeldLock> {
+        if count == 0 {
+            (self.modes, self.unwritten) = Default::default();
+            return std::mem::take(&mut self.held);
+        }
+        let later = self.held.split_off(count.min(self.held.len()));
+        for (span, mode) in later.iter().flat_map(|lock| &lock.before).rev() {
+            match mode {
+                Some(mode) => self.modes.insert(*span, *mode),
+                None => self.modes.remove(span),
+            };
+        }
+        later
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        if let Self::Hashed(owner, key, mode) = self {
+            owner.unlock(*key, *mode);
+        }
+    }
+}
+
+async fn within_patience<T>(
+    patience: Option<Duration>,
+    asked: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let Some(patience) = patience else { return asked.await };
+    let silent = |_| {
+        Error::new(sqlstate::CANNOT_CONNECT_NOW, "no leader of the catalog answers for row locks")
+    };
+    timeout(patience, asked).await.map_err(silent)?
+}
+
+fn not_available(limit: Option<Duration>) -> Error {
+    let message = match limit {
+        Some(Duration::ZERO) => "could not obtain lock on row",
+        _ => "canceling statement due to lock timeout",
+    };
+    Error::new(sqlstate::LOCK_NOT_AVAILABLE, message)
+}

@@ -1,0 +1,120 @@
+//! How a session locks rows: how long it waits, and which locks its COMMIT relies on.
+//!
+//! Invariant: no session waits for a row while it holds a change lock, which the holder of the row
+//! may need to commit.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster::RowLockMode;
+use runtime::database::advisory_locks::IfBusy;
+use runtime::database::row_locks::{AtCommit, LockedRows, RowLockOptions};
+use sql::locking::{LockingClause, Strength, Waiting};
+use values::error::Result;
+
+use crate::state::Session;
+
+/// How long a statement that can start again waits for the keeper before it goes on without locks.
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same within a transaction that is not strict. It outlasts an election.
+const KEEPER_TIMEOUT_IN_BLOCK: Duration = Duration::from_secs(10);
+
+/// Releases the rows of a statement when it is dropped, unless a transaction has them.
+pub(crate) struct StatementRows<'a> {
+    session: &'a Session,
+    count: usize,
+}
+
+impl<'a> StatementRows<'a> {
+    pub(crate) fn begin(session: &'a Session) -> Self {
+        Self { session, count: session.actor.rows.count() }
+    }
+}
+
+impl Drop for StatementRows<'_> {
+    fn drop(&mut self) {
+        if !self.session.is_in_block() {
+            self.session.actor.rows.unlock_after(self.count);
+        }
+    }
+}
+
+impl Session {
+    /// Returns whether it locks the rows of all kinds of table as PostgreSQL does.
+    pub(crate) fn locks_all_rows(&self) -> bool {
+        self.is_strict() && self.has_table_locks()
+    }
+
+    /// Returns how a write locks. A statement `is_alone` if it commits by itself.
+    pub(crate) fn write_locking(&self, mode: RowLockMode, is_alone: bool) -> RowLockOptions {
+        let limit = self.settings.lock().lock_timeout();
+        let is_relied_on = !is_alone && self.locks_all_rows();
+        let longest = if is_alone { KEEPER_TIMEOUT } else { KEEPER_TIMEOUT_IN_BLOCK };
+        let patience = limit.map_or(longest, |limit| limit.clamp(KEEPER_TIMEOUT, longest));
+        RowLockOptions {
+            mode,
+            if_busy: IfBusy::Wait(limit),
+            patience: (!is_relied_on).then_some(patience),
+            at_commit: if is_relied_on { AtCommit::Confirm } else { AtCommit::Ignore },
+        }
+    }
+
+    /// Returns how a query locks.
+    pub(crate) fn clause_locking(&self, clause: LockingClause) -> RowLockOptions {
+        let is_strict = self.locks_all_rows();
+        let mode = match clause.strength {
+            Strength::KeyShare if is_strict => RowLockMode::KeyShare,
+            Strength::KeyShare | Strength::Share => RowLockMode::Share,
+            Strength::NoKeyUpdate => RowLockMode::NoKeyUpdate,
+            Strength::Update => RowLockMode::Update,
+        };
+        let at_commit = if is_strict { AtCommit::Fence } else { AtCommit::Confirm };
+        let options = RowLockOptions { at_commit, ..self.write_locking(mode, false) };
+        match clause.waiting {
+            Waiting::Allowed => options,
+            Waiting::Refused => {
+                RowLockOptions { if_busy: IfBusy::Wait(Some(Duration::ZERO)), ..options }
+            }
+            // Without a keeper, it is not known which rows are free.
+            Waiting::Skipped => {
+                RowLockOptions { if_busy: IfBusy::GiveUp, patience: None, ..options }
+            }
+        }
+    }
+
+    /// Locks rows until the transaction ends. Returns false if it has given up.
+    pub(crate) async fn lock_rows(
+        &self,
+        rows: LockedRows<'_>,
+        options: RowLockOptions,
+    ) -> Result<bool> {
+        self.actor.rows.lock(rows, options, &|| self.release_change_locks()).await
+    }
+
+    /// Locks the keys of a write. They are sorted, so that two statements cannot wait for each other.
+    pub(crate) async fn lock_written(
+        &self,
+        mut keys: Vec<Bytes>,
+        mode: RowLockMode,
+        is_alone: bool,
+    ) -> Result<()> {
+        keys.sort_unstable();
+        keys.dedup();
+        self.lock_rows(LockedRows::Keys(&keys), self.write_locking(mode, is_alone)).await.map(drop)
+    }
+
+    /// Locks the fence of an ordinary table, for LOCK TABLE beside older nodes.
+    ///
+    /// # Errors
+    /// 55P03 after `limit`, 40P01 in a deadlock.
+    pub async fn lock_fence(
+        &self,
+        table: model::TableId,
+        mode: RowLockMode,
+        limit: Option<Duration>,
+    ) -> Result<()> {
+        let options =
+            RowLockOptions { if_busy: IfBusy::Wait(limit), ..self.write_locking(mode, false) };
+        self.lock_rows(LockedRows::Keys(&[cluster::fence_key(table)]), options).await.map(drop)
+    }
+}

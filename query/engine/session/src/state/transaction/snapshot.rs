@@ -1,0 +1,154 @@
+//! The snapshot that all queries of a transaction read, under its own changes.
+//!
+//! At REPEATABLE READ, COMMIT checks only the rows that were written or locked. A statement that needs
+//! the newest rows, as DDL does, *leaves* the snapshot.
+//!
+//! Invariant: reads are noted all the time. So a transaction that has left its snapshot commits only if
+//! its queries still give the same, as a serializable one does.
+
+use std::sync::Arc;
+
+use catalog::pg_catalog::ShownSettings;
+use cluster::ReadView;
+use execution::storage_error::storage_error;
+use model::sqlstate;
+use ordinary_tables::changes::Changes;
+use values::error::{Error, Result};
+
+use crate::state::Session;
+use crate::state::notice::Notice;
+use crate::state::transaction::{Transaction, TransactionState};
+
+/// While it lives, queries read the newest rows, as the checks of constraints must.
+pub(crate) struct ReadingNewest<'a> {
+    session: &'a Session,
+    before: bool,
+}
+
+impl<'a> ReadingNewest<'a> {
+    pub(crate) fn begin(session: &'a Session) -> Self {
+        let before = std::mem::replace(&mut session.transaction.lock().reads_newest, true);
+        Self { session, before }
+    }
+}
+
+impl Drop for ReadingNewest<'_> {
+    fn drop(&mut self) {
+        self.session.transaction.lock().reads_newest = self.before;
+    }
+}
+
+impl Session {
+    /// Has the rest of the transaction read the snapshot of a slot or of another session. It cannot write then.
+    pub fn use_snapshot(&self, snapshot: Arc<ReadView>) -> Result<()> {
+        if !self.is_in_block() || self.held().is_some() {
+            let message = "a snapshot needs a transaction that has written nothing";
+            return Err(Error::new(sqlstate::INVALID_TRANSACTION_STATE, message));
+        }
+        self.system.transaction.lock().snapshot = None;
+        self.transaction.lock().snapshot = Some(snapshot);
+        Ok(())
+    }
+
+    /// Takes the snapshot of a block above READ COMMITTED, if the session is strict or a dump.
+    pub(crate) async fn take_snapshot(&self) -> Result<()> {
+        let is_first = |own: &Transaction| {
+            own.state == TransactionState::Explicit
+                && own.snapshot.is_none()
+                && !own.is_past_snapshot
+        };
+        let is_serializable = self.settings.lock().is_serializable();
+        let is_wanted =
+            is_serializable && (self.has_strict_transactions() || self.is_lenient_dump());
+        if !is_wanted || !is_first(&self.transaction.lock()) {
+            return Ok(());
+        }
+        let tenant = self.identity.tenant;
+        let view = match Box::pin(ReadView::of_tenant(self.database.cluster(), tenant)).await {
+            Ok(view) => Arc::new(view),
+            Err(error) => return self.dump_without_snapshot(storage_error(error)),
+        };
+        self.system.transaction.lock().snapshot =
+            Some(self.database.exported_snapshots().export(tenant, &view));
+        let checks_reads =
+            !self.is_strict() || self.setting("transaction_isolation")? == "serializable";
+        let reads = (!checks_reads).then(|| Arc::new(Changes::new(&self.runtime().memory_pool)));
+        let mut transaction = self.transaction.lock();
+        (transaction.snapshot, transaction.snapshot_reads) = (Some(view), reads);
+        Ok(())
+    }
+
+    /// Returns whether this is a dump that was promised no snapshot, and so must not fail for it.
+    pub(crate) fn is_lenient_dump(&self) -> bool {
+        self.settings.is_dumping()
+            && !self.has_strict_transactions()
+            && self.settings.lock().is_read_only()
+    }
+
+    /// Lets such a dump go on with the newest rows, and warns it.
+    ///
+    /// # Errors
+    /// For any other session, the reason why it has no snapshot.
+    pub fn dump_without_snapshot(&self, reason: Error) -> Result<()> {
+        if !self.is_lenient_dump() {
+            return Err(reason);
+        }
+        let message =
+            format!("the dump reads its further tables at different moments: {}", reason.message);
+        self.notice(Notice::warning("01000", message));
+        let mut transaction = self.transaction.lock();
+        (transaction.snapshot, transaction.is_past_snapshot) = (None, true);
+        Ok(())
+    }
+
+    /// Has the rest of the transaction read the newest rows, unless it shares its snapshot: COMMIT
+    /// could not check the queries of other sessions.
+    pub fn leave_snapshot(&self) {
+        if !self.is_in_block() || self.shares_snapshot() {
+            return;
+        }
+        self.system.transaction.lock().snapshot = None;
+        let transaction = &mut *self.transaction.lock();
+        transaction.has_left_snapshot |= transaction.snapshot.take().is_some();
+        transaction.is_past_snapshot = true;
+    }
+
+    pub(super) fn shares_snapshot(&self) -> bool {
+        let has_snapshot = self.transaction.lock().snapshot.is_some();
+        let shown = self.system.transaction.lock();
+        has_snapshot && (shown.has_exported || shown.snapshot.is_none())
+    }
+
+    /// Ends the snapshot of a transaction that stores changes, and decides which reads COMMIT checks.
+    ///
+    /// # Errors
+    /// 40001 if it has seen two states of rows that it depends on.
+    pub(crate) fn end_snapshot(&self) -> Result<()> {
+        let has_ddl = self.deferred().is_some();
+        let transaction = &mut *self.transaction.lock();
+        let has_lasted = transaction.snapshot.take().is_some() && !has_ddl;
+        transaction.is_past_snapshot = true;
+        let Some((reads, rows)) = transaction.snapshot_reads.take().zip(transaction.rows.as_ref())
+        else {
+            return Ok(());
+        };
+        if has_lasted {
+            transaction.checks.forget_queries();
+            return Ok(());
+        }
+        for (database, read) in reads.to_commit() {
+            read.conditions
+                .into_iter()
+                .try_for_each(|condition| rows.depend_on(database, condition))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the view that a query reads instead of a new one.
+    pub(crate) fn fixed_view(&self) -> Option<Arc<ReadView>> {
+        let transaction = self.transaction.lock();
+        let view =
+            transaction.snapshot.clone().or_else(|| transaction.compound.as_ref()?.view.clone());
+        view.or_else(|| self.routines.views.inherited()).filter(|_| !transaction.reads_newest)
+    }
+}
