@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { launch, User } from "./browser";
-import { AIR, ENDLESS, type Server, startCluster } from "./servers";
+import { AIR, ENDLESS, type Server, startCluster, until } from "./servers";
 
 let [nodes, browser, user]: [Server[]?, Awaited<ReturnType<typeof launch>>?, User?] = [];
 
@@ -49,6 +49,20 @@ test("rejected rows show as a problem on the screen of the cluster", async () =>
   await user.sees(/1 problem is listed below/);
   await user.role("region", "Problems").getByText("cnosdb_changes_rejects").waitFor();
   await nodes[0].sql("DROP TABLE cnosdb_changes_rejects");
+});
+
+test("a session that waits for a table on another node is listed until its holder ends", async () => {
+  await nodes[0].sql("CREATE TABLE seats (id int PRIMARY KEY)");
+  const holding = nodes[2].post("/api/v1/script", "BEGIN; LOCK seats; SELECT pg_sleep(600)");
+  await until("the lock", async () => (await nodes[0].sql("SELECT 1 FROM pg_locks WHERE granted")).length > 0);
+  const waiting = nodes[1].sql("INSERT INTO seats VALUES (1)");
+  await user.visit("Activity");
+  await user.role("region", "Waits for locks").getByText("Table seats, RowExclusiveLock").waitFor();
+  const holder = user.role("row", /pg_sleep/);
+  await holder.getByRole("button", { name: /^Kill query/ }).click();
+  await user.submit("Kill");
+  await Promise.all([holding, waiting]);
+  await user.sees("No session waits for a lock.");
 });
 
 test("a killed node shows on the screens of the cluster and of its activity", async (context) => {

@@ -1,4 +1,4 @@
-// The activity screen: statements that run on any node, costly and slow ones that have ended, and what the tenant has used.
+// The activity screen: statements that run or wait on any node, costly and slow ones that have ended, and what the tenant has used.
 
 import type { JSX } from "preact";
 import { tenant } from "../api/request";
@@ -11,6 +11,7 @@ import { openForm } from "../ui/statement_form";
 import { List, type ListColumn, Listing, useRows } from "./listing";
 
 const RUNNING_MS = 1000;
+const WAITS_MS = 3000;
 const LISTS_MS = 10_000;
 /** The statements that fill this screen are left out, unless they take longer than this. */
 const BRIEF_SECONDS = 4;
@@ -36,6 +37,18 @@ const COSTS: ListColumn[] = [
     ([name, title]): ListColumn => ({ name, title, format: "number", show: (ms) => duration(Number(ms)) }),
   ),
 ];
+
+const WAITS = `SELECT pid, pg_blocking_pids(pid) AS blockers, locktype, relation::regclass::text AS relation, mode
+FROM pg_locks WHERE NOT granted ORDER BY pid`;
+
+function sessionNames(pids: string): string {
+  return (pids.match(/\d+/g) ?? []).map((pid) => (pid === "0" ? "a request or task" : pid)).join(", ");
+}
+
+function lockName(locktype: string, { relation, mode }: NamedRow): string {
+  if (locktype === "transactionid") return "A row";
+  return `${locktype === "advisory" ? "An advisory lock" : `Table ${relation}`}, ${mode}`;
+}
 
 const USAGE = {
   coord_queries: "queries",
@@ -75,7 +88,7 @@ function killButton({ node_id, query_id, query_text }: NamedRow): JSX.Element {
 function isListed({ state, query_type, query_text = "", duration }: NamedRow): boolean {
   const isOfScreen =
     query_type === "OTHER" ||
-    /FROM (usage_schema\.coord_queries UNION|\w+_schema\.sql_history|pg_stat_statements)/.test(query_text);
+    /FROM (usage_schema\.coord_queries UNION|\w+_schema\.sql_history|pg_stat_statements|pg_locks)/.test(query_text);
   return state !== "no answer" && (!isOfScreen || Number(duration) >= BRIEF_SECONDS);
 }
 
@@ -115,6 +128,18 @@ export function ActivityScreen(): JSX.Element {
         empty="Nothing is running."
         rowActions={killButton}
         keyOf={(row) => `${row.node_id} ${row.query_id}`}
+      />
+      <Listing
+        title="Waits for locks"
+        subtitle="By process id, on all nodes. pg_terminate_backend(id) ends a forgotten session."
+        statement={WAITS}
+        everyMs={WAITS_MS}
+        columns={[
+          { name: "pid", title: "Session", show: sessionNames },
+          { name: "blockers", title: "Waits for", show: sessionNames },
+          { name: "locktype", title: "Lock", show: lockName },
+        ]}
+        empty="No session waits for a lock."
       />
       <Listing
         title="Costliest statements"
