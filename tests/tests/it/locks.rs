@@ -16,3 +16,23 @@ fn without_the_setting_no_forgotten_transaction_stops_others_and_no_row_is_lost(
 fn table_locks_hold_across_nodes_and_a_holder_that_has_lost_one_does_not_commit() {
     unittest("locks/table_locks.py", &["ThreeNodes", "LostNodes"]);
 }
+
+#[test]
+fn writers_and_locking_queries_wait_for_rows_as_in_postgresql() {
+    unittest("locks/row_locks.py", &["Postgresql", "OneNode", "RandomSchedules"]);
+}
+
+#[test]
+fn row_locks_hold_across_nodes_and_a_holder_that_has_lost_one_does_not_commit() {
+    unittest("locks/row_locks.py", &["ThreeNodes", "LostNodes"]);
+}
+
+#[test]
+fn statements_transactions_and_dumps_read_one_snapshot_of_bounded_size() {
+    unittest("locks/snapshots.py", &["Postgresql", "OneNode", "PinnedMemory"]);
+}
+
+#[test]
+fn migrations_lose_no_row_of_a_writer_even_if_its_node_is_cut_off() {
+    unittest("locks/migrations.py", &["Frameworks", "CutOffWriter"]);
+}

@@ -1,0 +1,155 @@
+"""Migrations lose no acknowledged row: migrations.py CNOSDB_BINARY [TEST…]
+
+`Frameworks` runs those of Django and Alembic beside four writers. `Flyway` needs Maven, which fetches it.
+"""
+
+import itertools
+import pathlib
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import django
+import node
+import sqlalchemy
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+from clusters import Cluster, until
+from django.conf import settings
+from django.db import connection, migrations, models
+from django.db.migrations.state import ProjectState
+from lent_privileges import outcome
+from pods import main
+from table_locks import (
+    HYPERTABLE,
+    MOVE,
+    ORDINARY,
+    PLAIN,
+    SERIES,
+    STRICT,
+    SWAP,
+    insert,
+    takes_table_locks,
+)
+
+WRITERS = 4
+FLYWAY_PROJECT = """<project><modelVersion>4.0.0</modelVersion><groupId>t</groupId><artifactId>t</artifactId><version>1</version>
+<dependencies><dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.4</version>
+</dependency></dependencies></project>"""
+
+
+class BesideWriters(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.node = cls.enterClassContext(node.started(sys.argv[1], "postgres = true"))
+
+    def connect(self):
+        return self.enterContext(self.node.connect(user="postgres", dbname="postgres"))
+
+    def check(self, migrate):
+        def write(db, first):
+            for value in itertools.takewhile(lambda _: not stop.wait(0.02), itertools.count(first, WRITERS)):
+                db.execute(f"BEGIN; {insert(value)}; COMMIT" if first % 2 else insert(value))
+                acknowledged.append(value)
+
+        def await_rows():
+            count = len(acknowledged) + WRITERS
+            until(lambda: len(acknowledged) >= count or any(writer.done() for writer in writers))
+
+        db = self.connect()
+        for kind in PLAIN, HYPERTABLE:
+            db.execute(f"DROP TABLE IF EXISTS t, flyway_schema_history; CREATE TABLE t {kind}")
+            stop, acknowledged = threading.Event(), []
+            with ThreadPoolExecutor(WRITERS) as threads:
+                writers = [threads.submit(write, self.connect(), first) for first in range(WRITERS)]
+                try:
+                    await_rows()
+                    migrate()
+                    await_rows()
+                finally:
+                    stop.set()
+            self.assertEqual([writer.result() for writer in writers], [None] * WRITERS)
+            expected = [(f"k{value}", value) for value in sorted(acknowledged)]
+            self.assertEqual(outcome(db, "SELECT k, v FROM t ORDER BY v"), expected, kind)
+
+
+class Frameworks(BesideWriters):
+    def test_django_moves_a_column(self):
+        def migrate():
+            migration, state = migrations.Migration("move", "app"), ProjectState()
+            fields = [("k", models.TextField(primary_key=True)), ("v", models.BigIntegerField(null=True))]
+            migrations.CreateModel("T", fields, {"db_table": "t"}).state_forwards("app", state)
+            migration.operations = [
+                migrations.AddField("T", "w", models.BigIntegerField(null=True)),
+                migrations.RunPython(lambda apps, _: apps.get_model("app", "T").objects.update(w=models.F("v"))),
+                migrations.RemoveField("T", "v"),
+                migrations.RenameField("T", "w", "v"),
+                migrations.AddIndex("T", models.Index(fields=["v"], name="by_v")),
+            ]
+            with connection.schema_editor() as editor:
+                migration.apply(state, editor)
+
+        address = {"HOST": "127.0.0.1", "PORT": self.node.port, "USER": "postgres", "NAME": "postgres"}
+        settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **address}})
+        django.setup()
+        self.addCleanup(connection.close)
+        self.check(migrate)
+
+    def test_alembic_changes_a_type_and_copies_the_table(self):
+        def migrate():
+            with engine.begin() as db:
+                op = Operations(MigrationContext.configure(db))
+                op.alter_column("t", "v", type_=sqlalchemy.Integer)
+                with op.batch_alter_table("t", recreate="always") as batch:
+                    batch.add_column(sqlalchemy.Column("note", sqlalchemy.Text, server_default="none"))
+
+        engine = sqlalchemy.create_engine(f"postgresql+psycopg://postgres@127.0.0.1:{self.node.port}/postgres")
+        self.addCleanup(engine.dispose)
+        self.check(migrate)
+
+
+class Flyway(BesideWriters):
+    def test_flyway_moves_a_column_and_swaps_the_table(self):
+        def migrate():
+            subprocess.run(command, cwd=folder, check=True)
+            self.assertEqual(outcome(self.connect(), "SELECT max(version) FROM flyway_schema_history WHERE success"), [("3",)])
+
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "pom.xml").write_text(FLYWAY_PROJECT)
+        for version, steps in enumerate([MOVE, SWAP], 2):
+            (folder / f"V{version}__change.sql").write_text(";\n".join(steps))
+        options = f"url=jdbc:postgresql://127.0.0.1:{self.node.port}/postgres", "user=postgres", "baselineOnMigrate=true"
+        command = ["mvn", "-q", "-B", "org.flywaydb:flyway-maven-plugin:9.22.3:migrate", f"-Dflyway.locations=filesystem:{folder}"]
+        command += [f"-Dflyway.{option}" for option in options]
+        self.check(migrate)
+
+
+class CutOffWriter(unittest.TestCase):
+    def test_a_node_without_the_keeper_fails_a_migration_or_is_refused_after_it(self):
+        cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))
+        keeper, holder, lonely = cluster.add("meta"), cluster.add("data,query"), cluster.add("query")
+        db, writer = holder.connect(options=STRICT), lonely.connect()
+        tables = {"ordinary": ORDINARY, "series": SERIES}
+        until(lambda: takes_table_locks(db) and takes_table_locks(writer))
+        for table, kind in tables.items():
+            db.execute(f"CREATE TABLE {table} {kind}")
+            writer.execute(insert(1, table))
+        keeper.link.cut_off(lonely)
+        until(lambda: writer.execute("SELECT 1") and writer.warnings)
+        for value, (first, last) in enumerate([SWAP, MOVE], 2):
+            for table in tables:
+                db.execute(f"BEGIN; {first}".replace(" t ", f" {table} "))
+                writer.execute(insert(value, table))
+                self.assertEqual(outcome(db, f"{last}; COMMIT".replace(" t ", f" {table} ")), "40001", (table, first))
+                db.execute("ROLLBACK")
+        db.execute("; ".join(MOVE).replace(" t ", " series "))
+        self.assertEqual(outcome(writer, insert(4, "series")), "55006")
+        for table in tables:
+            self.assertEqual(outcome(db, f"SELECT v FROM {table} ORDER BY v"), [(1,), (2,), (3,)])
+
+
+if __name__ == "__main__":
+    main()
