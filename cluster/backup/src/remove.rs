@@ -11,7 +11,7 @@ use crate::contents::Backup;
 use crate::error::{Error, Result};
 use crate::lease::Lease;
 use crate::list::{List, list_names, read_list, remove_list};
-use crate::log::{Log, LogStart};
+use crate::log::{History, Log, LogStart};
 use crate::progress::Progress;
 use crate::store::{Folder, Store};
 
@@ -27,18 +27,29 @@ pub struct Removed {
     pub kept_for: Option<Error>,
 }
 
+/// The objects that no backup needs.
+struct Garbage {
+    /// Each with its size.
+    chunks: BTreeMap<Checksum, u64>,
+    /// The first object of each log that must stay.
+    needed_from: BTreeMap<History, u64>,
+}
+
 /// Removes a backup, which may be damaged.
 ///
 /// # Errors
 /// `Busy`; what the store says.
 pub async fn remove(store: &Store, name: &str, progress: &Progress) -> Result<Removed> {
-    let lease = Lease::take(store, Duration::ZERO, progress).await?;
+    let start = match read_list(store, name).await {
+        Ok(list) => list.log,
+        Err(Error::Damaged { .. }) => None,
+        Err(error) => return Err(error),
+    };
+    let lease = match Lease::take(store, Duration::ZERO, progress).await {
+        Err(Error::StoreFull(_)) => Box::pin(make_room_for_lease(store, name, progress)).await?,
+        taken => taken?,
+    };
     let removed = async {
-        let start = match read_list(store, name).await {
-            Ok(list) => list.log,
-            Err(Error::Damaged { .. }) => None,
-            Err(error) => return Err(error),
-        };
         remove_list(store, name).await?;
         sweep(&lease, store, start.as_slice(), progress).await
     };
@@ -84,6 +95,47 @@ pub async fn remove_old(
     lease.release(removed).await
 }
 
+/// Removes the list of a backup, and then unused chunks, until a full store takes the lease.
+///
+/// Nobody else can take it while the store is full. Each attempt looks for a holder first, so no
+/// chunk goes beside a backup that has got the lease since.
+async fn make_room_for_lease(store: &Store, name: &str, progress: &Progress) -> Result<Lease> {
+    remove_list(store, name).await?;
+    let (mut unused, mut known_lists) = (Vec::new(), None);
+    loop {
+        let full = match Lease::take(store, Duration::ZERO, progress).await {
+            Err(full @ Error::StoreFull(_)) => full,
+            taken => return taken,
+        };
+        let lists = Some(list_names(store).await?);
+        if lists != known_lists {
+            unused = Vec::from_iter(find_garbage(store, &[]).await?.chunks);
+            unused.sort_unstable_by_key(|(_, bytes)| *bytes);
+            known_lists = lists;
+        }
+        let (largest, _) = unused.pop().ok_or(full)?;
+        store.remove(Folder::Chunks, &largest.to_string()).await?;
+    }
+}
+
+/// Finds what no backup needs. The logs of `removed` backups may have no other one.
+async fn find_garbage(store: &Store, removed: &[LogStart]) -> Result<Garbage> {
+    let mut chunks = stored(store).await?;
+    let mut needed_from: BTreeMap<_, _> =
+        removed.iter().map(|start| (start.history, u64::MAX)).collect();
+    for name in list_names(store).await? {
+        let backup = Backup::open(store, read_list(store, &name).await?).await?;
+        if let Some(start) = backup.list.log {
+            let first = needed_from.entry(start.history).or_insert(u64::MAX);
+            *first = start.object.min(*first);
+        }
+        for chunk in backup.contents.chunks().chain(&backup.list.contents) {
+            chunks.remove(&chunk.sha256);
+        }
+    }
+    Ok(Garbage { chunks, needed_from })
+}
+
 async fn sweep(
     lease: &Lease,
     store: &Store,
@@ -91,24 +143,11 @@ async fn sweep(
     progress: &Progress,
 ) -> Result<Removed> {
     progress.begin("looking for unused chunks", 0);
-    let mut unused = stored(store).await?;
-    let mut needed_from: BTreeMap<_, _> =
-        removed.iter().map(|start| (start.history, u64::MAX)).collect();
-    for name in list_names(store).await? {
-        let opened = async { Backup::open(store, read_list(store, &name).await?).await };
-        let backup = match opened.await {
-            Ok(backup) => backup,
-            Err(error @ Error::Store(_)) => return Err(error),
-            Err(error) => return Ok(Removed { freed_bytes: 0, kept_for: Some(error) }),
-        };
-        if let Some(start) = backup.list.log {
-            let first = needed_from.entry(start.history).or_insert(u64::MAX);
-            *first = start.object.min(*first);
-        }
-        for chunk in backup.contents.chunks().chain(&backup.list.contents) {
-            unused.remove(&chunk.sha256);
-        }
-    }
+    let Garbage { chunks: unused, needed_from } = match find_garbage(store, removed).await {
+        Ok(garbage) => garbage,
+        Err(error @ Error::Store(_)) => return Err(error),
+        Err(error) => return Ok(Removed { freed_bytes: 0, kept_for: Some(error) }),
+    };
     let mut freed_bytes: u64 = unused.values().sum();
     progress.begin("removing chunks", freed_bytes);
     let remove = |(sha256, bytes): (Checksum, u64)| async move {
