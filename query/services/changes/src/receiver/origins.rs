@@ -116,7 +116,12 @@ impl<'a> Origins<'a> {
             None => Entry::default(),
         };
         if let Some(table) = &existing {
-            rename_key(changes, &old.mapping.renames(&origin, &sent_names, table))?;
+            let successor = self
+                .session
+                .catalog()
+                .tenant_by_id(database.tenant)
+                .map(|tenant| tenant.successor(old.mapping.table));
+            rename_key(changes, &old.mapping.renames(&origin, &sent_names, table, successor))?;
         }
         tables::prepare(self.session, database, &changes.shape).boxed().await?;
         let find = || Destination::find(self.session, database, &changes.shape);
@@ -191,27 +196,40 @@ impl<'a> Origins<'a> {
 
 impl Mapping {
     /// Returns the names here of those columns of a key that the sender calls otherwise.
-    /// Ids hold within one table, and names across a rewrite or a restore.
+    /// Ids hold within one table, and names across a rewrite or a restore. A column that is renamed
+    /// together with a rewrite is found by its id. `successor` is what rewrites here made of the table.
     fn renames(
         &self,
         origin: &Origin,
         sent_names: &[String],
         table: &TableSchema,
+        successor: Option<TableId>,
     ) -> HashMap<String, String> {
         let (known, here) = (&self.origin, column_names(table));
         let has_same_ids = known.ids.first() == origin.ids.first();
+        let is_rewritten = known.ids.iter().any(|id| origin.ids.contains(id));
         let renamed = sent_names.iter().enumerate().filter_map(|(index, name)| {
-            let at = match origin.key.get(index).filter(|_| has_same_ids) {
-                Some(id) => known.key.iter().position(|known| known == id)?,
-                None => self.sent_names.iter().position(|known| known == name)?,
-            };
-            let own = match self.table == table.id {
-                true => *here.get(self.ids.get(at)?)?,
+            let id = origin.key.get(index);
+            let by_id = known.key.iter().position(|known| Some(known) == id);
+            let is_name_gone =
+                |at: &usize| self.sent_names.get(*at).is_some_and(|old| !sent_names.contains(old));
+            let at = match has_same_ids && id.is_some() {
+                true => by_id?,
                 false => self
-                    .names
-                    .get(at)
-                    .filter(|own| here.values().any(|one| *one == own.as_str()))?
-                    .as_str(),
+                    .sent_names
+                    .iter()
+                    .position(|known| known == name)
+                    .or(by_id.filter(|at| is_rewritten && is_name_gone(at)))?,
+            };
+            let by_id = self.ids.get(at).and_then(|id| here.get(id).copied());
+            let by_name = self
+                .names
+                .get(at)
+                .map(String::as_str)
+                .filter(|own| here.values().any(|one| one == own));
+            let own = match self.table == table.id {
+                true => by_id?,
+                false => by_name.or(by_id.filter(|_| successor == Some(table.id)))?,
             };
             (own != name).then(|| (name.clone(), own.to_owned()))
         });
