@@ -208,8 +208,9 @@ impl CutReader {
                     return Ok(());
                 }
                 self.outline.anticipate(set, self.records_count, &mut points, &mut is_new)?;
+                let may_be_kept = may_be_kept(&self.tables.catalog, &table, &points);
                 let mut runs = Box::pin(written(&self.cluster, &table, points, is_new)).await?;
-                if merges_rows(&table) && self.reached <= self.reader.ahead {
+                if may_be_kept || (merges_rows(&table) && self.reached <= self.reader.ahead) {
                     runs.iter_mut().for_each(|(_, rows)| rows.is_new.fill(false));
                 }
                 self.push_runs(&table, seq, runs);
@@ -255,6 +256,19 @@ fn merges_rows(Table { wanted, shape, .. }: &Table) -> bool {
         && wanted.deletes_rows
         && shape.kind == TableKind::Series
         && !shape.is_keyless
+}
+
+/// Returns whether PostgreSQL may still have the keys of new rows, because they have only expired
+/// here. They return when chunks are loaded again, or a partition is attached again.
+fn may_be_kept(catalog: &Catalog, table: &Table, rows: &Points) -> bool {
+    let Table { wanted, shape, schema, .. } = table;
+    let dropped = catalog.database_by_id(schema.database).map(|one| one.expired.dropped(schema.id));
+    wanted.is_postgres
+        && wanted.inserts
+        && wanted.updates
+        && wanted.deletes_rows
+        && !shape.is_keyless
+        && dropped.unwrap_or_default().iter().any(|one| one.times.overlaps(&rows.time_range()))
 }
 
 /// Returns deleted rows in runs, each after the index of its first. PostgreSQL has one row for all

@@ -71,7 +71,7 @@ pub(super) async fn move_in(
         .map(|()| has_rows)
 }
 
-/// Makes a partition a table that stores its rows itself.
+/// Makes a partition a table that stores its rows itself. In its former table they expire.
 pub(super) async fn move_out(
     session: &Arc<Session>,
     parent: &TableSchema,
@@ -98,6 +98,16 @@ pub(super) async fn move_out(
         false => planning::query(session, &query, &[]).await?,
     };
     let rows = coalesce_batches(rows).map_err(Error::from).boxed();
+    copy_rows(session, parent, &table, Some(rows)).await?;
+    if can_expire(parent, &table) {
+        match Box::pin(ChunkDrop::of_partition(session, &Arc::new(parent.clone()), &source)).await {
+            // A view that cannot seal the rows loses them. They stay in the detached table.
+            Err(error) if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED => {
+                session.notice(Notice::warning(sqlstate::WARNING, error.message))
+            }
+            rows => return expire_rows(session, parent, rows?, &source).await,
+        }
+    }
     if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {
         let message = format!(
             "the subscribers and copies of \"{}\" lose the rows of \"{}\", which is detached",
@@ -105,7 +115,6 @@ pub(super) async fn move_out(
         );
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
-    copy_rows(session, parent, &table, Some(rows)).await?;
     delete(session, parent, &source).await
 }
 
@@ -117,9 +126,7 @@ pub(super) async fn expire(
     table: &TableSchema,
 ) -> Result<()> {
     let source = reserve(session, parent, table).await?;
-    let own = parent.partitioning().and_then(|all| all.partition(table.id));
-    // Only a range of times can expire. Between the values of a list lie those of other partitions.
-    if !(parent.is_series() && own.is_some_and(|own| matches!(own.bounds, Bounds::Range(..)))) {
+    if !can_expire(parent, table) {
         if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {
             let what = format!(
                 "dropping partition \"{}\", whose rows the subscribers and copies of \"{}\" would lose,",
@@ -132,10 +139,26 @@ pub(super) async fn expire(
         return delete(session, parent, &source).await;
     }
     let _open = session.open_table(parent.id);
-    if let Some(rows) = Box::pin(ChunkDrop::of_partition(session, parent, &source)).await? {
+    let rows = Box::pin(ChunkDrop::of_partition(session, parent, &source)).await?;
+    expire_rows(session, parent, rows, &source).await
+}
+
+/// Only a range of times can expire. Between the values of a list lie those of other partitions.
+fn can_expire(parent: &TableSchema, table: &TableSchema) -> bool {
+    let own = parent.partitioning().and_then(|all| all.partition(table.id));
+    parent.is_series() && own.is_some_and(|own| matches!(own.bounds, Bounds::Range(..)))
+}
+
+async fn expire_rows(
+    session: &Arc<Session>,
+    parent: &TableSchema,
+    rows: Option<ChunkDrop>,
+    source: &Fragment,
+) -> Result<()> {
+    if let Some(rows) = rows {
         Box::pin(drop_partition(session, &rows)).await?;
     }
-    check_none_is_left(session, parent, &source).await
+    check_none_is_left(session, parent, source).await
 }
 
 /// Returns whether a subscriber or an Iceberg copy would keep rows that expire in a table.
