@@ -11,12 +11,14 @@
 //! | `replica` | what a node does for its replicas when it is asked             |
 //! | `mover`   | brings the replicas of a set to one base, or back to the disks |
 //! | `remover` | removes bases that no replica uses or can come to use          |
+//! | `epochs`  | notices a clone of the node, which uses the same bases         |
 //!
 //! Invariant: an object is removed only because a row of the catalog says so, never because nothing
 //! names it. Any node may take any step at any time; choosing one node only saves work.
 //! Change a stored byte: also touch docs/formats/cold.md and the fixture in tests.
 
 mod cache;
+mod epochs;
 mod mover;
 mod reader;
 mod remover;
@@ -51,6 +53,8 @@ const ROUND_MAX: Duration = Duration::from_secs(60);
 const RETRY_ROUNDS: u32 = 5;
 /// Without a setting, the cache takes this part of the disk.
 const CACHE_SHARE: u64 = 10;
+/// A bucket is sent at once if the values that were copied to it are this part of it.
+const COPIED_SHARE: u64 = 10;
 
 /// The settings of cold storage.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -126,11 +130,20 @@ impl ColdTier {
         self.settle_buckets(self.meta.catalog().database_buckets(database))
     }
 
-    /// Does the same for some buckets.
-    ///
-    /// # Errors
-    /// The first failure of the store or a node.
-    pub fn settle_buckets(&self, buckets: Vec<Arc<meta::Bucket>>) -> BoxFuture<'_, Result<()>> {
+    /// Does the same for buckets that the copy of a table has filled with rows of `bytes` in memory.
+    /// If that is little for a bucket, or the store fails, the rows wait for the mover.
+    pub async fn settle_copied(&self, mut buckets: Vec<Arc<meta::Bucket>>, bytes: u64) {
+        let catalog = self.meta.catalog();
+        buckets.retain(|bucket| {
+            let bases = bucket.replica_sets.iter().filter_map(|set| catalog.current_base(set.id));
+            bases.map(|base| base.stored_bytes()).sum::<u64>() < bytes * COPIED_SHARE
+        });
+        if let Err(error) = self.settle_buckets(buckets).await {
+            tracing::warn!(%error, "the copied rows of a cold bucket stay on the disks for now");
+        }
+    }
+
+    fn settle_buckets(&self, buckets: Vec<Arc<meta::Bucket>>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let (catalog, now) = (self.meta.catalog(), self.cluster.old_by_ns());
             for bucket in buckets {

@@ -15,6 +15,7 @@ use model::BaseId;
 use model::time::{DAY_NS, MINUTE_NS, SECOND_NS};
 use tokio::time::Instant;
 
+use crate::epochs::Epochs;
 use crate::replica::Request;
 use crate::store::check_marker;
 use crate::{ColdTier, RETRY_ROUNDS};
@@ -26,8 +27,10 @@ const UNFINISHED_KEPT_NS: i64 = 10 * MINUTE_NS;
 
 pub(crate) async fn run(tier: Arc<ColdTier>) {
     let mut put_off: BTreeMap<BaseId, Instant> = BTreeMap::new();
+    let mut epochs = Epochs::default();
     loop {
         tokio::time::sleep(tier.round()).await;
+        Box::pin(epochs.renew(&tier)).await;
         put_off.retain(|_, until| *until > Instant::now());
         let catalog = tier.meta.catalog();
         let is_own =
@@ -36,7 +39,8 @@ pub(crate) async fn run(tier: Arc<ColdTier>) {
             catalog.bases().filter(is_own).map(|base| (base.id, base)).collect();
         tier.errors.lock().removals.retain(|id, _| own.contains_key(id));
         for (id, base) in own {
-            if put_off.contains_key(&id) || tier.cluster.clock_in_doubt() {
+            let may_be_shared = base.state == Removing && epochs.is_in_doubt(&base.store);
+            if put_off.contains_key(&id) || may_be_shared || tier.cluster.clock_in_doubt() {
                 continue;
             }
             let outcome = Box::pin(advance(&tier, &catalog, base)).await;
@@ -69,7 +73,7 @@ async fn advance(tier: &ColdTier, catalog: &Catalog, base: &Base) -> Result<()> 
         Retired if !is_used(tier, catalog, base).await? => Unused,
         Unused | Removing if catalog.shares_base(base.id) => {
             return Err(crate::unavailable(
-                "the data directory was copied, and the original may use these objects: \
+                "the data directory was copied or cloned, and the original may use these objects: \
                  ALTER SYSTEM RESUME lets this cluster remove them",
             ));
         }

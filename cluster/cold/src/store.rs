@@ -38,6 +38,10 @@ pub trait Stores: Debug + Send + Sync {
     fn is_encrypted(&self, _store: &str) -> bool {
         false
     }
+    /// Returns whether processes outside of the cluster can reach the stores.
+    fn are_shared(&self) -> bool {
+        false
+    }
     /// Writes an object durably.
     async fn put(&self, store: &str, name: &str, bytes: Bytes) -> Result<()>;
     /// Reads whole blocks of an object.
@@ -165,6 +169,10 @@ impl Stores for NamedStores {
             true => Ok(()),
             false => Err(StoreError::unavailable(store, "the settings of the node do not name it")),
         }
+    }
+
+    fn are_shared(&self) -> bool {
+        true
     }
 
     fn is_encrypted(&self, store: &str) -> bool {

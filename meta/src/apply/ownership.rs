@@ -21,6 +21,8 @@ pub enum OwnershipCommand {
     Derived { original: u64, is_trial: bool },
     /// The original of a copied directory runs. The cluster takes this identity, and pauses too.
     Copied(u64),
+    /// A clone of a node runs. Either may be the original, so both keep the present cold bases.
+    Cloned,
     /// Takes over all that was left to the original.
     Resume,
     /// Takes over the schedule that the command before has created.
@@ -53,6 +55,7 @@ pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut 
             (own.identity, own.last_shared_base) = (Some(identity), catalog.counters.base);
             schedules.for_each(|schedule| pause(schedule, changes));
         }
+        OwnershipCommand::Cloned => own.last_shared_base = catalog.counters.base,
         OwnershipCommand::Resume => {
             (own.last_shared_base, own.doubted, own.is_trial) = (0, None, false);
             // The schedules of a read-only cluster are as its log says.

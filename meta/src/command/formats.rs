@@ -123,6 +123,8 @@ impl Formats {
     pub const TABLE_LOCKS: u32 = 7;
     /// The first version in which a table declares the columns that name its series.
     pub const DECLARED_SERIES: u32 = 7;
+    /// The first version with state rows, and in which history outlasts clones, restores and DDL.
+    pub const LASTING_HISTORY: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

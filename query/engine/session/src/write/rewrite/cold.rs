@@ -6,14 +6,11 @@ use model::{DatabaseId, TableSchema, TimeRange};
 
 use crate::state::Session;
 
-/// A bucket is sent at once if the copied values are this part of it. Fewer wait for the mover.
-const MOVED_SHARE: u64 = 10;
-
 /// Returns all times in order, in ranges that end with a cold bucket, except the last one.
 pub(super) fn first_ranges(catalog: &Catalog, database: DatabaseId) -> Vec<TimeRange> {
     let (mut ranges, mut rest) = (Vec::new(), TimeRange::ALL);
     for bucket in catalog.buckets(database, TimeRange::ALL) {
-        if cold_bytes(catalog, &bucket) > 0 && bucket.times.max < i64::MAX {
+        if is_cold(catalog, &bucket) && bucket.times.max < i64::MAX {
             ranges.push(TimeRange { max: bucket.times.max, ..rest });
             rest.min = bucket.times.max + 1;
         }
@@ -31,13 +28,10 @@ pub(super) async fn move_copied(
 ) {
     let catalog = session.database().catalog();
     let mut buckets = catalog.buckets(copy.database, times);
-    buckets.retain(|bucket| (1..=bytes * MOVED_SHARE).contains(&cold_bytes(&catalog, bucket)));
-    if let Err(error) = session.database().cold().settle_buckets(buckets).await {
-        tracing::warn!(%error, "the copied rows of a cold bucket stay on the disks for now");
-    }
+    buckets.retain(|bucket| is_cold(&catalog, bucket));
+    session.database().cold().settle_copied(buckets, bytes).await;
 }
 
-fn cold_bytes(catalog: &Catalog, bucket: &Bucket) -> u64 {
-    let bases = bucket.replica_sets.iter().filter_map(|set| catalog.current_base(set.id));
-    bases.map(|base| base.stored_bytes()).sum()
+fn is_cold(catalog: &Catalog, bucket: &Bucket) -> bool {
+    bucket.replica_sets.iter().any(|set| catalog.current_base(set.id).is_some())
 }
