@@ -23,6 +23,24 @@ impl ChangeLog {
         admit(&self.cluster, catalog, rows, self.is_expiry_urgent()).await
     }
 
+    /// Returns the subscriptions whose unread records begin before the first backup of an archive.
+    /// No standby has those, so after a switch they copy the stored rows instead.
+    pub fn behind_standbys(reports: &[ReaderReport]) -> impl Iterator<Item = &Reader> {
+        let readers = reports.iter().map(|report| &report.reader);
+        let archives =
+            readers.filter(|one| one.name.kind == ReaderKind::Archive && one.databases.is_none());
+        let first_cuts: Vec<_> = archives.map(backup_cut).collect();
+        let unread =
+            reports.iter().filter(|one| one.oldest_unread_ns.is_some()).map(|one| &one.reader);
+        unread.filter(move |reader| {
+            // One that works passes a backup that is still to come.
+            let precedes = |cut: &Option<u64>| {
+                cut.map_or(reader.last_error.is_some(), |cut| reader.position < cut)
+            };
+            reader.name.kind == ReaderKind::Subscription && first_cuts.iter().any(precedes)
+        })
+    }
+
     /// Returns whether the disk of this node is so full that expiry waits for nothing.
     pub fn is_expiry_urgent(&self) -> bool {
         self.cluster.space.is_filling()
@@ -55,7 +73,9 @@ pub(crate) async fn admit(
         }
     }
     // Asked afterwards: a reader that has just passed such a change reports its copy by now.
-    let reports = readers_of(cluster, rows.database).await?;
+    let mut reports = cluster.meta.readers().await?.readers;
+    copying.extend(ChangeLog::behind_standbys(&reports).map(|reader| reader.id));
+    reports.retain(|one| one.reader.feeds(&cluster.catalog(), rows.database));
     for report in &reports {
         if !is_behind(report, rows) && !copying.contains(&report.reader.id) {
             continue;
@@ -99,6 +119,15 @@ async fn readers_of(cluster: &Cluster, database: DatabaseId) -> Result<Vec<Reade
     let mut reports = cluster.meta.readers().await?.readers;
     reports.retain(|one| one.reader.feeds(&cluster.catalog(), database));
     Ok(reports)
+}
+
+/// Returns the cut of the first backup since an archive's last gap, if it has one.
+// FORMAT: docs/formats/log.md, v1
+fn backup_cut(archive: &Reader) -> Option<u64> {
+    let note: serde_json::Value = serde_json::from_str(&archive.note).ok()?;
+    let has_backup =
+        note["reader"] == archive.id && note["has_backup"] == true && !archive.is_lost();
+    has_backup.then(|| note["backup_cut"].as_u64().unwrap_or(0))
 }
 
 /// Unread records count too: if they overflow, a copy must replace them.

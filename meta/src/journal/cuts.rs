@@ -122,7 +122,8 @@ impl Journal {
         }
         let rows = former.iter().map(|row| catalog.row(row.0.key())).collect();
         let torn = new.lacking.iter().filter_map(|set| recorded_database(catalog, *set)).collect();
-        let waiting = self.live_readers().filter(|one| one.reads_any(catalog, &torn));
+        let waiting =
+            self.live_readers().filter(|one| one.is_ending || one.reads_any(catalog, &torn));
         let hidden_from = waiting.map(|one| one.id).collect();
         let head = self.head_mut();
         head.lacking = new.lacking;

@@ -21,6 +21,7 @@ const ERROR_CHARS_MAX: usize = 1_024;
 /// Commits are numbered from the catalog's version times this. A restored catalog skips versions,
 /// and so the commits that records may still name.
 const COMMITS_OF_VERSION: u64 = 1 << 20;
+const RESTORED: &str = "a database was restored";
 
 /// What a reader is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -92,6 +93,10 @@ pub struct Reader {
     /// What has expired or was lost. It outlasts a restart.
     #[serde(default)]
     pub removals: Box<Removals>,
+    /// Whether it is an archive with a gap ahead. It sees no later cut, and is lost once it has
+    /// stored the earlier ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_ending: bool,
 }
 
 /// A change of a reader. What is `None` stays.
@@ -179,6 +184,7 @@ impl Journal {
     /// Drops what has lost its purpose, and returns the databases that must record.
     pub(crate) fn settle(&mut self, catalog: &Catalog) -> LogScope {
         self.remove_readers(|reader| reader.is_orphan(catalog));
+        self.lose_ended_archives();
         self.prune();
         let mut scope = LogScope::default();
         self.live_readers().for_each(|reader| reader.widen(&mut scope));
@@ -221,7 +227,25 @@ impl Journal {
                 && !(spares_slots && one.name.kind == ReaderKind::Slot)
         };
         self.note_loss(is_meant);
-        self.lose(is_meant, "a database was restored");
+        for reader in self.readers.values_mut().filter(|one| is_meant(one)) {
+            // A restore makes an urgent cut first, which an archive stores unless its store is away.
+            reader.is_ending |= reader.name.kind == ReaderKind::Archive
+                && reader.state == ReaderState::Active
+                && catalog.uses_formats(Formats::LASTING_HISTORY)
+                && self.cuts.range(reader.position + 1..).any(|(_, cut)| cut.is_urgent);
+        }
+        self.lose(|one| is_meant(one) && !one.is_ending, RESTORED);
+        self.lose_ended_archives();
+    }
+
+    /// Marks the gap of the archives that have stored all cuts before it.
+    fn lose_ended_archives(&mut self) {
+        let has_unread = |reader: &Reader| {
+            self.cuts.range(reader.position + 1..).any(|(_, cut)| cut.is_shown_to(reader))
+        };
+        let ended = self.live_readers().filter(|one| one.is_ending && !has_unread(one));
+        let ended: Vec<u64> = ended.map(|one| one.id).collect();
+        self.lose(|one| ended.contains(&one.id), RESTORED);
     }
 
     pub(super) fn live_readers(&self) -> impl Iterator<Item = &Reader> {
@@ -349,6 +373,7 @@ impl Journal {
             last_error: None,
             has_copied: false,
             removals,
+            is_ending: false,
         }));
         Reply::Reader(id)
     }

@@ -57,6 +57,11 @@ impl Reader {
         self.name.kind != ReaderKind::Archive && self.scope().covers(catalog, database)
     }
 
+    /// Returns whether its unread records may be all that is left of some rows.
+    pub fn has_last_copy(&self) -> bool {
+        self.removals.only_recorded.is_some_and(|(cut, _)| cut > self.position)
+    }
+
     /// Returns whether it is going to read stored rows, of which it has no records.
     pub fn needs_stored_rows(&self) -> bool {
         self.name.kind == ReaderKind::Subscription

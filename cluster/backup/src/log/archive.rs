@@ -61,13 +61,16 @@ pub struct Archive {
 
 /// What an archive keeps in the note of its reader.
 // FORMAT: docs/formats/log.md, v1
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Note {
     /// The note of an earlier id says nothing about the present span.
     reader: u64,
     store: String,
     object: u64,
     has_backup: bool,
+    /// The cut of the span's first backup. A standby has no earlier records, so expiry reads this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    backup_cut: Option<u64>,
     /// Why the span has no backup.
     #[serde(skip)]
     backup_error: Option<String>,
@@ -123,14 +126,9 @@ impl Archive {
                     return Ok(());
                 }
             }
-            let has_backup = Note::of(&reader).is_some_and(|note| note.has_backup);
-            let note = Note {
-                reader: reader.id,
-                store: self.store.clone(),
-                object: last.number,
-                has_backup,
-                backup_error: None,
-            };
+            let known = Note::of(&reader).unwrap_or_default();
+            let note =
+                Note { reader: reader.id, store: self.store.clone(), object: last.number, ..known };
             // An earlier error stays until an object is stored.
             changes
                 .update_reader(
@@ -152,7 +150,9 @@ impl Archive {
 
     /// Returns whether the store can restore all up to the position of an archive's reader.
     pub fn is_restorable(reader: &Reader) -> bool {
-        reader.state == ReaderState::Active && Note::of(reader).is_some_and(|note| note.has_backup)
+        reader.state == ReaderState::Active
+            && !reader.is_ending
+            && Note::of(reader).is_some_and(|note| note.has_backup)
     }
 
     /// Returns the archive of a reader whose schedule is gone; `None` if it has written nothing.
@@ -346,9 +346,11 @@ impl Writer<'_> {
     async fn keep_backed_up(&self, named: &NamedStore, history: History) -> Result<()> {
         loop {
             let log = Log::new(&Store::named(named, &self.archive.store).await?, history);
-            let failure = self.back_up_if_needed(&log).await.err();
-            let error = failure.map(|error| format!("the log has no backup yet: {error}"));
+            let found = self.back_up_if_needed(&log).await;
+            let error =
+                found.as_ref().err().map(|error| format!("the log has no backup yet: {error}"));
             let (has_backup, mut note) = (error.is_none(), self.note.lock().await);
+            note.backup_cut = note.backup_cut.or(found.ok().flatten());
             if (note.has_backup, &note.backup_error) != (has_backup, &error) {
                 (note.has_backup, note.backup_error) = (has_backup, error);
                 self.changes.update_reader(&self.reader, note.update()?).await?;
@@ -358,13 +360,14 @@ impl Writer<'_> {
         }
     }
 
-    async fn back_up_if_needed(&self, log: &Log) -> Result<()> {
+    /// Returns the cut at which a backup of the span joins the log.
+    async fn back_up_if_needed(&self, log: &Log) -> Result<Option<u64>> {
         for name in list_names(&log.store).await?.iter().rev() {
             match read_list(&log.store, name).await.map(|list| list.log) {
                 Ok(Some(start))
                     if (start.history, start.reader) == (log.history, self.reader.id) =>
                 {
-                    return Ok(());
+                    return Ok(Some(start.cut));
                 }
                 Err(error @ Error::Store(_)) => return Err(error),
                 _ => {}
@@ -379,7 +382,7 @@ impl Writer<'_> {
         };
         let list = take(self.job, &log.store, &wanted).await?;
         self.record_first_run(list.time_ns).await;
-        Ok(())
+        Ok(list.log.map(|start| start.cut))
     }
 
     /// Lets a schedule that has not run yet show the backup that was taken in its name.
@@ -438,7 +441,7 @@ impl ArchivePosition {
             .readers
             .into_iter()
             .map(|one| one.reader)
-            .find(|one| one.name == *name && !one.is_lost());
+            .find(|one| one.name == *name && !one.is_lost() && !one.is_ending);
         Ok(found
             .and_then(|reader| Some(Self { object: Note::of(&reader)?.object, reader, history })))
     }
@@ -450,6 +453,6 @@ impl ArchivePosition {
         let now = changes.reader(&reader.name).await?;
         let start =
             LogStart { history, reader: reader.id, object, cut, time_ns: job.cluster.now_ns() };
-        Ok(now.filter(|now| now.id == reader.id && !now.is_lost()).map(|_| start))
+        Ok(now.filter(|now| now.id == reader.id && !now.is_lost() && !now.is_ending).map(|_| start))
     }
 }

@@ -76,6 +76,7 @@ async fn add_reader(job: &Job, log: &Log, standby: &Standby) -> Result<()> {
         return Ok(());
     };
     journal.readers.push(Reader {
+        is_ending: false,
         id: last.reader,
         name,
         databases: None,

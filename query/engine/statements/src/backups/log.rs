@@ -34,6 +34,8 @@ pub(crate) const READER_COLUMNS: [&str; 9] = [
 const EVENTS_MAX: usize = 1_000;
 /// How long a drop or a restore waits for the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the restore of a database waits for it.
+const GAP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 
 pub(super) async fn point_lines(
@@ -134,6 +136,25 @@ pub(crate) async fn wait_for_archives(
     let waited = tokio::time::timeout(ARCHIVE_TIMEOUT, Box::pin(archived)).await;
     if !matches!(waited, Ok(Ok(()))) {
         let message = "the archive is behind, and lacks the latest changes: see SHOW READERS";
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
+}
+
+/// Has the archives store all that was acknowledged before the gap that a restored database makes.
+/// One that takes longer does so afterwards.
+pub(super) async fn archive_before_gap(session: &Session) {
+    let (catalog, cluster) = (session.database().catalog(), session.database().cluster());
+    let databases: Vec<_> =
+        catalog.all_databases().map(|one| one.id).filter(|id| catalog.is_recorded(*id)).collect();
+    if databases.is_empty() {
+        return;
+    }
+    let changes = ChangeLog::new(cluster);
+    let waited = tokio::time::timeout(GAP_TIMEOUT, changes.wait_for_archives(&databases)).await;
+    if !matches!(waited, Ok(Ok(())))
+        && !cluster.enable_formats(meta::Formats::LASTING_HISTORY).await
+    {
+        let message = "the archive is behind, and loses its latest changes, because not all nodes are upgraded";
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
 }

@@ -17,7 +17,7 @@ use sql::statement::backups::{BackupStatement, RestoreTarget, Restored, Schedule
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 
-use super::log::{live_feeds, wait_for_archives, warn_of_lost};
+use super::log::{archive_before_gap, live_feeds, wait_for_archives, warn_of_lost};
 use super::ownership::{fate_of_schedules, protect_original};
 use super::{
     backup_error, begin, check_is_no_policy, jobs, may_use, missing, open, own_identities, owners,
@@ -86,6 +86,9 @@ pub(super) async fn restore(
         // Older formats lose each slot of the tenant.
         source.job.cluster.enable_formats(Formats::MIRRORS).await;
     }
+    if matches!(what, Restored::Database(..)) {
+        Box::pin(archive_before_gap(session)).await;
+    }
     let turn = crate::outdated_indexes::Turn::take().await;
     // Hours may have passed.
     session.check(Need::Administer)?;
@@ -105,11 +108,7 @@ pub(super) async fn restore(
         let saved = source.saved_table(&backup, old).map(|(_, table)| table.id);
         Box::pin(owners::give_table(session, backup.catalog(), saved, new)).await?;
     }
-    let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
-    session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
-    if let Some(point) = backup.point {
-        session.notice(Notice::plain(format!("the log was applied up to {point}")));
-    }
+    tell_of_origin(session, &backup);
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
     let of_indexes = turn.rebuild_now(session.database()).await;
     let fate = outreach.map(|wanted| fate_of_schedules(session.database(), wanted));
@@ -117,6 +116,14 @@ pub(super) async fn restore(
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
     warn_of_lost(session, |reader| feeds.contains(&reader.id)).await;
     Ok(Output::Done("RESTORE"))
+}
+
+fn tell_of_origin(session: &Session, backup: &Backup) {
+    let (name, time) = (&backup.list.name, time_text(backup.list.time_ns));
+    session.notice(Notice::plain(format!("restored from backup \"{name}\", taken at {time}")));
+    if let Some(point) = backup.point {
+        session.notice(Notice::plain(format!("the log was applied up to {point}")));
+    }
 }
 
 async fn commit(session: &Arc<Session>, what: &Restored, staged: Restore) -> Result<()> {

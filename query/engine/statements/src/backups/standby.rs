@@ -90,6 +90,7 @@ pub(crate) async fn demote(session: &Session) -> Result<Output> {
     let hint =
         "the cluster is read-only: repeat the statement, or undo it with ALTER SYSTEM PROMOTE";
     drain(session).await.map_err(|error| error.hint(hint))?;
+    warn_of_last_copies(session).await?;
     if !session.database().cluster().handed_off().await.is_empty() {
         return Err(wrong_state(
             "acknowledged writes wait in a hand-off queue, and are not archived",
@@ -189,6 +190,19 @@ async fn wait_for_feeds(session: &Session) -> Result<()> {
             break;
         }
         sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Warns of the unsent rows that expired before the archive began, while the switch can be undone.
+async fn warn_of_last_copies(session: &Session) -> Result<()> {
+    let reports = session.database().meta().readers().await.map_err(storage_error)?.readers;
+    for reader in ChangeLog::behind_standbys(&reports).filter(|one| one.has_last_copy()) {
+        let message = format!(
+            "subscription \"{}\" may have unsent rows that no standby has: to keep them, run ALTER SYSTEM PROMOTE here, and switch once it has caught up",
+            reader.name.name
+        );
+        session.notice(Notice::warning(WARNING, message));
     }
     Ok(())
 }
