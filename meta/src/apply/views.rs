@@ -146,7 +146,7 @@ pub(super) fn alter_view(
         ViewChange::Owner(owner) => view.owner = Some(owner),
         ViewChange::Follow(new) => {
             view.renamed.retain(|one| (&one.database, &one.old) != (&new.database, &new.old));
-            if new.old != new.new || !new.columns.is_empty() {
+            if new.old != new.new || !new.columns.is_empty() || !new.dropped.is_empty() {
                 view.renamed.push(new);
             }
         }

@@ -34,6 +34,10 @@ pub struct Publication {
     /// Whether it sends the history of a view only by name. Those of version 0.3.0 send all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_histories: bool,
+    /// The logs of the server that existed when it was created. It sends later ones only by name,
+    /// because its subscribers have no table for them. Those of version 0.4.0 send all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_logs: Option<BTreeSet<(DatabaseId, String)>>,
 }
 
 /// The columns and rows that are published of a table.
@@ -108,7 +112,12 @@ impl Publication {
 
     /// Returns whether it sends a table of its tenant.
     pub fn sends(&self, table: &TableSchema, role: TableRole) -> bool {
-        match role.is_among_all(self.skips_histories) {
+        let is_later_log = role == TableRole::ServerLog
+            && self
+                .server_logs
+                .as_ref()
+                .is_some_and(|logs| !logs.contains(&(table.database, table.name.clone())));
+        match role.is_among_all(self.skips_histories) && !is_later_log {
             true => self.has(table) && !table.is_partition(),
             false => self.tables.contains(&table.id),
         }

@@ -3,14 +3,26 @@
 //! A snapshot is an ordinary table together with a [`View`] of the same id and name, which has its
 //! query. Invariant: a lookup by name finds only the table, so no reader runs that query.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{DatabaseId, TableId, TableSchema};
+use model::{DatabaseId, TableId, TableSchema, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalog, Schedule, ScheduleKind, View};
 
 const SENT_PREFIX: &str = "_sent_";
+/// The tables in which the server keeps the state of its alerts, sources and senders.
+const STATE_TABLES: [&str; 6] = [
+    TableRole::ALERT_STATES,
+    "cnosdb_births",
+    "cnosdb_changes_rejects",
+    "cnosdb_sender_tables",
+    "cnosdb_senders",
+    "cnosdb_sources",
+];
+/// The metrics that alerts write. A Prometheus may write them too.
+const ALERT_METRICS: [&str; 2] = ["ALERTS", "ALERTS_FOR_STATE"];
 
 /// What a snapshot adds to its query.
 // FORMAT: docs/formats/meta.md, version 6
@@ -31,12 +43,25 @@ pub enum TableRole {
     History,
     /// It is a snapshot, or has the sealed states of a view.
     OfView,
+    /// It has state of this server, which would mislead another one.
+    ServerState,
+    /// The server creates it to report to people: the history of alerts, or a source's rejects.
+    ServerLog,
 }
 
 impl TableRole {
+    /// The table with the states of a database's alerts.
+    // FORMAT: docs/formats/alerts.md, v1
+    pub const ALERT_STATES: &str = "ALERTS_STATE";
+
+    /// Returns whether such a table is a part of a materialized view.
+    pub fn is_of_view(self) -> bool {
+        matches!(self, Self::History | Self::OfView)
+    }
+
     /// Returns whether a reader of all tables gets such a table.
     pub fn is_among_all(self, skips_histories: bool) -> bool {
-        self == Self::User || (self == Self::History && !skips_histories)
+        matches!(self, Self::User | Self::ServerLog) || (self == Self::History && !skips_histories)
     }
 }
 
@@ -82,8 +107,34 @@ impl Catalog {
         }
         match self.snapshot(table.id).or_else(|| self.view_kept_in(table)) {
             Some(_) => TableRole::OfView,
+            None if STATE_TABLES.contains(&table.name.as_str()) => TableRole::ServerState,
+            None if self.is_server_log(table) => TableRole::ServerLog,
             None => TableRole::User,
         }
+    }
+
+    /// Returns the tables of a tenant that are logs of the server, or become such with an alert.
+    pub fn server_logs(&self, tenant: TenantId) -> BTreeSet<(DatabaseId, String)> {
+        let tables = self.databases(tenant).flat_map(|database| self.relations(database.id));
+        tables
+            .filter(|table| {
+                ALERT_METRICS.contains(&table.name.as_str()) || self.is_server_log(table)
+            })
+            .map(|table| (table.database, table.name.clone()))
+            .collect()
+    }
+
+    fn is_server_log(&self, table: &TableSchema) -> bool {
+        let mut schedules = self
+            .schedules()
+            .map(|one| &one.definition)
+            .filter(|one| one.database == Some(table.database));
+        if let Some(source) = table.name.strip_suffix("_rejects") {
+            return schedules.any(|one| one.kind == ScheduleKind::Source && one.name == source);
+        }
+        ALERT_METRICS.contains(&table.name.as_str())
+            && (self.table(table.database, TableRole::ALERT_STATES).is_some()
+                || schedules.any(|one| one.kind == ScheduleKind::Alert))
     }
 
     /// Returns the table whose rows subscribers get under a name.

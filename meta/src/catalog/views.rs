@@ -12,7 +12,7 @@ use crate::catalog::{Bucket, Catalog, States};
 use crate::command::{Command, ViewChange};
 
 /// A query, or files, that read as a table does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// Its id, out of those of tables.
     pub id: TableId,
@@ -55,6 +55,10 @@ pub struct Renamed {
     pub new: String,
     /// The same two names for columns.
     pub columns: Vec<(String, String)>,
+    /// The dropped fields that it reads as NULL, with their types as SQL. Needs
+    /// [`crate::Formats::LASTING_HISTORY`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<(String, String)>,
 }
 
 /// What a materialized view adds to its query.
@@ -70,6 +74,9 @@ pub struct Materialized {
     /// Its option `late_rows`. Needs [`crate::Formats::EXPIRY`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_rows: Option<LateRows>,
+    /// Its option `keep_pruned`. Needs [`crate::Formats::LASTING_HISTORY`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_pruned: bool,
 }
 
 /// What a view does with a late row that its sealed states may already count.
@@ -207,6 +214,7 @@ impl Catalog {
         let all = [
             ("ttl", own.ttl.map(exact_span)),
             ("late_rows", own.late_rows.map(|one| one.name().to_owned())),
+            ("keep_pruned", own.keeps_pruned.then(|| "true".to_owned())),
             ("timezone", own.zone.clone().filter(|_| needs_zone)),
         ];
         all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()

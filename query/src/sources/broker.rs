@@ -159,7 +159,7 @@ impl Writer<'_> {
     async fn follow_table(&mut self) -> Result<()> {
         let SourceRun { session, source, .. } = self.run;
         let Some(table) = &source.table else { return Ok(()) };
-        let target = Target::find(session, &session.database_name(), table).await?;
+        let target = Target::find(session, source, &session.database_name(), table).await?;
         let oldest_ns = match session
             .catalog()
             .database_by_id(target.table.database)
@@ -179,7 +179,7 @@ impl Writer<'_> {
     async fn check_query(&self) -> Result<()> {
         let SourceRun { session, source, .. } = self.run;
         let Some(table) = &source.table else { return Ok(()) };
-        let table = Target::find(session, &session.database_name(), table).await?;
+        let table = Target::find(session, source, &session.database_name(), table).await?;
         self.options.check_query(session, &table).await
     }
 

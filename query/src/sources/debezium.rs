@@ -43,7 +43,8 @@ pub(super) async fn hold(
         let changes = match &mut open {
             Some(changes) => changes,
             None => {
-                let target = Target::find(session, &session.database_name(), table).await?;
+                let target =
+                    Target::find(session, &run.source, &session.database_name(), table).await?;
                 open.insert(Changes::new(session, options, target)?)
             }
         };

@@ -57,7 +57,7 @@ pub(super) async fn hold(
     clock: &mut RowClock,
 ) -> Result<()> {
     let (session, table) = (&run.session, run.source.table.as_deref().unwrap_or_default());
-    let target = Target::find(session, &session.database_name(), table).await?;
+    let target = Target::find(session, &run.source, &session.database_name(), table).await?;
     // A query that reads its own table must see the rows of all earlier messages.
     let step = match &options.query {
         Some(query) if query.reads(session, &target)? => 1,

@@ -141,7 +141,11 @@ impl RowMaker<'_> {
                 .collect(),
             None => {
                 let all = self.target.columns.fields().iter().map(|field| field.name());
-                all.filter(|name| !options.topic_columns.contains(name)).cloned().collect()
+                let of_topic: Vec<_> =
+                    options.topic_columns.iter().map(|name| self.target.index_of(name)).collect();
+                all.filter(|name| !of_topic.contains(&self.target.index_of(name)))
+                    .cloned()
+                    .collect()
             }
         };
         Ok(Box::new(records.map(move |values| {

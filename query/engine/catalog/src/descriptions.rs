@@ -93,7 +93,7 @@ pub fn policy_in_words(catalog: &Catalog, policy: &PlacementPolicy) -> Vec<Strin
 /// Returns the kind of a table, as the manual names it.
 pub fn table_kind(catalog: &Catalog, table: &model::TableSchema) -> &'static str {
     match table.ordinary() {
-        _ if catalog.role_of(table) != meta::TableRole::User => "materialized view",
+        _ if catalog.role_of(table).is_of_view() => "materialized view",
         Some(_) => "ordinary table",
         None if table.hypertable().is_some() => "hypertable",
         None if table.undecided().is_some() => "undecided",

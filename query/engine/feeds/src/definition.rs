@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use connectors::{Connection, ConnectionConfig, System};
 use intake::options::switch;
-use meta::{ReaderKind, ReaderName, ScheduleDefinition};
+use meta::{ReaderKind, ReaderName, ScheduleDefinition, TableRole};
 use model::series_key::hash_bytes;
 use model::time::{HOUR_NS, Span, parse_span};
-use model::{TableSchema, sqlstate};
+use model::{DatabaseId, TableSchema, sqlstate};
 use runtime::access::Need;
 use serde::{Deserialize, Serialize};
 use session::Session;
@@ -23,9 +23,9 @@ pub const REJECTS_OWNER: &str = "cnosdb_changes";
 pub const REJECTS_TABLE: &str = "cnosdb_changes_rejects";
 /// What each of those senders has sent to which table.
 pub const ORIGINS_TABLE: &str = "cnosdb_sender_tables";
-/// These describe their own database, and are never sent.
-const OWN_TABLES: [&str; 5] =
-    [SENDERS_TABLE, ORIGINS_TABLE, REJECTS_TABLE, "cnosdb_sources", "cnosdb_births"];
+
+/// The option that decides on ordinary tables without a key.
+pub(crate) const ROW_IDS: &str = "row_ids";
 /// The parameters that an address in a statement may have. Others might be passwords.
 const URL_PARAMETERS: [&str; 5] = ["db", "rp", "tenant", "org", "bucket"];
 /// What Kafka takes by default.
@@ -82,6 +82,8 @@ pub struct Options {
     pub message_bytes_max: usize,
     /// Whether lines have unsigned integers, which InfluxDB 1 refuses.
     pub writes_unsigned: bool,
+    /// Whether the id of each row is sent as the key of an ordinary table that has none.
+    pub sends_row_ids: bool,
 }
 
 impl Subscription {
@@ -113,8 +115,9 @@ impl Subscription {
 
     /// Returns whether it asks for a table of its database.
     pub fn selects(&self, catalog: &meta::Catalog, table: &TableSchema) -> bool {
+        // Of the state of the server, only that of alerts can be asked for by name.
         table.sequence().is_none()
-            && !OWN_TABLES.contains(&table.name.as_str())
+            && (catalog.role_of(table) != TableRole::ServerState || table.is_series())
             && match &self.table {
                 Some(name) => {
                     *name == table.name
@@ -124,12 +127,33 @@ impl Subscription {
             }
     }
 
+    /// Returns the users' tables that a route leaves out for lack of a key, although no option says so.
+    pub fn keyless_tables(
+        &self,
+        catalog: &meta::Catalog,
+        database: DatabaseId,
+        options: &Options,
+    ) -> Vec<String> {
+        if options.format != Format::Body || self.options.contains_key(ROW_IDS) {
+            return Vec::new();
+        }
+        let left_out = catalog.relations(database).filter(|table| {
+            !options.takes(table)
+                && !table.is_partition()
+                && !table.is_copy()
+                && catalog.role_of(table) == TableRole::User
+                && self.selects(catalog, table)
+        });
+        left_out.map(|table| table.name.clone()).collect()
+    }
+
     /// Reads its options for one kind of destination.
     pub fn options_for(&self, system: System) -> Result<Options> {
         let mut unread = self.options.clone();
         let mut flag = |name| unread.remove(name).map(|value| switch(name, &value)).transpose();
         let (deletes, copies_data, _) = (flag("deletes")?, flag("copy_data")?, flag("enabled")?);
         let writes_unsigned = flag("unsigned_integers")?.unwrap_or(true);
+        let sends_row_ids = flag(ROW_IDS)?.unwrap_or(false);
         let renews_lease = flag("lease")?.unwrap_or(false);
         if renews_lease && system != System::Cnosdb {
             return Err(invalid("only a CnosDB as the destination can hold a lease"));
@@ -186,6 +210,7 @@ impl Subscription {
             flush_interval,
             writes_unsigned,
             renews_lease,
+            sends_row_ids,
         })
     }
 }
@@ -205,13 +230,13 @@ impl Route {
     }
 }
 
-impl Format {
-    /// Returns whether it can carry the changes of a table.
-    pub fn takes(self, table: &TableSchema) -> bool {
-        table.ordinary().is_none_or(|table| match self {
-            Self::Body => table.primary_key().is_some(),
-            Self::Json => true,
-            Self::LineProtocol => false,
+impl Options {
+    /// Returns whether the route can carry the changes of a table.
+    pub fn takes(&self, table: &TableSchema) -> bool {
+        table.ordinary().is_none_or(|table| match self.format {
+            Format::Body => self.sends_row_ids || table.primary_key().is_some(),
+            Format::Json => true,
+            Format::LineProtocol => false,
         })
     }
 }

@@ -18,7 +18,7 @@ pub mod position;
 pub mod publications;
 pub mod published_parts;
 pub mod slots;
-mod subscriptions;
+pub mod subscriptions;
 
 use std::sync::Arc;
 

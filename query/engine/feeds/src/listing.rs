@@ -11,7 +11,7 @@ use session::Session;
 use values::error::Result;
 use values::quoting;
 
-use crate::definition::{Format, Subscription};
+use crate::definition::{Options, Subscription};
 use crate::log;
 use crate::position::Note;
 
@@ -70,7 +70,7 @@ pub fn lines<'a>(
                     [
                         options
                             .ok()
-                            .map(|it| skipped_tables(&catalog, database, &subscription, it.format)),
+                            .map(|it| skipped_tables(&catalog, database, &subscription, &it)),
                         Some(route.reader.name),
                         catalog.user_by_id(record.owner).map(|user| user.name.clone()),
                         subscription_statement(&catalog, record),
@@ -113,11 +113,11 @@ pub(crate) fn skipped_tables(
     catalog: &Catalog,
     database: DatabaseId,
     subscription: &Subscription,
-    format: Format,
+    options: &Options,
 ) -> String {
     let skipped = catalog
         .relations(database)
-        .filter(|table| subscription.selects(catalog, table) && !format.takes(table));
+        .filter(|table| subscription.selects(catalog, table) && !options.takes(table));
     list(
         skipped
             .map(|table| catalog.sent_view(table).map_or(&table.name, |view| &view.name).clone()),

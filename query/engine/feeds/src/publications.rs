@@ -32,12 +32,16 @@ pub(crate) async fn create(
         operations: Operation::ALL.into(),
         parts: Vec::new(),
         skips_histories: false,
+        server_logs: None,
     };
     add_all(session, &mut new, objects).await?;
     set_options(&mut new, options)?;
     published_parts::check_lists(&session.catalog(), name, &new)?;
     new.skips_histories =
         session.database().cluster().enable_formats(meta::Formats::SNAPSHOTS).await;
+    if session.database().cluster().enable_formats(meta::Formats::LASTING_HISTORY).await {
+        new.server_logs = Some(session.catalog().server_logs(session.identity().tenant));
+    }
     let command = creation(session, name, new)?;
     require_formats(session, meta::Formats::CHANGES, "a publication").await?;
     session.submit_all(vec![command]).await

@@ -1,5 +1,7 @@
 //! What the definitions of relations change for the views that read them, and who owns a view.
 
+pub mod schedules;
+
 use std::sync::Arc;
 
 use catalog::uses::{self, names::renamed};
@@ -7,7 +9,7 @@ use meta::{
     Catalog, Command, Dependent, Formats, GrantObject, Part, Renamed, TextForm, Used, View,
     ViewChange,
 };
-use model::{DatabaseId, Dialect, TableId, TableSchema};
+use model::{Column, DatabaseId, Dialect, TableId, TableSchema};
 use runtime::access::Need;
 use sql::dialect_marks::unmarked;
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
@@ -62,11 +64,14 @@ impl<'a> SourceChange<'a> {
 pub struct Consequences {
     commands: Vec<Command>,
     warnings: Vec<String>,
+    /// The alerts and sources that follow, each with its new text.
+    schedules: Vec<(Arc<meta::Schedule>, String)>,
 }
 
 impl Consequences {
     /// Submits the change with its consequences.
-    pub async fn submit(self, session: &Session, mut change: Vec<Command>) -> Result<()> {
+    pub async fn submit(mut self, session: &Session, mut change: Vec<Command>) -> Result<()> {
+        change.extend(self.replace_schedules(session).await);
         // Beside older nodes, views keep the old names.
         if !self.commands.is_empty() && session.can_change_views().await {
             change.splice(..0, self.commands);
@@ -109,7 +114,7 @@ impl Consequences {
                     format!("renaming a sequence of {name} while some nodes run an older version");
                 return Err(Error::unsupported(what).hint("upgrade all nodes"));
             }
-            _ if is_schedule || uses::of(&catalog, dependent).has_any(&[used]) => {
+            _ if !is_schedule && uses::of(&catalog, dependent).has_any(&[used]) => {
                 self.warnings
                     .push(format!("{name} keeps the old name, and does not follow to \"{to}\""));
             }
@@ -118,8 +123,15 @@ impl Consequences {
         Ok(())
     }
 
-    fn add(&mut self, view: &View, mut note: Renamed, changes: &[SourceChange<'_>]) {
-        let before = note.clone();
+    /// Returns the note of a query after some changes of its relation.
+    fn follow(
+        &mut self,
+        catalog: &Catalog,
+        relation: TableId,
+        view: &View,
+        mut note: Renamed,
+        changes: &[SourceChange<'_>],
+    ) -> Renamed {
         for change in changes {
             match *change {
                 SourceChange::Rename(name) => name.clone_into(&mut note.new),
@@ -149,14 +161,36 @@ impl Consequences {
                     }
                 }
                 SourceChange::DropColumn(column) => {
-                    take_name(view, &mut note, column);
+                    let name =
+                        take_name(view, &mut note, column).filter(|name| mentions(view, name));
+                    if let Some((name, field)) =
+                        name.zip(outlived_field(catalog, view, relation, column))
+                    {
+                        note.dropped.retain(|(known, _)| *known != name);
+                        note.dropped.push((name, field.sql().to_string()));
+                    }
                 }
             }
         }
-        if note != before {
-            self.commands.push(view.altered(ViewChange::Follow(note)));
-        }
+        note
     }
+}
+
+/// Returns a field of a table if a view goes on without it, and reads NULL. Otherwise the drop of
+/// the field would hide the view's expired windows, and stop the expiry of the table.
+pub fn outlived_field<'a>(
+    catalog: &'a Catalog,
+    view: &View,
+    table: TableId,
+    name: &str,
+) -> Option<&'a Column> {
+    let table = catalog.table_by_id(table).filter(|table| table.is_series())?;
+    let outlives_rows = catalog.sealed_of(view).or(catalog.history_of(view)).is_some()
+        || catalog.sealed_age(view).is_some()
+        || table.drop_after().is_some();
+    let (field, _) = table.fields().find(|(field, _)| field.name == name)?;
+    (view.materialized.is_some() && outlives_rows && catalog.uses_formats(Formats::LASTING_HISTORY))
+        .then_some(field)
 }
 
 /// Returns the name by which a view knows a column, and forgets it; `None` if it means another column by that name.
@@ -192,9 +226,13 @@ impl Session {
             }
             let Some(view) = catalog.view_of(dependent) else { continue };
             for note in reading(&catalog, view, (&database.name, name)) {
-                all.add(view, note, changes);
+                let followed = all.follow(&catalog, id, view, note.clone(), changes);
+                if followed != note {
+                    all.commands.push(view.altered(ViewChange::Follow(followed)));
+                }
             }
         }
+        all.follow_in_schedules(&catalog, database, id, changes);
         Ok(all)
     }
 

@@ -26,6 +26,7 @@ use runtime::access::{Need, Object};
 use runtime::database::usage::Counted;
 use serde_json::json;
 use session::Session;
+use session::view_changes::schedules::renamed_query;
 use values::error::{Error, Result};
 
 use crate::supervision::Supervision;
@@ -99,7 +100,7 @@ fn statuses(
         let (mut all, mut count) = (Vec::new(), 0);
         for (database, schedule) in readable(session, only.as_deref()) {
             let definition = &schedule.definition;
-            let alert = Alert::decode(&definition.text).map_err(error)?;
+            let alert = decode(&session.catalog(), definition)?;
             let state = tables::read_state(session, &database, definition, &alert).await?;
             count += state.instances.len();
             if count > LISTED_MAX {
@@ -111,6 +112,15 @@ fn statuses(
         }
         Ok(all)
     })
+}
+
+/// Reads the definition of an alert, with the present names of its tables and columns.
+fn decode(catalog: &meta::Catalog, schedule: &meta::ScheduleDefinition) -> Result<Alert> {
+    let mut alert = Alert::decode(&schedule.text).map_err(error)?;
+    if let Some(query) = renamed_query(catalog, schedule) {
+        alert.condition = Condition::Sql(query);
+    }
+    Ok(alert)
 }
 
 fn readable(session: &Session, only: Option<&str>) -> Vec<(String, Arc<Schedule>)> {

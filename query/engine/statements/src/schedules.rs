@@ -244,7 +244,7 @@ fn line(catalog: &Catalog, schedule: &Schedule, now: i64) -> Vec<String> {
             ScheduleKind::Rule if RecordingRule::decode(&definition.text).needs_version_2() => {
                 rule_clauses(definition)
             }
-            _ => clauses(definition).unwrap_or_else(|| definition.text.clone()),
+            _ => clauses(catalog, definition).unwrap_or_else(|| definition.text.clone()),
         },
     ]
 }

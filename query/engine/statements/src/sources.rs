@@ -332,7 +332,8 @@ impl<'a> Named<'a> {
             Births(self.row()).create().await?;
         }
         if let Some(table) = &source.table {
-            let table = options::Target::find(self.session, &self.database.name, table).await?;
+            let table =
+                options::Target::find(self.session, source, &self.database.name, table).await?;
             options.check_columns(&table)?;
             let path = SearchPath::enter(self.session, &self.database.name)?;
             options.check_query(self.session, &table).await?;

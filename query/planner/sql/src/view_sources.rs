@@ -17,10 +17,11 @@ use values::error::Result;
 use crate::ast::quoted;
 use crate::dialect::DIALECT;
 use crate::dialect_marks;
+use crate::fragment::Fragment;
 use crate::locking::tree;
 use crate::parser::{fold, parse_one};
 use crate::relations::{each_table, tables_of};
-use crate::written::written;
+use crate::written::{read_expression, written};
 
 /// Returns the query of a view as it must be written now.
 pub fn definition<'a>(catalog: &Catalog, view: &'a View) -> Cow<'a, str> {
@@ -45,6 +46,7 @@ pub fn reading(catalog: &Catalog, view: &View, (database, name): (&str, &str)) -
                 new: old.clone(),
                 old,
                 columns: Vec::new(),
+                dropped: Vec::new(),
             }),
         }
     };
@@ -93,15 +95,19 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
     let (mut aliased, mut item) = (Vec::new(), 0);
     each_table(&mut query, |parts, factor| {
         item += 1;
-        let ([database, old], ast::TableFactor::Table { name, alias, .. }) = (parts, factor) else {
+        let ([database, old], ast::TableFactor::Table { name, alias, .. }) = (parts, &mut *factor)
+        else {
             return Ok(());
         };
         let Some(renamed) = followed(catalog, view, (database, old)) else { return Ok(()) };
         let present = database_of(catalog, view, renamed)
             .and_then(|database| column_names(catalog, database, &renamed.new));
-        let mut columns = old_columns(view, renamed, &present.unwrap_or_default());
+        let present = present.unwrap_or_default();
+        let mut columns = old_columns(view, renamed, &present);
+        let mut dropped = renamed.dropped.clone();
+        dropped.retain(|(name, _)| !present.contains(&name) && !columns.contains(name));
         later_columns::number(&mut columns, item);
-        if renamed.new == *old && columns.is_empty() {
+        if renamed.new == *old && columns.is_empty() && dropped.is_empty() {
             return Ok(());
         }
         *name = ast::ObjectName::from(vec![quoted(database), quoted(&renamed.new)]);
@@ -113,6 +119,9 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
         let column =
             |name: &String| ast::TableAliasColumnDef { name: quoted(name), data_type: None };
         alias.columns.extend(unnamed.map(column));
+        if !dropped.is_empty() {
+            *factor = with_nulls(database, &renamed.new, &dropped, alias.clone())?;
+        }
         Ok(())
     })?;
     later_columns::keep_out_of_wildcards(&mut query);
@@ -126,6 +135,23 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
         }
     });
     Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
+}
+
+/// Returns a subquery of a table that has its dropped columns as NULL, after the others.
+fn with_nulls(
+    database: &str,
+    table: &str,
+    dropped: &[(String, String)],
+    alias: ast::TableAlias,
+) -> Result<ast::TableFactor> {
+    let mut subquery = Fragment::dotted([database, table]).clause("SELECT * FROM {0}").query()?;
+    if let ast::SetExpr::Select(select) = subquery.body.as_mut() {
+        for (name, type_name) in dropped {
+            let expr = read_expression(&format!("CAST(NULL AS {type_name})"))?;
+            select.projection.push(ast::SelectItem::ExprWithAlias { expr, alias: quoted(name) });
+        }
+    }
+    Ok(ast::TableFactor::Derived { lateral: false, subquery, alias: Some(alias), sample: None })
 }
 
 fn column_names<'a>(

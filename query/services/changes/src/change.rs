@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use values::error::{Error, Result};
 
 use crate::key_set::KeySet;
+use crate::row_ids;
 use crate::shape::TableShape;
 
 /// A table that a reader wants, as it was at the end of a cut.
@@ -41,6 +42,8 @@ pub(crate) struct Wanted {
     pub(crate) whole_rows: bool,
     /// Whether it deletes only single rows, and repeats DDL by itself.
     pub(crate) is_postgres: bool,
+    /// Whether the ids of its rows stand in for the key that an ordinary table lacks.
+    pub(crate) row_ids: bool,
 }
 
 /// Chooses the tables of a reader.
@@ -110,13 +113,17 @@ impl Table {
         let tenant = catalog.tenant_by_id(database.tenant)?;
         let earlier = tenant.predecessors(schema.id);
         let name = catalog.sent_view(schema).map_or(&schema.name, |view| &view.name).clone();
+        let mut shape = TableShape { name, ..TableShape::of(schema) };
+        if wanted.row_ids {
+            row_ids::make_key(&mut shape);
+        }
         Some(Arc::new(Self {
             schema: Arc::clone(schema),
             ids: [schema.id].into_iter().chain(earlier).collect(),
             database: database.name.clone(),
             tenant: Arc::clone(tenant),
             role: catalog.role_of(schema),
-            shape: TableShape { name, ..TableShape::of(schema) },
+            shape,
             wanted,
         }))
     }

@@ -26,6 +26,7 @@ pub mod receiver;
 mod rejects;
 pub mod replication;
 mod row_filter;
+mod row_ids;
 mod scan;
 pub mod sender;
 mod shape;

@@ -115,6 +115,8 @@ async fn prepare<'a>(
     tables: &mut Vec<TableChanges>,
     memory: &MemoryReservation,
 ) -> Result<Origins<'a>> {
+    // Senders up to version 0.4.0 send these, which would make the alerts of this server fire.
+    tables.retain(|changes| changes.shape.name != meta::TableRole::ALERT_STATES);
     let mut origins = Origins::load(session, sender, tables).boxed().await?;
     for mut changes in std::mem::take(tables) {
         origins.prepare(database, &mut changes, tables).boxed().await?;

@@ -23,6 +23,7 @@ use session::write::change::keys;
 use values::error::Result;
 
 use crate::change::{column, take_rows};
+use crate::row_ids;
 
 const PAGE_ROWS: usize = 8_192;
 
@@ -34,6 +35,8 @@ pub(crate) struct TableScan {
     table: Arc<TableSchema>,
     series: VecDeque<Scan>,
     ordinary: Option<(TableSnapshot, KeyRange)>,
+    /// Whether the rows of an ordinary table come with their ids.
+    pub(crate) has_row_ids: bool,
 }
 
 impl TableScan {
@@ -43,7 +46,12 @@ impl TableScan {
         table: &Arc<TableSchema>,
         times: TimeRange,
     ) -> Result<Self> {
-        let mut scan = Self { table: Arc::clone(table), series: VecDeque::new(), ordinary: None };
+        let mut scan = Self {
+            table: Arc::clone(table),
+            series: VecDeque::new(),
+            ordinary: None,
+            has_row_ids: false,
+        };
         if let Some(ordinary) = table.ordinary() {
             let snapshot =
                 cluster.table_snapshot(table.database, Some(view)).await.map_err(storage_error)?;
@@ -68,7 +76,12 @@ impl TableScan {
                 .map(|(key, _)| (snapshot, range.after(key)));
             let rows =
                 page.entries.into_iter().map(StoredRow::of_entry).collect::<Result<Vec<_>>>()?;
-            return decode_rows(definition, &rows).map(Some);
+            let decoded = decode_rows(definition, &rows)?;
+            return Ok(Some(if self.has_row_ids {
+                row_ids::add_column(&decoded, &rows)?
+            } else {
+                decoded
+            }));
         }
         next_stored(&mut self.series).await?.map(|rows| declared(&self.table, &rows)).transpose()
     }

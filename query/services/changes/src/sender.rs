@@ -221,6 +221,7 @@ impl Sender {
         // A lost reader starts again only once the destination answers, or it would overflow again.
         let receipt = sender.deliver(Receipt::default()).boxed().await?;
         sender.position = sender.progress.resume(receipt).boxed().await?;
+        sender.follow_keyless_tables(&sender.session.catalog());
         let losses = sender.progress.reader.removals.losses;
         sender.choice.epoch = losses.wrapping_add_signed(sender.position.restored_ns);
         Ok(sender)
@@ -432,8 +433,8 @@ impl Sender {
 }
 
 fn selection(subscription: &Subscription, database: DatabaseId, options: &Options) -> Selection {
-    let (subscription, Options { format, deletes_rows, deletes_ranges, .. }) =
-        (subscription.clone(), options.clone());
+    let (subscription, options) = (subscription.clone(), options.clone());
+    let Options { format, deletes_rows, deletes_ranges, .. } = options;
     Arc::new(move |catalog: &Catalog, table: &TableSchema| {
         // The receiver's table may have the same constraints and defaults, which would apply to omitted fields.
         let whole_rows = subscription.filter.is_some()
@@ -447,8 +448,10 @@ fn selection(subscription: &Subscription, database: DatabaseId, options: &Option
             truncates: deletes_ranges,
             whole_rows,
             is_postgres: false,
+            row_ids: options.sends_row_ids
+                && table.ordinary().is_some_and(|own| own.primary_key().is_none()),
         };
-        (table.database == database && subscription.selects(catalog, table) && format.takes(table))
+        (table.database == database && subscription.selects(catalog, table) && options.takes(table))
             .then_some(wanted)
     })
 }

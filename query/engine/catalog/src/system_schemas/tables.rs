@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use cluster::census::{Census, TableSize};
 use datafusion::arrow::record_batch::RecordBatch;
-use meta::TableRole;
 use model::TableSchema;
 use model::ordinary::ColumnType;
 use runtime::access::{Need, Object, check};
@@ -68,7 +67,7 @@ pub(super) async fn overview(session: &SessionCatalogs) -> Result<RecordBatch> {
             let tags = series.map(|table| largest_tags(table, size)).unwrap_or_default();
             let tags: Vec<_> =
                 tags.iter().map(|(name, count)| format!("{name} ({count})")).collect();
-            let of_user = table.filter(|table| catalog.role_of(table) == TableRole::User);
+            let of_user = table.filter(|table| !catalog.role_of(table).is_of_view());
             rows.add_all([
                 (&database.name).into(),
                 name.into(),

@@ -65,13 +65,16 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
 pub(crate) fn statement(catalog: &Catalog, schedule: &ScheduleDefinition) -> Option<String> {
     let database = quoting::name(&catalog.database_by_id(schedule.database?)?.name);
     let (name, every) = (quoting::name(&schedule.name), exact_span(Span::Ns(schedule.every_ns)));
-    Some(format!("{TAG} IF NOT EXISTS {database}.{name} EVERY '{every}' {}", clauses(schedule)?))
+    Some(format!(
+        "{TAG} IF NOT EXISTS {database}.{name} EVERY '{every}' {}",
+        clauses(catalog, schedule)?
+    ))
 }
 
 /// Returns what follows the interval in that statement.
-pub(crate) fn clauses(schedule: &ScheduleDefinition) -> Option<String> {
+pub(crate) fn clauses(catalog: &Catalog, schedule: &ScheduleDefinition) -> Option<String> {
     let alert =
-        Alert::decode(&schedule.text).ok().filter(|_| schedule.kind == ScheduleKind::Alert)?;
+        super::decode(catalog, schedule).ok().filter(|_| schedule.kind == ScheduleKind::Alert)?;
     let options = &alert.options;
     let receivers: Vec<_> = alert.receivers.iter().map(|name| quoting::name(name)).collect();
     let clauses = [

@@ -27,7 +27,7 @@ const QUERY_TIMEOUT_NS_MIN: i64 = MINUTE_NS;
 pub fn run<'a>(session: &'a Arc<Session>, run: &'a Run) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let (id, schedule) = (run.schedule.id, &run.schedule.definition);
-        let alert = Alert::decode(&schedule.text).map_err(error)?;
+        let alert = super::decode(&session.catalog(), schedule)?;
         let tick = Tick { name: &schedule.name, time_ns: run.due, every_ns: schedule.every_ns };
         let cache = session.database().alert_states();
         let (before, was_stored) = match cache.get(id) {

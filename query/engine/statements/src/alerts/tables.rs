@@ -22,8 +22,8 @@ use values::text::typed_column;
 
 use super::results::{rows, text_at};
 
+const STATE_TABLE: &str = meta::TableRole::ALERT_STATES;
 // FORMAT: docs/formats/alerts.md, v1
-const STATE_TABLE: &str = "ALERTS_STATE";
 const STATE_FIELD: &str = "state";
 /// A state is forgotten once runs are missing for this long. Looking further back would wake old buckets.
 const OUTAGE_NS_MAX: i64 = DAY_NS;

@@ -13,6 +13,7 @@ use runtime::access::Need;
 use session::Session;
 use session::planning::uses::{bind, has_records};
 use session::state::notice::Notice;
+use session::view_changes::outlived_field;
 use session::write::ordinary::{atomically, redefine};
 use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
 use sql::statement::routines::TriggerAction;
@@ -119,7 +120,8 @@ impl Cascade {
         });
         for link in left.iter().filter(|link| !link.goes_with(&catalog, &dropped)) {
             let (part, object) = link.names(&catalog);
-            let text = format!("{part} depends on {object}, and fails until that exists again");
+            let fate = if link.becomes_null(&catalog) { "reads NULL" } else { "fails" };
+            let text = format!("{part} depends on {object}, and {fate} until that exists again");
             cascade.notices.push(Notice::warning(sqlstate::WARNING, text));
         }
         dropped.retain(|one| {
@@ -255,6 +257,13 @@ impl Link {
     fn names(&self, catalog: &Catalog) -> (String, String) {
         let part = catalog.describe_part(self.dependent, &self.part);
         (part.unwrap_or_default(), catalog.describe(self.object).unwrap_or_default())
+    }
+
+    /// Returns whether the dependent is a view that goes on without this column.
+    fn becomes_null(&self, catalog: &Catalog) -> bool {
+        let Used::Column(table, column) = self.object else { return false };
+        let found = catalog.view_of(self.dependent).zip(catalog.column_name(table, column));
+        found.is_some_and(|(view, name)| outlived_field(catalog, view, table, name).is_some())
     }
 
     /// Returns whether the dependent is among the dropped objects itself.

@@ -10,6 +10,7 @@ use model::ordinary::OrdinaryColumn;
 use model::{ColumnKind, TableSchema, sqlstate};
 use protocols::lines::Precision;
 use session::Session;
+use session::view_changes::schedules::FORMER_NAMES;
 use sql::fragment::Fragment;
 use sql::statement::sources::QUERY;
 use values::error::{Error, Result};
@@ -130,6 +131,7 @@ impl BrokerOptions {
     /// Reads the options of a source. Each must apply to its broker and its format.
     pub fn read(name: &str, source: &Source, system: System) -> Result<Self> {
         let mut unread = Unread(source.options.clone());
+        unread.0.remove(FORMER_NAMES);
         let topics = unread.topics(source.client_name(name), system)?;
         let (format, encoding) = match source.table {
             Some(_) => unread.table_format()?,
@@ -247,8 +249,13 @@ impl BrokerOptions {
 }
 
 impl Target {
-    /// Looks a table up.
-    pub async fn find(session: &Session, database: &str, table: &str) -> Result<Self> {
+    /// Looks a table of a source up.
+    pub async fn find(
+        session: &Session,
+        source: &Source,
+        database: &str,
+        table: &str,
+    ) -> Result<Self> {
         let name = [database.to_owned(), table.to_owned()];
         let table = session.relation_named(&name).ok_or_else(|| {
             Error::new(
@@ -257,7 +264,16 @@ impl Target {
             )
         })?;
         let columns = relation_columns(session, &name).await?;
-        let indexes = columns.fields().iter().map(|field| field.name().clone()).zip(0..).collect();
+        let mut indexes: HashMap<_, _> =
+            columns.fields().iter().map(|field| field.name().clone()).zip(0..).collect();
+        let former: BTreeMap<String, String> =
+            serde_json::from_str(source.options.get(FORMER_NAMES).map_or("{}", String::as_str))
+                .map_err(|_| invalid(r#"former_names must have the form '{"old": "new"}'"#))?;
+        for (old, new) in former {
+            if let Ok(index) = columns.index_of(&new) {
+                indexes.entry(old).or_insert(index);
+            }
+        }
         Ok(Self { name: Fragment::dotted(name), table, columns, indexes })
     }
 

@@ -16,7 +16,8 @@ use table_definitions::written::columns_in;
 use values::error::Result;
 
 use super::tables::CutTables;
-use crate::change::{Action, Change, RowOperation, Rows, take_rows};
+use crate::change::{Action, Change, RowOperation, Rows, Wanted, take_rows};
+use crate::row_ids;
 
 /// A changed key may become two rows.
 pub(super) const SEQS_PER_KEY: u64 = 2;
@@ -49,7 +50,7 @@ pub(super) fn changes(
         }
         // A rewrite inserts the same keys again.
         let may_exist = kept.is_some() && is_in(definition) && !table.shape.is_keyless;
-        for mut rows in rows_of(definition, keys)? {
+        for mut rows in rows_of(definition, keys, &table.wanted)? {
             rows.is_new.iter_mut().for_each(|is_new| *is_new &= !may_exist);
             let count = rows.len() as u64;
             changes.push(Change { table: Arc::clone(&table), seq, action: Action::Rows(rows) });
@@ -59,7 +60,11 @@ pub(super) fn changes(
     Ok(changes)
 }
 
-fn rows_of(table: &OrdinaryTable, keys: &[KeyChange]) -> Result<Vec<Rows>> {
+fn rows_of(table: &OrdinaryTable, keys: &[KeyChange], wanted: &Wanted) -> Result<Vec<Rows>> {
+    let decode = |rows: &[StoredRow]| {
+        let decoded = decode_rows(table, rows)?;
+        if wanted.row_ids { row_ids::add_column(&decoded, rows) } else { Ok(decoded) }
+    };
     let [mut deleted, mut old, mut new, mut inserted]: [Vec<StoredRow>; 4] = Default::default();
     for KeyChange { key, former, value } in keys {
         let row = |value: &Bytes| StoredRow::of_entry((key.clone(), value.clone()));
@@ -75,13 +80,15 @@ fn rows_of(table: &OrdinaryTable, keys: &[KeyChange]) -> Result<Vec<Rows>> {
     }
     let mut all = Vec::new();
     if !deleted.is_empty() {
-        all.push(Rows::new(RowOperation::Delete, decode_rows(table, &deleted)?));
+        all.push(Rows::new(RowOperation::Delete, decode(&deleted)?));
     }
-    if !old.is_empty() {
-        all.extend(updates(table, &decode_rows(table, &old)?, decode_rows(table, &new)?)?);
+    if wanted.row_ids {
+        all.push(Rows::new(RowOperation::Update, decode(&new)?));
+    } else if !old.is_empty() {
+        all.extend(updates(table, &decode(&old)?, decode(&new)?)?);
     }
     if !inserted.is_empty() {
-        all.push(Rows::new(RowOperation::Insert, decode_rows(table, &inserted)?));
+        all.push(Rows::new(RowOperation::Insert, decode(&inserted)?));
     }
     all.retain(|rows| rows.len() > 0);
     Ok(all)

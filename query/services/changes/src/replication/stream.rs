@@ -519,6 +519,7 @@ fn selection(tenant: TenantId, publications: Vec<Subscribed>) -> Selection {
             truncates,
             whole_rows: true,
             is_postgres: true,
+            row_ids: false,
         })
     })
 }

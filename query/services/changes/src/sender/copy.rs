@@ -111,7 +111,9 @@ impl Copier<'_> {
 
     async fn scan(&mut self, table: &Table, range: TimeRange) -> Result<TableScan> {
         let cluster = self.sender.session.database().cluster();
-        TableScan::open(cluster, &self.snapshot.view, &table.schema, range).await
+        let mut scan = TableScan::open(cluster, &self.snapshot.view, &table.schema, range).await?;
+        scan.has_row_ids = table.wanted.row_ids;
+        Ok(scan)
     }
 
     /// Returns those of some times that no TTL and no drop of chunks has reached.

@@ -17,6 +17,9 @@ use crate::shape::TableShape;
 impl Sender {
     /// Lists the copies that a cut makes necessary, and warns of what no copy can mend.
     pub(super) async fn plan_copies(&mut self, cut: &OpenCut) -> Result<()> {
+        if !Arc::ptr_eq(&cut.before, &cut.catalog) {
+            self.follow_keyless_tables(&cut.catalog);
+        }
         let mut warnings = self.missed_rows(cut);
         let selection = Arc::clone(&self.selection);
         let find =
@@ -50,6 +53,20 @@ impl Sender {
             self.progress.warn(&message).await?;
         }
         Ok(())
+    }
+
+    /// Lists the ordinary tables without a key for a copy once they are sent, or notes that they are not.
+    pub(super) fn follow_keyless_tables(&mut self, catalog: &Catalog) {
+        let left_out = self.subscription.keyless_tables(catalog, self.database, &self.options);
+        self.position.keyless_table = left_out.into_iter().next();
+        if self.options.sends_row_ids && !self.position.has_row_ids {
+            for table in catalog.relations(self.database) {
+                if (self.selection)(catalog, table).is_some_and(|wanted| wanted.row_ids) {
+                    self.position.copy_table(table.id, CopyReason::Stale);
+                }
+            }
+        }
+        self.position.has_row_ids = self.options.sends_row_ids;
     }
 
     /// Remembers which table the subscription names in a catalog.

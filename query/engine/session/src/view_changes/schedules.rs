@@ -1,0 +1,157 @@
+//! What a rename means for the alerts, sources, subscriptions and rules that name a relation.
+//!
+//! An alert in SQL gets the notes of a view, and a source the former names of its columns. Both prefer
+//! whatever takes an old name, because programs swap tables and columns. The others cause a warning.
+
+// FORMAT: docs/formats/alerts.md, v2; docs/formats/sources.md, v2
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meta::{
+    Catalog, Command, Database, Dependent, Formats, Part, Schedule, ScheduleDefinition,
+    ScheduleKind, View,
+};
+use model::TableId;
+use serde_json::{Value, json};
+use sql::dialect_marks::{marked, unmarked};
+use sql::view_sources::{definition, reading};
+
+use super::{Consequences, SourceChange};
+use crate::state::Session;
+use crate::state::routines::mentions;
+
+/// The option of a source that maps the former names of columns to the present ones, as JSON.
+pub const FORMER_NAMES: &str = "former_names";
+/// The member of an alert's text with its notes.
+const NOTES: &str = "renamed";
+
+/// Returns the query of an alert with the present names, if any has changed.
+pub fn renamed_query(catalog: &Catalog, alert: &ScheduleDefinition) -> Option<String> {
+    let text: Value = serde_json::from_str(&alert.text).ok()?;
+    let view = as_view(alert, &text).filter(|view| !view.renamed.is_empty())?;
+    let (dialect, _) = unmarked(text["condition"]["sql"].as_str()?);
+    Some(marked(&definition(catalog, &view), dialect))
+}
+
+impl Consequences {
+    pub(super) fn follow_in_schedules(
+        &mut self,
+        catalog: &Catalog,
+        database: &Database,
+        relation: TableId,
+        changes: &[SourceChange<'_>],
+    ) {
+        let mut renames = changes.to_vec();
+        renames.retain(|change| {
+            matches!(change, SourceChange::Rename(_) | SourceChange::RenameColumn(..))
+        });
+        let Some((_, name)) = catalog.relation_name(relation).filter(|_| !renames.is_empty())
+        else {
+            return;
+        };
+        for schedule in catalog.schedules().filter(|one| one.definition.tenant == database.tenant) {
+            let before: Value = serde_json::from_str(&schedule.definition.text).unwrap_or_default();
+            let mut text = before.clone();
+            if let Some(mut view) = as_view(&schedule.definition, &text) {
+                for note in reading(catalog, &view, (&database.name, name)) {
+                    let note = self.follow(catalog, relation, &view, note, &renames);
+                    view.renamed
+                        .retain(|one| (&one.database, &one.old) != (&note.database, &note.old));
+                    view.renamed
+                        .extend((note.old != note.new || !note.columns.is_empty()).then_some(note));
+                }
+                if !view.renamed.is_empty() || text.get(NOTES).is_some() {
+                    text[NOTES] = json!(view.renamed);
+                }
+            } else if schedule.definition.database == Some(database.id) {
+                for rename in &renames {
+                    if let Some(to) = follow_by_name(&schedule.definition, &mut text, name, *rename)
+                    {
+                        let schedule = describe(catalog, schedule);
+                        self.warnings.push(format!(
+                            "{schedule} keeps the old name, and does not follow to \"{to}\""
+                        ));
+                    }
+                }
+            }
+            if text != before {
+                self.schedules.push((Arc::clone(schedule), text.to_string()));
+            }
+        }
+    }
+
+    /// Returns the commands that give schedules their new texts. Their new ids keep a source from
+    /// committing the rejects that it has made under the old text.
+    pub(super) async fn replace_schedules(&mut self, session: &Session) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for (old, text) in std::mem::take(&mut self.schedules) {
+            if !session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
+                let schedule = describe(&session.catalog(), &old);
+                self.warnings.push(format!(
+                    "{schedule} keeps the old name, because not all nodes are upgraded"
+                ));
+                continue;
+            }
+            let definition = ScheduleDefinition { text, ..old.definition.clone() };
+            commands.push(Command::DropSchedule { schedule: old.id });
+            commands.push(Command::CreateSchedule { definition, now: old.progress.passed });
+        }
+        commands
+    }
+}
+
+/// Returns the query of an alert in SQL as a view. Without the mark of its dialect, it goes by names.
+fn as_view(schedule: &ScheduleDefinition, text: &Value) -> Option<View> {
+    let query =
+        text["condition"]["sql"].as_str().filter(|_| schedule.kind == ScheduleKind::Alert)?;
+    Some(View {
+        database: schedule.database?,
+        name: schedule.name.clone(),
+        definition: unmarked(query).1.to_owned(),
+        renamed: serde_json::from_value(text[NOTES].clone()).unwrap_or_default(),
+        ..View::default()
+    })
+}
+
+/// Adapts the text of any other schedule of a table's database. Returns the new name if the
+/// schedule has the old one, and cannot follow.
+fn follow_by_name<'a>(
+    schedule: &ScheduleDefinition,
+    text: &mut Value,
+    table: &str,
+    rename: SourceChange<'a>,
+) -> Option<&'a str> {
+    use ScheduleKind::{Alert, ContinuousQuery, Rule, Source, Subscription};
+    let has_table = match schedule.kind {
+        Source | Subscription => text["table"] == table,
+        // No record has what PromQL and InfluxQL use, and a needless warning does no harm.
+        Alert | ContinuousQuery | Rule => mentions(&schedule.text, table),
+        _ => false,
+    };
+    match rename {
+        _ if !has_table => None,
+        SourceChange::Rename(to) => Some(to),
+        SourceChange::RenameColumn(from, to) if schedule.kind == Source => {
+            let option = &mut text["options"][FORMER_NAMES];
+            let mut names: BTreeMap<String, String> = option
+                .as_str()
+                .and_then(|names| serde_json::from_str(names).ok())
+                .unwrap_or_default();
+            names.values_mut().filter(|name| *name == from).for_each(|name| to.clone_into(name));
+            names.insert(from.to_owned(), to.to_owned());
+            names.remove(to);
+            *option = json!(names).to_string().into();
+            None
+        }
+        SourceChange::RenameColumn(from, to) if schedule.kind == Subscription => {
+            mentions(&json!([text["columns"], text["filter"]]).to_string(), from).then_some(to)
+        }
+        SourceChange::RenameColumn(from, to) => mentions(&schedule.text, from).then_some(to),
+        SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => None,
+    }
+}
+
+fn describe(catalog: &Catalog, schedule: &Schedule) -> String {
+    catalog.describe_part(Dependent::Schedule(schedule.id), &Part::Whole).unwrap_or_default()
+}
