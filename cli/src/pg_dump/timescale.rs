@@ -74,8 +74,9 @@ impl Catalog {
             // From here on the id stands for the view, as in its retention policy.
             let stored = names.insert(row.get("mat_hypertable_id").to_owned(), view.clone());
             let (query, stored) = query.zip(stored).ok_or_else(partial)?;
-            let create =
-                format!("CREATE MATERIALIZED VIEW {view} WITH (timescaledb.continuous){query}");
+            let create = format!(
+                "CREATE MATERIALIZED VIEW {view} WITH (timescaledb.continuous, keep_pruned){query}"
+            );
             catalog.aggregates.insert(view, Aggregate { create, stored });
         }
         for job in rows(dump, "bgw_job")? {

@@ -30,7 +30,7 @@
 
 pub mod aggregates;
 pub mod bind;
-pub(crate) mod bounds;
+pub mod bounds;
 pub mod change;
 pub mod commit;
 mod conflict;

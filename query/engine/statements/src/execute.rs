@@ -13,7 +13,6 @@ use sql::statement::definition::{Definition, UserAction};
 use sql::statement::{Show, Statement};
 use values::error::Result;
 
-use crate::audit;
 use crate::backups;
 use crate::ddl::ordinary::truncate_tables;
 use crate::ddl::undecided;
@@ -22,7 +21,9 @@ use crate::output::Output;
 use crate::parameters::input::StatementClock;
 use crate::parameters::places::check_infinite;
 use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
+use crate::sealing::pruning::prune;
 use crate::supervision::Supervision;
+use crate::{audit, downsampled};
 use crate::{
     channels, copy, copy_into, cursors, ddl, explain, lock, nodes, output, prepared, running, show,
     temporary, timescale, transaction, views,
@@ -111,6 +112,13 @@ async fn write_rows(
         && let Some(delete) = ViewDelete::try_from(session, statement)?
     {
         return Box::pin(delete.run(session, params)).await;
+    }
+    if let (Ok(table), Statement::Delete(_)) = (&table, statement)
+        && table.is_series()
+        && let Some(pruned) = Box::pin(prune(session, table, statement, params)).await?
+    {
+        session.system.count_rows(table.object_id(), Activity::Deleted, pruned.count);
+        return Ok(output::changed(output::tag_of(statement), pruned));
     }
     let written = write::run(session, statement, params).await?;
     let activity = match statement {

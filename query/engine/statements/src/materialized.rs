@@ -206,6 +206,17 @@ async fn with_options(
         };
         view.late_rows = name.as_deref().map(named).transpose()?;
     }
+    if let Some(keeps) = options.keep_pruned {
+        view.keeps_pruned =
+            keeps && session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await;
+        // A move from TimescaleDB sets it, and must work beside older nodes.
+        if keeps != view.keeps_pruned {
+            session.notice(Notice::warning(
+                sqlstate::WARNING,
+                "keep_pruned is not set, because not all nodes are upgraded",
+            ));
+        }
+    }
     if let Some(name) = &options.zone {
         let zone = Zone::named(name)
             .ok_or_else(|| invalid("timezone", name).hint("use a name such as 'Europe/Berlin'"))?;

@@ -2,7 +2,8 @@
 //!
 //! `ttl` seals the buckets that the TTL is about to remove, `followers` takes states along when a
 //! type or a query changes, `swaps` when the table does, and `dumps` waits for `pg_dump`.
-//! `deletion` runs the DELETE of a view.
+//! `deletion` runs the DELETE of a view, `pruning` that of the oldest rows of its table, and
+//! `reloading` the refresh after rows have returned.
 //! `constraints` checks the hidden rows that dumps will have. Invariant: of two transactions that
 //! change the states of one view, or its states and its query, only one commits.
 
@@ -10,6 +11,8 @@ pub(crate) mod constraints;
 pub(crate) mod deletion;
 pub(crate) mod dumps;
 pub(crate) mod followers;
+pub(crate) mod pruning;
+pub(crate) mod reloading;
 pub(crate) mod swaps;
 pub mod ttl;
 
@@ -19,7 +22,7 @@ use std::time::Duration;
 
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::{Command, ExpiryCommand, View, ViewChange};
+use meta::{Command, ExpiryCommand, Formats, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::hidden_rows::hidden_times;
@@ -31,7 +34,7 @@ use session::{Session, planning};
 use sql::fragment::Fragment;
 use sql::statement::ordinary::Ddl;
 use sql::statement::{Definition, Statement};
-use stored_views::sealed::{CREATE_TABLE, Edit, Expiring};
+use stored_views::sealed::{CREATE_TABLE, Edges, Edit, Expiring};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::apply_ddl_needing;
@@ -133,7 +136,11 @@ async fn remove_windows(
     watch(session, &own.table()?, own.sealed.table_times(TimeRange { min, max })).await?;
     let ranges = own.sealed.removable(&windows).await?;
     let uppers: Vec<_> = above.iter().map(|one| &one.sealed).collect();
-    let edit = own.sealed.remove(&ranges, &uppers).await?;
+    let edges = match session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
+        true => Edges::Keep,
+        false => Edges::Remove,
+    };
+    let edit = own.sealed.remove(&ranges, &uppers, edges).await?;
     for range in &ranges {
         for upper in above {
             seal(session, &upper.view, *range, Removal::InCommit).await?;

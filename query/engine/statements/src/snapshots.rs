@@ -145,7 +145,8 @@ fn is_snapshot(
         return Ok(!names_dialect
             && !options.is_continuous
             && options.ttl.is_none()
-            && options.late_rows.is_none());
+            && options.late_rows.is_none()
+            && options.keep_pruned.is_none());
     }
     Ok(session.dialect() == Dialect::Postgresql
         && !is_restoring(session)
@@ -217,7 +218,11 @@ impl NewSnapshot<'_> {
 
 async fn set_options(session: &Session, name: &[String], options: &ViewOptions) -> Result<()> {
     let (view, catalog) = (find(session, name)?, session.catalog());
-    if options.is_continuous || options.ttl.is_some() || options.late_rows.is_some() {
+    if options.is_continuous
+        || options.ttl.is_some()
+        || options.late_rows.is_some()
+        || options.keep_pruned.is_some()
+    {
         let what = format!("an option of continuous views for the snapshot \"{}\"", view.name);
         return Err(Error::unsupported(what)
             .hint("a continuous view reads a series table, and has no option refresh"));

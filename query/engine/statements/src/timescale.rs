@@ -13,7 +13,7 @@
 //! | `runs`     | the scheduled run of a job, and when the next one is due       |
 //! | `dump`     | jobs in dumps                                                  |
 
-mod ages;
+pub(crate) mod ages;
 pub(crate) mod aggregates;
 pub(crate) mod calls;
 mod dimensions;

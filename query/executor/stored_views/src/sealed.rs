@@ -7,14 +7,17 @@
 //! `table` has the rows of `_sealed_VIEW`, `measures` the columns of a piece, and `layout` their
 //! identity. `merge` and `from_states` answer queries. `spans` and `late` tell which rows count
 //! already, and `returned` those of another table. `seal` adds pieces. `retention` removes them by
-//! their windows, and `deletion` by their keys.
+//! their windows, `deletion` by their keys, and `reloaded` where their rows have returned.
+//! `edges` has what stays of removed readings.
 
 mod deletion;
+mod edges;
 mod from_states;
 mod late;
 mod layout;
 mod measures;
 mod merge;
+mod reloaded;
 mod retention;
 mod returned;
 mod seal;
@@ -33,9 +36,11 @@ use values::error::Result;
 
 pub use self::late::LateCounts;
 pub use self::layout::Change;
+pub use self::reloaded::Reload;
+pub use self::retention::Edges;
 pub use self::returned::DoubtfulRows;
 pub use self::seal::Expiring;
-pub use self::table::{CREATE_TABLE, Edit};
+pub use self::table::{CREATE_TABLE, Edit, rejected_keys};
 
 use self::measures::Measures;
 use self::table::{Entry, Kind, Table};

@@ -16,6 +16,8 @@ pub const OCCURRENCE: &str = "occurrence";
 pub const FIRST_OCCURRENCE: &str = "1";
 
 const VERSION: u8 = 1;
+/// The same bytes, of a window that the retention of its view has removed.
+const VERSION_OF_EDGE: u8 = 2;
 const READING_BYTES: usize = 16;
 const RUN_BYTES: usize = 2 * READING_BYTES + 24;
 
@@ -25,6 +27,8 @@ pub struct Entry<'a> {
     pub series: &'a [u8],
     /// Whether two different readings had one time.
     pub has_ties: bool,
+    /// Whether its window is gone, and it stays only as the neighbour of later ones.
+    pub is_edge: bool,
     readings: &'a [u8],
     runs: &'a [u8],
     /// The whole entry.
@@ -64,6 +68,19 @@ pub fn entries(mut summary: &[u8]) -> impl Iterator<Item = Result<Entry<'_>>> {
             )
         }))
     })
+}
+
+/// Returns a summary whose entries are all edges.
+///
+/// # Errors
+/// XX001 for a damaged summary.
+pub fn as_edge(summary: &[u8]) -> Result<Vec<u8>> {
+    let mut edge = Vec::with_capacity(summary.len());
+    for entry in entries(summary) {
+        edge.push(VERSION_OF_EDGE);
+        edge.extend_from_slice(&entry?.bytes[1..]);
+    }
+    Ok(edge)
 }
 
 /// Returns a summary without the series that version 0.4.0 made of later occurrences. Their times
@@ -110,7 +127,9 @@ fn reading(words: &[[u8; 8]]) -> Reading {
 impl<'a> Entry<'a> {
     fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let all = *bytes;
-        let &[VERSION, ties] = bytes.split_off(..2)? else { return None };
+        let &[version @ (VERSION | VERSION_OF_EDGE), ties] = bytes.split_off(..2)? else {
+            return None;
+        };
         let counts = bytes.split_off(..24)?.as_chunks().0;
         let mut part = |at: usize, each_bytes: usize| {
             let count = usize::try_from(u64::from_le_bytes(counts[at])).ok()?;
@@ -120,6 +139,7 @@ impl<'a> Entry<'a> {
         Some(Self {
             series,
             has_ties: ties != 0,
+            is_edge: version == VERSION_OF_EDGE,
             readings,
             runs,
             bytes: &all[..all.len() - bytes.len()],

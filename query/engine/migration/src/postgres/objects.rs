@@ -159,7 +159,7 @@ impl<'a> Selection<'a> {
             let columns: Vec<_> = table.columns.iter().map(|column| column.name.clone()).collect();
             let (own, columns) = (name(&view.name), name_list(&columns));
             let create = format!(
-                "CREATE MATERIALIZED VIEW {own} ({columns}) WITH (timescaledb.continuous) AS{query}"
+                "CREATE MATERIALIZED VIEW {own} ({columns}) WITH (timescaledb.continuous, keep_pruned) AS{query}"
             );
             let step = Step::optional(format!("continuous aggregate {}", view.qualified), create);
             let mut history = Table {

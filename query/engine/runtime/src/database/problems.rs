@@ -14,6 +14,7 @@ use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TenantId};
 use ordinary_tables::key::space_prefix;
 use stored_views::Store;
+use stored_views::sealed::rejected_keys;
 
 use super::QueryRuntime;
 use super::metrics::Metric;
@@ -123,6 +124,7 @@ async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
         ask("reader", timeout, of_readers(runtime).boxed()),
         ask("hand-off", timeout, of_queues(runtime, &catalog).map(Ok).boxed()),
         ask("rejects", timeout, of_rejects(runtime, &catalog).boxed()),
+        ask("rejects", timeout, of_late_rows(runtime, &catalog).boxed()),
         ask("materialized view", timeout, of_views(runtime, &catalog).map(Ok).boxed()),
         ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
     ];
@@ -236,9 +238,13 @@ async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
                     "it has caused rejects within the last hour: see cnosdb_changes_rejects";
                 (State::Rejecting, detail.to_owned())
             });
+        let left_out = note["position"]["keyless_table"].as_str().map(|table| {
+    let detail = format!("it does not send \"{table}\", which has no primary key: add one, or set the option row_ids");
+    (State::Rejecting, detail)
+});
         let database =
             reader.databases.filter(|ids| ids.len() == 1).and_then(|mut ids| ids.pop_first());
-        for (state, detail) in trouble.into_iter().chain(rejects) {
+        for (state, detail) in trouble.into_iter().chain(rejects).chain(left_out) {
             let problem = Problem::new(reader.name.kind.name(), &reader.name.name, state, detail);
             all.push(Problem { tenant: reader.name.tenant, ..problem.within(database) });
         }
@@ -280,6 +286,26 @@ async fn of_rejects(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Resul
         let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
         if !snapshot.scan(&rows, 1).await?.entries.is_empty() {
             let detail = format!("the table has rows: {remedy}");
+            all.push(
+                Problem::new("rejects", &table.name, State::Rejecting, detail)
+                    .within(Some(table.database)),
+            );
+        }
+    }
+    Ok(all)
+}
+
+/// Finds the materialized views that keep late rows which they have left out.
+async fn of_late_rows(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Result<Vec<Problem>> {
+    let views = catalog.tenants().flat_map(|one| catalog.views_of_tenant(one.id));
+    let mut tables: Vec<_> = views.filter_map(|view| catalog.sealed_of(view)).collect();
+    tables.retain(|table| is_in_use(catalog, Some(table.database)));
+    let mut all = Vec::new();
+    for table in tables {
+        let Some(keys) = rejected_keys(table) else { continue };
+        let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
+        if !snapshot.scan(&keys, 1).await?.entries.is_empty() {
+            let detail = "its view has left out late rows, which it keeps as the kind 'rejected': delete those once they are dealt with";
             all.push(
                 Problem::new("rejects", &table.name, State::Rejecting, detail)
                     .within(Some(table.database)),

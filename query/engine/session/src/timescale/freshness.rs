@@ -60,7 +60,7 @@ pub fn tell_of_removal(session: &Session, table: &TableSchema) {
         && views_over(session, table.id).iter().any(|view| expects_timescale(view))
     {
         session.notice(Notice::plain(format!(
-            "the continuous aggregates of \"{}\" lose these rows at once, unlike in TimescaleDB: drop_chunks keeps their windows",
+            "the continuous aggregates of \"{}\" lose these rows at once, unlike in TimescaleDB: drop_chunks keeps their windows, and so does a DELETE of the oldest rows under the option keep_pruned",
             table.name
         )));
     }

@@ -15,11 +15,7 @@ use crate::state::Session;
 use crate::write::points::time_value;
 
 /// Returns a bound as the time column of a table stores it.
-pub(crate) async fn bound_in(
-    session: &Arc<Session>,
-    table: &TableSchema,
-    bound: &str,
-) -> Result<i64> {
+pub async fn bound_in(session: &Arc<Session>, table: &TableSchema, bound: &str) -> Result<i64> {
     match time_value(table, 0) {
         ScalarValue::Int64(_) => integer_bound(bound),
         time => {

@@ -359,7 +359,7 @@ fn times_read(plan: &Arc<dyn ExecutionPlan>, table: &TableSchema) -> TimeRange {
 
 /// Returns the request of a plan that storage answers by itself: a scan, and nothing that chooses
 /// among its rows.
-fn storage_answers(plan: &Arc<dyn ExecutionPlan>) -> Option<&ScanRequest> {
+pub fn storage_answers(plan: &Arc<dyn ExecutionPlan>) -> Option<&ScanRequest> {
     if let Some(scan) = plan.downcast_ref::<TskvScanExec>() {
         return Some(scan.request());
     }

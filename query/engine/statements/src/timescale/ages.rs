@@ -1,4 +1,4 @@
-//! Checks the ages of compression and refresh policies as TimescaleDB does. They have no effect here.
+//! Checks the ages of compression and refresh policies as TimescaleDB does. Only `keep_pruned` reads one.
 
 use meta::{JobPolicy, JobSettings};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
@@ -41,6 +41,12 @@ impl RefreshWindow {
     pub(super) fn overlaps(self, other: Self) -> bool {
         self.start > other.end && other.start > self.end
     }
+}
+
+/// Returns the greatest age that the policies of a view refresh; 0 without any.
+pub(crate) fn refreshed_age(catalog: &meta::Catalog, view: model::TableId) -> i128 {
+    let policies = catalog.policy_jobs(JobPolicy::Refresh, view);
+    policies.map(|job| RefreshWindow::of(&job.settings).start).max().unwrap_or(0)
 }
 
 /// Returns the length of an interval. A month has 30 days.

@@ -171,6 +171,7 @@ fn rows_of<'a>(
             Box::pin(tables::chunks(session, declared.function, arguments))
         }
         Function::RefreshView => Box::pin(async move {
+            Box::pin(crate::sealing::reloading::take_reloaded(session, arguments)).await?;
             policies::refresh(session, arguments.name()?).await.map(|()| single(""))
         }),
         Function::AddPolicy(policy) | Function::RemovePolicy(policy)

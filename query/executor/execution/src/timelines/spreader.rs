@@ -2,15 +2,15 @@
 //!
 //! It holds the runs of one combination of the keys that tell series apart, and of one batch.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, Float64Array, Int64Array, UInt64Array, make_comparator,
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array, UInt64Array, make_comparator,
     new_null_array,
 };
-use datafusion::arrow::compute::{cast, interleave, partition};
+use datafusion::arrow::compute::{cast, filter_record_batch, interleave, partition};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
@@ -53,6 +53,8 @@ pub(super) struct Spreader {
     complete: VecDeque<(usize, Vec<GroupRun>)>,
     pieces: VecDeque<(usize, Piece)>,
     events: VecDeque<(usize, Event)>,
+    /// The groups whose windows a view has removed. They give only the steps into later windows.
+    edges: BTreeSet<(usize, usize)>,
     runs_count: usize,
     memory: MemoryReservation,
 }
@@ -68,6 +70,7 @@ impl Spreader {
             complete: VecDeque::new(),
             pieces: VecDeque::new(),
             events: VecDeque::new(),
+            edges: BTreeSet::new(),
             runs_count: 0,
             memory,
         }
@@ -78,6 +81,7 @@ impl Spreader {
         if let Some((_, needed)) = self.open_keys {
             self.keys.drain(..needed - self.first_batch);
             self.first_batch = needed;
+            self.edges = self.edges.split_off(&(needed, 0));
         }
         let (columns, batch) = (groups.columns(), self.first_batch + self.keys.len());
         self.keys.push(columns[..self.node.keys_count].to_vec());
@@ -101,7 +105,12 @@ impl Spreader {
         let (schema, mut kept) = (self.node.schema(), columns[..=self.node.time].to_vec());
         let of_pieces = schema.fields()[kept.len()..].iter();
         kept.extend(of_pieces.map(|field| new_null_array(field.data_type(), groups.num_rows())));
-        Ok(RecordBatch::try_new(schema, kept)?)
+        let kept = RecordBatch::try_new(schema, kept)?;
+        if self.edges.is_empty() {
+            return Ok(kept);
+        }
+        let stays = (0..kept.num_rows()).map(|row| Some(!self.edges.contains(&(batch, row))));
+        Ok(filter_record_batch(&kept, &stays.collect::<BooleanArray>())?)
     }
 
     fn add_runs(&mut self, columns: &[ArrayRef], batch: usize, rows: Range<usize>) -> Result<()> {
@@ -113,6 +122,7 @@ impl Spreader {
                 for entry in entries(summaries.value(row)) {
                     let entry = entry?;
                     has_ties |= entry.has_ties && !is_outside;
+                    self.edges.extend(entry.is_edge.then_some(group));
                     let runs = entry.runs().map(|run| GroupRun { run, group, is_outside });
                     self.runs_count += runs.len();
                     match open.get_mut(entry.series) {
@@ -189,11 +199,18 @@ impl Spreader {
         if has_bad_reading(&runs, &rule) {
             self.node.notices.add_late(BAD_READING.to_owned());
         }
-        let events = skip_detours(&mut runs, rule);
+        let removed = runs
+            .iter()
+            .filter(|one| self.edges.contains(&one.group))
+            .map(|one| one.run.last.time)
+            .max();
+        let mut events = skip_detours(&mut runs, rule);
+        events.retain(|event| !self.edges.contains(&event.group));
         if reports.lists_events {
             self.events.extend(events.into_iter().map(|event| (measure, event)));
         }
-        let found = pieces(runs, rule, until, &mut self.node.calendar)?;
+        let mut found = pieces(runs, rule, until, &mut self.node.calendar)?;
+        found.retain(|piece| Some(piece.time) > removed || !self.edges.contains(&piece.group));
         self.pieces.extend(found.into_iter().map(|piece| (measure, piece)));
         Ok(())
     }

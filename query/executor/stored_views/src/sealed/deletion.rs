@@ -37,7 +37,7 @@ struct KeyCondition {
 }
 
 /// Windows, by the name of their series or group.
-type NamedWindows = HashMap<Vec<u8>, BTreeSet<i64>>;
+pub(super) type NamedWindows = HashMap<Vec<u8>, BTreeSet<i64>>;
 
 impl Sealed {
     /// Returns the edit that deletes some groups, and their number. `query` selects from the view
@@ -82,8 +82,15 @@ impl Sealed {
             values::token::check()?;
         }
         if !deleted.is_empty() {
-            self.cut_spans(&mut edit, Kind::Times, &self.series_naming(), &deleted).await?;
-            self.cut_spans(&mut edit, Kind::Windows, &self.group_naming(), &deleted).await?;
+            for (kind, naming) in
+                [(Kind::Times, self.series_naming()), (Kind::Windows, self.group_naming())]
+            {
+                if !self.table.select(&|entry| entry.kind == kind).is_empty() {
+                    let emptied =
+                        self.emptied_windows(&self.shared_with_keys(&naming), &deleted).await?;
+                    self.cut_spans(&mut edit, kind, &naming, emptied).await?;
+                }
+            }
         }
         Ok((edit, groups.len() as u64))
     }
@@ -123,23 +130,25 @@ impl Sealed {
         (!reads_more.ok()?).then_some(KeyCondition { scan, condition })
     }
 
-    /// Cuts the windows of deleted pieces out of the spans of one kind.
-    async fn cut_spans(
+    /// Keeps the columns that are group keys too. Only these tie a piece to a span.
+    pub(super) fn shared_with_keys(&self, naming: &Naming) -> Naming {
+        let (mut shared, keys) = (naming.clone(), self.key_columns());
+        shared.columns.retain(|column| keys.iter().flatten().any(|key| key == column));
+        shared
+    }
+
+    /// Cuts windows that have no pieces any more out of the spans of one kind.
+    pub(super) async fn cut_spans(
         &self,
         edit: &mut Edit,
         kind: Kind,
         naming: &Naming,
-        deleted: &[RecordBatch],
+        emptied: NamedWindows,
     ) -> Result<()> {
-        let entries = self.table.select(&|entry| entry.kind == kind);
-        if entries.is_empty() {
-            return Ok(());
-        }
-        // A piece can be tied to a span only by the columns that both have.
-        let (mut shared, keys) = (naming.clone(), self.key_columns());
-        shared.columns.retain(|column| keys.iter().flatten().any(|key| key == column));
+        let (entries, shared) =
+            (self.table.select(&|entry| entry.kind == kind), self.shared_with_keys(naming));
         let (mut ranges, mut cuts) = (HashMap::new(), HashMap::new());
-        for (name, windows) in self.emptied_windows(&shared, deleted).await? {
+        for (name, windows) in emptied {
             let range = |start: i64| {
                 *ranges.entry(start).or_insert_with(|| match self.window() {
                     None => TimeRange::ALL,
@@ -192,7 +201,7 @@ impl Sealed {
         Ok(emptied)
     }
 
-    fn names_and_windows(
+    pub(super) fn names_and_windows(
         &self,
         naming: &Naming,
         pieces: &RecordBatch,

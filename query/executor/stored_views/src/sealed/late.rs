@@ -50,7 +50,7 @@ pub(super) struct Guards {
     /// The columns of the source that are group keys as they are.
     groups: Naming,
     window: Option<Window>,
-    times: Spans,
+    pub(super) times: Spans,
     windows: Spans,
     pub(super) ahead: Spans,
     frozen: TimeRange,

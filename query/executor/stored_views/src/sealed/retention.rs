@@ -12,11 +12,21 @@ use model::TimeRange;
 use values::error::Result;
 
 use super::Sealed;
+use super::edges::has_edges;
 use super::table::{Edit, Entry, Kind};
 use crate::window::numbers;
 
 /// One call removes at most so many ranges of windows.
 const RANGES_MAX: usize = 64;
+
+/// What becomes of the last readings in removed windows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Edges {
+    /// They stay, as the neighbours of later windows.
+    Keep,
+    /// They go, because older nodes could not read them.
+    Remove,
+}
 
 impl Sealed {
     /// Returns the sealed windows within a range.
@@ -24,9 +34,12 @@ impl Sealed {
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
     pub async fn windows(&self, range: TimeRange) -> Result<BTreeSet<i64>> {
-        let mut all = BTreeSet::new();
+        let (mut all, slots) = (BTreeSet::new(), self.summary_slots().await?);
         for entry in self.window().map(|_| self.blocks(range)).unwrap_or_default() {
-            let (_, windows) = self.block_with_windows(&entry).await?;
+            let (block, windows) = self.block_with_windows(&entry).await?;
+            if has_edges(&block, &slots) {
+                continue;
+            }
             all.extend(windows.values().iter().filter(|window| range.contains(**window)));
         }
         Ok(all)
@@ -61,7 +74,12 @@ impl Sealed {
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
-    pub async fn remove(&self, ranges: &[TimeRange], above: &[&Self]) -> Result<Edit> {
+    pub async fn remove(
+        &self,
+        ranges: &[TimeRange],
+        above: &[&Self],
+        edges: Edges,
+    ) -> Result<Edit> {
         let (mut edit, mut left) = (self.table.edit(), Vec::new());
         let stays = |window: i64| !ranges.iter().any(|range| range.contains(window));
         for entry in self.blocks(TimeRange::ALL) {
@@ -76,6 +94,10 @@ impl Sealed {
                 left.extend((rest.num_rows() > 0).then_some(entry.windows));
             }
             edit.removed.push(entry.ids);
+        }
+        if let Some(oldest) = ranges.first().filter(|_| edges == Edges::Keep) {
+            // A late row could not merge with an edge, so the spans of its window stay.
+            left.extend(Box::pin(self.keep_edges(&mut edit, *oldest)).await?);
         }
         for upper in above.iter().filter(|upper| upper.rows.aggregation.is_additive) {
             let sealed = upper.table.select(&|entry| entry.kind == Kind::Times);
@@ -105,7 +127,10 @@ impl Sealed {
         Ok(edit)
     }
 
-    async fn block_with_windows(&self, entry: &Entry) -> Result<(RecordBatch, Int64Array)> {
+    pub(super) async fn block_with_windows(
+        &self,
+        entry: &Entry,
+    ) -> Result<(RecordBatch, Int64Array)> {
         let block = self.table.block(entry).await?;
         let key = self.window().and_then(|window| block.columns().get(window.key));
         let windows = numbers(key.ok_or_else(|| self.table.unreadable(entry))?)?;

@@ -4,6 +4,7 @@
 //! with a value that cannot merge. Their spans count them, so a row that joins them is noticed.
 //! Invariant: sealing the same rows again adds no piece.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -12,6 +13,7 @@ use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::{LogicalPlan, Sort};
 use futures::TryStreamExt;
+use meta::LateRows;
 use model::{TimeRange, sqlstate};
 use values::error::{Error, Result};
 use values::text::typed_columns;
@@ -30,6 +32,9 @@ use crate::window::{self, numbers};
 const CONTENT_BYTES: usize = 1 << 20;
 /// About how many spans one seal gives a series in a chunk, at most.
 const SPANS_OF_CHUNK_MAX: i64 = 64;
+/// The most rows within sealed times that one seal keeps as rejects. More are rather chunks that
+/// were loaded again, and would take much more space as JSON than their drop frees.
+const DOUBTFUL_ROWS_MAX: usize = 100_000;
 
 /// The rows of a view's source that are to be sealed.
 #[derive(Clone, Copy, Debug)]
@@ -145,6 +150,9 @@ impl Sealing<'_> {
         }
         let guards = sealed.guards(times, frozen.intersect(&sealed.windows_of(times))).await?;
         let found = self.recount_ahead(&guards, times).await?;
+        let doubtful = self.count_doubtful(&guards, times).await?;
+        let mut room =
+            if sealed.late_rows_option() == Some(LateRows::Skip) { 0 } else { DOUBTFUL_ROWS_MAX };
         let mut batches = match guards.is_empty() {
             true => sealed.guarded_columns(&guards, times).await?,
             false => sealed.run(sealed.source(times)?).await?,
@@ -159,7 +167,12 @@ impl Sealing<'_> {
                         *is_rejected = has_changed(&guards, &found, places.series.value(row), time)
                     }
                     Fate::Frozen => *is_rejected = time <= frozen.max,
-                    Fate::Doubtful if sealed.rows.lower.is_none() => self.edit.skipped_count += 1,
+                    Fate::Doubtful if sealed.rows.lower.is_none() => {
+                        *is_rejected = room > 0
+                            && !is_duplicate(&guards, &doubtful, places.series.value(row), time);
+                        room -= usize::from(*is_rejected);
+                        self.edit.skipped_count += usize::from(!*is_rejected);
+                    }
                     Fate::Doubtful | Fate::Closed => *is_rejected = true,
                 }
             }
@@ -169,6 +182,24 @@ impl Sealing<'_> {
             0 => Ok(()),
             count => self.add(Kind::Skipped, times, count, Bytes::new()),
         }
+    }
+
+    /// Counts the expiring rows within each span of sealed times.
+    async fn count_doubtful(&self, guards: &Guards, times: TimeRange) -> Result<SpanBuilder> {
+        let mut found = SpanBuilder::default();
+        if guards.times.is_empty() {
+            return Ok(found);
+        }
+        let mut batches = self.sealed.guarded_columns(guards, times).await?;
+        while let Some(rows) = batches.try_next().await? {
+            let places = guards.places(&rows)?;
+            for (series, time) in places.series.iter().flatten().zip(places.times.values()) {
+                if let Some(span) = guards.times.find(series, *time) {
+                    found.add(series, span.range.min, *time);
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Replaces the spans of rows that were sealed ahead by those of the rows that stay. Returns how
@@ -350,4 +381,13 @@ fn has_changed(guards: &Guards, found: &SpanBuilder, series: &[u8], time: i64) -
         .ahead
         .find(series, time)
         .is_none_or(|span| span.row_count != found.row_count(series, span.range.min))
+}
+
+/// Returns whether a row within sealed times was sent before: it is an end of its span, or the
+/// whole span has come again. Any other may fill a gap.
+fn is_duplicate(guards: &Guards, doubtful: &SpanBuilder, series: &[u8], time: i64) -> bool {
+    guards.times.find(series, time).is_some_and(|span| {
+        [span.range.min, span.range.max].contains(&time)
+            || doubtful.repeats(series, span) == Some(Ordering::Equal)
+    })
 }

@@ -3,6 +3,7 @@
 //! A series is named by its values as text, so the name survives renames and wider types.
 // FORMAT: docs/formats/sealed.md, v1
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -135,6 +136,13 @@ impl Spans {
         is_cut.then_some(rest)
     }
 
+    /// Returns each span with its series.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &Span)> {
+        self.0
+            .iter()
+            .flat_map(|(series, spans)| spans.iter().map(move |span| (series.as_slice(), span)))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -178,6 +186,14 @@ impl SpanBuilder {
 
     pub(super) fn row_count(&self, series: &[u8], part: i64) -> i64 {
         self.0.get(series).and_then(|parts| parts.get(&part)).map_or(0, |span| span.row_count)
+    }
+
+    /// Compares the rows of the part that starts with a span to those of the span, if both have the
+    /// same ends and a count.
+    pub(super) fn repeats(&self, series: &[u8], span: &Span) -> Option<Ordering> {
+        let found = self.0.get(series)?.get(&span.range.min)?;
+        (found.range == span.range && span.row_count > 0)
+            .then(|| found.row_count.cmp(&span.row_count))
     }
 
     /// Keeps the spans that a function accepts. It gets their series and part, and may change them.

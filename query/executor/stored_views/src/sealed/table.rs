@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster::KeyRange;
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -16,7 +17,8 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, ident, lit};
 use datafusion::physical_plan::execute_stream;
 use futures::TryStreamExt;
-use model::{TimeRange, sqlstate};
+use model::{TableSchema, TimeRange, sqlstate};
+use ordinary_tables::key::space_prefix;
 use ordinary_tables::read::{OrdinaryRows, RowScans};
 use values::error::{Error, Result};
 
@@ -117,11 +119,13 @@ impl Edit {
     pub fn into_rows(self, now_ns: i64) -> Vec<Vec<ScalarValue>> {
         let (mut id, mut all) = (self.last_id.max(now_ns), Vec::new());
         for NewEntry { mut kind, windows, times, mut row_count, content } in self.added {
+            // The ids of rejects are negative, so the index alone tells whether there are any.
+            let sign = if kind == Kind::Rejected { i64::MIN } else { 0 };
             for part in content.chunks(PART_BYTES).chain(content.is_empty().then_some(&content[..]))
             {
                 id = id.wrapping_add(1);
                 let name = KINDS.iter().find(|(own, _)| *own == kind).map(|(_, name)| *name);
-                let mut row = vec![ScalarValue::from(id), name.into()];
+                let mut row = vec![ScalarValue::from(id | sign), name.into()];
                 row.extend(
                     [windows.min, windows.max, times.min, times.max, row_count as i64]
                         .map(ScalarValue::from),
@@ -194,7 +198,8 @@ impl Table {
     }
 
     pub(super) fn edit(&self) -> Edit {
-        Edit { last_id: self.entries.last().map_or(0, |last| *last.ids.end()), ..Edit::default() }
+        let ids = self.entries.iter().map(|entry| *entry.ids.end() & i64::MAX);
+        Edit { last_id: ids.max().unwrap_or(0), ..Edit::default() }
     }
 
     pub(super) async fn content(&self, entry: &Entry) -> Result<Vec<u8>> {
@@ -245,6 +250,14 @@ impl Table {
         let scan = rows.scan(&self.state, Some(&columns), filters, None).await?;
         Ok(execute_stream(scan, self.state.task_ctx())?.try_collect().await?)
     }
+}
+
+/// Returns the entries of the primary key of such a table that are those of rejects.
+pub fn rejected_keys(table: &TableSchema) -> Option<KeyRange> {
+    // A value that is not NULL, and the first byte of the least one that is not negative.
+    const FIRST_OTHER: [u8; 2] = [1, 0x80];
+    let index = space_prefix(table.id, table.ordinary()?.primary_key()?.space);
+    Some(KeyRange { end: [&index[..], &FIRST_OTHER].concat().into(), ..KeyRange::prefix(&index) })
 }
 
 fn entry_at(rows: &RecordBatch, at: usize) -> Option<Entry> {

@@ -152,6 +152,7 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
             }
             ["late_rows"] if verb == "RESET" => options.late_rows = Some(None),
             ["late_rows"] => options.late_rows = Some(Some(string_value(p)?)),
+            ["keep_pruned"] => options.keep_pruned = Some(verb != "RESET" && switch_value(p)?),
             ["timezone"] => options.zone = Some(string_value(p)?),
             ["refresh"] if verb == "RESET" => options.refresh = Some(Span::Infinite),
             ["refresh"] => options.refresh = Some(refresh_interval(&string_value(p)?)?),
@@ -176,7 +177,7 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
                 let message = format!("unrecognized parameter \"{}\"", name.join("."));
                 return Err(Error::new("22023", message)
                     .hint(
-                        "a materialized view has the options ttl, late_rows, timezone and refresh",
+                        "a materialized view has the options ttl, late_rows, keep_pruned, timezone and refresh",
                     )
                     .into());
             }
@@ -185,5 +186,22 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
             p.expect_token(&Token::RParen)?;
             return Ok(options);
         }
+    }
+}
+
+/// Reads what follows the name of a Boolean option. Without a value it is true.
+fn switch_value(p: &mut Parser<'_>) -> Parsed<bool> {
+    if !p.consume_token(&Token::Eq) {
+        return Ok(true);
+    }
+    match p.next_token().to_string().trim_matches('\'').to_lowercase().as_str() {
+        "true" | "on" => Ok(true),
+        "false" | "off" => Ok(false),
+        other => Err(Error::new(
+            model::sqlstate::INVALID_PARAMETER_VALUE,
+            format!("invalid value for a Boolean option: \"{other}\""),
+        )
+        .hint("write true or false")
+        .into()),
     }
 }

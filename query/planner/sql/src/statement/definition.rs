@@ -428,6 +428,8 @@ pub struct ViewOptions {
     pub ignored: Vec<(String, String)>,
     /// What becomes of rows for sealed times; `Some(None)` resets it.
     pub late_rows: Option<Option<String>>,
+    /// The value of `keep_pruned`, if it is named.
+    pub keep_pruned: Option<bool>,
     /// The option `timezone`.
     pub zone: Option<String>,
     /// The interval between the refreshes of a snapshot, which is infinite for `'manual'`.
