@@ -84,6 +84,7 @@ pub use read::messages::PinnedScan;
 pub use read::read_mark::ReadMark;
 pub use read::read_view::{ExpectedScan, ReadView};
 pub use read::sieve::Sieve;
+pub use read::state_rows;
 pub use read::states::StateShare;
 pub use read::table_changes::{Positions, TableChanges};
 pub use read::table_snapshot::TableSnapshot;

@@ -7,6 +7,7 @@
 //! - `read_mark`: whether a table was written since it was read
 //! - `remote_scan`: a scan on another node
 //! - `sieve`: the late rows among dropped ones that are still stored
+//! - `state_rows`: downsampled windows as rows
 //! - `wire_batch`: its rows on their way
 //! - `written_times`: which times were written since a scan
 //! - `table_changes`: which times have changed since stored positions
@@ -22,6 +23,7 @@ pub(crate) mod read_mark;
 pub(crate) mod read_view;
 pub(crate) mod remote_scan;
 pub(crate) mod sieve;
+pub mod state_rows;
 pub(crate) mod states;
 pub(crate) mod table_changes;
 pub(crate) mod table_snapshot;
@@ -102,6 +104,8 @@ pub enum Scan {
     Widened(Box<former_windows::WidenedScan>),
     /// Of the late rows in hidden chunks, or of the dropped ones.
     Sifted(Box<sieve::SiftedScan>),
+    /// Of state rows.
+    Decoded(Box<state_rows::DecodedScan>),
 }
 
 impl Scan {
@@ -111,6 +115,7 @@ impl Scan {
             Self::There(scan) => scan.seen_commits(),
             Self::Widened(scan) => scan.stored.seen_commits(),
             Self::Sifted(scan) => scan.stored.seen_commits(),
+            Self::Decoded(scan) => scan.stored.seen_commits(),
         }
     }
 
@@ -124,7 +129,7 @@ impl Scan {
             Self::There(scan) => {
                 scan.split(parts).into_iter().map(|scan| Self::There(Box::new(scan))).collect()
             }
-            Self::Widened(_) | Self::Sifted(_) => vec![self],
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => vec![self],
         }
     }
 
@@ -132,7 +137,7 @@ impl Scan {
     /// there as long as a clone of this scan lives.
     pub fn elsewhere(&self) -> Option<(NodeId, PinnedScan)> {
         match self {
-            Self::Here(_) | Self::Widened(_) | Self::Sifted(_) => None,
+            Self::Here(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => None,
             Self::There(scan) => Some((scan.node(), scan.pinned())),
         }
     }
@@ -149,6 +154,7 @@ impl Scan {
             Self::There(scan) => scan.is_ordered(),
             Self::Widened(scan) => scan.stored.is_ordered(),
             Self::Sifted(scan) => scan.stored.is_ordered(),
+            Self::Decoded(_) => false,
         }
     }
 
@@ -160,6 +166,7 @@ impl Scan {
             Self::There(scan) => !scan.has_typed_scans(),
             Self::Widened(scan) => scan.stored.is_of_older_node(),
             Self::Sifted(scan) => scan.stored.is_of_older_node(),
+            Self::Decoded(scan) => scan.stored.is_of_older_node(),
         }
     }
 
@@ -168,7 +175,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.exact(),
             Self::There(scan) => scan.exact(),
-            Self::Widened(_) | Self::Sifted(_) => None,
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => None,
         }
     }
 
@@ -176,7 +183,7 @@ impl Scan {
     pub fn rows_known_about(&self) -> usize {
         match self {
             Self::Here(scan) => scan.rows_known_about(),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => 0,
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => 0,
         }
     }
 
@@ -185,7 +192,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.reads_little(),
             Self::There(scan) => scan.has_arrived(),
-            Self::Widened(_) | Self::Sifted(_) => false,
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => false,
         }
     }
 
@@ -193,7 +200,7 @@ impl Scan {
     pub fn known_groups(&self, most: usize) -> Vec<RowGroupStatistics> {
         match self {
             Self::Here(scan) => scan.known_groups(most),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => Vec::new(),
         }
     }
 
@@ -201,7 +208,7 @@ impl Scan {
     pub fn tags_of(&self, known: &[RowGroupStatistics]) -> Vec<ArrayRef> {
         match self {
             Self::Here(scan) => scan.tags_of(known),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => Vec::new(),
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => Vec::new(),
         }
     }
 
@@ -209,7 +216,7 @@ impl Scan {
     pub fn leave_out(&mut self, known: &[RowGroupStatistics]) {
         match self {
             Self::Here(scan) => scan.leave_out(known),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => {}
         }
     }
 
@@ -218,7 +225,7 @@ impl Scan {
     pub fn in_schema(&mut self, schema: &SchemaRef) {
         match self {
             Self::Here(scan) => scan.in_schema(schema),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => {}
         }
     }
 
@@ -233,7 +240,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.seek(Arc::clone(seek)),
             Self::There(scan) => scan.seek(Arc::clone(seek)),
-            Self::Widened(_) | Self::Sifted(_) => {}
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => {}
         }
     }
 
@@ -242,7 +249,7 @@ impl Scan {
         match self {
             Self::Here(scan) => Some(scan.times_held().unwrap_or(TimeRange::EMPTY)),
             Self::There(scan) => scan.times_held(),
-            Self::Widened(_) | Self::Sifted(_) => None,
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => None,
         }
     }
 
@@ -251,7 +258,7 @@ impl Scan {
         match &mut self {
             Self::Here(scan) => scan.narrow(times),
             Self::There(scan) if scan.times_held().is_some() => scan.narrow(times),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => return None,
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => return None,
         }
         Some(self)
     }
@@ -261,7 +268,7 @@ impl Scan {
         match self {
             Self::Here(scan) => scan.only_top_times(wanted),
             Self::There(scan) => scan.only_top_times(wanted),
-            Self::Widened(_) | Self::Sifted(_) => {}
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => {}
         }
     }
 
@@ -269,7 +276,7 @@ impl Scan {
     pub fn limit(&mut self, rows: usize) {
         match self {
             Self::Here(scan) => scan.limit(rows),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) => {}
+            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => {}
         }
     }
 
@@ -280,6 +287,7 @@ impl Scan {
             Self::There(scan) => scan.rows_about(),
             Self::Widened(scan) => scan.stored.rows_about(),
             Self::Sifted(scan) => scan.stored.rows_about(),
+            Self::Decoded(scan) => scan.stored.rows_about(),
         }
     }
 
@@ -288,7 +296,7 @@ impl Scan {
         match self {
             Self::Here(scan) => Some(scan.rows_expected()),
             Self::There(scan) => scan.rows_expected(),
-            Self::Widened(_) | Self::Sifted(_) => None,
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => None,
         }
     }
 
@@ -299,6 +307,7 @@ impl Scan {
             Self::There(scan) => scan.counts(),
             Self::Widened(scan) => scan.stored.counts(),
             Self::Sifted(scan) => scan.stored.counts(),
+            Self::Decoded(scan) => scan.stored.counts(),
         }
     }
 
@@ -313,6 +322,7 @@ impl Scan {
             Self::There(scan) => scan.next_batch(),
             Self::Widened(scan) => scan.next_batch(),
             Self::Sifted(scan) => scan.next_batch(),
+            Self::Decoded(scan) => scan.next_batch(),
         }
     }
 }

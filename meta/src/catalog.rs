@@ -45,7 +45,7 @@ pub use acl::{Acl, AclChange, AclItem, AclRefusal};
 pub use cold::{Base, BaseContents, BaseState, ColdOptions};
 pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
-pub use downsampling::{Downsample, Expiry, Retained, States, Tier};
+pub use downsampling::{Downsample, Expiry, Retained, StateLayers, States, Tier};
 pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
 pub use instances::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,

@@ -86,7 +86,9 @@ pub use catalog::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
     PredefinedRole, StoredSettings,
 };
-pub use catalog::{Downsample, Expiry, LateRows, Materialized, Renamed, Retained, States, Tier};
+pub use catalog::{
+    Downsample, Expiry, LateRows, Materialized, Renamed, Retained, StateLayers, States, Tier,
+};
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
 pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};

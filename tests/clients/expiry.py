@@ -121,8 +121,7 @@ class Local(unittest.TestCase):
 
     def test_a_drop_spares_the_downsampled_days_and_its_chunks_can_be_loaded_again(self):
         run(self.db, *DOWNSAMPLE, DROP, fill(days="12, 12"))
-        self.assertEqual((count(self.db), len(self.days())), (6, 16))
-        self.assert_warned("leave no windows")
+        self.assertEqual((count(self.db), len(self.days())), (6, 20))
 
     def test_a_drop_keeps_the_downsampled_days_of_a_view_and_shows_late_rows(self):
         run(self.db, VIEW, *DOWNSAMPLE, DROP)
@@ -247,7 +246,7 @@ class Local(unittest.TestCase):
     def test_a_dump_warns_of_the_windows_of_hidden_chunks(self):
         run(self.db, VIEW, DOWNSAMPLE[0], "ALTER DATABASE d SET TTL '100d'", DROP)
         dump = subprocess.run(["pg_dump", "--schema=d", self.nodes[0].url], capture_output=True, text=True, check=True)
-        self.assertIn('schema "d" has downsampled history, which a dump does not hold', dump.stderr)
+        self.assertIn('schema "d" has downsampled history, which a dump holds only if', dump.stderr)
 
     def test_a_drop_in_a_transaction_takes_its_own_rows_and_none_of_later_writers(self):
         run(self.db, "BEGIN", fill("own", "51, 51"), DROP)

@@ -2,6 +2,7 @@
 //!
 //! The `close` command names the states that stay, so replicas agree without the catalog. Once a flush has recorded it,
 //! a compaction replaces all files by one thin file, with one version edit like any other.
+//! State rows are states already, so it takes them, and keeps them as rows.
 //! Invariant: what is applied after `close` removes whole states only, so it has the same effect before and after that.
 
 use std::sync::Arc;
@@ -43,6 +44,10 @@ impl Change {
     /// Returns whether a closed vnode applies it.
     pub(crate) fn suits(&self, kept: &KeptStates) -> bool {
         match self {
+            Self::DeleteMatching { table, .. } if table.is_of_state_rows() => true,
+            Self::Write(batches) if !batches.is_empty() => {
+                batches.iter().all(|points| points.table.is_of_state_rows())
+            }
             Self::DeleteMatching { table, filter, times } => {
                 let tags: Vec<ColumnId> = filter.terms.iter().map(|(tag, _)| *tag).collect();
                 kept.allows_delete(*table, &tags, *times)

@@ -440,8 +440,10 @@ impl Vnode {
     /// Writes the rows of a table, unless the vnode is closed, and its window states.
     fn write_table(&self, input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<()> {
         let (mut layers, has_rows) = match input.pinned.closed {
-            Some(_) => (self.write_thin_layers(input, writer)?, false),
-            None => write_rows(input, writer)?,
+            Some(_) if !input.table.is_of_state_rows() => {
+                (self.write_thin_layers(input, writer)?, false)
+            }
+            _ => write_rows(input, writer)?,
         };
         for set in &input.wishes.sets {
             layers.push(self.write_set(input, set, writer)?);

@@ -134,4 +134,4 @@ pub use snapshot::Snapshot;
 pub use tsm::{FooterBudget, Lookup, ValueHash};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
 pub use wal;
-pub use window_states::{StatePart, StateRequest};
+pub use window_states::{Distinct, Percentiles, StatePart, StateRequest, States as StateList};

@@ -111,7 +111,9 @@ impl Schemas {
     }
 
     pub(crate) fn table(&self, table: TableId) -> TableStatus {
-        match (self.lookup)(table) {
+        match (self.lookup)(table.owner()) {
+            // State rows go with their table, but have other fields.
+            TableStatus::Live(_) if table.is_of_state_rows() => TableStatus::Unknown,
             // A transaction reserves the id before it creates the table, and its rows may arrive before the catalog does.
             TableStatus::Dropped { catalog_version }
                 if catalog_version < self.committed_version() =>

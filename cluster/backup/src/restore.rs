@@ -122,6 +122,7 @@ impl Restore {
                 excerpt.renumber(ids).map_err(|error| Error::damaged(&backup.list.name, error))?;
             }
             let command = Command::Restore { into, excerpt: Box::new(excerpt.clone()) };
+            let ids = ids.map(with_state_rows);
             Self::stage_files(job, backup, &excerpt, ids.as_ref(), command, notices).await
         })
     }
@@ -264,6 +265,21 @@ fn has_newer_text(schedule: &Schedule) -> bool {
     }
 }
 
+/// Returns whether the rows need `Formats::LASTING_HISTORY`.
+fn has_lasting_history(excerpt: &Excerpt) -> bool {
+    let mut publications = excerpt.tenants.iter().flat_map(|one| one.publications.values());
+    let is_newer = |view: &meta::View| {
+        view.materialized.as_ref().is_some_and(|own| own.keeps_pruned)
+            || view.renamed.iter().any(|note| !note.dropped.is_empty())
+    };
+    let has_state_rows = |table: &meta::Table| {
+        excerpt.databases.iter().any(|one| one.expired.has_state_rows(table.id))
+    };
+    excerpt.tables.iter().any(has_state_rows)
+        || publications.any(|one| one.server_logs.is_some())
+        || excerpt.views.iter().any(is_newer)
+}
+
 /// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
 fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     let Excerpt { users, tenants, databases, views, .. } = excerpt;
@@ -318,6 +334,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         ),
         (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
         (Formats::OBJECT_IDS, keeps_object_ids),
+        (Formats::LASTING_HISTORY, has_lasting_history(excerpt)),
         (
             Formats::DECLARED_SERIES,
             excerpt.tables.iter().any(|one| one.declared_series().is_some()),
@@ -355,6 +372,13 @@ pub async fn skip_cuts(job: &Job, last_cut: u64, since_ns: i64) -> Result<()> {
         job.meta.submit(&Command::Journal(skip)).await?;
     }
     Ok(())
+}
+
+/// Adds the ids under which files have the state rows of the tables.
+fn with_state_rows(ids: TableIds) -> TableIds {
+    ids.into_iter()
+        .flat_map(|(old, new)| [(old, new), (old.state_rows(), new.state_rows())])
+        .collect()
 }
 
 /// Gives the vnodes their ids, and returns those of the tables; `None` if they stay.

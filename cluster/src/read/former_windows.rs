@@ -66,7 +66,7 @@ pub async fn has_windows(cluster: &Cluster, database: DatabaseId, table: TableId
 }
 
 /// Makes a scan of a former table yield the types of the present one.
-pub(super) fn widened(stored: Scan, former: &FormerTable, table: &TableSchema) -> Scan {
+pub(crate) fn widened(stored: Scan, former: &FormerTable, table: &TableSchema) -> Scan {
     let scales = stored_scales(table);
     let fields = table.fields().filter_map(|(field, value_type)| {
         let before = *former.scales.get(&field.id)?;

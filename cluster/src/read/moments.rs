@@ -108,7 +108,7 @@ impl Moments {
             let source = match &scan {
                 Scan::Here(scan) => Source::Here(scan.snapshot()),
                 Scan::There(scan) => Source::There(scan.clone()),
-                Scan::Widened(_) | Scan::Sifted(_) => {
+                Scan::Widened(_) | Scan::Sifted(_) | Scan::Decoded(_) => {
                     unreachable!("a scan is wrapped after it is opened")
                 }
             };

@@ -50,6 +50,9 @@ impl Scan {
             Self::There(scan) => Some(scan.state_report()?.share(request)),
             Self::Widened(scan) => scan.stored.state_share(request),
             Self::Sifted(_) => None,
+            Self::Decoded(scan) => {
+                Some(StateShare { rows: 0, in_states: scan.stored.rows_about() })
+            }
         }
     }
 
@@ -59,6 +62,7 @@ impl Scan {
             Self::Here(scan) => Self::Here(Box::new(scan.only_states(request))),
             Self::There(scan) => Self::There(Box::new(scan.only_states(request))),
             Self::Widened(scan) => Self::Widened(Box::new(scan.only_states(request))),
+            Self::Decoded(scan) => Self::Decoded(Box::new(scan.only_states(request))),
             Self::Sifted(_) => unreachable!("a sifted scan has no share of states"),
         }
     }

@@ -138,6 +138,7 @@ fn position(scan: &Scan) -> Option<Position> {
         Scan::Here(scan) => Some(scan.position()),
         Scan::There(scan) => scan.position(),
         Scan::Widened(scan) => position(&scan.stored),
+        Scan::Decoded(scan) => position(&scan.stored),
         Scan::Sifted(scan) => position(&scan.stored),
     }
 }
@@ -161,7 +162,9 @@ async fn changes_of_set(
                 other => return Err(other.into_error()),
             }
         }
-        Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) => vec![TimeRange::ALL],
+        Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) | Scan::Decoded(_) => {
+            vec![TimeRange::ALL]
+        }
     };
     Ok(changed.iter().map(|times| times.intersect(&new.bucket)).collect())
 }

@@ -43,7 +43,12 @@ pub(crate) fn split(catalog: &Catalog, database: DatabaseId, points: Points) -> 
         bucket.ok_or_else(|| Error::internal("a bucket was dropped during the write"))
     };
     let range = points.time_range();
-    let placed_as = catalog.table_by_id(points.table).and_then(|table| table.placed_as);
+    // State rows lie in the shard of their series.
+    let owner = points.table.owner();
+    let placed_as = catalog
+        .table_by_id(owner)
+        .and_then(|table| table.placed_as)
+        .or(points.table.is_of_state_rows().then_some(owner));
     let first = bucket_of(range.min)?;
     if first.times.contains(range.max) {
         return Ok(split_by_shard(first, points, placed_as));

@@ -91,6 +91,10 @@ impl ColumnId {
     /// The field of a row that was written to dropped chunks. No table has it as a column.
     // FORMAT: docs/formats/points.md, v1
     pub const STAMP: Self = Self(u32::MAX - 1);
+    /// The field of a state row that has its state.
+    pub const STATE: Self = Self(u32::MAX - 2);
+    /// The field of a state row that tells its layer.
+    pub const LAYER: Self = Self(u32::MAX - 3);
 }
 
 impl DatabaseId {
@@ -103,9 +107,28 @@ impl TableId {
     pub const FIRST_TEMPORARY: Self = Self(499_995_905);
     /// How many such ids there are.
     pub const TEMPORARY_COUNT: u32 = 1 << 25;
+    const STATE_ROWS: u32 = 1 << 31;
 
     /// Returns whether it is one of them.
     pub fn is_temporary(self) -> bool {
         self.0.wrapping_sub(Self::FIRST_TEMPORARY.0) < Self::TEMPORARY_COUNT
+    }
+
+    /// Returns the id under which the state rows of a series table are stored. No catalog has it.
+    // FORMAT: docs/formats/state_rows.md, v1
+    #[must_use]
+    pub fn state_rows(self) -> Self {
+        Self(self.0 | Self::STATE_ROWS)
+    }
+
+    /// Returns whether it is such an id.
+    pub fn is_of_state_rows(self) -> bool {
+        self.0 & Self::STATE_ROWS != 0
+    }
+
+    /// Returns the table that the rows under this id belong to.
+    #[must_use]
+    pub fn owner(self) -> Self {
+        Self(self.0 & !Self::STATE_ROWS)
     }
 }

@@ -122,6 +122,9 @@ impl WindowWishes {
 impl KeptStates {
     /// Returns what is kept of one table.
     pub fn of(&self, table: TableId) -> WindowWishes {
+        if table.is_of_state_rows() {
+            return WindowWishes::default();
+        }
         let sets = self.sets.iter().filter(|(of, _)| *of == table).map(|(_, set)| set.clone());
         WindowWishes { automatic: false, steps_ns: self.steps_ns.clone(), sets: sets.collect() }
             .normalized()

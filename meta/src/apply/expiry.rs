@@ -9,13 +9,16 @@ use serde::{Deserialize, Serialize};
 use super::Changes;
 use super::tables::table_of;
 use crate::catalog::{
-    Bucket, Catalog, Database, Entity, Expiry, ExpiryHold, ExpiryLedger, FormerTable, TableExpiry,
+    Bucket, Catalog, Database, Entity, Expiry, ExpiryHold, ExpiryLedger, FormerTable, StateLayers,
+    TableExpiry,
 };
 use crate::command::Formats;
 use crate::error::{Error, Result};
 
 /// The most ranges of a table. Only those within hidden chunks, which cannot merge, get so many.
 const DROPS_MAX: usize = 256;
+/// The most different layers of a table's state rows. A query opens a scan for each.
+const LAYERS_MAX: usize = 64;
 
 /// A change of the ledger of expiry.
 // FORMAT: docs/formats/meta.md, v6
@@ -44,6 +47,8 @@ pub enum ExpiryCommand {
     SealAhead(TableId, i64),
     /// Notes that this commit removes the hidden rows before a time.
     Unhide(TableId, i64),
+    /// Notes state rows of some times. Needs [`Formats::LASTING_HISTORY`].
+    NoteStateRows(TableId, StateLayers, TimeRange),
 }
 
 pub(super) fn apply(
@@ -99,13 +104,48 @@ pub(super) fn apply(
                 ));
             }
         }
-        ExpiryCommand::KeepWindows(id, scales) => {
-            let mut own = catalog.buckets(table_of(catalog, id)?.database, TimeRange::ALL);
-            own.retain(|one| one.thin.is_some() && catalog.former_table(one, id).is_none());
-            let buckets: BTreeSet<i64> = own.iter().map(|one| one.times.min).collect();
-            let former = (!buckets.is_empty()).then_some(FormerTable { id, scales, buckets });
-            edit_table(catalog, id, changes, |entry| entry.former.extend(former))?;
+        ExpiryCommand::KeepWindows(id, scales) => keep_windows(catalog, id, scales, changes)?,
+        ExpiryCommand::NoteStateRows(table, layers, times) => {
+            note_state_rows(catalog, table, layers, times, changes)?
         }
+    }
+    Ok(())
+}
+
+fn keep_windows(
+    catalog: &Catalog,
+    id: TableId,
+    scales: BTreeMap<ColumnId, u32>,
+    changes: &mut Changes,
+) -> Result<()> {
+    let mut own = catalog.buckets(table_of(catalog, id)?.database, TimeRange::ALL);
+    own.retain(|one| one.thin.is_some() && catalog.former_table(one, id).is_none());
+    let buckets: BTreeSet<i64> = own.iter().map(|one| one.times.min).collect();
+    let former = (!buckets.is_empty()).then_some(FormerTable { id, scales, buckets });
+    edit_table(catalog, id, changes, |entry| entry.former.extend(former))
+}
+
+fn note_state_rows(
+    catalog: &Catalog,
+    table: TableId,
+    layers: StateLayers,
+    times: TimeRange,
+    changes: &mut Changes,
+) -> Result<()> {
+    let mut count = 0;
+    edit_table(catalog, table, changes, |entry| {
+        match entry.state_rows.iter_mut().find(|(known, _)| *known == layers) {
+            Some((_, known)) => *known = known.hull(&times),
+            None => entry.state_rows.push((layers, times)),
+        }
+        count = entry.state_rows.len();
+    })?;
+    if count > LAYERS_MAX {
+        let name = &table_of(catalog, table)?.name;
+        let message = format!(
+            "table \"{name}\" has windows of {LAYERS_MAX} different steps and window sets: use one of those"
+        );
+        return Err(Error::refused(ErrorKind::LimitReached, message));
     }
     Ok(())
 }
@@ -160,6 +200,7 @@ pub(super) fn note_bucket(
         ledger.before_ns = ledger.before_ns.max(Some(bucket.times.max.saturating_add(1)));
         ledger.sealed.retain(|(sealed, _)| *sealed != bucket.id);
         for entry in ledger.tables.values_mut().filter(|_| *expiry == Expiry::Drop) {
+            entry.state_rows.retain(|(_, times)| times.max > bucket.times.max);
             entry.former.retain_mut(|former| {
                 former.buckets.remove(&bucket.times.min);
                 !former.buckets.is_empty()

@@ -7,10 +7,10 @@ use std::fmt;
 use model::time::{DAY_NS, SECOND_NS};
 use model::time::{Span, exact_span, parse_span};
 use model::windows::{KeptStates, WindowSet, WindowWishes};
-use model::{DatabaseId, TableId};
+use model::{DatabaseId, TableId, TableSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Bucket, Catalog};
+use crate::catalog::{Bucket, Catalog, Change, Entity};
 use crate::command::Formats;
 
 /// The most steps of a database.
@@ -36,6 +36,18 @@ pub enum States {
     Step(i64),
     /// Those of a window set.
     Set(TableId, WindowSet),
+}
+
+/// The kinds of states in which the same rows are stored as state rows. A query reads one of them.
+// FORMAT: docs/formats/state_rows.md, v1
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateLayers {
+    /// The step of the states of each series.
+    pub step_ns: Option<i64>,
+    /// The window sets that cannot be made of those.
+    pub sets: Vec<WindowSet>,
+    /// Whether the rows were dropped within the TTL, so that a program may load them again.
+    pub may_return: bool,
 }
 
 /// States that outlive their rows.
@@ -194,6 +206,29 @@ impl States {
     }
 }
 
+impl StateLayers {
+    /// Returns the fewest layers from which some states of a table can be computed, if it has any.
+    pub fn covering(table: TableId, states: &[States]) -> Option<Self> {
+        let steps = states.iter().filter(|one| matches!(one, States::Step(_)));
+        let mut layers = Self { step_ns: steps.map(States::step_ns).min(), ..Self::default() };
+        for wanted in states {
+            if let States::Set(of, set) = wanted
+                && *of == table
+                && !layers.states(table).iter().any(|known| known.cover(wanted))
+            {
+                layers.sets.push(set.clone());
+            }
+        }
+        (layers != Self::default()).then_some(layers)
+    }
+
+    /// Returns each layer, in the order in which queries try them.
+    pub fn states(&self, table: TableId) -> Vec<States> {
+        let sets = self.sets.iter().map(|set| States::Set(table, set.clone()));
+        self.step_ns.map(States::Step).into_iter().chain(sets).collect()
+    }
+}
+
 impl Retained {
     /// Returns the earliest time that is kept at `now`, rounded down to a multiple of `unit_ns`.
     pub fn oldest(&self, now: i64, unit_ns: i64) -> i64 {
@@ -231,6 +266,33 @@ impl Catalog {
             is_here.then(|| Retained { states: States::Set(*table, set.clone()), keep })
         });
         steps.chain(sets).collect()
+    }
+
+    /// Returns the layers that a table keeps at `now` of expired rows up to a time.
+    pub fn layers_for(&self, table: &TableSchema, last_ns: i64, now: i64) -> Option<StateLayers> {
+        let retained = self.retained(table.database).into_iter();
+        let wanted =
+            retained.filter(|one| last_ns >= one.oldest(now, DAY_NS)).map(|one| one.states);
+        StateLayers::covering(table.id, &wanted.collect::<Vec<_>>())
+    }
+
+    /// Returns the earliest time of which a table keeps rows or states at `now`.
+    pub fn history_start(&self, table: &TableSchema, now: i64) -> i64 {
+        let of_rows =
+            self.database_by_id(table.database).map_or(i64::MIN, |one| one.ttl_start(now));
+        let retained =
+            self.retained(table.database).into_iter().filter(|one| one.states.are_of(table.id));
+        retained.map(|one| one.oldest(now, one.states.step_ns())).fold(of_rows, i64::min)
+    }
+
+    /// Returns a catalog that also shows some tables which are not stored.
+    #[must_use]
+    pub fn showing(&self, tables: Vec<TableSchema>) -> Self {
+        let mut shown = self.clone();
+        for table in tables {
+            shown.absorb(&Change::Put(Box::new(Entity::Table(table))));
+        }
+        shown
     }
 
     /// Returns whether a database has a downsampled bucket.

@@ -11,7 +11,7 @@ use model::time::Span;
 use model::{BucketId, ColumnId, TableId, TimeRange};
 use serde::{Deserialize, Serialize};
 
-use super::{Bucket, Catalog, Database, Schedule, ScheduleKind};
+use super::{Bucket, Catalog, Database, Schedule, ScheduleKind, StateLayers};
 
 /// The most ranges of a table outside of its hidden chunks. Beyond that, two old ones become one.
 const RANGES_MAX: usize = 16;
@@ -53,6 +53,9 @@ pub struct TableExpiry {
     pub(crate) sealed_ahead_ns: Option<i64>,
     pub(crate) hold: Option<ExpiryHold>,
     pub(crate) former: Vec<FormerTable>,
+    /// The layers of its state rows, each with a range that holds their times.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) state_rows: Vec<(StateLayers, TimeRange)>,
 }
 
 /// The times of one drop. Rows that were written after it may lie there too.
@@ -147,6 +150,23 @@ impl ExpiryLedger {
         self.tables.entry(table).or_default().grace_until_ns = Some(until_ns);
     }
 
+    /// Returns the layers in which a table may have state rows within some times, with their times.
+    pub fn state_rows(&self, table: TableId, times: TimeRange) -> Vec<(StateLayers, TimeRange)> {
+        let all = self.table(table).into_iter().flat_map(|entry| &entry.state_rows);
+        all.filter(|(_, own)| !own.intersect(&times).is_empty()).cloned().collect()
+    }
+
+    /// Returns whether a table may have state rows.
+    pub fn has_state_rows(&self, table: TableId) -> bool {
+        self.table(table).is_some_and(|entry| !entry.state_rows.is_empty())
+    }
+
+    /// Returns the table under which a bucket has the windows of one, if that is an earlier one.
+    pub fn former_table(&self, bucket: &Bucket, table: TableId) -> Option<&FormerTable> {
+        bucket.thin.as_ref()?;
+        self.table(table)?.former.iter().find(|one| one.buckets.contains(&bucket.times.min))
+    }
+
     /// Returns the rewritten tables whose windows are kept.
     pub fn former_tables(&self) -> impl Iterator<Item = &FormerTable> {
         self.tables.values().flat_map(|entry| &entry.former)
@@ -195,7 +215,8 @@ impl Database {
         }
     }
 
-    fn ttl_start(&self, now_ns: i64) -> i64 {
+    /// Returns the first time within its TTL.
+    pub fn ttl_start(&self, now_ns: i64) -> i64 {
         match self.options.ttl {
             Span::Infinite => i64::MIN,
             Span::Ns(ttl) => now_ns.saturating_sub(ttl),
@@ -235,8 +256,7 @@ impl Catalog {
     /// Returns the table under which a bucket has the windows of one, if that is an earlier one.
     pub fn former_table(&self, bucket: &Bucket, table: TableId) -> Option<&FormerTable> {
         bucket.thin.as_ref()?;
-        let entry = self.database_by_id(bucket.database)?.expired.table(table)?;
-        entry.former.iter().find(|one| one.buckets.contains(&bucket.times.min))
+        self.database_by_id(bucket.database)?.expired.former_table(bucket, table)
     }
 
     /// Returns whether a bucket must keep what it stores under the id of a replaced table.

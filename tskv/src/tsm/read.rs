@@ -178,9 +178,9 @@ impl TsmFile {
         of_rows + self.layers(table).iter().map(Layer::bytes).sum::<u64>()
     }
 
-    /// Returns whether it has window states only.
+    /// Returns whether it has window states only, in layers or as state rows, which come last.
     pub(crate) fn is_thin(&self) -> bool {
-        self.groups.is_empty()
+        self.groups.first().is_none_or(|group| group.table.is_of_state_rows())
     }
 
     /// Returns the window states of all tables, in order of table.

@@ -3,6 +3,7 @@
 //!
 //! A series table is filled as a hidden copy, because compaction removes rows of a table that the catalog lacks.
 
+mod history;
 mod ordinary;
 
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use futures::future::{BoxFuture, OptionFuture};
 use meta::{AlterTable, Command, JobKind, NewColumn, Reply, Table};
 use model::points::{PointsColumn, SeriesDictionary, array_bytes};
 use model::schema::SeriesRules;
-use model::time::Span;
-use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TimeRange};
-use tskv::{ScanColumn, ScanRequest, SeriesFilter, Vnode};
+use model::{Column, ColumnKind, DatabaseId, ErrorKind, Points, SeriesKey, TableId, TimeRange};
+use tskv::{ScanColumn, ScanRequest, SeriesFilter, TableIds, Vnode};
 
+use self::history::HistoryCopy;
 use super::{Fetching, Restore};
 use crate::contents::{Backup, SetImage, bytes_of};
 use crate::error::{Error, Result};
@@ -33,6 +34,16 @@ pub struct NewTable {
     pub database: DatabaseId,
     /// A name that is free there.
     pub name: String,
+}
+
+/// The definition of the hidden copy of a series table.
+struct SeriesCopy {
+    id: TableId,
+    create: Command,
+    /// The new ids of its sequences.
+    sequences: TableIds,
+    /// What adds those, once it has its name.
+    completion: Vec<Command>,
 }
 
 impl Restore {
@@ -79,8 +90,7 @@ impl Restore {
             let fetching = Fetching::new(job, backup, &staging);
             let mut copying = None;
             let commands = if old.is_series() {
-                Box::pin(fetching.copy_series(&images, (old, new), &mut notices, &mut copying))
-                    .await
+                Box::pin(fetching.copy_series(old, new, &mut notices, &mut copying)).await
             } else {
                 Box::pin(fetching.copy_ordinary(images.first().copied(), (old, new), &mut notices))
                     .await
@@ -125,58 +135,32 @@ impl Fetching<'_> {
     /// Returns the commands that give the filled table its name, and leaves its job in `copying`.
     async fn copy_series(
         &self,
-        images: &[&SetImage],
-        (old, new): (&Table, &NewTable),
+        old: &Table,
+        new: &NewTable,
         notices: &mut Vec<String>,
         copying: &mut Option<RunningJob>,
     ) -> Result<Vec<Command>> {
         let Job { meta, cluster, .. } = self.job;
-        let (id, create) = if old.hypertable().is_some() {
-            self.create_hypertable(old, new, notices).await?
+        let SeriesCopy { id, create, sequences, completion } = if old.hypertable().is_some() {
+            self.define_hypertable(old, new, notices).await?
         } else {
             let id = self.reserve_id().await?;
-            let provisional = cluster.copy_name(id);
-            (id, Command::WithId { id, create: Box::new(create(old, new.database, provisional)) })
+            let create = Box::new(create(old, new.database, cluster.copy_name(id)));
+            SeriesCopy {
+                id,
+                create: Command::WithId { id, create },
+                sequences: TableIds::new(),
+                completion: Vec::new(),
+            }
         };
         let begun =
             cluster.begin_job(id, JobKind::Restore, (new.database, &new.name), Some(create));
         let copying = &*copying.insert(begun.await?);
         let catalog = meta.catalog();
-        let made = catalog.table_by_id(id).zip(catalog.database_by_id(new.database));
         let dropped = || Error::of_cluster(ErrorKind::Conflict, "the new table was dropped");
-        let (table, database) = made.ok_or_else(dropped)?;
-        let mut times = TimeRange::ALL;
-        if let Span::Ns(ttl) = database.options.ttl {
-            times.min = cluster.old_by_ns().saturating_sub(ttl);
-        }
-        let source =
-            self.backup.contents.catalog.databases.iter().find(|one| one.id == old.database);
-        // Of the dropped chunks that waited to be downsampled, only the late rows are restored.
-        let hidden_before = source.and_then(|one| one.expired.hidden_before(old.id));
-        let end = hidden_before.unwrap_or(i64::MIN);
-        let late_times = TimeRange { max: end.saturating_sub(1), ..times };
-        let late = source
-            .filter(|one| one.expired.has_late_rows(old.id) && !late_times.is_empty())
-            .map(|one| Sieve::of_late_rows(one.expired.dropped(old.id)));
-        times.min = times.min.max(end);
-        let copied = async {
-            for image in images {
-                let (vnode, request) = (self.open(image).await?, scan_of(old, times));
-                if (vnode.kept_states().is_some() || hidden_before.is_some()) && notices.is_empty()
-                {
-                    let notice =
-                        "downsampled windows are not restored with a table: restore its database";
-                    notices.push(notice.to_owned());
-                }
-                if let Some(sieve) = &late {
-                    let scan = open_scan(&vnode, sieve.request(&request, late_times)).await?;
-                    self.copy_rows(sieve.apply(scan), table, copying).await?;
-                }
-                self.copy_rows(open_scan(&vnode, request).await?, table, copying).await?;
-            }
-            Ok::<_, Error>(())
-        };
-        copying.stage(Box::pin(copied)).await??;
+        let table = catalog.table_by_id(id).ok_or_else(dropped)?;
+        copying.stage(Box::pin(self.copy_buckets(old, table, copying, notices))).await??;
+        self.copy_sequences(old, new.database, &sequences).await?;
         let mut commands = vec![
             Command::ExpectTable { table: id, version: table.version },
             Command::AlterTable { table: id, change: AlterTable::Rename(new.name.clone()) },
@@ -187,12 +171,88 @@ impl Fetching<'_> {
             table: Box::new(table.clone()),
         }));
         commands.extend(self.restored_rules(old, id).await?);
+        commands.extend(completion);
         commands.extend(copying.finish());
         Ok(commands)
     }
 
+    /// Copies bucket by bucket. Each that is due goes to its cold store before the next one is read.
+    async fn copy_buckets(
+        &self,
+        old: &Table,
+        table: &Arc<Table>,
+        copying: &RunningJob,
+        notices: &mut Vec<String>,
+    ) -> Result<()> {
+        let contents = &self.backup.contents;
+        let mut buckets = Vec::from_iter(&contents.catalog.buckets);
+        buckets.retain(|one| one.database == old.database && !one.holds_tables());
+        buckets.sort_unstable_by_key(|one| one.times.min);
+        let (mut unsettled_from, mut bytes) = (i64::MIN, 0);
+        let into = self.job.meta.catalog().database_by_id(table.database).cloned();
+        // It is fixed, so that each row is copied either as it is or within a state.
+        let ttl_start = into.map_or(i64::MIN, |one| one.ttl_start(self.job.cluster.old_by_ns()));
+        let mut history = HistoryCopy {
+            fetching: self,
+            old: Arc::new(old.clone()),
+            table,
+            ttl_start,
+            left_out: None,
+        };
+        for bucket in buckets {
+            for set in &bucket.replica_sets {
+                let vnode = self.open(&contents.sets[&set.id]).await?;
+                bytes += self.copy_vnode(&vnode, old, table, ttl_start, copying).await?;
+                Box::pin(history.copy(&vnode, bucket)).await?;
+            }
+            let copied = TimeRange { min: unsettled_from, max: bucket.times.max };
+            let mut filled = self.job.meta.catalog().buckets(table.database, copied);
+            filled.retain(|one| one.times.max <= copied.max);
+            if let Some((cold, last)) = self.job.cold.as_ref().zip(filled.last()) {
+                unsettled_from = last.times.max.saturating_add(1);
+                cold.settle_copied(filled, std::mem::take(&mut bytes)).await;
+            }
+        }
+        notices.extend(
+            history
+                .left_out
+                .map(|reason| format!("downsampled windows are not restored, because {reason}")),
+        );
+        Ok(())
+    }
+
+    /// Returns about how many bytes the copied rows take in memory.
+    async fn copy_vnode(
+        &self,
+        vnode: &Arc<Vnode>,
+        old: &Table,
+        table: &Arc<Table>,
+        ttl_start: i64,
+        copying: &RunningJob,
+    ) -> Result<u64> {
+        // The rows that a closed vnode still has count in its states.
+        if vnode.kept_states().is_some() {
+            return Ok(0);
+        }
+        let (times, mut bytes) = (TimeRange { min: ttl_start, ..TimeRange::ALL }, 0);
+        let source =
+            self.backup.contents.catalog.databases.iter().find(|one| one.id == old.database);
+        // Of the dropped chunks that waited to be downsampled, only the late rows are restored.
+        let end = source.and_then(|one| one.expired.hidden_before(old.id)).unwrap_or(i64::MIN);
+        let late_times = TimeRange { max: end.saturating_sub(1), ..times };
+        let request = scan_of(old, TimeRange { min: times.min.max(end), ..times });
+        if let Some(source) =
+            source.filter(|one| one.expired.has_late_rows(old.id) && !late_times.is_empty())
+        {
+            let sieve = Sieve::of_late_rows(source.expired.dropped(old.id));
+            let scan = open_scan(vnode, sieve.request(&request, late_times)).await?;
+            bytes += self.copy_rows(sieve.apply(scan), table, copying).await?;
+        }
+        Ok(bytes + self.copy_rows(open_scan(vnode, request).await?, table, copying).await?)
+    }
+
     /// Returns the command that gives the copy of a series table its checks, under new ids.
-    async fn restored_rules(&self, old: &Table, copy: model::TableId) -> Result<Option<Command>> {
+    async fn restored_rules(&self, old: &Table, copy: TableId) -> Result<Option<Command>> {
         // Its policy would drop the very rows that are restored.
         let mut rules = SeriesRules { drop_after: None, ..old.rules.clone() };
         for check in &mut rules.checks {
@@ -202,15 +262,16 @@ impl Fetching<'_> {
         Ok(rules.map(|rules| Command::AlterTable { table: copy, change: AlterTable::Rules(rules) }))
     }
 
-    async fn reserve_id(&self) -> Result<model::TableId> {
+    async fn reserve_id(&self) -> Result<TableId> {
         match self.job.meta.submit(&Command::ReserveTable).await? {
             Reply::Table(id) => Ok(id),
             _ => Err(Error::internal("the catalog reserved no id")),
         }
     }
 
-    /// Reads the next rows while those before them are written.
-    async fn copy_rows(&self, scan: Scan, table: &Arc<Table>, copying: &RunningJob) -> Result<()> {
+    /// Reads the next rows while those before them are written. Returns their size in memory.
+    async fn copy_rows(&self, scan: Scan, table: &Arc<Table>, copying: &RunningJob) -> Result<u64> {
+        let mut all_bytes = 0;
         let read = |mut scan: Box<Scan>| {
             let table = Arc::clone(table);
             blocking(move || (next_points(&mut scan, &table), scan))
@@ -219,8 +280,9 @@ impl Fetching<'_> {
         loop {
             let (batches, bytes) = next?;
             if batches.is_empty() {
-                return Ok(());
+                return Ok(all_bytes);
             }
+            all_bytes += bytes as u64;
             copying.add_rows(batches.iter().map(Points::rows).sum());
             let (more, written) = tokio::join!(read(scan), self.write_rows(table, batches, bytes));
             (next, scan) = written.and(more)?;

@@ -14,11 +14,11 @@ use ordinary_tables::read::sequence::SequenceRow;
 use ordinary_tables::read::{OrdinaryRows, Selection};
 use values::time_zone::Zone;
 
-use crate::SessionCatalogs;
 use crate::external::ExternalTable;
 use crate::information_schema::InformationSchema;
 use crate::system_schemas::ClusterSchema;
 use crate::views::ViewShape;
+use crate::{SessionCatalogs, downsampled};
 use runtime::access::{Identity, Need, Object, check, check_sequence};
 
 /// A database, as a schema.
@@ -73,6 +73,9 @@ impl DatabaseSchema {
                     return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
                 }
                 return Ok(Some(Arc::new(ViewShape::of(view))));
+            }
+            if let Some(table) = downsampled::table_of(&catalog, self.database.id, name) {
+                return downsampled_rows(&self.catalogs, table).map(Some);
             }
             if name.starts_with("pg_") {
                 // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
@@ -175,6 +178,18 @@ impl SchemaProvider for StoredSchema {
     fn table_exist(&self, name: &str) -> bool {
         self.find(name).is_some()
     }
+}
+
+/// Checks the right to read a series table, and returns its history.
+fn downsampled_rows(
+    catalogs: &SessionCatalogs,
+    table: &TableSchema,
+) -> Result<Arc<dyn TableProvider>> {
+    let (catalog, who) = (catalogs.system.catalog(), catalogs.identity);
+    check(&catalog, who, Need::Read(Object::table(table.database, table.id)))?;
+    let gets_hidden_rows = catalogs.system.settings.is_dumping()
+        && crate::uses::relations_with_needed_rows(&catalog, table.database).contains(&table.id);
+    Ok(downsampled::provider(catalogs.database.cluster(), table.id, !gets_hidden_rows)?)
 }
 
 /// Checks the right to read a relation. Returns its rows if it is an ordinary table.

@@ -7,6 +7,7 @@
 pub(crate) mod database_schema;
 pub mod deferred;
 pub mod descriptions;
+pub mod downsampled;
 pub mod external;
 pub mod functions;
 pub mod held_rows;

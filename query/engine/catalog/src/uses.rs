@@ -171,3 +171,9 @@ fn is_built_in(kind: NameKind, path: &[String]) -> bool {
         _ => kind == NameKind::Function || path.iter().all(|name| name.starts_with("pg_")),
     }
 }
+
+/// Returns the relations whose hidden rows the views of a database read until they seal them.
+pub fn relations_with_needed_rows(catalog: &Catalog, database: DatabaseId) -> BTreeSet<TableId> {
+    let views = catalog.views(database).filter(|view| catalog.sealed_age(view).is_some());
+    views.flat_map(|view| read_through(catalog, view.id)).collect()
+}

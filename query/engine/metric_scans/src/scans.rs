@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use cluster::state_rows::{SourcePlace, StateSource};
 use cluster::{ReadOptions, Scan, ScanColumn, ScanPart, ScanRequest, SeriesFilter, TagTest};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use execution::storage_error::storage_error;
@@ -102,13 +103,30 @@ impl Scope {
             thin.retain(|part| history::kept_in(&self.catalog, table, part).is_some());
             thin.iter_mut().for_each(|part| part.times.min = part.times.min.max(oldest_ns));
         }
-        let Some(mut history) = History::new(&self.catalog, (table, asked), &bands, thin) else {
+        let state_rows = history::state_rows(
+            &self.catalog,
+            self.database()?,
+            table,
+            asked,
+            self.instance.old_by_ns(),
+        );
+        let Some(mut history) =
+            History::new(&self.catalog, (table, asked), &bands, thin, state_rows)
+        else {
             return Ok(Vec::new());
         };
         for band in &bands {
             let parts =
                 self.scan(&ScanRequest { times: band.times, ..request.clone() }, context).await?;
             history.add(&self.catalog, table, Some(band), parts);
+        }
+        if let Some(table) = self.catalog.table_by_id(table.id) {
+            let options = ReadOptions { view: Some(&context.view), ..Default::default() };
+            let source = StateSource {
+                table,
+                place: SourcePlace::Cluster(self.instance.cluster(), options),
+            };
+            history.open_state_rows(source, request).await.map_err(storage_error)?;
         }
         Ok(history.in_finest_steps(table.id, &set_of(request)))
     }

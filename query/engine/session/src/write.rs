@@ -19,6 +19,7 @@
 //! | `refresh`    | the result of a snapshot's query into its table                              |
 //! | `expired`    | stamps for rows in dropped chunks                                            |
 //! | `aggregates` | materialized views that outlive their rows                                   |
+//! | `state_rows` | downsampled windows that are added to a table                                |
 //! | `late_rows`  | new rows that such a view leaves out                                         |
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
@@ -55,5 +56,6 @@ pub mod refresh;
 pub mod returned;
 pub mod rewrite;
 mod series;
+pub mod state_rows;
 
 pub use dispatch::{bind_statement, run, table_of};

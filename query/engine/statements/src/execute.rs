@@ -269,6 +269,11 @@ pub(crate) async fn run(
     if session.is_in_block() {
         transaction::admit(session, statement).await?;
     }
+    if let Some(name) = downsampled::target(session, statement)
+        && let Some(output) = Box::pin(downsampled::run(session, &name, statement, params)).await?
+    {
+        return Ok(output);
+    }
     let narrowed = session::timescale::only::narrowed(session, statement)?;
     let statement = narrowed.as_deref().unwrap_or(statement);
     let _locks = crate::table_locks::lock_targets(session, statement).await?;

@@ -103,13 +103,15 @@ pub(crate) async fn drop_chunks(
     }
 }
 
-/// Expires the rows of a dropped partition, in the open transaction.
+/// Expires the rows of a dropped or detached partition, in the open transaction.
 pub(crate) async fn drop_partition(session: &Arc<Session>, rows: &ChunkDrop) -> Result<()> {
     let Some(reason) = remove(session, rows, LateRows::Conflict, CALL_WAIT_MAX).await? else {
         return Ok(());
     };
-    let message =
-        format!("cannot drop a partition of \"{}\" now, because {reason}", rows.table.name);
+    let message = format!(
+        "cannot drop or detach a partition of \"{}\" now, because {reason}",
+        rows.table.name
+    );
     Err(Error::new(sqlstate::OBJECT_IN_USE, message)
         .hint("try again later, or TRUNCATE it first to delete its rows everywhere"))
 }
@@ -317,6 +319,7 @@ async fn remove(
         chunks.lock(session).await?;
     } else if late == LateRows::Conflict
         || chunks.hides_rows()
+        || chunks.layers(&session.catalog()).is_some()
         || !chunks.sealing_views().is_empty()
         || !copies.is_empty()
     {

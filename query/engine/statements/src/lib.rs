@@ -34,6 +34,7 @@ mod copy_into;
 mod cursors;
 pub mod ddl;
 mod describe_rows;
+mod downsampled;
 mod dump;
 pub mod event_tables;
 pub mod execute;

@@ -22,6 +22,8 @@ use session::Session;
 
 pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Output> {
     let TableLock { tables, mode, is_nowait } = asked;
+    let tables: Vec<_> =
+        tables.iter().map(|name| crate::downsampled::locked_name(session, name)).collect();
     tables.iter().try_for_each(|name| check_privileges(session, name, *mode))?;
     if !session.is_in_block() {
         return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));

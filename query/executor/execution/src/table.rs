@@ -17,6 +17,7 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::sync::{Arc, OnceLock};
 
+use cluster::state_rows::{SourcePlace, StateSource};
 use cluster::{
     Cluster, ExpectedScan, ReadFrom, ReadMark, ScanColumn, ScanPart, ScanRequest, Scans,
     SeriesFilter,
@@ -297,6 +298,7 @@ impl TskvTable {
         let database = &self.table.database;
         database.options.ttl != Span::Infinite
             || database.expired.hidden_before(self.table.table.id).is_some()
+            || database.expired.has_state_rows(self.table.table.id)
             || self.cluster.catalog().has_thin_buckets(database.id)
     }
 
@@ -305,6 +307,7 @@ impl TskvTable {
         let ReadTable { database, table, .. } = &self.table;
         let catalog = self.cluster.catalog();
         catalog.has_thin_buckets(database.id)
+            || database.expired.has_state_rows(table.id)
             || (database.options.ttl != Span::Infinite
                 && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
     }
@@ -431,29 +434,7 @@ impl TableRead {
             Some(ends) => Box::pin(self.nearest_scans(cluster, options, &request, ends)).await?,
             None => self.scans(cluster, options, &request).await?,
         };
-        let catalog = cluster.catalog();
-        let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
-        let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
-        let expired = TimeRange { max: asked.max.min(alive.min.saturating_sub(1)), ..asked };
-        let bands = match asked.min < alive.min {
-            true => history::bands(&catalog, table, expired, now),
-            false => Vec::new(),
-        };
-        let mut history = History::new(&catalog, (table, asked), &bands, thin)
-            .filter(|_| !reads_expired && !self.table.is_outside_range);
-        if let Some(history) = &mut history {
-            for band in bands.iter().filter(|_| self.table.reads_history) {
-                let request = ScanRequest { times: band.times, ..request.clone() };
-                let parts = Box::pin(self.scans(cluster, options, &request)).await?.parts;
-                history.add(&catalog, table, Some(band), parts);
-            }
-            history.is_open = self.table.reads_history;
-            let mut parts = scans.parts.iter().filter(|part| part.scan.counts().series > 0);
-            let late = parts.find(|part| matches!(part.scan, cluster::Scan::Sifted(_)));
-            history.late_from_ns = late.map(|part| part.times.min.max(request.times.min));
-            options.context.iter().for_each(|context| context.notices.add(history.notice()));
-            self.table.tell_of_uncommitted_rewrite(&catalog, options);
-        }
+        let history = self.history(cluster, options, &request, &mut scans, asked, now).await?;
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
         let bucket_times =
             scans.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
@@ -482,6 +463,54 @@ impl TableRead {
         };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
         Ok(Some(self.seek_ends(scan.with_state_use(states), bound_values)))
+    }
+
+    /// Returns what the table has only as states within the `asked` times. It takes the scans of
+    /// downsampled buckets out of those of the rows.
+    async fn history(
+        &self,
+        cluster: &Cluster,
+        options: &ReadOptions,
+        request: &ScanRequest,
+        scans: &mut Scans,
+        asked: TimeRange,
+        now: i64,
+    ) -> Result<Option<History>> {
+        let ReadTable { database, table, .. } = &self.table;
+        let reads_expired = self.table.reads_expired(options);
+        let first_row = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
+        let catalog = cluster.catalog();
+        let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
+        let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
+        let expired = TimeRange { max: asked.max.min(first_row.saturating_sub(1)), ..asked };
+        let bands = match asked.min < first_row {
+            true => history::bands(&catalog, table, expired, now),
+            false => Vec::new(),
+        };
+        let state_rows = history::state_rows(&catalog, database, table, asked, now);
+        let mut history = History::new(&catalog, (table, asked), &bands, thin, state_rows)
+            .filter(|_| !reads_expired && !self.table.is_outside_range);
+        if let Some(history) = &mut history {
+            for band in bands.iter().filter(|_| self.table.reads_history) {
+                let request = ScanRequest { times: band.times, ..request.clone() };
+                let parts = Box::pin(self.scans(cluster, options, &request)).await?.parts;
+                history.add(&catalog, table, Some(band), parts);
+            }
+            if self.table.reads_history {
+                let source = StateSource {
+                    table,
+                    place: SourcePlace::Cluster(cluster, options.for_cluster()),
+                };
+                history.open_state_rows(source, request).await.map_err(storage_error)?;
+            }
+            history.is_open = self.table.reads_history;
+            let mut parts = scans.parts.iter().filter(|part| part.scan.counts().series > 0);
+            let late = parts.find(|part| matches!(part.scan, cluster::Scan::Sifted(_)));
+            history.late_from_ns = late.map(|part| part.times.min.max(request.times.min));
+            options.context.iter().for_each(|context| context.notices.add(history.notice()));
+            self.table.tell_of_uncommitted_rewrite(&catalog, options);
+        }
+        Ok(history)
     }
 
     /// Returns what is asked of storage, whatever the TTL. `None` where it cannot answer a filter with these values.

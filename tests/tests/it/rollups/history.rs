@@ -273,7 +273,7 @@ async fn each_protocol_says_what_it_leaves_out_in_its_own_field() {
     );
     assert!(
         said("pg_dump", &[])
-            .contains("schema \"public\" has downsampled history, which a dump does not hold")
+            .contains("schema \"public\" has downsampled history, which a dump holds only if")
     );
 }
 

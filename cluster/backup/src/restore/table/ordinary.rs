@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::{StagedTable, Transaction};
-use meta::{Command, Excerpt, Table};
+use meta::{AlterTable, Command, Excerpt, Table};
 use model::hypertable::Hypertable;
 use model::ordinary::{IndexKind, Relation};
 use model::{DatabaseId, TableId};
@@ -15,7 +15,7 @@ use rowstore::{
 };
 use tskv::{RowSnapshot, TableIds};
 
-use super::NewTable;
+use super::{NewTable, SeriesCopy};
 use crate::blocking;
 use crate::contents::{Backup, SetImage};
 use crate::error::{Error, Result};
@@ -42,10 +42,7 @@ impl Fetching<'_> {
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let table = excerpt.tables[0].ordinary().cloned().unwrap_or_default();
         let (id, database) = (ids[&old.id], new.database);
-        let create = |Table { id, name, relation, .. }| {
-            Some(Command::CreateRelation { id, database, name, relation: relation? })
-        };
-        let mut commands: Vec<Command> = excerpt.tables.into_iter().filter_map(create).collect();
+        let mut commands = creations(excerpt.tables, database);
         self.job.meta.catalog().with(&Command::All(commands.clone()))?;
         // New rows must not get the ids of these.
         let sessions = Excerpt { last_row_session: excerpt.last_row_session, ..Excerpt::default() };
@@ -63,42 +60,58 @@ impl Fetching<'_> {
         Ok(commands)
     }
 
-    /// Returns the id of the copy of a hypertable, and the command that creates it under a provisional name.
-    pub(super) async fn create_hypertable(
+    /// Returns the definition of the copy of a hypertable, under a provisional name.
+    pub(super) async fn define_hypertable(
         &self,
         old: &Table,
         new: &NewTable,
         notices: &mut Vec<String>,
-    ) -> Result<(TableId, Command)> {
+    ) -> Result<SeriesCopy> {
         let mut excerpt = definitions(
             self.backup,
             &self.with_callable_triggers(old, new, notices),
             &new.name,
             notices,
         );
-        // Their numbers lie in another replica set than the rows.
-        for sequence in excerpt.tables.drain(1..).collect::<Vec<_>>() {
-            let definition =
-                excerpt.tables[0].relation.as_deref_mut().and_then(Relation::definition_mut);
-            for column in definition.into_iter().flat_map(|table| &mut table.columns) {
-                if column
-                    .default
-                    .take_if(|default| default.sequence() == Some(sequence.id))
-                    .is_some()
-                {
-                    notices.push(format!(
-                        "the sequence of column \"{}\" is not restored",
-                        column.name
-                    ));
-                }
-            }
-        }
-        let ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
+        let mut ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
-        let Table { id, relation, .. } = excerpt.tables.swap_remove(0);
-        let relation = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
+        let Table { id, relation, .. } = excerpt.tables.remove(0);
+        let whole = relation.ok_or_else(|| Error::internal("a hypertable is defined"))?;
+        // The sequences enter the catalog with the name of the table, so the copy cannot use them.
+        let mut relation = whole.clone();
+        for column in relation.definition_mut().into_iter().flat_map(|table| &mut table.columns) {
+            column.default.take_if(|default| default.sequence().is_some());
+        }
+        ids.retain(|_, id| excerpt.tables.iter().any(|sequence| sequence.id == *id));
+        let mut completion = creations(excerpt.tables, new.database);
+        if whole != relation {
+            completion.push(Command::AlterTable { table: id, change: AlterTable::Define(whole) });
+        }
         let name = self.job.cluster.copy_name(id);
-        Ok((id, Command::CreateRelation { id, database: new.database, name, relation }))
+        let create = Command::CreateRelation { id, database: new.database, name, relation };
+        Ok(SeriesCopy { id, create, sequences: ids, completion })
+    }
+
+    /// Copies the last numbers of sequences, which lie in the table set of their database.
+    pub(super) async fn copy_sequences(
+        &self,
+        old: &Table,
+        into: DatabaseId,
+        sequences: &TableIds,
+    ) -> Result<()> {
+        let contents = &self.backup.contents;
+        let bucket = contents
+            .catalog
+            .buckets
+            .iter()
+            .find(|one| one.database == old.database && one.holds_tables());
+        let Some(set) =
+            bucket.and_then(|one| one.replica_sets.first()).filter(|_| !sequences.is_empty())
+        else {
+            return Ok(());
+        };
+        let map = Arc::new(self.open(&contents.sets[&set.id]).await?.row_snapshot().0);
+        self.copy_keys(&map, CONTROL_TABLE, (into, sequences), &|_| true).await
     }
 
     /// Returns a table without the triggers whose functions its new database lacks.
@@ -151,6 +164,13 @@ impl Fetching<'_> {
         let rows = vec![(database, RowChanges { writes, ..RowChanges::default() })];
         Ok(self.job.cluster.commit(Transaction { rows, ..Transaction::default() }).await?)
     }
+}
+
+fn creations(relations: Vec<Table>, database: DatabaseId) -> Vec<Command> {
+    let create = |Table { id, name, relation, .. }| {
+        Some(Command::CreateRelation { id, database, name, relation: relation? })
+    };
+    relations.into_iter().filter_map(create).collect()
 }
 
 /// Returns the table, then its sequences, under their new names and old ids.

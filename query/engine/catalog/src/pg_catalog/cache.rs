@@ -16,6 +16,7 @@ use values::token::shielded;
 
 use super::SystemCatalog;
 use super::objects::Objects;
+use crate::downsampled;
 
 static NEXT_PRIVATE: AtomicU64 = AtomicU64::new(0);
 
@@ -81,7 +82,15 @@ impl SystemCatalog {
     }
 
     fn objects_of(&self, shared: &Arc<SystemTables>, catalog: &Catalog) -> Arc<Objects> {
-        let make = || self.counted(shared, || Arc::new(Objects::of(catalog, self.identity)));
+        let make = || {
+            let dumped = self
+                .settings
+                .is_dumping()
+                .then(|| downsampled::listed(catalog, self.identity, self.database.old_by_ns()));
+            self.counted(shared, || {
+                Arc::new(Objects::of(dumped.as_ref().unwrap_or(catalog), self.identity))
+            })
+        };
         Arc::clone(shared.objects.get_or_init(make))
     }
 
@@ -94,7 +103,8 @@ impl SystemCatalog {
 
     fn tables(&self, catalog: &Catalog) -> Arc<SystemTables> {
         let (temporary, version) = (self.temporary.objects(), catalog.version());
-        let is_private = temporary.is_some() || self.deferred().is_some();
+        let is_private =
+            temporary.is_some() || self.deferred().is_some() || self.settings.is_dumping();
         let mut kept = self.kept.lock();
         if kept.temporary.as_ref().map(Weak::as_ptr) != temporary.as_ref().map(Arc::as_ptr) {
             let temporary = temporary.as_ref().map(Arc::downgrade);

@@ -1,11 +1,8 @@
 //! Reading the expired rows that are still stored, as copies, dumps and the stores of views do.
 
-use std::collections::BTreeSet;
-
-use catalog::uses::read_through;
 use execution::table::context::StoredRows;
 use meta::Catalog;
-use model::{DatabaseId, TableId, TableSchema, TimeRange};
+use model::{TableSchema, TimeRange};
 
 use crate::state::Session;
 
@@ -42,12 +39,6 @@ pub fn kinds_of_rows(session: &Session, table: &TableSchema) -> Vec<StoredRows> 
         true => vec![StoredRows::Dropped, StoredRows::Undropped],
         false => vec![seen],
     }
-}
-
-/// Returns the relations whose hidden rows the views of a database read until they seal them.
-pub fn relations_with_needed_rows(catalog: &Catalog, database: DatabaseId) -> BTreeSet<TableId> {
-    let views = catalog.views(database).filter(|view| catalog.sealed_age(view).is_some());
-    views.flat_map(|view| read_through(catalog, view.id)).collect()
 }
 
 /// Returns the times at which a table may store hidden rows; `None` if no bucket has any.

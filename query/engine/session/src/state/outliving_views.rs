@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use catalog::uses::read_through;
+use catalog::uses::{read_through, relations_with_needed_rows};
 use meta::{Catalog, View};
 use model::{TableId, TableSchema};
 
 use crate::state::Session;
-use crate::state::hidden_rows::relations_with_needed_rows;
 
 impl Session {
     /// Returns the views with sealed states or a history that read a relation, or are that relation.

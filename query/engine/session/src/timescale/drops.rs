@@ -2,6 +2,7 @@
 //!
 //! It also has the materialized views seal the rows first. Under DOWNSAMPLE, a policy or a view
 //! only hides the rows, as the TTL does, because their bucket still has to make its windows of them.
+//! Any other drop stores their windows as state rows, and frees their space.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use catalog::timescale::Chunk;
 use cluster::{RowChange, SeriesFilter, UncommittedChange};
 use execution::storage_error::storage_error;
 use execution::table::context::{OpenedScan, ScanObserver};
-use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, States, View};
+use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, StateLayers, States, View};
 use model::windows::window_of;
 use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
@@ -23,6 +24,7 @@ use crate::state::notice::Notice;
 use crate::timescale::chunks::Selection;
 use crate::write::aggregates::{aggregates_of, first_frozen_with_rows};
 use crate::write::bounds::time_in;
+use crate::write::state_rows::keep_dropped;
 
 /// Chunks that are about to be dropped.
 pub struct ChunkDrop {
@@ -67,8 +69,19 @@ pub fn serves(states: &States, view: &View) -> bool {
 
 /// Returns whether a view reads windows from downsampled buckets. From its first seal on it does not.
 pub fn has_downsampled_windows(catalog: &Catalog, view: &View) -> bool {
-    catalog.sealed_of(view).is_none()
-        && downsampled_states(catalog, view.database).iter().any(|states| serves(states, view))
+    let mut all = downsampled_states(catalog, view.database);
+    if let Some((database, (table, _))) =
+        catalog.database_by_id(view.database).zip(view.window_set())
+    {
+        all.extend(
+            database
+                .expired
+                .state_rows(*table, TimeRange::ALL)
+                .iter()
+                .flat_map(|(layers, _)| layers.states(*table)),
+        );
+    }
+    catalog.sealed_of(view).is_none() && all.iter().any(|states| serves(states, view))
 }
 
 /// Makes COMMIT fail if others write to some times of a table from now on.
@@ -274,6 +287,34 @@ impl ChunkDrop {
         Ok(())
     }
 
+    /// Returns the layers in which the windows of removed rows are to stay.
+    pub fn layers(&self, catalog: &Catalog) -> Option<StateLayers> {
+        let states: Vec<_> =
+            outliving_states(catalog, &self.table).into_iter().map(|one| one.states).collect();
+        let layers = StateLayers::covering(self.table.id, &states)
+            .filter(|_| !self.table.has_integer_time())?;
+        Some(StateLayers { may_return: true, ..layers })
+    }
+
+    /// Keeps those windows as state rows. A disk that refuses writes must still get its space.
+    async fn downsample(&self, session: &Session) -> Result<()> {
+        let Some(layers) = self.layers(&session.catalog()) else { return Ok(()) };
+        let cluster = session.database().cluster();
+        let reason = if cluster::ChangeLog::new(cluster).is_expiry_urgent() {
+            "the disk is filling"
+        } else if !cluster.enable_formats(Formats::LASTING_HISTORY).await {
+            "not all nodes are upgraded"
+        } else {
+            return keep_dropped(session, &self.table, &layers, self.removed_times()).await;
+        };
+        let message = format!(
+            "these chunks of \"{}\" leave no windows, because {reason}: a retention policy would keep those",
+            self.table.name
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+        Ok(())
+    }
+
     /// Removes the rows, or else hides them.
     ///
     /// # Errors
@@ -291,13 +332,7 @@ impl ChunkDrop {
                 .await;
         }
         let catalog = session.database().catalog();
-        if !outliving_states(&catalog, &self.table).is_empty() {
-            let message = format!(
-                "these chunks of \"{}\" are not downsampled yet, and leave no windows: a retention policy would keep those",
-                self.table.name
-            );
-            session.notice(Notice::warning(sqlstate::WARNING, message));
-        }
+        Box::pin(self.downsample(session)).await?;
         let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
             let mut notes = vec![ExpiryCommand::Drop(table, times)];
             if self.removed_times().min == i64::MIN {

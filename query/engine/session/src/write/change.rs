@@ -300,7 +300,9 @@ impl Session {
             changes.extend(Box::pin(published::late_deletes(self, &table)).await?);
             let (filter, times) = (SeriesFilter::default(), TimeRange::ALL);
             let change = RowChange::DeleteMatching { table: table.id, filter, times };
-            changes.push(UncommittedChange { database: database.id, change });
+            let delete = UncommittedChange { database: database.id, change };
+            changes.extend(super::state_rows::delete_beside(&self.catalog(), &delete));
+            changes.push(delete);
             tables.push(table);
         }
         if let Some(holder) = self.holder() {

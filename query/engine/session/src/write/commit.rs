@@ -216,7 +216,7 @@ impl Session {
             let of_windows =
                 tenant.map(|it| deletes_of_kept_windows(it, &deferred.commands(), &changes));
             changes.retain(|change| {
-                own.table_by_id(change.table()).is_some_and(|one| one.is_series())
+                own.table_by_id(change.table().owner()).is_some_and(|one| one.is_series())
             });
             changes.extend(of_windows.into_iter().flatten());
         }
@@ -227,8 +227,8 @@ impl Session {
     fn check_none_was_gone(&self, changes: &[UncommittedChange], shared: &Catalog) -> Result<()> {
         let ddl = LazyCell::new(|| self.deferred().map(|own| own.commands()).unwrap_or_default());
         let is_gone = |held: &UncommittedChange| {
-            shared.table_was_dropped(held.table())
-                && !ddl.iter().any(|command| command.creates_table(held.table()))
+            shared.table_was_dropped(held.table().owner())
+                && !ddl.iter().any(|command| command.creates_table(held.table().owner()))
         };
         match changes.iter().any(is_gone) {
             true => Err(catalog_conflict("a changed table was rewritten or dropped")),

@@ -79,6 +79,10 @@ pub enum Destination {
 pub trait FileReceiver: Send + Sync {
     /// Takes the next bytes.
     fn push<'a>(&'a self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>>;
+    /// Returns whether the client sends its bytes as they are, instead of lines of text.
+    fn is_binary(&self) -> bool {
+        true
+    }
     /// Reads the file, and returns the number of stored rows.
     fn finish(self: Box<Self>) -> BoxFuture<'static, Result<u64>>;
 }
@@ -143,7 +147,7 @@ impl CopyIn {
                 (copy.decoder.is_binary(), copy.builder.target().columns.len())
             }
             Destination::Ordinary(copy) => copy.rows.shape(),
-            Destination::File(..) => (true, 1),
+            Destination::File(file, _) => (file.is_binary(), 1),
         }
     }
 

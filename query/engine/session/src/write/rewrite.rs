@@ -6,6 +6,7 @@
 //! Invariant: no row is lost. That commit fails if the table was written after the last round began.
 
 mod cold;
+pub mod same_values;
 mod series;
 
 use std::sync::Arc;
@@ -343,7 +344,7 @@ impl Rewrite<'_> {
         let is_read = catalog.is_recorded(database)
             && catalog.uses_formats(Formats::EXPIRY)
             && tenant.is_some_and(|it| it.publications.values().any(|one| one.has(self.old)));
-        let keeps_rows = self.using.is_empty() && have_same_columns(self.old, self.new);
+        let keeps_rows = self.keeps_values();
         let Some(holder) = session.holder().filter(|_| is_read && keeps_rows) else {
             return Ok(());
         };
@@ -379,14 +380,6 @@ impl Rewrite<'_> {
         let query = self.selection(&from)?;
         self.read(session, || Box::pin(planning::query(session, &query, &params))).await
     }
-}
-
-/// Returns whether two hypertables have the same columns, whichever of them are tags.
-pub fn have_same_columns(old: &TableSchema, new: &TableSchema) -> bool {
-    let both = old.hypertable().zip(new.hypertable());
-    both.is_some_and(|(old, new)| {
-        old.time == new.time && old.definition.columns == new.definition.columns
-    })
 }
 
 /// Keeps a hypertable that is about to be created as a copy from acting like the real one. Returns the names that

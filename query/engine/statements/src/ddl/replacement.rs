@@ -24,6 +24,7 @@ use session::timescale::drops::outliving_states;
 use session::write::first_row::has_rows;
 use session::write::ordinary::{check_deferred, copy_rows, redefine};
 use session::write::rewrite::Rewrite;
+use session::write::state_rows;
 use sql::fragment::Fragment;
 use table_definitions::define::{RowsChange, Step};
 use values::error::{Error, Result};
@@ -45,6 +46,9 @@ pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
         !catalog.buckets(table.database, expired).is_empty()
     };
     catalog.has_thin_buckets(table.database)
+        || catalog
+            .database_by_id(table.database)
+            .is_some_and(|one| one.expired.has_state_rows(table.id))
         || catalog.views_with_sets(table.id).next().is_some()
         || (!catalog.retained(table.database).is_empty()
             && matches!(ttl, Some(Span::Ns(ttl)) if has_expired(ttl)))
@@ -82,6 +86,8 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
         redefine(session, &mut Step { old, rows: Some(RowsChange::Truncate), ..Step::default() })
             .await?;
     }
+    let state_rows =
+        Box::pin(state_rows::export(session, &Arc::new(old.clone()), TimeRange::ALL)).await?;
     let mut commands = with_owner(session, old, id);
     if !last.is_empty() {
         commands.insert(0, Command::ExpectTable { table: old.id, version: old.version });
@@ -89,6 +95,7 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     commands.extend(windows);
     commands.extend(swap(old, &TableSchema { id, ..new.clone() }, last));
     session.submit_all(commands).await?;
+    Box::pin(windows::copy_state_rows(session, rewrite, state_rows, id)).await?;
     Box::pin(children::follow(session, rewrite, id)).await?;
     Box::pin(crate::materialized::move_sets(session, old)).await
 }

@@ -16,6 +16,7 @@ use serde_json::Value;
 use session::Session;
 use session::state::notice::Notice;
 use session::state::transaction::TransactionState;
+use session::write::state_rows::add_expired_rows;
 use sql::fragment::Fragment;
 use sql::statement::feeds::ApplyRejects;
 use values::error::{Error, Result};
@@ -73,6 +74,8 @@ struct Backlog<'a> {
     condition: Fragment,
     /// The column by which they are taken in batches.
     order: Fragment,
+    /// Whether rows past the TTL go into the windows of the table.
+    downsamples: bool,
 }
 
 /// Returns the name of the table of rejects in the session's database.
@@ -139,6 +142,14 @@ pub(crate) fn apply<'a>(
         {
             return Err(missing_table(table));
         }
+        if statement.downsamples {
+            crate::nodes::require_formats(
+                client,
+                meta::Formats::LASTING_HISTORY,
+                "DOWNSAMPLE of rejects",
+            )
+            .await?;
+        }
         let owner =
             catalog.user_by_id(client.identity().user).zip(catalog.tenant_by_id(database.tenant));
         let (user, tenant) = owner.ok_or_else(|| Error::internal("the user was dropped"))?;
@@ -174,10 +185,16 @@ async fn apply_all(session: &Arc<Session>, statement: &ApplyRejects) -> Result<N
             for (kind, order) in &kinds {
                 let condition =
                     Fragment::fill("topic = {0} AND {1}", &[&Fragment::text(table), kind]);
-                applied += Backlog { session, table, condition, order: Fragment::name(order) }
-                    .apply()
-                    .boxed()
-                    .await?;
+                applied += Backlog {
+                    session,
+                    table,
+                    condition,
+                    order: Fragment::name(order),
+                    downsamples: statement.downsamples,
+                }
+                .apply()
+                .boxed()
+                .await?;
             }
         }
         if applied == before {
@@ -293,7 +310,10 @@ impl Backlog<'_> {
                     run(session, Fragment::fill("DELETE FROM {0} WHERE {1}", &[&name, &keys]))
                         .await?;
                 }
-            } else {
+            } else if !(self.downsamples
+                && table.is_series()
+                && add_expired_rows(session, &table, &names, &rows).boxed().await?)
+            {
                 run(session, upsert(&name, &table, &names, rows)).await?;
             }
         }

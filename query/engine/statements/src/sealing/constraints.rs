@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use catalog::uses::relations_with_needed_rows;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command};
 use model::{DatabaseId, Dialect, TableSchema, TimeRange, sqlstate};
-use session::state::hidden_rows::{ReadingExpired, hidden_times, relations_with_needed_rows};
+use session::state::hidden_rows::{ReadingExpired, hidden_times};
 use session::state::notice::Notice;
 use session::write::constraint_queries::{Violation, keys_query, violations_of};
 use session::write::ordinary::{atomically, check_foreign_key};

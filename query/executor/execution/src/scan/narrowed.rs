@@ -95,6 +95,6 @@ impl TskvScanExec {
 pub(super) fn local(scans: &mut [Scan]) -> impl Iterator<Item = &mut VnodeScan> {
     scans.iter_mut().filter_map(|scan| match scan {
         Scan::Here(scan) => Some(scan.as_mut()),
-        Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) => None,
+        Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) | Scan::Decoded(_) => None,
     })
 }

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use cluster::{Scan, ScanPart};
+use cluster::state_rows::StateSource;
+use cluster::{Scan, ScanPart, ScanRequest};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::datasource::{provider_as_source, source_as_provider};
@@ -15,9 +16,9 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::registry::{self, PartialState};
 use expressions::walk::{Walk, WalkPlan};
-use meta::{Catalog, Retained, States};
-use model::time::{Span, exact_span};
-use model::windows::WindowSet;
+use meta::{Catalog, Retained, StateLayers, States};
+use model::time::{DAY_NS, Span, exact_span};
+use model::windows::{WindowSet, window_of};
 use model::{TableId, TableSchema, TimeRange};
 use parking_lot::Mutex;
 
@@ -48,6 +49,8 @@ pub struct History {
     parts: Vec<Part>,
     /// The longest steps that would do are named to the user.
     states: Vec<States>,
+    /// The layers of its state rows, each with the times that are read.
+    state_rows: Vec<(StateLayers, TimeRange)>,
     notice: ScanNotice,
 }
 
@@ -88,6 +91,23 @@ pub fn bands(catalog: &Catalog, table: &TableSchema, expired: TimeRange, now: i6
     bands
 }
 
+/// Returns the layers of a table's state rows, each with those of some times that it still keeps.
+/// The ledger is that of `database`, which may have the notes of an open transaction.
+pub fn state_rows(
+    catalog: &Catalog,
+    database: &meta::Database,
+    table: &TableSchema,
+    times: TimeRange,
+    now: i64,
+) -> Vec<(StateLayers, TimeRange)> {
+    if !database.expired.has_state_rows(table.id) {
+        return Vec::new();
+    }
+    let kept = TimeRange { min: times.min.max(catalog.history_start(table, now)), ..times };
+    let all = database.expired.state_rows(table.id, kept).into_iter();
+    all.map(|(layers, stored)| (layers, stored.intersect(&kept))).collect()
+}
+
 /// Returns the last of some times at which a table has only states, or `None` if there is no such time.
 pub fn last_time(
     catalog: &Catalog,
@@ -95,7 +115,8 @@ pub fn last_time(
     times: TimeRange,
     now: i64,
 ) -> Option<i64> {
-    let last = catalog.database_by_id(table.database)?.visible_from(table.id, now).checked_sub(1);
+    let database = catalog.database_by_id(table.database)?;
+    let last = database.visible_from(table.id, now).checked_sub(1);
     let expired = last.map_or(TimeRange::EMPTY, |max| TimeRange { min: i64::MIN, max });
     let expired = expired.intersect(&times);
     let newest =
@@ -107,6 +128,7 @@ pub fn last_time(
     newest
         .map(|band| band.times.max)
         .chain(thin.map(|bucket| bucket.times.max.min(times.max)))
+        .chain(state_rows(catalog, database, table, times, now).iter().map(|(_, read)| read.max))
         .max()
 }
 
@@ -120,12 +142,13 @@ pub fn kept_in(catalog: &Catalog, table: &TableSchema, part: &ScanPart) -> Optio
 
 impl History {
     /// Begins with the bands of a scan and its downsampled buckets within the TTL, which a raised TTL leaves.
-    /// Returns `None` if there are neither.
+    /// Returns `None` if there are neither, and no [`state_rows`].
     pub fn new(
         catalog: &Catalog,
         (table, asked): (&TableSchema, TimeRange),
         bands: &[Band],
         thin: Vec<ScanPart>,
+        state_rows: Vec<(StateLayers, TimeRange)>,
     ) -> Option<Self> {
         let mut history = Self {
             table: table.name.clone(),
@@ -134,8 +157,12 @@ impl History {
             late_from_ns: None,
             parts: Vec::new(),
             states: bands.iter().flat_map(|band| band.states.clone()).collect(),
+            state_rows,
             notice: ScanNotice::default(),
         };
+        history
+            .states
+            .extend(history.state_rows.iter().flat_map(|(layers, _)| layers.states(table.id)));
         history.add(catalog, table, None, thin);
         history
             .states
@@ -145,6 +172,28 @@ impl History {
         }
         *history.notice.lock() = Some(history.left_out("its older times", &history.states));
         Some(history)
+    }
+
+    /// Adds the scans of its state rows.
+    ///
+    /// # Errors
+    /// What the cluster says.
+    pub async fn open_state_rows(
+        &mut self,
+        source: StateSource<'_>,
+        request: &ScanRequest,
+    ) -> cluster::Result<()> {
+        for (layers, read) in &self.state_rows {
+            let request = ScanRequest { times: *read, ..request.clone() };
+            for ScanPart { times, scan } in
+                Box::pin(source.open_state_rows(&request, layers)).await?
+            {
+                let days = window_of(read.min, DAY_NS).hull(&window_of(read.max, DAY_NS));
+                let (times, kept) = (times.intersect(&days), Some(layers.states(request.table)));
+                self.parts.push(Part { scan, times, read: times, wanted: None, kept });
+            }
+        }
+        Ok(())
     }
 
     /// Adds the scans of a band.

@@ -52,6 +52,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
                 database: name(p)?,
                 table: take(p, "TABLE").then(|| name(p)).transpose()?,
                 is_forced: take(p, "FORCE"),
+                downsamples: take(p, "DOWNSAMPLE"),
             }));
         }
         (_, "SUBSCRIPTION") => subscription(p, &verb)?,

@@ -34,6 +34,8 @@ pub struct ApplyRejects {
     pub table: Option<String>,
     /// Whether it also takes the rejects that later changes may have outdated.
     pub is_forced: bool,
+    /// Whether rows past the TTL are added to the downsampled windows of their table.
+    pub downsamples: bool,
 }
 
 /// What a publication lists.

@@ -8,7 +8,7 @@ use feeds::position::CopyReason;
 use meta::{Catalog, Removals};
 use model::ordinary::OrdinaryTable;
 use model::{ColumnId, TableId, TableSchema};
-use session::write::rewrite::have_same_columns;
+use session::write::rewrite::Rewrite;
 
 use crate::change::{Selection, Table, is_being_filled};
 use crate::shape::column_names;
@@ -71,7 +71,8 @@ impl CutTables {
     /// Returns the table that one replaces in this cut, if PostgreSQL sees no difference between them.
     pub(super) fn equal_original(&self, table: &Table) -> Option<TableId> {
         let old = self.before.table_by_id(*table.ids.get(1)?)?;
-        let is_equal = old.name == table.schema.name && have_same_columns(old, &table.schema);
+        let is_equal = old.name == table.schema.name
+            && Rewrite { old, new: &table.schema, using: &[] }.keeps_values();
         (table.wanted.is_postgres && is_equal).then_some(old.id)
     }
 

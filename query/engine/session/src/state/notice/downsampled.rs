@@ -1,4 +1,4 @@
-//! Whether a table has downsampled times, and the warnings for exports, which hold rows alone.
+//! Whether a table has downsampled times, and the warnings for exports that may lack them.
 
 use execution::window_states::history;
 use model::{TableSchema, TimeRange};
@@ -34,11 +34,11 @@ impl Session {
         let has_history = |database: &&std::sync::Arc<meta::Database>| {
             let may_have =
                 !catalog.retained(database.id).is_empty() || catalog.has_thin_buckets(database.id);
-            may_have
-                && catalog.tables(database.id).any(|table| {
-                    self.check(Need::Read(Object::table(database.id, table.id))).is_ok()
-                        && self.last_downsampled_time(table, TimeRange::ALL).is_some()
-                })
+            catalog.tables(database.id).any(|table| {
+                (may_have || database.expired.has_state_rows(table.id))
+                    && self.check(Need::Read(Object::table(database.id, table.id))).is_ok()
+                    && self.last_downsampled_time(table, TimeRange::ALL).is_some()
+            })
         };
         let views = catalog.views_of_tenant(self.identity().tenant);
         for message in views.filter_map(|view| self.warning_of_dumped(view)).take(NAMED_MAX) {
@@ -48,7 +48,7 @@ impl Session {
             catalog.databases(self.identity().tenant).filter(has_history).take(NAMED_MAX)
         {
             let message = format!(
-                "schema \"{}\" has downsampled history, which a dump does not hold: BACKUP DATABASE saves it",
+                "schema \"{}\" has downsampled history, which a dump holds only if it has the tables _downsampled_*",
                 database.name
             );
             self.notice(Notice::warning("01000", message));

@@ -14,6 +14,7 @@ use crate::state::transaction::checks::Matched;
 use crate::write::change::published::late_times;
 use crate::write::change::{Change, Computed};
 use crate::write::returned::ChangedRows;
+use crate::write::state_rows::delete_beside;
 
 /// The downsampled times that a statement names.
 pub(super) struct History {
@@ -28,7 +29,11 @@ impl History {
     pub(super) async fn of(change: &Change<'_>) -> Result<Option<Self>> {
         let (catalog, table) = (change.session.catalog(), &change.target.table);
         let database = table.database;
-        if catalog.retained(database).is_empty() && !catalog.has_thin_buckets(database) {
+        let ledger = &change.target.database.expired;
+        if catalog.retained(database).is_empty()
+            && !ledger.has_state_rows(table.id)
+            && !catalog.has_thin_buckets(database)
+        {
             return Ok(None);
         }
         let plan = change.plan().await?;
@@ -46,6 +51,11 @@ impl History {
             {
                 if !kept.allows_delete(table.id, &tags, times) {
                     return Err(cuts_states(table, &States::all_of(kept), &tags));
+                }
+            }
+            for (layers, _) in ledger.state_rows(table.id, times) {
+                if layers.sets.iter().any(|set| tags.iter().any(|tag| !set.tags.contains(tag))) {
+                    return Err(cuts_states(table, &layers.states(table.id), &tags));
                 }
             }
             *deleted = times;
@@ -67,6 +77,7 @@ impl History {
                 let count = change.count().await?;
                 let (rows, matched) = (ChangedRows::counted(count), Matched::Count(count));
                 let mut changes = Box::pin(named_deletes(change, self.times)).await?;
+                changes.extend(delete_beside(&session.catalog(), &delete));
                 changes.push(delete);
                 (Computed { changes, rows, matched }, "are deleted too, but not counted")
             }

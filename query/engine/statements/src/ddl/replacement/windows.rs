@@ -5,21 +5,21 @@
 
 use std::sync::Arc;
 
+use cluster::state_rows::Export;
 use cluster::{has_windows, stored_scales};
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
 use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use meta::{Command, ExpiryCommand, Formats, States};
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use model::sqlstate;
+use model::{TableId, sqlstate};
 use session::Session;
 use session::planning::generated_query;
 use session::timescale::drops::downsampled_states;
 use session::write::rewrite::Rewrite;
-use sql::dialect_marks::split_dialect;
+use session::write::rewrite::same_values::is_identity;
+use session::write::state_rows;
 use sql::fragment::Fragment;
-use sql::parser::fold;
 use table_definitions::define::keeps_fields;
 use values::error::{Error, Result};
 
@@ -48,11 +48,36 @@ pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result
         return Ok(Some(Command::Expiry(ExpiryCommand::KeepWindows(old.id, stored_scales(old)))));
     }
     if has_windows(cluster, old.database, stored).await.map_err(storage_error)? {
-        return Err(refusal("has downsampled windows that cannot follow").hint(
-            "in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column",
-        ));
+        return Err(cannot_follow(old));
     }
     Ok(None)
+}
+
+/// Gives the table that has replaced another in the open transaction the state rows of that one.
+pub(super) async fn copy_state_rows(
+    session: &Arc<Session>,
+    rewrite: Rewrite<'_>,
+    mut states: Export,
+    id: TableId,
+) -> Result<()> {
+    let Rewrite { old, new, using } = rewrite;
+    // Records name their columns, so they also follow to another kind of table, or to a key.
+    let can_follow = new.is_series()
+        && old.time_name() == new.time_name()
+        && keeps_columns(rewrite).unwrap_or(using.is_empty())
+        && old.tags().count() == new.tags().count()
+        && new.tags().all(|tag| old.tags().any(|before| before.name == tag.name));
+    let table = session.catalog().table_by_id(id).filter(|_| can_follow).cloned();
+    while let Some(records) = states.next_records().await.map_err(storage_error)? {
+        state_rows::add(session, table.as_ref().ok_or_else(|| cannot_follow(old))?, &records)
+            .await?;
+    }
+    Ok(())
+}
+
+fn cannot_follow(old: &model::TableSchema) -> Error {
+    Error::unsupported(format!("copying the rows of \"{}\", which has downsampled windows that cannot follow,", old.name))
+    .hint("in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column")
 }
 
 /// Refuses a `numeric` that has too few digits for the extremes of a window.
@@ -90,9 +115,14 @@ async fn check_digits(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()
 }
 
 fn keeps_windows(rewrite: Rewrite<'_>) -> bool {
-    let Some((old, new)) = rewrite.old.hypertable().zip(rewrite.new.hypertable()) else {
-        return false;
-    };
+    let both = rewrite.old.hypertable().zip(rewrite.new.hypertable());
+    both.is_some_and(|(old, new)| (old.time, &old.layout) == (new.time, &new.layout))
+        && keeps_columns(rewrite) == Some(true)
+}
+
+/// Returns whether each value is the same number in its new type; `None` unless both are hypertables.
+fn keeps_columns(rewrite: Rewrite<'_>) -> Option<bool> {
+    let (old, new) = rewrite.old.hypertable().zip(rewrite.new.hypertable())?;
     let (old_scales, new_scales) = (stored_scales(rewrite.old), stored_scales(rewrite.new));
     let keeps = |column: &OrdinaryColumn| {
         let Some(before) = old.column(column.id) else { return true };
@@ -105,42 +135,5 @@ fn keeps_windows(rewrite: Rewrite<'_>) -> bool {
         (widens || (keeps_fields(from, to) && !column.rounds(before)))
             && using.is_none_or(|(_, value)| is_identity(value, &before.name, scale.copied()))
     };
-    (old.time, &old.layout) == (new.time, &new.layout) && new.definition.columns.iter().all(keeps)
-}
-
-/// Returns whether an expression surely has the value of a column with so many decimal places.
-fn is_identity(value: &Expr, column: &str, scale: Option<u32>) -> bool {
-    use BinaryOperator::{Minus, Multiply, Plus};
-    match split_dialect(value).1 {
-        Expr::Identifier(name) => fold(name) == column,
-        Expr::Nested(inner) => is_identity(inner, column, scale),
-        Expr::Cast { expr, data_type, .. } => {
-            keeps_places(data_type, scale) && is_identity(expr, column, scale)
-        }
-        Expr::BinaryOp { left, op: op @ (Plus | Minus | Multiply), right } => {
-            let Expr::Value(constant) = right.as_ref() else { return false };
-            let neutral = if *op == Multiply { "1" } else { "0" };
-            matches!(&constant.value, Value::Number(number, _) if number.trim_end_matches(".0") == neutral)
-                && is_identity(left, column, scale)
-        }
-        _ => false,
-    }
-}
-
-/// Returns whether a cast rounds no number with so many decimal places.
-fn keeps_places(to: &DataType, scale: Option<u32>) -> bool {
-    use DataType::{
-        BigInt, Decimal, Double, DoublePrecision, Float8, Int, Int4, Int8, Integer, Numeric,
-    };
-    use ExactNumberInfo::PrecisionAndScale;
-    match to {
-        Double(_) | DoublePrecision | Float8 => true,
-        Numeric(PrecisionAndScale(_, places)) | Decimal(PrecisionAndScale(_, places)) => {
-            scale.is_some_and(|scale| i64::from(scale) <= *places)
-        }
-        Int(_) | Int4(_) | Int8(_) | Integer(_) | BigInt(_) | Numeric(_) | Decimal(_) => {
-            scale == Some(0)
-        }
-        _ => false,
-    }
+    Some(new.definition.columns.iter().all(keeps))
 }
