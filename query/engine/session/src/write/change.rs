@@ -11,7 +11,7 @@ pub mod published;
 
 use std::sync::Arc;
 
-use cluster::{ChangeLock, RowChange, ScanRequest, SeriesFilter, UncommittedChange};
+use cluster::{ChangeLock, ChangeScope, RowChange, ScanRequest, SeriesFilter, UncommittedChange};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::ExecutionPlan;
@@ -308,7 +308,13 @@ impl Session {
         if let Some(holder) = self.holder() {
             holder.add(changes, &self.database().catalog(), self.consistency())?;
         } else {
-            let lock = self.lock_sets(&[], &changes).await?;
+            let lock = self
+                .lock_within(
+                    ChangeScope::Tables(changes.iter().map(UncommittedChange::table).collect()),
+                    &[],
+                    &changes,
+                )
+                .await?;
             // It may have waited for a rewrite.
             self.database().meta().refresh().await;
             let catalog = self.catalog();
@@ -329,7 +335,8 @@ impl Session {
         (database, table): (DatabaseId, &TableSchema),
         times: TimeRange,
     ) -> Result<ChangeLock> {
-        let lock = self.lock_sets(&[(database, times)], &[]).await?;
+        let lock =
+            self.lock_within(ChangeScope::of_table(table.id), &[(database, times)], &[]).await?;
         // Whole rows may be written anew, with all the columns there are by now.
         self.database().meta().refresh().await;
         let now = self.catalog().table_by_id(table.id).cloned();

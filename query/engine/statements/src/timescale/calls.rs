@@ -140,6 +140,7 @@ async fn admit(session: &Arc<Session>, declared: &Declared) -> Result<()> {
     if !is_direct || matches!(declared.function, AddJob | AlterJob | DeleteJob | RunJob) {
         session.begin_for_routine();
     }
+    session.leave_snapshot();
     match session.is_in_block() {
         true => session.start_holding().await,
         false if is_direct => Ok(()),
