@@ -9,7 +9,8 @@ use pgwire::api::portal::Format;
 use pgwire::messages::data::{FieldDescription, RowDescription};
 use query::pg_type::{INT4_ARRAY, OID_ARRAY};
 use query::{
-    Catalog, Error, Prepared, PreparedBy, Result, Session, Statement, modifier, origin, type_oid,
+    Catalog, Error, Prepared, PreparedBy, Result, Session, SqlType, Statement, modifier, origin,
+    type_oid,
 };
 
 /// Drivers prepare a statement again, and may repeat it, after an error of this routine.
@@ -90,7 +91,12 @@ fn check_types(described: &Schema, columns: &Schema) -> Result<()> {
         OID_ARRAY => INT4_ARRAY,
         oid => oid,
     };
-    if described.fields().iter().map(oid).eq(columns.fields().iter().map(oid)) {
+    // The field of a table's `uuid[]` has the OID of `text[]`, unlike that of a query.
+    let are_same = |(told, computed): (&FieldRef, &FieldRef)| {
+        oid(told) == oid(computed) || SqlType::of_field(told).oid() == type_oid(computed)
+    };
+    let (described, columns) = (described.fields(), columns.fields());
+    if described.len() == columns.len() && described.iter().zip(columns).all(are_same) {
         return Ok(());
     }
     let message = "cached plan must not change result type";

@@ -92,6 +92,7 @@ pub use values::moment::{Moment, wide_form, wire_count};
 pub use values::named::{readable, readable_schema};
 pub use values::pg_type::{PG_TYPE, modifier, origin, type_oid};
 pub use values::quoting;
+pub use values::sql_type::SqlType;
 pub use values::text::{NULL_LENGTH, TypedColumn, time_of_day, typed_column, typed_columns};
 pub use values::time_zone::{Zone, iso_zone_setting, parse_zoned_timestamp};
 pub use values::types::{NUMERIC, pg_name};
