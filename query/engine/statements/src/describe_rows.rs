@@ -1,5 +1,6 @@
 //! Prepares an INSERT, UPDATE or DELETE: plans the queries that its `Description` asks for.
 
+use analyzer::{Places, declared_or_demanded};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::utils::base_type;
 use session::planning::parameters::RowUse;
@@ -7,7 +8,8 @@ use session::write::bind::describe::Description;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
-use crate::prepare;
+use crate::parameters::places::find_demands;
+use crate::prepare::describe_query;
 use session::Session;
 use session::state::prepared::Prepared;
 
@@ -22,13 +24,13 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
             return Err(Error::internal("a query was expected"));
         };
         let row_use = if is_returned { RowUse::Sent } else { RowUse::Stored };
-        let found = Box::pin(prepare::prepare_query(
-            session,
-            tree.as_ref().clone(),
-            &description.parameters,
-            row_use,
-        ))
-        .await?;
+        // The query may have casts of its own, or lack the first place of a parameter.
+        let demands = match description.repeats_parameter {
+            true => find_demands(session, &query, &description.parameters).await?,
+            false => Places::find(&query).demands(),
+        };
+        let known = declared_or_demanded(&description.parameters, &demands);
+        let found = Box::pin(describe_query(session, tree.into_inner(), known, row_use)).await?;
         if session.is_postgres_mode() {
             description
                 .oids

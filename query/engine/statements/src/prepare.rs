@@ -254,19 +254,8 @@ async fn prepare_as_demanded(
     }
 }
 
-/// Finds out the parameters and columns of a query of a write, which may have casts of its own.
-pub(crate) async fn prepare_query(
-    session: &Session,
-    query: DfStatement,
-    declared: &[Option<DataType>],
-    row_use: RowUse,
-) -> Result<Prepared> {
-    let declared = declared_or_demanded(declared, &Places::find(&query).demands());
-    describe_query(session, query, declared, row_use).await
-}
-
 /// Lets the analyzer infer the types of all parameters but the declared ones.
-async fn describe_query(
+pub(crate) async fn describe_query(
     session: &Session,
     query: DfStatement,
     declared: Vec<Option<DataType>>,
@@ -357,7 +346,7 @@ async fn insert_parameters(
         let query = ast::Statement::Query(source.clone());
         let query = DfStatement::Statement(Box::new(query));
         let declared = declared_or_demanded(declared, demands);
-        return Ok(Box::pin(prepare_query(session, query, &declared, RowUse::Stored))
+        return Ok(Box::pin(describe_query(session, query, declared, RowUse::Stored))
             .await?
             .parameters);
     }

@@ -8,7 +8,7 @@ mod bits;
 pub(crate) mod casts;
 mod characters;
 mod choices;
-mod citext;
+pub(crate) mod citext;
 mod columns;
 mod comparisons;
 mod conversions;

@@ -18,6 +18,14 @@ const WITH_FLAGS: [(&str, usize); 5] = [
     ("regexp_split_to_table", 2),
 ];
 
+/// Returns whether a function compares its arguments, and so tells a `citext` from a `text`.
+pub(crate) fn compares_strings(function: &str) -> bool {
+    matches!(
+        function,
+        "greatest" | "least" | "nullif" | "replace" | "split_part" | "strpos" | "translate"
+    ) || WITH_FLAGS.iter().any(|(name, _)| *name == function)
+}
+
 impl Analyzer<'_> {
     /// Returns what a `citext` is compared by, which an index of its column holds too.
     pub(super) fn lower_case(&self, value: Typed) -> Result<Typed> {

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::BinaryOperator::{
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use expressions::functions::CHOOSING;
 use sql::ast::{bare, plain};
+use sql::normalize::{Constant, constant};
 use typing::UNKNOWN;
 use values::pg_type::{BOOL, FLOAT8, INT4, INT8, INTERVAL, TEXT, TIMESTAMP, TIMESTAMPTZ};
 
@@ -133,13 +134,15 @@ impl Survey {
 
     /// Returns the type of an operand, unless that depends on a column.
     fn evident_type(&self, operand: &Expr) -> Option<i32> {
-        let is_integer = |part: &Expr| self.evident_type(part) == Some(INT4);
+        let is_integer = |part: &Expr| match (part, constant(part)) {
+            // The analysis reads a number together with its sign.
+            (Expr::Value(_), Some(Constant::Number(digits))) => digits.parse::<i32>().is_ok(),
+            _ => self.evident_type(part) == Some(INT4),
+        };
         self.type_of(operand).filter(|_| match operand {
             Expr::Value(literal) => matches!(literal.value, ast::Value::Number(..)),
             Expr::Cast { .. } | Expr::Interval(_) | Expr::Position { .. } => true,
-            Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. } => {
-                is_integer(inner) || sql::normalize::constant(operand).is_some()
-            }
+            Expr::Nested(inner) | Expr::UnaryOp { expr: inner, .. } => is_integer(inner),
             Expr::BinaryOp { left, op: Plus | Minus | Multiply | Divide | Modulo, right } => {
                 is_integer(left) && is_integer(right)
             }

@@ -22,7 +22,9 @@ use values::pg_type as pg;
 use super::Parameters;
 use super::places::{Places, is_comparison};
 use crate::analyzer::Analyzer;
+use crate::calls::function_name;
 use crate::catalog::Catalog;
+use crate::expr::citext::compares_strings;
 use crate::scope::{Clause, Level};
 use crate::typed::Typed;
 
@@ -114,10 +116,14 @@ impl Survey {
             .insert(std::ptr::from_ref(tree).addr(), ty.map_or(typing::UNKNOWN, SqlType::oid));
         self.demand_of_operands(tree);
         let compares = is_comparison(tree);
-        let meets_citext = match tree {
-            Expr::Function(_) | Expr::Case { .. } => operands.has_citext,
-            _ => compares && (operands.has_citext || operands.has_failed),
-        };
+        let meets_citext = (operands.has_citext || operands.has_failed)
+            && match tree {
+                Expr::Function(call) => {
+                    function_name(&call.name).is_ok_and(|name| compares_strings(&name))
+                }
+                Expr::Case { operand, .. } => operand.is_some(),
+                _ => compares,
+            };
         // The places of a subquery are among its operands, whatever that does with them.
         let may_read_query =
             matches!(tree, Expr::InSubquery { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. });

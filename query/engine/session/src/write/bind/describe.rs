@@ -38,6 +38,8 @@ pub struct Description {
     pub oids: Vec<Option<i32>>,
     /// The undeclared parameters that stand alone for a column, each with that column.
     pub targets: Vec<(usize, Field)>,
+    /// Whether a parameter stands in several places.
+    pub repeats_parameter: bool,
     /// Queries in which other parameters stand.
     pub readings: Vec<Statement>,
     /// The columns of RETURNING, if they are plain.
@@ -133,10 +135,17 @@ pub fn describe_merge(
 
 impl Description {
     fn new(statement: &impl SyntaxNode, declared: &[Option<DataType>]) -> Self {
-        let count = mentioned(statement).into_iter().max().map_or(0, |last| last + 1);
+        let places = mentioned(statement);
+        let count = places.iter().max().map_or(0, |last| last + 1);
+        let repeats_parameter = BTreeSet::from_iter(&places).len() < places.len();
         let mut parameters = declared.to_vec();
         parameters.resize(count.max(declared.len()), None);
-        Self { oids: vec![None; parameters.len()], parameters, ..Self::default() }
+        Self {
+            oids: vec![None; parameters.len()],
+            parameters,
+            repeats_parameter,
+            ..Self::default()
+        }
     }
 
     /// Returns all queries in which the expressions of the statement stand.
