@@ -45,6 +45,37 @@ ROUTES = {
     "field beside a volatile one": "CREATE TYPE pair AS (x {to}, y int); CREATE TABLE t (b pair); "
     "INSERT INTO t VALUES (ROW({value}, floor(random())::int))",
 }
+#: A value of each type, for all assignments among them.
+SAMPLES = {
+    "boolean": "t",
+    "smallint": "7",
+    "integer": "12",
+    "bigint": "300",
+    "real": "2.5",
+    "float8": "-3.5",
+    "numeric": "2.50",
+    "numeric(6, 1)": "4.5",
+    "oid": "26",
+    "text": "a ",
+    "varchar(60)": "b ",
+    "char(60)": "c",
+    "bytea": "\\x00ff",
+    "date": "2026-03-29",
+    "time": "01:02:03.5",
+    "timetz": "01:02:03+05",
+    "timestamp": "2026-03-29 02:30:00.5",
+    "timestamptz": "2026-03-28 23:30:00.5Z",
+    "timestamp(0)": "2026-01-01 10:00",
+    "interval": "1 day 25:00:01",
+    "uuid": "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11",
+    "json": '{"b":1, "a":2.0}',
+    "jsonb": '{"b":1, "a":2.0}',
+    "inet": "10.0.0.1/8",
+    "cidr": "10.0.0.0/8",
+    "macaddr": "08:00:2b:01:02:03",
+    "int4range": "(1,3]",
+    "point": "(1,2.5)",
+}
 COLUMNS = "id int PRIMARY KEY, s text, v varchar(9), c char(3), ss text[], cs char(3)[], ns int[], at timestamptz, ts timestamp"
 
 
@@ -145,6 +176,7 @@ class DefaultTenant(unittest.TestCase):
 
 class PostgresMode(DefaultTenant):
     settings, tenant = MODE, "postgres"
+    maxDiff = None
 
     def test_each_route_of_a_value_applies_the_cast_of_its_type(self):
         for db in self.db, self.judge:
@@ -153,6 +185,23 @@ class PostgresMode(DefaultTenant):
             for to in targets:
                 for route, script in ROUTES.items():
                     self.alike(self.stored, script.format(of=of, to=to, value=f"'{text}'::{of}"))
+
+    def test_every_assignment_that_postgresql_allows_gives_its_result(self):
+        def assigned(db, source, targets):
+            sql = f"UPDATE samples SET {', '.join(f'{to} = {source}' for to in targets)} RETURNING {', '.join(targets)}"
+            try:
+                return dict(zip(targets, self.answered(db, sql)[0], strict=True))
+            except psycopg.Error as error:
+                return str(error)
+
+        values = {of: f"'{text}'::{of}" for of, text in SAMPLES.items()}
+        values |= {f"{of}[]": f"ARRAY[{value}, NULL]" for of, value in values.items()}
+        names = [f'"{of}"' for of in values]
+        for db in self.db, self.judge:
+            db.execute(f"CREATE TABLE samples ({', '.join(f'{name} {of}' for name, of in zip(names, values, strict=True))})")
+            db.execute(f"INSERT INTO samples VALUES ({', '.join(values.values())})")
+        for source in names:
+            self.alike(assigned, source, [to for to in names if isinstance(assigned(self.judge, source, [to]), dict)])
 
     def test_the_name_of_an_object_is_assigned_to_strings_and_their_arrays(self):
         self.alike(self.answered, "UPDATE o SET ss = ARRAY['pg_class'::regclass], s = 'int4'::regtype RETURNING ss, s")
@@ -173,6 +222,29 @@ class PostgresMode(DefaultTenant):
             self.alike(self.answered, f"INSERT INTO o (id, {column}) VALUES (2, $1), (3, $1) RETURNING {column}", [value], [oid])
         self.alike(self.answered, "SELECT $1, $1 || '|', length($1), $1::text FROM o WHERE s = $1", [b"abc2  "], [BPCHAR])
         self.alike(lambda db: self.answered(db.execute("PREPARE padded (char(4)) AS SELECT $1 || '|'").connection, "EXECUTE padded ('a  ')"))
+
+    def test_the_case_of_a_declared_string_counts_beside_a_citext(self):
+        for db in self.db, self.judge:
+            db.execute("CREATE EXTENSION IF NOT EXISTS citext; CREATE TABLE people (id int PRIMARY KEY, name citext)")
+            db.execute("INSERT INTO people VALUES (1, 'Ada'); CREATE VIEW known AS SELECT * FROM people")
+        conditions = [
+            "name = $1",
+            "name IN ($1, 'x')",
+            "(id, name) = (1, $1)",
+            "name = ANY (ARRAY[$1])",
+            "name = coalesce($1, name)",
+            "$1 IN (SELECT * FROM (SELECT name FROM people) q)",
+            "strpos(name, $1) = 1",
+            "CASE name WHEN $1 THEN true END",
+        ]
+        for sql in [
+            *(f"DELETE FROM people WHERE {condition} RETURNING id" for condition in conditions),
+            "UPDATE known SET id = 2 WHERE name = $1 RETURNING id",
+            "INSERT INTO people VALUES ((SELECT count(*) + 2 FROM people WHERE name = $1)) RETURNING id",
+            "WITH gone AS (DELETE FROM people RETURNING *) SELECT id FROM gone WHERE name = $1",
+            "WITH gone AS (DELETE FROM people RETURNING *) SELECT strpos(name, $1), nullif(name, $1), CASE name WHEN $1 THEN 1 END FROM gone",
+        ]:
+            self.alike(self.answered, sql, [b"ADA"], [TEXT])
 
     def test_a_jsonb_parameter_is_normalized_for_a_string(self):
         for sql in "UPDATE o SET s = $1 RETURNING s", "INSERT INTO o (id, s) VALUES (2, $1) RETURNING s":

@@ -11,6 +11,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::PhysicalExpr;
 use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
@@ -25,6 +26,7 @@ use typing::{SqlType, source_type};
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
+use values::pg_type::BPCHAR;
 
 use crate::bound::Subplan;
 use crate::expression::ExpressionCache;
@@ -201,7 +203,15 @@ impl Context<'_> {
             table.name(),
             self.in_zone_of(&styles, &RecordBatch::new_empty(Arc::clone(&table.columns)))?,
         );
-        let planned = self.plan(Some(relation), expression, styles).await?;
+        let mut planned = self.plan(Some(relation), expression, styles).await?;
+        // A bare column is analyzed in the dialect `cnosdb`, to which a `char(n)[]` is a `text[]`.
+        if let Some(planned) = planned.as_mut().filter(|planned| planned.ty.is_none())
+            && let Some(column) = planned.expression.downcast_ref::<Column>()
+        {
+            let ty =
+                table.columns.fields().get(column.index()).and_then(|field| source_type(field));
+            planned.ty = ty.filter(|ty| ty.base == BPCHAR && ty.is_array()).map(Arc::new);
+        }
         planned.ok_or_else(|| {
             Error::unsupported(
                 "a subquery, aggregate or sequence in an expression of a table's definition",
