@@ -25,6 +25,28 @@ pub enum SearchPath {
     List(Vec<String>),
 }
 
+/// The last path that a session has read, because each statement looks up several names.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ParsedPath {
+    text: String,
+    role: Option<String>,
+    path: Option<SearchPath>,
+}
+
+impl ParsedPath {
+    /// Reads the setting. Only the dialect `postgresql` passes the current role.
+    pub(crate) fn get(&mut self, text: &str, role: Option<&str>) -> SearchPath {
+        if self.text != text || self.role.as_deref() != role {
+            *self = Self { text: text.to_owned(), role: role.map(str::to_owned), path: None };
+        }
+        let parse = || match role {
+            Some(role) => SearchPath::list(text, role),
+            None => SearchPath::Single(first_name(text)),
+        };
+        self.path.get_or_insert_with(parse).clone()
+    }
+}
+
 impl SearchPath {
     /// Reads the setting as the dialect `postgresql` does.
     pub(crate) fn list(text: &str, role: &str) -> Self {

@@ -102,6 +102,7 @@ pub struct Settings {
     memory: memory::Counted,
     /// The last value of `TimeZone` that was looked up, with its zone.
     named_zone: RefCell<(Option<String>, Zone)>,
+    parsed_path: RefCell<search_path::ParsedPath>,
 }
 
 type Values = BTreeMap<Cow<'static, str>, String>;
@@ -535,10 +536,8 @@ impl Settings {
     }
 
     fn search_path(&self) -> SearchPath {
-        if !self.is_postgresql() {
-            return SearchPath::Single(self.first_database());
-        }
-        SearchPath::list(self.path_text(), &self.current_user())
+        let role = self.is_postgresql().then(|| self.current_user());
+        self.parsed_path.borrow_mut().get(self.path_text(), role.as_deref())
     }
 
     fn path_text(&self) -> &str {

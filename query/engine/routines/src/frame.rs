@@ -548,7 +548,11 @@ impl<'a> Frame<'a> {
     pub(crate) async fn emit(&mut self, expression: Option<&Tree<Expr>>) -> Result<()> {
         let row = match (expression, self.columns.as_slice()) {
             (Some(expression), [ty]) if self.variables.record(expression).is_none() => {
-                let base = self.null_of(ty)?.ty;
+                // Only a user's type may be a domain.
+                let base = match ty {
+                    ast::DataType::Custom(..) => self.null_of(ty)?.ty,
+                    built_in => Some(built_in.clone()),
+                };
                 vec![(String::new(), self.value(expression, base.as_ref()).await?)]
             }
             (Some(expression), all) => self

@@ -11,8 +11,12 @@ use datafusion::arrow::datatypes::{FieldRef, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
-use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, Volatility};
+use datafusion::logical_expr::{
+    ColumnarValue, Operator, ScalarFunctionArgs, ScalarUDF, Volatility,
+};
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::datum::apply_cmp;
 use expressions::walk::Walk;
 use values::error::Error;
 
@@ -28,7 +32,9 @@ enum Node {
     /// The index of a slot's value.
     Slot(usize),
     Call(Box<Call>),
-    /// An operator with slots. It decides itself which of its operands are computed.
+    Cast(Box<SlotExpression>, Box<CastExpr>),
+    Comparison(Box<[SlotExpression; 2]>, Operator),
+    /// Any other operator with slots. It decides itself which of its operands are computed.
     Operator(Arc<dyn PhysicalExpr>),
 }
 
@@ -62,6 +68,14 @@ impl SlotExpression {
                 Ok(ColumnarValue::Scalar(value.clone()))
             }
             Node::Call(call) => call.evaluate(rows, values),
+            Node::Cast(operand, cast) => {
+                operand.evaluate(rows, values)?.cast_to(cast.cast_type(), Some(cast.cast_options()))
+            }
+            Node::Comparison(operands, op) => apply_cmp(
+                *op,
+                &operands[0].evaluate(rows, values)?,
+                &operands[1].evaluate(rows, values)?,
+            ),
             Node::Operator(expr) => with_constants(expr, rows.schema_ref(), values)?.evaluate(rows),
         }
     }
@@ -72,7 +86,8 @@ impl SlotExpression {
         options: &Arc<ConfigOptions>,
         depth: usize,
     ) -> Result<Self> {
-        /// Deeper calls are filled as operators are, which grows the stack as needed.
+        use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+        /// Deeper parts are filled as other operators are, which grows the stack as needed.
         const DEPTH_MAX: usize = 16;
         if let Some(number) = number(expr) {
             return Ok(Self(Node::Slot(number - 1)));
@@ -80,13 +95,28 @@ impl SlotExpression {
         if !expr.exists(|part| Ok(is_slot(part)))? {
             return Ok(Self(Node::WithoutSlots(Arc::clone(expr))));
         }
-        let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| {
-            depth < DEPTH_MAX && call.fun().signature().volatility == Volatility::Immutable
-        });
-        Ok(Self(match call {
-            Some(call) => Node::Call(Box::new(Call::new(call, input, options, depth)?)),
-            None => Node::Operator(Arc::clone(expr)),
-        }))
+        if depth == DEPTH_MAX {
+            return Ok(Self(Node::Operator(Arc::clone(expr))));
+        }
+        let prepare = |operand| Self::at_depth(operand, input, options, depth + 1);
+        Ok(Self(
+            if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>()
+                && call.fun().signature().volatility == Volatility::Immutable
+            {
+                Node::Call(Box::new(Call::new(call, input, options, depth)?))
+            } else if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+                Node::Cast(Box::new(prepare(cast.expr())?), Box::new(cast.clone()))
+            } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>()
+                && matches!(binary.op(), Eq | NotEq | Lt | LtEq | Gt | GtEq)
+            {
+                Node::Comparison(
+                    Box::new([prepare(binary.left())?, prepare(binary.right())?]),
+                    *binary.op(),
+                )
+            } else {
+                Node::Operator(Arc::clone(expr))
+            },
+        ))
     }
 }
 
