@@ -150,6 +150,12 @@ class Values(Case):
         ]
         self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES)], setup, statements, "DROP TABLE t; DROP SEQUENCE s")
 
+    def test_a_subquery_among_values_gives_one_value_or_null(self):
+        queries = "SELECT k FROM t", "SELECT 1.5", "SELECT k FROM t", "SELECT k, k FROM t", "SELECT max(k) + 1 FROM t", "SELECT NULL::int"
+        statements = [f"INSERT INTO t (s, k) VALUES (upper('a'), ({query}))" for query in queries]
+        statements += ["INSERT INTO t (s) VALUES ((SELECT inet '::1'))", "INSERT INTO t (s) VALUES ((SELECT 'pg_class'::regclass))"]
+        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], [f"CREATE TABLE t ({TIME}, s text, k int) STORAGE"], statements, "DROP TABLE t")
+
     def test_a_row_keeps_its_numbers_through_its_triggers(self):
         body = "IF NEW.k = 2 THEN RETURN NULL; END IF; PERFORM nextval('s'); NEW.x := currval('t_id_seq'); RETURN NEW;"
         setup = [
@@ -308,15 +314,19 @@ class Reuse(Case):
             "UPDATE o SET n = n + 1, at = now() + interval '1 day' WHERE id = %s RETURNING n",
             "INSERT INTO h (id, n) VALUES (1, %s) ON CONFLICT (time, id) DO UPDATE SET n = h.n + excluded.n RETURNING n",
             "DELETE FROM o WHERE id = %s RETURNING at",
+            "INSERT INTO o VALUES (-1 * %s, (SELECT n FROM o WHERE id = 0)) RETURNING n",
+            "UPDATE h SET n = n + 0 * %s WHERE id = 1 AND time = '2026-01-01Z' RETURNING n",
         ]
+        db.execute("INSERT INTO o VALUES (0, 5)")
         counts, answers = [], []
-        for run in range(1, 9):
+        for run in range(1, 17):
             answers.append([db.execute(statement, [run], prepare=True).fetchone()[0] for statement in statements])
             counts.append(analyses())
-        self.assertEqual(answers[-1][:3], [16, 2, 36])
-        self.assertEqual(len({answer[3] for answer in answers}), 8)
+        self.assertEqual(answers[-1][:3], [32, 2, 136])
+        self.assertEqual(len({answer[3] for answer in answers}), 16)
+        self.assertEqual(answers[-1][4:], [5, 136])
         # Background work may change the catalog between two rounds.
-        self.assertLessEqual(len(set(counts)), 5, counts)
+        self.assertLessEqual(len(set(counts)), 9, counts)
 
     def test_a_prepared_write_follows_definitions_settings_and_privileges(self):
         db, other = self.mode, self.enterContext(NODES[0].connect(dbname="app"))

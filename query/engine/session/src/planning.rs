@@ -365,6 +365,19 @@ fn read_ahead(
     builder.build()
 }
 
+/// Opens the scans of a query's generic plan without running it; `None` if it has none for this run.
+pub(crate) fn generic_plan<'a>(
+    session: &'a Session,
+    query: &'a Statement,
+    params: &'a [ScalarValue],
+) -> BoxFuture<'a, Option<Arc<dyn ExecutionPlan>>> {
+    Box::pin(async move {
+        let Statement::Query(query) = query else { return None };
+        let scans = session.scan_context(session.transaction_scans());
+        Some(PlanLookup::new(session, query, params)?.open(session, &scans).await?.1)
+    })
+}
+
 /// Plans a query without running it.
 pub fn physical_plan<'a>(
     session: &'a Session,

@@ -341,7 +341,7 @@ impl PlanLookup {
     }
 
     /// Fills the plan that was found, or makes one if that is worth a try.
-    async fn open(
+    pub(super) async fn open(
         &self,
         session: &Session,
         scans: &Arc<ScanContext>,

@@ -235,6 +235,13 @@ impl<'a> Change<'a> {
     }
 
     async fn plan(&self) -> Result<Arc<dyn ExecutionPlan>> {
+        // Only a plan with literals shows whether storage answers the whole condition.
+        if !self.matching.is_plain_delete
+            && let Some(plan) =
+                planning::generic_plan(self.session, &self.matching.times, self.params).await
+        {
+            return Ok(plan);
+        }
         planning::physical_plan(self.session, &self.matching.times, self.params.to_vec()).await
     }
 

@@ -13,7 +13,7 @@ use values::array::parse_array;
 use values::error::{Error, Result};
 use writer::bound::{
     BoundAction, BoundDefault, BoundInsert, BoundValue, BoundValues, BoundWrite, InsertSource,
-    InsertTargets, Overriding, Projection, Returning,
+    InsertTargets, Overriding, Projection, Returning, Subplan,
 };
 use writer::{BoundTable, Table, is_text};
 
@@ -22,6 +22,7 @@ use super::conflict::OnConflict;
 use super::constants::is_own_type;
 use super::projection::numbered_items;
 use super::sequence_order::{may_meet, use_of};
+use super::subplans::ScalarQuery;
 use super::{Binder, BoundStatement};
 use crate::state::Session;
 use crate::write::defaults::is_subquery;
@@ -153,20 +154,32 @@ impl Binder<'_> {
             values.row_order =
                 self.choose_row_order(insert, lists.rows_count, &lists.computed, &defaults);
         }
-        for part in
-            lists.computed.chunks(if values.row_order.is_some() { 1 } else { COMPUTED_AT_ONCE })
-        {
+        let has_lookup =
+            !has_with && lists.rows_count == 1 && self.has_only_lookup(&lists.computed);
+        let count = if values.row_order.is_some() || has_lookup { 1 } else { COMPUTED_AT_ONCE };
+        for part in lists.computed.chunks(count) {
             let expressions = if has_with { None } else { self.compile(&[], part) };
             if expressions.is_none() {
                 part.iter()
                     .try_for_each(|value| self.session.refuse_aggregates(*value, "VALUES"))?;
             }
-            values.computed.push(Projection {
-                expressions,
-                subplan: self.source_query(insert.computing(part)),
-            });
+            let subplan: Arc<dyn Subplan> = match part {
+                [Expr::Subquery(query)] if has_lookup => {
+                    Arc::new(ScalarQuery(self.source_query(of_query(query.clone()))))
+                }
+                _ => self.source_query(insert.computing(part)),
+            };
+            values.computed.push(Projection { expressions, subplan });
         }
         Ok((InsertSource::Values(values), defaults))
+    }
+
+    /// Returns whether one value is a subquery, and no other must share its snapshot. By itself that
+    /// query gets a generic plan, which it does not as a part of a select list.
+    fn has_only_lookup(&self, computed: &[&Expr]) -> bool {
+        let (queries, others): (Vec<&Expr>, Vec<&Expr>) =
+            computed.iter().partition(|value| matches!(value, Expr::Subquery(_)));
+        queries.len() == 1 && self.compile(&[], &others).is_some()
     }
 
     fn bind_lists<'v>(

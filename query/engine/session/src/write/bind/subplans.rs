@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use datafusion::arrow::array::{AsArray, UInt32Array};
+use datafusion::arrow::array::{AsArray, UInt32Array, new_null_array};
 use datafusion::arrow::compute::{sort_to_indices, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, UInt32Type};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -12,7 +12,9 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use expressions::functions::characters::without_blanks;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use model::sqlstate::CARDINALITY_VIOLATION;
 use sql::ast::{of_query, quoted};
 use sql::dialect_marks::read_marked;
 use sql::fragment::Fragment;
@@ -40,6 +42,9 @@ pub(super) struct SourceQuery {
     /// Whether its rows must come in the order in which they are read.
     pub(super) keeps_order: bool,
 }
+
+/// The value of a query of one column and at most one row.
+pub(super) struct ScalarQuery(pub(super) Arc<dyn Subplan>);
 
 /// Values for each input row, in their order.
 pub(super) struct ValuesQuery {
@@ -100,6 +105,31 @@ impl Subplan for SourceQuery {
                 true => self.session.query(&self.query, params).await,
                 false => planning::query(&self.session.get()?, &self.query, params).await,
             }
+        })
+    }
+}
+
+impl Subplan for ScalarQuery {
+    fn open<'a>(&'a self, inputs: &'a [RecordBatch], params: &'a [ScalarValue]) -> Opening<'a> {
+        Box::pin(async move {
+            let mut rows = self.0.open(inputs, params).await?;
+            let schema = rows.schema();
+            let [column] = &schema.fields()[..] else {
+                return Err(Error::syntax("subquery must return only one column"));
+            };
+            let mut value = None;
+            while let Some(batch) = rows.try_next().await? {
+                if batch.num_rows() + usize::from(value.is_some()) > 1 {
+                    let message = "more than one row returned by a subquery used as an expression";
+                    return Err(Error::new(CARDINALITY_VIOLATION, message));
+                }
+                value = value.or((batch.num_rows() == 1).then_some(batch));
+            }
+            let null = || {
+                let schema = Schema::new(vec![Field::clone(column).with_nullable(true)]);
+                RecordBatch::try_new(Arc::new(schema), vec![new_null_array(column.data_type(), 1)])
+            };
+            stream_of(value.map_or_else(null, Ok)?)
         })
     }
 }
