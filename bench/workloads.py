@@ -204,7 +204,6 @@ def measure(workload: Workload, wanted: argparse.Namespace) -> None:
         for db in ours:
             run(db, "SET cnosdb.dialect = postgresql")
             print(f"COPY at {theirs / load(db, workload, True):.2f} times the server's rate", flush=True)
-            run(db, "COMPACT DATABASE public")
         compare(ours, judge, workload.queries)
 
 

@@ -124,7 +124,7 @@ pub(crate) fn set_ceiling(config: &Config, shares: &Shares) {
 pub(crate) fn open_limits(shares: &Shares) -> OpenLimits {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     OpenLimits {
-        vnode_bytes: heap::ceiling_bytes() / 3,
+        vnode_bytes: heap::ceiling_bytes() / 16,
         footer_bytes: shares.whole / 10,
         files_count: (files / 4).min(VNODE_FILES_MAX) as usize,
     }

@@ -20,8 +20,8 @@ use tskv::{FooterBudget, Vnode};
 use crate::Cluster;
 use crate::replicas::vnodes::idle;
 
-/// The memory of an open vnode without rows. Most of it is openraft's queue of 4,096 commands.
-const VNODE_BYTES: usize = 700 << 10;
+/// The memory of an open vnode without rows: 56 KiB measured for one replica, and room for followers.
+const VNODE_BYTES: usize = 128 << 10;
 /// A query opens half as many at once.
 const OPEN_MIN: usize = 32;
 /// A pass makes room for at most so many more vnodes.
@@ -50,7 +50,7 @@ pub struct OpenLimits {
 
 impl Default for OpenLimits {
     fn default() -> Self {
-        Self { vnode_bytes: 1 << 30, footer_bytes: 256 << 20, files_count: 4_096 }
+        Self { vnode_bytes: 192 << 20, footer_bytes: 256 << 20, files_count: 4_096 }
     }
 }
 
@@ -78,7 +78,7 @@ impl VnodeBudget {
     }
 
     /// Starts to close vnodes, because statements need memory. Returns the bytes of those beyond the
-    /// limit: they close as soon as they are unused, and have hardly touched their memory.
+    /// limit: they close as soon as they are unused.
     pub fn release_memory(&self) -> usize {
         if self.open_count() > self.open_max_in_shortage() {
             self.is_memory_short.store(true, Ordering::Relaxed);
