@@ -171,7 +171,26 @@ impl Bank {
             assert_eq!(numbers.contains(&number), has_committed, "transfer {number}");
         }
         numbers.iter().for_each(|number| self.learn(*number, true));
+        Box::pin(self.audit_series(session)).await?;
         Ok(numbers)
+    }
+
+    /// Asserts the same of a statement that reads all shards of the series table.
+    async fn audit_series(&self, session: &Arc<Session>) -> query::Result<()> {
+        let known = self.known.lock().clone();
+        let sql = format!("SELECT n FROM series{}", rows::TABLE.0);
+        let mut counts = BTreeMap::<i64, usize>::new();
+        for row in sessions::run(session, &sql).await? {
+            *counts.entry(row[0]).or_default() += 1;
+        }
+        for (number, has_committed) in known {
+            assert_eq!(counts.contains_key(&number), has_committed, "series of transfer {number}");
+        }
+        for (number, count) in counts {
+            assert_eq!(count, SERIES.len(), "series of transfer {number}");
+            self.learn(number, true);
+        }
+        Ok(())
     }
 
     fn learn(&self, number: i64, has_committed: bool) {

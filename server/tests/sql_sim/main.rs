@@ -1,7 +1,7 @@
 //! SQL transactions on three whole nodes, with the simulated disks, network and clock of `cluster`.
 //!
-//! `CNOSDB_SQL_SEEDS` sets how many seeds are tried, `CNOSDB_SIM_FIRST` the first of them. SQL reads
-//! only ordinary tables here. A scan of series waits for tasks on a blocking thread, and may need a
+//! `CNOSDB_SQL_SEEDS` sets how many seeds are tried, `CNOSDB_SIM_FIRST` the first of them. The series
+//! table must stay small. A large scan waits for tasks on a blocking thread, and may need a
 //! stream from another node; the simulation can do neither.
 
 #![allow(
