@@ -2,6 +2,7 @@
 
 SPECS is the folder `src/test/isolation/specs` of PostgreSQL 15's source. A spec agrees if the same steps wait, and each
 gives the same rows, count or SQLSTATE. CNOSDB_PERMUTATIONS of each spec are run, evenly spread; by default 3.
+A table without columns, which CnosDB refuses, gets one on both servers.
 """
 
 import collections
@@ -15,6 +16,7 @@ from concurrent.futures import wait
 
 import node
 import psycopg
+import psycopg.sql
 import servers
 from schedules import Schedule, results
 
@@ -22,13 +24,14 @@ PERMUTATIONS = int(os.environ.get("CNOSDB_PERMUTATIONS", "3"))
 INTERLEAVINGS_MAX = 5000
 # How long a step waits for the earlier one of its session, which a timeout may end.
 STUCK_SECONDS = 2
+NO_COLUMNS = re.compile(r"(CREATE TABLE \w+) \(\)")
 TOKEN = re.compile(r'#[^\n]*|\([^)]*\)|(\{[^}]*\}|"[^"]*"|\w+)')
 
 
 class Spec:
     def __init__(self, text):
         self.setup, self.sessions, self.steps, self.listed = [], [], {}, []
-        tokens = (token for token in TOKEN.findall(text) if token)
+        tokens = (token for token in TOKEN.findall(NO_COLUMNS.sub(r"\1 (filler int)", text)) if token)
         for token in tokens:
             if token == "session":
                 next(tokens)
@@ -60,11 +63,17 @@ def interleavings(queues):
             yield [queue[0], *rest]
 
 
+def drop_roles(db):
+    for (name,) in db.execute("SELECT rolname FROM pg_roles WHERE rolname LIKE 'regress%'").fetchall():
+        db.execute(psycopg.sql.SQL("DROP ROLE {}").format(psycopg.sql.Identifier(name)))
+
+
 def events(url, spec, permutation):
     """Runs a permutation in a new database. Yields each step with the results that follow it, and their errors."""
     with contextlib.ExitStack() as stack:
         admin = stack.enter_context(psycopg.connect(url, autocommit=True))
         admin.execute("CREATE DATABASE spec")
+        stack.callback(drop_roles, admin)
         stack.callback(admin.execute, "DROP DATABASE spec WITH (FORCE)")
         opened = (psycopg.connect(url, dbname="spec", autocommit=True) for _ in range(len(spec.sessions) + 1))
         observer, *sessions = (stack.enter_context(contextlib.closing(db)) for db in opened)
@@ -73,7 +82,7 @@ def events(url, spec, permutation):
                 if not isinstance(results(db, statements), list):
                     yield "setup", "fails", [db.last_error]
                     return
-        schedule = stack.enter_context(Schedule(sessions, observer))
+        schedule = stack.enter_context(Schedule(sessions, observer, timeout_seconds=15))
         for name in permutation:
             at, statements = spec.steps[name]
             if at in schedule.running:
@@ -104,7 +113,10 @@ def main(binary, folder, *names):
         url = psycopg.conninfo.make_conninfo(server.url, user="postgres", dbname="postgres")
         for path in sorted(pathlib.Path(folder).glob("*.spec")):
             if not names or path.stem in names:
-                verdict, difference = compare(judge, url, Spec(path.read_text()))
+                try:
+                    verdict, difference = compare(judge, url, Spec(path.read_text()))
+                except (TimeoutError, psycopg.Error) as error:
+                    verdict, difference = "differs", str(error)
                 counts[verdict] += 1
                 print(f"{path.stem}: {verdict} {difference}", flush=True)
     assert counts, f"{folder} has no such specs"

@@ -3,6 +3,7 @@
 `Frameworks` runs those of Django and Alembic beside four writers. `Flyway` needs Maven, which fetches it.
 """
 
+import functools
 import itertools
 import pathlib
 import subprocess
@@ -98,13 +99,15 @@ class Frameworks(BesideWriters):
         self.addCleanup(connection.close)
         self.check(migrate)
 
-    def test_alembic_changes_a_type_and_copies_the_table(self):
+    def test_alembic_changes_a_type_and_moves_a_column(self):
         def migrate():
             with engine.begin() as db:
                 op = Operations(MigrationContext.configure(db))
                 op.alter_column("t", "v", type_=sqlalchemy.Integer)
-                with op.batch_alter_table("t", recreate="always") as batch:
-                    batch.add_column(sqlalchemy.Column("note", sqlalchemy.Text, server_default="none"))
+                op.add_column("t", sqlalchemy.Column("w", sqlalchemy.BigInteger))
+                op.execute("UPDATE t SET w = v")
+                op.drop_column("t", "v")
+                op.alter_column("t", "w", new_column_name="v")
 
         engine = sqlalchemy.create_engine(f"postgresql+psycopg://postgres@127.0.0.1:{self.node.port}/postgres")
         self.addCleanup(engine.dispose)
@@ -137,7 +140,8 @@ class CutOffWriter(unittest.TestCase):
         for table, kind in tables.items():
             db.execute(f"CREATE TABLE {table} {kind}")
             writer.execute(insert(1, table))
-        keeper.link.cut_off(lonely)
+        # A search for a socket can miss it, so only what is known to come from the holder passes.
+        keeper.link.is_lost = functools.cache(lambda port: not any(holder.has_socket(port) for _ in range(5)))
         until(lambda: writer.execute("SELECT 1") and writer.warnings)
         for value, (first, last) in enumerate([SWAP, MOVE], 2):
             for table in tables:

@@ -119,6 +119,12 @@ class Schedules(AcrossNodes):
             self.two.execute(f"SELECT v FROM t FOR NO KEY UPDATE; {bump(1)}")
             self.assertEqual((outcome(self.one, "COMMIT"), self.values()), (None, [2, 7]), kind)
 
+    def test_a_new_index_neither_waits_for_locked_rows_nor_fails_their_transaction(self):
+        next(self.each_kind())
+        self.one.execute("BEGIN; SELECT v FROM t FOR UPDATE")
+        self.two.execute("CREATE INDEX ON t (v)")
+        self.assertEqual((outcome(self.one, f"{bump(1)}; COMMIT"), self.values()), (None, [2]))
+
     def test_rows_that_are_locked_through_a_subquery_exclude_writers(self):
         for kind in self.each_kind():
             self.one.execute("BEGIN; SELECT * FROM (SELECT v FROM t) AS rows FOR SHARE")
@@ -197,6 +203,15 @@ class OneNode(Schedules, RowTest):
             self.one.execute("BEGIN; SELECT v FROM t FOR UPDATE")
             self.assertEqual(self.refusal(bump(100)), "55P03" if kind == ORDINARY else None, kind)
             self.one.execute("COMMIT")
+
+    def test_a_writer_without_locks_fails_the_holder_of_its_row_instead_of_losing_its_update(self):
+        self.two.execute("SET cnosdb.strict_transactions = off")
+        for kind in self.each_kind():
+            self.db.execute(fill(2, 100))
+            self.one.execute("BEGIN; SELECT v FROM t WHERE k = 'k1' FOR UPDATE")
+            self.two.execute("UPDATE t SET v = v + 5")
+            self.one.execute("UPDATE t SET v = 2 WHERE k = 'k1'")
+            self.assertEqual((outcome(self.one, "COMMIT"), self.values()[0]), ("40001", 6), kind)
 
     def test_a_long_update_delays_no_write_to_another_table(self):
         self.kinds = (HYPERTABLE,)

@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import psycopg
 
 POLL_SECONDS = 0.02
-TIMEOUT_SECONDS = 60
 
 
 def results(db, statements):
@@ -27,7 +26,8 @@ def results(db, statements):
 class Schedule:
     """`observer` is one more connection, which asks who waits."""
 
-    def __init__(self, connections, observer):
+    def __init__(self, connections, observer, timeout_seconds=60):
+        self.timeout_seconds = timeout_seconds
         self.connections, self.observer, self.running = connections, observer, {}
         self.pids = [db.info.backend_pid for db in connections]
         self.threads = ThreadPoolExecutor(len(connections))
@@ -46,7 +46,7 @@ class Schedule:
         return self.settle()
 
     def settle(self):
-        ended, deadline, last = {}, time.monotonic() + TIMEOUT_SECONDS, None
+        ended, deadline, last = {}, time.monotonic() + self.timeout_seconds, None
         while True:
             done = wait(self.running.values(), POLL_SECONDS).done
             ended |= {at: self.running.pop(at).result() for at, future in list(self.running.items()) if future in done}
@@ -54,7 +54,8 @@ class Schedule:
             # A release may be on its way, so the same waits must be seen twice.
             if not waits or (waits == last and all(waits.values()) and not has_cycle(waits)):
                 return ended
-            assert time.monotonic() < deadline, f"statements neither end nor wait: {waits}"
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"statements neither end nor wait: {waits}")
             last = waits
 
     def blockers(self, at):

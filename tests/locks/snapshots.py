@@ -62,6 +62,13 @@ class Schedules:
             self.assertEqual(outcome(self.one, insert(2)), "23505", kind)
             self.one.execute("ROLLBACK")
 
+    def test_a_serializable_transaction_that_has_seen_a_key_free_is_told_to_run_again(self):
+        next(self.each_kind())
+        for db in self.one, self.two:
+            db.execute(f"BEGIN ISOLATION LEVEL SERIALIZABLE; {TOTAL}")
+        self.two.execute(f"{insert(2)}; COMMIT")
+        self.assertEqual(outcome(self.one, insert(2)), "40001")
+
     def test_only_serializable_refuses_write_skew(self):
         for kind in self.each_kind():
             self.db.execute(insert(2))

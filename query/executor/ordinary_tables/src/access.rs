@@ -267,7 +267,7 @@ impl Access {
         if self.is_temporary() || self.changes.written(self.database, key).is_some() {
             return Ok(());
         }
-        self.changes.depend_on(self.database, Condition::key(key, Some(value)))
+        self.depend_on(Condition::key(key, Some(value)))
     }
 
     /// Writes a value.

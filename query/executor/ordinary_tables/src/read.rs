@@ -73,7 +73,7 @@ use crate::row::{StoredRow, decode_columns};
 use crate::temporary::TemporaryRows;
 
 pub use build_keys::with_build_keys;
-pub use claimed::Selection;
+pub use claimed::{Selection, depend_on_claimed};
 pub use column_cache::{ColumnCache, ColumnKey};
 pub use demand::read_first_rows_by_index;
 pub use lookup::is_plain;
@@ -129,6 +129,8 @@ pub struct RowScans {
     locker: Option<Locker>,
     /// Takes the conditions of `Protects::Ranges` in the place of `changes`.
     read_set: Option<Arc<Changes>>,
+    /// The same for claimed rows, whose commit then does not depend on their present definition.
+    claimed_set: Option<Arc<Changes>>,
     snapshots: tokio::sync::Mutex<HashMap<DatabaseId, Access>>,
     /// Scans that were opened for the keys of a join, until its plan is made: they need not be opened again.
     opened: Mutex<Vec<RowScanExec>>,
@@ -144,6 +146,7 @@ impl RowScans {
             moment: None,
             locker: None,
             read_set: None,
+            claimed_set: None,
             snapshots,
             opened: Mutex::default(),
         }
@@ -188,6 +191,12 @@ impl RowScans {
     #[must_use]
     pub fn noting_in(self, read_set: Option<Arc<Changes>>) -> Self {
         Self { read_set, ..self }
+    }
+
+    /// Notes claimed rows apart, for [`depend_on_claimed`].
+    #[must_use]
+    pub fn claiming_in(self, claimed_set: Option<Arc<Changes>>) -> Self {
+        Self { claimed_set, ..self }
     }
 
     /// Has each scan lock its rows before it reads them.
@@ -416,7 +425,8 @@ impl OrdinaryRows {
             let (access, checked) = scans.enter(self, config.get_extension().as_deref()).await?;
             let is_claimed =
                 matches!(self.selection, Selection::Claimed(_)) && scans.changes.is_some();
-            if is_claimed {
+            let checked = checked.noting_in(scans.claimed_set.clone().filter(|_| is_claimed));
+            if is_claimed && scans.claimed_set.is_none() {
                 // A commit that depends on rows must depend on their definition too.
                 checked.enter(&self.table).await?;
             }

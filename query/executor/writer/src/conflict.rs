@@ -1,16 +1,13 @@
 //! ON CONFLICT: what becomes of the rows whose key is taken.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::RowLockMode;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use execution::storage_error::storage_error;
 use model::ColumnId;
 use model::ordinary::Index;
-use ordinary_tables::access::Access;
 use ordinary_tables::row::RowId;
 use values::error::{Error, Result};
 
@@ -252,14 +249,8 @@ impl<'a> OnConflict<'a> {
                 return Err(stale());
             }
         }
-        if let Some(view) = ctx.host.snapshot().filter(|_| !self.table.schema.id.is_temporary()) {
-            let (database, keys) = (self.table.schema.database, self.table.row_keys(&owners.ids));
-            let then =
-                ctx.cluster.table_snapshot(database, Some(&view)).await.map_err(storage_error)?;
-            let then = Access::of(database, then, Arc::clone(&ctx.changes)).unchecked();
-            if then.get(&keys).await? != writer.access.unchecked().get(&keys).await? {
-                return Err(stale());
-            }
+        if ctx.host.snapshot().is_some() {
+            writer.check_in_snapshot(&self.table.row_keys(&owners.ids)).await?;
         }
         Ok((writer, owners))
     }

@@ -195,6 +195,9 @@ pub trait Host: Send + Sync {
     /// Returns the snapshot that all queries of the transaction read, if there is one.
     fn snapshot(&self) -> Option<Arc<ReadView>>;
 
+    /// Returns whether COMMIT checks queries that the transaction has run in that snapshot.
+    fn has_serializable_reads(&self) -> bool;
+
     /// Refuses stored rows of series that this snapshot does not have.
     fn check_in_snapshot<'a>(
         &'a self,

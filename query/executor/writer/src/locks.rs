@@ -9,15 +9,19 @@
 //! A strict session locks all rows that it changes, and all keys of ON CONFLICT. Every other lock only
 //! spares a conflict at COMMIT, and is left out if the keys are many.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use cluster::{RowLockMode, RowSpan};
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
+use execution::storage_error::storage_error;
 use model::ordinary::{Index, SpaceId, Timing};
 use model::series_key::hash_bytes;
-use model::{TableSchema, TimeRange};
+use model::{DatabaseId, TableSchema, TimeRange};
+use ordinary_tables::access::Access;
 use ordinary_tables::key::{index_prefixes, is_temporary, series_keys, space_prefix};
 use ordinary_tables::row::RowId;
 use values::error::Result;
@@ -263,6 +267,19 @@ impl Context<'_> {
 }
 
 impl Writer<'_> {
+    /// Refuses keys whose values differ from those in the snapshot of the transaction.
+    pub(super) async fn check_in_snapshot(&self, keys: &[Bytes]) -> Result<()> {
+        let (ctx, database) = (self.ctx, self.access.database());
+        let Some(view) = ctx.host.snapshot().filter(|_| database != DatabaseId::TEMPORARY) else {
+            return Ok(());
+        };
+        let then =
+            ctx.cluster.table_snapshot(database, Some(&view)).await.map_err(storage_error)?;
+        let then = Access::of(database, then, Arc::clone(&ctx.changes)).unchecked();
+        let are_same = then.get(keys).await? == self.access.unchecked().get(keys).await?;
+        if are_same { Ok(()) } else { Err(stale()) }
+    }
+
     /// Locks rows that it has found in its own snapshot.
     ///
     /// # Errors

@@ -534,6 +534,10 @@ impl<'a> Writer<'a> {
         let taken = (0..unique.len())
             .filter(|at| existing[*at].is_some() || (may_repeat && !seen.insert(&unique[*at][..])));
         if let Some((row, at)) = taken.map(|at| places[at]).min() {
+            // A transaction that has seen the key free is told to run again.
+            if self.ctx.host.has_serializable_reads() {
+                Box::pin(self.check_in_snapshot(&unique)).await?;
+            }
             let key = Shown { columns: &values[at], row, zone: &self.ctx.clock.zone };
             return Err(violations::duplicate(table, &indexes[at], key));
         }

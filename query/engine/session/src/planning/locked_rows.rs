@@ -52,6 +52,9 @@ pub(super) fn query<'a>(
                 session.lock_tables(purpose, &|| locked_tables(session, statement)).await?;
             let _leaders = ReadingLeaders::begin(session);
             session.take_snapshot().await?;
+            if session.is_in_block() {
+                session.start_claiming();
+            }
             match Box::pin(claim_and_run(session, query, Clauses::All, params)).await {
                 Err(error) if needs_own_tables(&error) => {}
                 rows => return rows,

@@ -26,7 +26,7 @@ use cluster::ChangeLock;
 use execution::table::context::StoredRows;
 use futures::future::BoxFuture;
 use ordinary_tables::changes::Changes;
-use ordinary_tables::read::{Locker, Protects, RowScans};
+use ordinary_tables::read::{Locker, Protects, RowScans, depend_on_claimed};
 use values::error::{Error, Result};
 use writer::{Postponed, PostponedPosition};
 
@@ -80,6 +80,8 @@ pub struct Transaction {
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
     rows: Option<Arc<Changes>>,
+    /// The ordinary rows that the queries of a strict session have locked.
+    claimed_rows: Option<Arc<Changes>>,
     /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
     first_row_scans: Option<Arc<RowScans>>,
     pub(crate) postponed: Arc<Postponed>,
@@ -143,6 +145,7 @@ pub struct Savepoint {
     cursors: SavedCursors,
     held: Position,
     rows: usize,
+    claimed_rows: usize,
     postponed: PostponedPosition,
     row_locks_count: usize,
     table_locks_count: usize,
@@ -225,17 +228,37 @@ impl Session {
         self.transaction.lock().rows.get_or_insert_with(|| Arc::new(Changes::new(&pool)));
     }
 
+    pub(crate) fn start_claiming(&self) {
+        let pool = Arc::clone(&self.runtime().memory_pool);
+        self.transaction.lock().claimed_rows.get_or_insert_with(|| Arc::new(Changes::new(&pool)));
+    }
+
+    /// Makes the commit fail if a writer without locks has changed a row that a query has locked.
+    pub(crate) async fn depend_on_claimed_rows(&self) -> Result<()> {
+        let claimed = self.transaction.lock().claimed_rows.take();
+        let Some((claimed, rows)) = claimed.zip(self.row_changes()) else { return Ok(()) };
+        Box::pin(depend_on_claimed(self.database.cluster(), &claimed, &rows)).await
+    }
+
     /// Returns what the scans of ordinary tables share in a plan that is made now.
     pub(crate) fn row_scans(&self) -> Arc<RowScans> {
         let moment = self.compound().map(|whole| Arc::clone(&whole.moment));
+        // Rows under its own DDL may lie where the shared catalog has none.
+        let claimed = self.transaction.lock().claimed_rows.clone();
+        let claimed = claimed.filter(|_| self.deferred().is_none());
         if !self.is_in_block() || self.fixed_now_ns().is_none() {
-            return Arc::new(RowScans::new(self.row_changes(), Protects::Nothing).at(moment));
+            return Arc::new(
+                RowScans::new(self.row_changes(), Protects::Nothing)
+                    .at(moment)
+                    .claiming_in(claimed),
+            );
         }
         self.start_row_changes();
         let is_serializable = self.settings.lock().is_serializable();
         let protects = if is_serializable { Protects::Ranges } else { Protects::Rows };
         let mut transaction = self.transaction.lock();
-        let scans = RowScans::new(transaction.rows.clone(), protects).at(moment);
+        let scans =
+            RowScans::new(transaction.rows.clone(), protects).at(moment).claiming_in(claimed);
         let read_set = transaction.snapshot.as_ref().and(transaction.snapshot_reads.clone());
         let scans = Arc::new(scans.noting_in(read_set).locking(transaction.locker.clone()));
         let has_had_snapshot = transaction.snapshot.is_some() || transaction.has_left_snapshot;
@@ -431,6 +454,7 @@ impl Session {
             cursors,
             held: transaction.held.as_ref().map(|held| held.position()).unwrap_or_default(),
             rows: transaction.rows.as_ref().map_or(0, |rows| rows.position()),
+            claimed_rows: transaction.claimed_rows.as_ref().map_or(0, |rows| rows.position()),
             postponed: transaction.postponed.position(),
             row_locks_count: self.actor.rows.count(),
             table_locks_count: transaction.table_locks.count(),
@@ -453,6 +477,9 @@ impl Session {
         }
         if let Some(rows) = &transaction.rows {
             rows.truncate(savepoint.rows);
+        }
+        if let Some(rows) = &transaction.claimed_rows {
+            rows.truncate(savepoint.claimed_rows);
         }
         transaction.postponed.truncate(savepoint.postponed);
         transaction.checks.truncate(savepoint.checks_count);

@@ -51,6 +51,7 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
             return Ok(());
         };
         session.end_snapshot()?;
+        session.depend_on_claimed_rows().await?;
         let (tables_term, mut attempts) = (Box::pin(session.secure_table_locks()).await?, 1);
         loop {
             let mut transaction = session.checked_transaction(&held).await?;

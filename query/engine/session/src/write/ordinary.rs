@@ -633,6 +633,10 @@ impl Host for Writing<'_> {
         self.session.transaction.lock().snapshot.clone()
     }
 
+    fn has_serializable_reads(&self) -> bool {
+        self.session.has_serializable_reads()
+    }
+
     fn check_in_snapshot<'a>(
         &'a self,
         table: &'a TableSchema,

@@ -6,13 +6,15 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use cluster::{Cluster, KeyRange, fence_key};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use model::TableId;
 use sql::ast::quoted;
 use values::error::Result;
 
 use crate::access::{Access, PAGE_ENTRIES};
-use crate::key::row_key;
+use crate::changes::{Changes, conflict};
+use crate::key::{row_key, space_prefix};
 use crate::read::{OrdinaryRows, STORED_SCHEMA};
 use crate::row::{RowId, StoredRow};
 
@@ -71,6 +73,38 @@ impl Selection {
             Self::Candidates(ids) | Self::Claimed(ids) | Self::Referenced(ids) => Some(ids),
         }
     }
+}
+
+/// Makes a commit depend on the rows that its queries have claimed. Their tables may have got an index
+/// or a trigger since, because such DDL does not wait for locked rows.
+///
+/// # Errors
+/// 40001 if the rows of a table were replaced.
+pub async fn depend_on_claimed(
+    cluster: &Cluster,
+    claimed: &Changes,
+    changes: &Arc<Changes>,
+) -> Result<()> {
+    let catalog = cluster.catalog();
+    for (database, rows) in claimed.to_commit() {
+        for condition in rows.conditions {
+            let key = &condition.range.start;
+            let table = key
+                .first_chunk()
+                .and_then(|id| catalog.table_by_id(TableId(u32::from_be_bytes(*id))));
+            let table = table.filter(|table| {
+                table
+                    .ordinary()
+                    .is_some_and(|own| key.starts_with(&space_prefix(table.id, own.rows)))
+            });
+            let table = table.ok_or_else(conflict)?;
+            if !changes.depends_on(database, &KeyRange::key(&fence_key(table.id))) {
+                Access::open(cluster, database, Arc::clone(changes)).await?.enter(table).await?;
+            }
+            changes.depend_on(database, condition)?;
+        }
+    }
+    Ok(())
 }
 
 impl OrdinaryRows {

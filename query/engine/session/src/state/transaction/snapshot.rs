@@ -144,6 +144,12 @@ impl Session {
         Ok(())
     }
 
+    /// Returns whether COMMIT checks queries that the transaction has run in its snapshot.
+    pub(crate) fn has_serializable_reads(&self) -> bool {
+        let own = self.transaction.lock();
+        own.snapshot.is_some() && own.snapshot_reads.is_none() && !own.checks.all.is_empty()
+    }
+
     /// Returns the view that a query reads instead of a new one.
     pub(crate) fn fixed_view(&self) -> Option<Arc<ReadView>> {
         let transaction = self.transaction.lock();
