@@ -183,7 +183,7 @@ class PostgresMode(DefaultTenant):
             db.execute("CREATE EXTENSION IF NOT EXISTS citext")
         for of, text, targets in ASSIGNMENTS:
             for to in targets:
-                for route, script in ROUTES.items():
+                for script in ROUTES.values():
                     self.alike(self.stored, script.format(of=of, to=to, value=f"'{text}'::{of}"))
 
     def test_every_assignment_that_postgresql_allows_gives_its_result(self):
