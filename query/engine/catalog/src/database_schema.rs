@@ -114,6 +114,7 @@ impl SchemaProvider for DatabaseSchema {
         let catalog = self.catalogs.system.catalog();
         self.catalogs.system.readable(&catalog, self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
+            || downsampled::table_of(&catalog, self.database.id, name).is_some()
             || (name.starts_with("pg_") && self.catalogs.pg_catalog().table_exist(name))
     }
 }

@@ -15,8 +15,9 @@ use model::{Dialect, TableSchema};
 use sql::dialect_marks::mark;
 use sql::dump_notes::Note;
 use table_definitions::written::dump::hypertable_clause;
-use table_definitions::written::series::noted_definition;
+use table_definitions::written::series::{noted_definition, with_kind};
 
+use crate::downsampled;
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::objects::{Objects, RelationKind};
 
@@ -42,7 +43,11 @@ impl SystemCatalog {
         let (objects, is_postgresql) =
             (self.settings.is_dumping().then(|| self.objects())?, self.settings.is_postgresql());
         let dialect = if is_postgresql { Dialect::Postgresql } else { Dialect::Cnosdb };
-        let made = || Arc::new(DumpedTypes::of(&self.catalog(), &objects, dialect));
+        let made = || {
+            let listed =
+                downsampled::listed(&self.catalog(), self.identity, self.database.old_by_ns());
+            Arc::new(DumpedTypes::of(&listed, &objects, dialect))
+        };
         Some(Arc::clone(objects.dumped_types[usize::from(is_postgresql)].get_or_init(made)))
     }
 }
@@ -63,7 +68,7 @@ impl DumpedTypes {
                 // A dump of `postgresql` may be restored in either dialect.
                 let form = form.filter(|form| [*form, dialect].contains(&Dialect::Postgresql));
                 let is_last = at + 1 == relation.columns.len();
-                let after = is_last.then(|| note_of(table)).flatten().unwrap_or_default();
+                let after = is_last.then(|| note_of(catalog, table)).flatten().unwrap_or_default();
                 if form.is_some() || !after.is_empty() {
                     let (before, modifier) = (form.map_or("", mark), column.listed_type().1);
                     made.add((relation.oid, at), DumpedType { before, modifier, after });
@@ -106,10 +111,17 @@ fn dialect_of(column_type: &ColumnType) -> Option<Dialect> {
     }
 }
 
-fn note_of(table: &TableSchema) -> Option<String> {
+fn note_of(catalog: &Catalog, table: &TableSchema) -> Option<String> {
+    let windows = format!("{}{}", downsampled::PREFIX, table.name);
     let text = match table.hypertable() {
         Some(hypertable) => hypertable_clause(hypertable),
         None if table.partitioning().is_some() => "USING heap".to_owned(),
+        // A restore loads the windows before the key that would make the tags.
+        None if table.tags().next().is_some()
+            && catalog.relation(table.database, &windows).is_some() =>
+        {
+            with_kind(table)
+        }
         None => noted_definition(table)?,
     };
     Some(format!(" {}", Note::Table.written(&text)))

@@ -46,7 +46,8 @@ pub fn noted_definition(table: &TableSchema) -> Option<String> {
     (table.columns.iter().any(is_own) || !table.rules.is_empty()).then(|| with_kind(table))
 }
 
-fn with_kind(table: &TableSchema) -> String {
+/// Returns the definition that names the kind of the table.
+pub fn with_kind(table: &TableSchema) -> String {
     let length = table
         .rules
         .chunk_ns
