@@ -275,6 +275,11 @@ impl Declared {
         columns.map(|column| column.split_once(' ').unwrap_or(("", column))).collect()
     }
 
+    /// Returns whether an argument makes a call need the others, which [`Self::has_ignored`] names.
+    pub fn needs_all_with(&self, place: usize, written: Option<&str>) -> bool {
+        self.function == Function::RefreshView && written.map_or(place == 3, |name| name == "force")
+    }
+
     /// Returns whether released versions ignore an argument, whatever its name and value.
     pub fn has_ignored(&self, place: usize, written: Option<&str>) -> bool {
         let first = self.arguments.split(' ').next().unwrap_or_default();

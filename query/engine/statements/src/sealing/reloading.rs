@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::View;
-use model::TimeRange;
+use model::{TableSchema, TimeRange};
 use runtime::access::Need;
 use session::Session;
 use session::timescale::arguments::Arguments;
@@ -31,14 +31,13 @@ pub(crate) async fn take_reloaded(session: &Arc<Session>, arguments: &Arguments)
     let Some(view) = view else { return Ok(()) };
     // The refresh reports a view that fails.
     let Ok(Some(aggregate)) = Aggregate::open(session, &view).await else { return Ok(()) };
-    let (table, mut times) = (aggregate.table()?, TimeRange::ALL);
-    if let Some(start) = arguments.text("window_start") {
-        times.min = bound_in(session, &table, start).await?;
-    }
-    if let Some(end) = arguments.text("window_end") {
-        times.max = bound_in(session, &table, end).await?.saturating_sub(1);
-    }
-    let reload = Reload { times, is_forced: arguments.boolean("force")?.unwrap_or(false) };
+    let (table, is_forced) = (aggregate.table()?, arguments.is_set("force"));
+    let times = match refreshed_times(session, &table, arguments).await {
+        // The rest of a refresh needs no bounds, and takes any.
+        Err(_) if !is_forced => return Ok(()),
+        times => times?,
+    };
+    let reload = Reload { times, is_forced };
     // Most calls find nothing, and must not conflict with writers.
     if aggregate.sealed.give_up_reloaded(reload).await?.is_empty() {
         return Ok(());
@@ -51,6 +50,21 @@ pub(crate) async fn take_reloaded(session: &Arc<Session>, arguments: &Arguments)
         })
     };
     atomically(session, view.database, work).await
+}
+
+async fn refreshed_times(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    arguments: &Arguments,
+) -> Result<TimeRange> {
+    let mut times = TimeRange::ALL;
+    if let Some(start) = arguments.text("window_start").filter(|text| *text != "-infinity") {
+        times.min = bound_in(session, table, start).await?;
+    }
+    if let Some(end) = arguments.text("window_end").filter(|text| *text != "infinity") {
+        times.max = bound_in(session, table, end).await?.saturating_sub(1);
+    }
+    Ok(times)
 }
 
 async fn give_up(session: &Arc<Session>, view: &View, reload: Reload) -> Result<()> {

@@ -40,13 +40,18 @@ impl Analyzer<'_> {
             self.warning = Some(LISTS_DROPPED.to_owned());
         }
         let (mut written, mut values) = (Vec::new(), vec![lit(self.unique_name("?call"))]);
+        let needs_all = is_postgres_mode
+            || list.iter().enumerate().any(|(at, argument)| {
+                name_and_value(argument)
+                    .is_ok_and(|(name, _)| declared.needs_all_with(at, name.as_deref()))
+            });
         for (at, argument) in list.iter().enumerate() {
             let (name, tree) = name_and_value(argument)?;
             let tree = tree.map_err(|_| Error::unsupported("a row as an argument"))?;
             let value = self.expr(without_regclass(tree));
             let value = value.and_then(|value| self.cast(value, &ast::DataType::Text));
             // It was analyzed all the same, because it may have parameters.
-            if !is_postgres_mode && declared.has_ignored(at, name.as_deref()) {
+            if !needs_all && declared.has_ignored(at, name.as_deref()) {
                 continue;
             }
             values.push(value?.expr);
