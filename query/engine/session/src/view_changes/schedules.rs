@@ -42,6 +42,7 @@ impl Consequences {
         relation: TableId,
         changes: &[SourceChange<'_>],
     ) {
+        self.warn_of_dropped_columns(catalog, relation, changes);
         let mut renames = changes.to_vec();
         renames.retain(|change| {
             matches!(change, SourceChange::Rename(_) | SourceChange::RenameColumn(..))
@@ -77,6 +78,28 @@ impl Consequences {
             }
             if text != before {
                 self.schedules.push((Arc::clone(schedule), text.to_string()));
+            }
+        }
+    }
+
+    /// No record has the columns of a source, because only its messages name them.
+    fn warn_of_dropped_columns(
+        &mut self,
+        catalog: &Catalog,
+        relation: TableId,
+        changes: &[SourceChange<'_>],
+    ) {
+        let Some((database, table)) = catalog.relation_name(relation) else { return };
+        for change in changes {
+            let SourceChange::DropColumn(column) = change else { continue };
+            for source in catalog.sources().filter(|one| one.definition.database == Some(database))
+            {
+                if serde_json::from_str::<Value>(&source.definition.text)
+                    .is_ok_and(|text| text["table"] == table)
+                {
+                    let source = describe(catalog, source);
+                    self.warnings.push(format!("{source} may reject the messages that have \"{column}\": its option names can skip that key"));
+                }
             }
         }
     }

@@ -205,8 +205,8 @@ fn source<'a>(
     StateSource { table, place: SourcePlace::Cluster(session.database().cluster(), options) }
 }
 
-fn held_changes(session: &Session) -> Vec<UncommittedChange> {
-    session.held().iter().flat_map(|held| held.changes().to_vec()).collect()
+fn held_changes(session: &Session) -> Arc<Vec<UncommittedChange>> {
+    session.held().map(|held| held.changes()).unwrap_or_default()
 }
 
 fn database_of(session: &Session, table: &TableSchema) -> Result<Arc<Database>> {

@@ -9,7 +9,8 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, FromTable};
 use futures::future::BoxFuture;
 use meta::View;
-use model::{TableSchema, TimeRange};
+use model::{TableSchema, TimeRange, sqlstate};
+use session::state::notice::Notice;
 use session::timescale::drops::{has_downsampled_windows, watch};
 use session::write::aggregates::{Aggregate, views_over};
 use session::write::change::storage_answers;
@@ -47,8 +48,15 @@ pub(crate) async fn prune(
             if let Some(times) = pruned_times(session, table, statement, params).await? {
                 watch(session, table, times).await?;
                 for view in views {
-                    let times = times.intersect(&unrefreshed_times(session, view, table).await?);
-                    seal(session, view, times, Removal::InCommit).await?;
+                    match unrefreshed_times(session, view, table).await {
+                        // A move sets the option for all views, also for those that cannot seal.
+                        Err(error) if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED => {
+                            session.notice(Notice::warning(sqlstate::WARNING, error.message))
+                        }
+                        kept => {
+                            seal(session, view, times.intersect(&kept?), Removal::InCommit).await?
+                        }
+                    }
                 }
             }
             write::run(session, statement, params).await

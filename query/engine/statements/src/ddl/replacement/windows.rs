@@ -76,8 +76,12 @@ pub(super) async fn copy_state_rows(
 }
 
 fn cannot_follow(old: &model::TableSchema) -> Error {
-    Error::unsupported(format!("copying the rows of \"{}\", which has downsampled windows that cannot follow,", old.name))
-    .hint("in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column")
+    let hint = "in a hypertable they follow a field to a wider integer, to a numeric of up to 18 digits or to double precision, if USING changes no value; otherwise add a column";
+    Error::unsupported(format!(
+        "copying the rows of \"{}\", which has downsampled windows that cannot follow,",
+        old.name
+    ))
+    .hint(hint)
 }
 
 /// Refuses a `numeric` that has too few digits for the extremes of a window.
