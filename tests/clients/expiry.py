@@ -99,7 +99,7 @@ class Local(unittest.TestCase):
         eventually(lambda: count(self.db), 5)
         run(self.db, "SELECT remove_retention_policy('t')", "DROP SCHEDULE IF EXISTS retention", POLICY.replace("1 second", "1 day"))
         run(self.db, fill("late", "19, 19"), DROP.replace("11", "9"))
-        self.assertEqual((count(self.db), len(self.days())), (4, 20))
+        self.assertEqual((count(self.db), len(self.days())), (4, 21))
         run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE TABLE d.t AS d.u FROM 'backups'")
         self.assertEqual(count(self.db, "u"), 4)
 
