@@ -42,6 +42,7 @@ mod inserts;
 mod job_queue;
 mod kept_plans;
 mod kill9;
+mod life_cycle;
 mod linear;
 mod locks;
 mod manual;

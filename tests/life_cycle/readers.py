@@ -1,0 +1,183 @@
+"""Subscribers, sources and alerts go on through DDL, or say why not: readers.py CNOSDB_BINARY [TEST…]"""
+
+from urllib.parse import urlsplit
+
+import brokers
+import psycopg
+import servers
+from clusters import rows
+from life_kit import (
+    CHUNKS,
+    COLUMNS,
+    KEY,
+    SUBSCRIPTION,
+    TABLE,
+    VIEW,
+    LifeTest,
+    count,
+    counted,
+    create_database,
+    day,
+    downsample,
+    drop,
+    fill,
+    link_to,
+    problems,
+    run,
+    site,
+    wait_for,
+)
+from log_kit import one
+from pods import main
+
+ALERT = "CREATE ALERT hot EVERY '1s' AS SELECT max(v) AS value FROM t HAVING max(v) > {}"
+
+
+def alert_state(db):
+    return rows(db, "SHOW ALERTS")[0]["state"]
+
+
+class Cloud(LifeTest):
+    @classmethod
+    def settings(cls):
+        cls.cloud, cls.broker = site(cls.stack), brokers.Mosquitto(cls.stack, "unused")
+        return link_to(cls.stack, cls.cloud)[1] + brokers.connection("mqtt", cls.broker.url)
+
+    def setUp(self):
+        super().setUp()
+        create_database(self.cloud.db)
+
+    def subscribe(self, statement=SUBSCRIPTION):
+        run(self.db, statement)
+        wait_for(lambda: count(self.cloud.db), 20)
+
+    def test_rejects_past_the_ttl_join_the_windows_if_asked(self):
+        self.subscribe()
+        cloud = self.cloud.db
+        downsample(cloud)
+        run(self.db, fill(hours="13, 13"))
+        wait_for(lambda: (count(cloud), count(cloud, "cnosdb_changes_rejects")), (10, 15))
+        for option, windows, left in ("", 25, 15), ("DOWNSAMPLE", 40, 0):
+            run(cloud, f"APPLY REJECTS ON d {option}")
+            self.assertEqual((counted(cloud), count(cloud, "cnosdb_changes_rejects")), (windows, left))
+
+    def test_a_table_without_a_key_is_a_problem_until_it_is_sent(self):
+        self.subscribe()
+        run(self.db, "CREATE TABLE notes (n int) USING heap", "INSERT INTO notes VALUES (1), (1), (2)")
+        self.assert_warned('does not send "notes"')
+        wait_for(lambda: [kind for kind, _ in problems(self.db)], ["subscription"])
+        run(self.db, "ALTER SUBSCRIPTION up ON d SET (row_ids = true)")
+        wait_for(lambda: (count(self.cloud.db, "notes"), problems(self.db)), (3, []))
+        changes = "INSERT INTO notes VALUES (1)", "UPDATE notes SET n = n + 1", "DELETE FROM notes WHERE n = 3"
+        for change in *changes, "ALTER TABLE notes ALTER n TYPE bigint USING n + 1", "TRUNCATE notes":
+            run(self.db, change)
+            notes = "SELECT n FROM notes ORDER BY n"
+            wait_for(lambda notes=notes: self.cloud.db.execute(notes).fetchall(), self.db.execute(notes).fetchall())
+
+    def test_either_side_may_rename_a_key_together_with_a_rewrite(self):
+        self.subscribe()
+        migration = "BEGIN; ALTER TABLE t ALTER v TYPE bigint USING v + 1; ALTER TABLE t RENAME k TO {}; COMMIT"
+        run(self.db, migration.format("name"))
+        wait_for(lambda: count(self.cloud.db, "t WHERE k = 'a' AND v = 2"), 20)
+        run(self.cloud.db, migration.format("label"))
+        run(self.db, "INSERT INTO t VALUES (now(), 'b')")
+        wait_for(lambda: count(self.cloud.db, "t WHERE label = 'b'"), 1)
+
+    def test_the_cloud_gets_the_history_of_an_alert_but_not_its_state(self):
+        self.subscribe(SUBSCRIPTION.split(" WITH")[0])
+        run(self.cloud.db, ALERT.format(100))
+        run(self.db, ALERT.format(0))
+        wait_for(lambda: (count(self.cloud.db, '"ALERTS"') or 0) > 1)
+        self.assertEqual(alert_state(self.cloud.db), "inactive")
+
+    def test_a_source_and_an_alert_follow_renames(self):
+        run(self.db, "CREATE SOURCE s FROM 'mqtt' INTO t WITH (topic = 'plant')", ALERT.format(5))
+        wait_for(lambda: rows(self.db, "SHOW SOURCES")[0]["state"], "running")
+        run(self.db, "BEGIN; ALTER TABLE t RENAME v TO y; ALTER TABLE t RENAME y TO x; COMMIT")
+        self.broker.send("plant", ['{"time": "2026-01-01 00:00Z", "k": "b", "v": 9}'])
+        wait_for(lambda: (count(self.db, "t WHERE x = 9"), alert_state(self.db)), (1, "firing"))
+        run(self.db, "ALTER TABLE t RENAME TO u", "DELETE FROM u")
+        self.assert_warned("keeps the old name")
+        wait_for(lambda: alert_state(self.db), "inactive")
+        run(self.db, TABLE, fill(v="6"))
+        wait_for(lambda: alert_state(self.db), "firing")
+
+
+class WithSubscriber(LifeTest):
+    database = "cnosdb"
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        url = cls.enterClassContext(servers.postgres(settings=["wal_retrieve_retry_interval=200"]))
+        cls.pg = cls.enterClassContext(psycopg.connect(url, autocommit=True, options="-c search_path=d"))
+
+    def subscribe(self, tables="TABLE t", key=f", {KEY}"):
+        run(self.db, f"CREATE PUBLICATION p FOR {tables}")
+        self.addCleanup(run, self.db, "DROP PUBLICATION p")
+        address = f"host=127.0.0.1 port={urlsplit(self.edge.pods[0].url).port} dbname={self.database} user=root"
+        run(self.pg, f"CREATE SCHEMA d; CREATE TABLE t ({COLUMNS}{key})", f"CREATE SUBSCRIPTION s CONNECTION '{address}' PUBLICATION p")
+        self.addCleanup(run, self.pg, "DROP SUBSCRIPTION s", "DROP SCHEMA d CASCADE")
+        wait_for(lambda: one(self.pg, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel"))
+
+    def assert_subscriber_has(self, wanted):
+        """A further row shows that it still follows."""
+        mark = one(self.db, "INSERT INTO t VALUES (now(), 'mark') RETURNING time")
+        wait_for(lambda: count(self.pg, f"t WHERE time = '{mark}'"), 1)
+        self.assertEqual(count(self.pg, "t WHERE k <> 'mark'"), wanted)
+
+
+class Slots(WithSubscriber):
+    def test_a_type_that_keeps_all_values_stops_no_slot(self):
+        run(self.db, "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill())
+        self.subscribe(key="")
+        run(self.db, drop(), "ALTER TABLE t ALTER v TYPE numeric(12)")
+        self.assert_subscriber_has(20)
+        run(self.db, "BEGIN; ALTER TABLE t ALTER w TYPE float8 USING w::float8; COMMIT")
+        self.assert_subscriber_has(20)
+
+    def test_the_first_alert_stops_no_subscriber_of_all_tables(self):
+        self.subscribe("ALL TABLES")
+        run(self.db, ALERT.format(0))
+        wait_for(lambda: bool(count(self.db, '"ALERTS_STATE"') and count(self.db, '"ALERTS"') and count(self.db, '"ALERTS_FOR_STATE"')))
+        self.assert_subscriber_has(20)
+        run(self.db, "CREATE PUBLICATION later FOR ALL TABLES")
+        listed = self.db.execute("SELECT tablename FROM pg_publication_tables WHERE pubname = 'later'")
+        self.assertEqual(sorted(listed), [("ALERTS",), ("ALERTS_FOR_STATE",), ("t",)])
+
+
+class Housekeeping(WithSubscriber):
+    database = "app"
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        run(cls.edge.db, "CREATE TENANT app WITH mode = 'postgresql'")
+        cls.edge.db = cls.edge.pods[0].connect(dbname="app", options="-c search_path=d", prepare_threshold=None)
+
+    def setUp(self):
+        run(self.db, "DROP SCHEMA IF EXISTS d CASCADE", "CREATE SCHEMA d")
+
+    def test_a_detached_partition_expires_and_can_return(self):
+        bound = day(11).removeprefix("timestamptz")
+        old = f"FOR VALUES FROM (MINVALUE) TO ({bound})"
+        run(self.db, f"CREATE TABLE t ({COLUMNS}, {KEY}) PARTITION BY RANGE (time)", f"CREATE TABLE past PARTITION OF t {old}")
+        run(self.db, f"CREATE TABLE present PARTITION OF t FOR VALUES FROM ({bound}) TO (MAXVALUE)", fill(), VIEW)
+        self.subscribe("TABLE t WITH (publish_via_partition_root)")
+        detach = "ALTER TABLE t DETACH PARTITION past"
+        for change in detach, f"ALTER TABLE t ATTACH PARTITION past {old}", f"{detach}; DROP TABLE past":
+            run(self.db, change)
+            self.assert_subscriber_has(20)
+            self.assertEqual(one(self.db, "SELECT sum(n) FROM daily WHERE top = 1"), 20)
+
+    def test_a_view_keeps_pruned_rows_if_asked(self):
+        policy = "SELECT add_continuous_aggregate_policy('daily', INTERVAL '5 days', NULL, INTERVAL '1 day')"
+        run(self.db, TABLE, fill(), VIEW, policy, f"DELETE FROM t WHERE time < {day(39)}", "ALTER MATERIALIZED VIEW daily SET (keep_pruned)")
+        for condition, left in (f"time < {day(37)} AND k = 'a'", 18), ("time < now() - INTERVAL '11 days'", 18), (f"time < {day(3)}", 17):
+            run(self.db, f"DELETE FROM t WHERE {condition}")
+            self.assertEqual(count(self.db, "daily"), left, condition)
+        self.assertEqual(count(self.db), 1)
+
+
+if __name__ == "__main__":
+    main()
