@@ -1,18 +1,22 @@
 """Each place holds what a model says, through writes, deletes, schema changes, expiry, downsampling, outages, kills, restores and switches.
 
 A seed fixes the events, but not how far each copy has come when the next one begins. A feature that stores or removes data
-gets an event here, or a place in `life_places.py`.
+gets an event in `life_statements.py`, or a place in `life_places.py`.
 """
 
 import argparse
 import collections
 import contextlib
+import functools
+import operator
 import os
 import random
 import sys
 import time
 
 import life_downsampled
+import life_migrated
+import life_statements
 import psycopg
 import servers
 from feed_kit import eventually
@@ -27,11 +31,7 @@ HYPERTABLES = ["hyper", "events"]
 WIDER = {"int": "bigint", "bigint": "float8", "float8": "float8"}
 #: What makes a value too large or too fine for the type before.
 ADDENDS = {"int": 0, "bigint": 5_000_000_000, "float8": 0.5}
-WEIGHTS = {
-    "write": 8, "update": 3, "move": 1, "delete": 3, "delete_range": 2, "add_column": 1, "widen": 2, "rewrite": 1,
-    "drop_chunks": 3, "policy": 1, "undone_ttl": 1, "ttl": 1, "cool": 1, "downsample": 5,
-    "outage": 2, "kill": 2, "restore_table": 1, "trial_restore": 1, "switch": 1, "check": 2,
-}
+WEIGHTS = life_statements.weights()
 
 
 class Model:
@@ -80,11 +80,23 @@ class Life(random.Random):
     def begin(self, places, seconds):
         self.places, self.seconds, self.model, self.story = places, seconds, Model(), []
         self.types, self.serial, self.outages = dict.fromkeys(TABLES, "int"), 0, contextlib.ExitStack()
+        self.parts = []
         self.first_day = (int(time.time()) // (2 * DAY) - BUCKETS - 1) * 2 * DAY
         for table in TABLES:
             self.write(table)
         self.downsampled = life_downsampled.Downsampled(self, BUCKETS)
         self.check()
+
+    @functools.cached_property
+    def migrated(self):
+        self.check()
+        self.parts.append(life_migrated.Migrated(self))
+        return self.parts[-1]
+
+    @functools.cached_property
+    def copied(self):
+        self.parts.append(life_migrated.Copied(self))
+        return self.parts[-1]
 
     def run(self, statement):
         self.story.append(f"  {statement:.130}")
@@ -129,6 +141,17 @@ class Life(random.Random):
         self.run(f"DELETE FROM {table} WHERE {condition}")
         self.model.delete(keys)
 
+    def delete_within(self):
+        table, keys, condition = self.some_rows()
+        self.run(f"WITH gone AS (DELETE FROM {table} WHERE {condition} RETURNING n) SELECT count(*) FROM gone")
+        self.model.delete(keys)
+
+    def merge(self):
+        table, keys, condition = self.some_rows()
+        value, chosen = self.value(table), f"(SELECT time AS moment FROM {table} WHERE {condition}) AS chosen"
+        self.run(f"MERGE INTO {table} USING {chosen} ON time = moment WHEN MATCHED THEN UPDATE SET n = {value}")
+        self.model.live.update(dict.fromkeys(keys, value))
+
     def delete_range(self):
         table, end = self.choice(list(TABLES)), self.bound()
         self.run(f"DELETE FROM {table} WHERE time >= '{text_of(end - 4 * DAY)}' AND time < '{text_of(end)}'")
@@ -155,6 +178,28 @@ class Life(random.Random):
     def rewrite(self):
         self.run(f"ALTER TABLE hyper ALTER n TYPE {self.types['hyper']} USING n + 0")
         self.model.copied_again.add("hyper")
+
+    def retype(self):
+        self.serial += 1
+        table, column = self.choice(HYPERTABLES), f"c{self.serial}"
+        self.places.pg.execute(f"ALTER TABLE {table} ADD {column} numeric")
+        self.run(f"ALTER TABLE {table} ADD {column} int")
+        self.run(f"ALTER TABLE {table} ALTER {column} TYPE numeric(12)")
+        self.model.copied_again.add(table)
+
+    def alert(self):
+        """The edge and the cloud have an alert of one name, and only one of them fires."""
+        self.serial += 1
+        name, cloud = f"a{self.serial}", self.places.cloud.db
+        cloud.execute(f"CREATE ALERT {name} EVERY '1h' AS SELECT 1 AS value WHERE false")
+        self.run(f"CREATE ALERT {name} EVERY '1s' AS SELECT 1 AS value")
+        self.expect("an alert", lambda: life_migrated.alert_state(self.places.edge.db, name), "firing")
+        self.run(f"DROP ALERT {name}")
+        self.write()
+        self.outages.close()
+        self.model.settle()
+        self.expect("the cloud", lambda: self.model.certain(read(cloud)), self.model.in_archives())
+        self.expect("the cloud's alert", lambda: life_migrated.alert_state(cloud, name), "inactive", seconds=0)
 
     def note_expired(self, tables, end):
         """Expiry may wait for a copy, so the edge tells which of the old rows are gone."""
@@ -259,12 +304,16 @@ class Life(random.Random):
         self.expect("the cloud", lambda: model.certain(read(places.cloud.db)), model.in_archives())
         self.expect("PostgreSQL", lambda: model.certain(read(places.pg)), model.in_archives())
         self.expect("the Iceberg copy", places.read_lake, model.in_archives())
+        for part in self.parts:
+            part.check_copies()
 
     def live(self, events, count):
         # The last row shows that each copy still follows.
         for event in [*self.choices(events, [WEIGHTS[name] for name in events], k=count), "write", "check"]:
             self.story.append(event)
-            getattr(self, event)()
+            operator.attrgetter(event)(self)()
+            for part in self.parts:
+                part.check()
             self.expect("the edge", lambda: read(self.places.edge.db), self.model.at_edge(), seconds=0)
             self.expect("the views", lambda: read_views(self.places.edge.db), self.model.in_views(), seconds=0)
 

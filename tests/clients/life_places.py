@@ -56,7 +56,8 @@ class Places:
         self.cloud = Site(stack, binary, 1, "")
         self.uplink = Relay(stack, lambda: [pod.http for pod in self.cloud.pods if pod.process])
         self.settings = "".join(f"[stores.{name}]\nurl = '{self.folder / name}'\n" for name in ("archive", "cold", "lake"))
-        self.settings += f"[connections.cloud]\nurl = 'cnosdb://127.0.0.1:{self.uplink.port}/d'\ntenants = ['cnosdb']\n"
+        for name, database in ("cloud", "d"), ("cloud_x", "x"):
+            self.settings += f"[connections.{name}]\nurl = 'cnosdb://127.0.0.1:{self.uplink.port}/{database}'\ntenants = ['cnosdb']\n"
         self.edge, self.standby = (Site(stack, binary, count, self.settings) for count in (node_count, 1))
         self.slot_link = Relay(stack, lambda: [pod.url for pod in self.edge.pods if pod.process])
         self.pg = stack.enter_context(psycopg.connect(postgres_url, autocommit=True, options="-c search_path=d"))
@@ -109,6 +110,8 @@ class Places:
         found = collections.Counter()
         for hint in self.folder.glob(f"lake/cnosdb/{database}/*/metadata/version-hint.text"):
             table = hint.parents[1]
+            if table.name not in TABLES:
+                continue
             for row in StaticTable.from_metadata(str(table)).scan().to_arrow().to_pylist():
                 # Kept days have their values in a field of their own if Iceberg cannot widen the type.
                 values = [value for name, value in row.items() if name.split("_")[0] == "n" and value is not None]
