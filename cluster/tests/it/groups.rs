@@ -58,6 +58,7 @@ struct Wires {
     nodes: Mutex<HashMap<NodeId, Services>>,
     cut: Mutex<HashSet<(NodeId, NodeId)>>,
     are_heirs_stopping: Mutex<bool>,
+    round_trip: Option<Duration>,
 }
 
 /// A node's end of the wires.
@@ -89,8 +90,11 @@ impl Transport for Wire {
     ) -> BoxFuture<'static, Answer> {
         let is_cut = self.wires.cut.lock().unwrap().contains(&(self.node, node));
         let services = self.wires.nodes.lock().unwrap().get(&node).cloned();
-        let reason = "cut".to_owned();
+        let (reason, round_trip) = ("cut".to_owned(), self.wires.round_trip);
         async move {
+            if let Some(round_trip) = round_trip {
+                tokio::time::sleep(round_trip).await;
+            }
             let Some(services) = services.filter(|_| !is_cut) else {
                 return Err(CallError::Unreachable { node, reason });
             };
@@ -136,7 +140,10 @@ struct Few {
 
 impl Few {
     async fn start(count: u64) -> Self {
-        let wires = Arc::new(Wires::default());
+        Self::start_on(Arc::default(), count).await
+    }
+
+    async fn start_on(wires: Arc<Wires>, count: u64) -> Self {
         let founders: BTreeMap<u64, NodeId> = (1..=count).map(|id| (id, NodeId(id))).collect();
         let origin = Origin::Founded(founders);
         let mut members = Vec::new();
@@ -322,6 +329,26 @@ async fn a_member_without_space_takes_nothing_more_and_catches_up_once_there_is_
     assert_eq!(few.leader(follower).await, leader, "it hears of its leader all the same");
     few.members[follower].disk.fill(false);
     few.wait_until_all_hold(&vec![&COMMAND[..]; commands]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_proposals_to_distant_members_take_one_round_trip() {
+    let round_trip = Duration::from_millis(80);
+    let wires = Wires { round_trip: Some(round_trip), ..Wires::default() };
+    let few = &Few::start_on(Arc::new(wires), 3).await;
+    // The leader learns the distance from these.
+    for _ in 0..8 {
+        few.propose(0, b"a").await;
+    }
+    let writers = (0..8_u32).map(|writer| async move {
+        tokio::time::sleep(round_trip * writer / 7).await;
+        for _ in 0..20 {
+            let begun = tokio::time::Instant::now();
+            few.propose(0, b"b").await;
+            assert!(begun.elapsed() < round_trip * 3 / 2, "{:?}", begun.elapsed());
+        }
+    });
+    futures::future::join_all(writers).await;
 }
 
 #[tokio::test(start_paused = true)]
