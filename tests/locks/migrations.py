@@ -19,7 +19,7 @@ import sqlalchemy
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from clusters import Cluster, until
-from django.conf import settings
+from django import conf
 from django.db import connection, migrations, models
 from django.db.migrations.state import ProjectState
 from lent_privileges import outcome
@@ -94,7 +94,7 @@ class Frameworks(BesideWriters):
                 migration.apply(state, editor)
 
         address = {"HOST": "127.0.0.1", "PORT": self.node.port, "USER": "postgres", "NAME": "postgres"}
-        settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **address}})
+        conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **address}})
         django.setup()
         self.addCleanup(connection.close)
         self.check(migrate)

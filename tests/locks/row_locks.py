@@ -178,6 +178,12 @@ class OneNode(Schedules, RowTest):
     def connect(self, _):
         return self.node.connect(options=STRICT)
 
+    def test_a_view_keeps_the_strength_of_its_locking_clause(self):
+        self.db.execute("CREATE TABLE viewed (id int PRIMARY KEY)")
+        for clause in "FOR KEY SHARE", "FOR NO KEY UPDATE SKIP LOCKED", "FOR UPDATE NOWAIT":
+            self.db.execute(f"CREATE OR REPLACE VIEW locking AS SELECT id FROM viewed {clause}")
+            self.assertIn(clause, outcome(self.db, "SELECT pg_get_viewdef('locking')")[0][0])
+
     def test_a_table_without_a_key_locks_its_rows_too(self):
         self.kinds = (KEYLESS,)
         self.test_of_two_transactions_that_lock_a_seat_only_one_books_it()

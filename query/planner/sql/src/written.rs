@@ -125,6 +125,7 @@ mod tests {
             "SELECT * FROM (SELECT DISTINCT v FROM t WHERE v > 0 LATEST ON t.time PARTITION BY a, b) x",
             "SELECT a, count(*) FROM t LATEST ON time PARTITION BY b GROUP BY a UNION \
              SELECT a, max(time) AS m FROM t GROUP BY a, b LATEST ON m PARTITION BY a ORDER BY 1",
+            "SELECT * FROM a, (SELECT 1 FROM t FOR KEY SHARE) b FOR NO KEY UPDATE OF a NOWAIT FOR SHARE OF b",
             r#"SELECT f(a, "?alias?b"), g("EXCLUDE TIES") FROM t"#,
         ] {
             assert_eq!(written(&read(text).expect("a query")).expect("it is written"), text);

@@ -1,7 +1,7 @@
 //! Writes as SQL has them the clauses that the syntax tree carries in quoted names, so that PostgreSQL reads our views.
 //!
-//! It undoes what [`crate::exclusion`], [`latest_on`], [`tolerance`], [`traversals`], [`from_items`]
-//! and `parser::spellings` do to tokens.
+//! It undoes what [`crate::exclusion`], [`latest_on`], [`tolerance`], [`traversals`], [`from_items`],
+//! `locking::tokens` and `parser::spellings` do to tokens.
 
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -31,7 +31,7 @@ impl Part {
 
 /// Returns `None` if the text has no such clause. A user's name may look like one, so the caller checks the result.
 pub(super) fn text(exact: &str) -> Option<String> {
-    if ![from_items::ROWS_FROM, "\"?", "\"EXCLUDE ", ").\"*\""]
+    if ![from_items::ROWS_FROM, "\"?", "\"EXCLUDE ", ").\"*\"", " FOR UPDATE ", " FOR SHARE "]
         .iter()
         .any(|mark| exact.contains(mark))
     {
@@ -50,7 +50,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
                 continue;
             }
             Token::RParen => {
-                let within = with_latest_on(with_tolerances(parts));
+                let within = with_clauses(parts);
                 (parts, part) = around.pop()?;
                 part.text += &closed(&within);
                 part.within = within;
@@ -64,7 +64,7 @@ pub(super) fn text(exact: &str) -> Option<String> {
         }
         parts.push(part);
     }
-    Some(joined(&with_latest_on(with_tolerances(parts))))
+    Some(joined(&with_clauses(parts)))
 }
 
 fn tokens(text: &str) -> Option<Vec<Part>> {
@@ -90,6 +90,26 @@ fn joined(parts: &[Part]) -> String {
 
 fn items(parts: &[Part]) -> Vec<String> {
     parts.split(|part| part.token == Token::Comma).map(joined).collect()
+}
+
+fn with_clauses(parts: Vec<Part>) -> Vec<Part> {
+    with_weaker_locks(with_latest_on(with_tolerances(parts)))
+}
+
+/// Writes each locking clause that occurs twice as one of the weaker strength.
+fn with_weaker_locks(parts: Vec<Part>) -> Vec<Part> {
+    let (mut parts, mut clauses) = (parts.into_iter().peekable(), Vec::<Vec<Part>>::new());
+    while let Some(first) = parts.next() {
+        let rest = std::iter::from_fn(|| parts.next_if(|part| part.text != " FOR"));
+        let clause: Vec<_> = std::iter::once(first).chain(rest).collect();
+        let same = clauses.last_mut().filter(|last| joined(last) == joined(&clause));
+        match same.and_then(|same| same.get_mut(1)).map(|strength| &mut strength.text) {
+            Some(strength) if strength == " UPDATE" => strength.insert_str(0, " NO KEY"),
+            Some(strength) if strength == " SHARE" => strength.insert_str(0, " KEY"),
+            _ => clauses.push(clause),
+        }
+    }
+    clauses.into_iter().flatten().collect()
 }
 
 /// Moves each TOLERANCE from its MATCH_CONDITION to the end of its join.
