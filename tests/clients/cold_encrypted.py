@@ -36,7 +36,7 @@ class Encrypted(unittest.TestCase):
         self.db = self.enterContext(self.node.connect())
 
     def objects(self):
-        return sorted(self.node.folder.glob("vault/cold/*/*-*/*"))
+        return sorted(file for file in self.node.folder.glob("vault/cold/*/*-*/*") if not file.parent.name.startswith("epochs-"))
 
     def test_a_stored_base_and_an_index_with_removed_series_are_read(self):
         with tarfile.open(FIXTURE) as fixture:
