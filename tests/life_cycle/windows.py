@@ -72,6 +72,17 @@ class Downsampled(LifeTest):
             self.restore(self.dump("--no-owner", "--no-acl"), url)
             self.assertEqual((count(pg, "d.t"), count(pg, "d._downsampled_t")), (5, 15))
 
+    def test_pg_restore_brings_windows_into_postgresql_mode(self):
+        run(self.db, "CREATE TENANT p WITH mode = 'postgresql'")
+        url = psycopg.conninfo.make_conninfo(self.edge.pods[0].url, dbname="p")
+        with psycopg.connect(url, autocommit=True) as db:
+            run(db, "CREATE SCHEMA d", "SET search_path = d", f"CREATE TABLE t {KINDS['devices']}", fill())
+            run(db, "ALTER SCHEMA d SET DOWNSAMPLE '1d:10y'", "ALTER SCHEMA d SET TTL '11d'", "COMPACT DATABASE d")
+            dump = tool("pg_dump", "--format=custom", "--schema=d", url)
+            run(db, "DROP SCHEMA d CASCADE")
+            tool("pg_restore", "--single-transaction", "--dbname", url, given=dump)
+            self.assertEqual((count(db), counted(db)), (5, 20))
+
     def test_a_dump_has_the_sketches_of_a_view(self):
         query = "SELECT time_bucket('1 day', time) AS day, count(*) AS n, approx_distinct(v) AS kinds FROM t GROUP BY 1"
         run(self.db, fill("b", "h", hours="2, 4"), f"CREATE MATERIALIZED VIEW daily WITH (ttl = '10y') AS {query}")

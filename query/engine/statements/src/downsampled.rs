@@ -14,7 +14,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::Formats;
+use meta::{Formats, SecurableKind};
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::write::copy::{CopyIn, Destination, FileReceiver};
@@ -23,6 +23,7 @@ use session::write::state_rows;
 use session::{Session, planning};
 use sql::ast::parts;
 use sql::statement::definition::GrantedOn;
+use sql::statement::postgres::PostgresStatement;
 use sql::statement::{Definition, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
@@ -72,6 +73,12 @@ pub(crate) fn target(session: &Session, statement: &Statement) -> Option<Vec<Str
             }
             Definition::AlterTable { name, .. }
             | Definition::Owner { object: GrantedOn::Table(name), .. } => name.clone(),
+            Definition::Postgres(own) => match &own.statement {
+                PostgresStatement::Owner { kind: SecurableKind::Table, object, .. } => {
+                    object.name.clone()
+                }
+                _ => return None,
+            },
             Definition::DropTable { names, .. } if names.len() == 1 => names[0].clone(),
             _ => return None,
         },
