@@ -63,6 +63,7 @@ const RUNS: &[&str] = &[
     "clients/random_shapes.py 10000",
     "clients/random_shapes.py 1000 --nodes=3 --rounds=3",
     "clients/random_shapes.py 500 --rows=10000",
+    "plans/long_expressions.py 16000",
     "plans/access_paths.py 2000",
     "plans/access_paths.py 200 --nodes=3",
     "meters/spoiled.py 300",

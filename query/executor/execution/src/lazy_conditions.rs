@@ -25,6 +25,8 @@ use crate::plan_template::is_slot_call;
 
 /// How deep conditions that tell NULL from false are rewritten within each other. Each level doubles its terms.
 const DOUBLINGS_MAX: usize = 4;
+/// More terms are joined as a balanced tree, because each level takes stack.
+const CHAIN_MAX: usize = 64;
 
 /// Puts the safe terms of a filter first. DataFusion's next rule computes for all rows what the first term shares with
 /// another, and an earlier one has moved casts and divisions there, as cheap.
@@ -185,6 +187,11 @@ fn connective(expr: &Expr) -> Option<Operator> {
 }
 
 fn joined(terms: impl IntoIterator<Item = Expr>, op: Operator) -> Expr {
+    let mut terms = Vec::from_iter(terms);
+    if terms.len() > CHAIN_MAX {
+        let later = terms.split_off(terms.len() / 2);
+        return binary_expr(joined(terms, op), op, joined(later, op));
+    }
     let all = terms.into_iter().reduce(|left, right| binary_expr(left, op, right));
     all.unwrap_or_else(|| lit(op == Operator::And))
 }

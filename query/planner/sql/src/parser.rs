@@ -3,6 +3,7 @@
 
 mod api_tokens;
 mod backups;
+mod branches;
 mod channels;
 mod copy;
 mod definition;
@@ -595,7 +596,7 @@ mod tests {
         let deep = format!("SELECT {}1{}", "(".repeat(1_000), ")".repeat(1_000));
         let union = "SELECT 1".to_owned() + &" UNION ALL SELECT 1".repeat(5_000);
         let list = "SELECT 1 FROM (VALUES (1)) a".to_owned() + &", (VALUES (1)) b".repeat(5_000);
-        let others = ["|1", "->0", "[0]", " NOTNULL", ", 1 UNION SELECT 1"]
+        let others = ["|1", " OR true", "->0", "[0]", " NOTNULL", ", 1 UNION SELECT 1"]
             .map(|link| format!("SELECT 1{}", link.repeat(30_000)));
         for text in [chain, deep, union, list].into_iter().chain(others) {
             assert_eq!(parse(&text).unwrap_err().sqlstate, "54001");

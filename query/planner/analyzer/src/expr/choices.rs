@@ -141,8 +141,11 @@ fn exactly_as(value: &Typed, to: &SqlType) -> Option<Typed> {
     (other.cast_to(&value.ty.form).ok()? == *own).then(|| Typed::literal(other))
 }
 
-/// Returns whether a part of a CASE is volatile, or may fail for the rows that do not reach it.
+/// Returns whether a part of a CASE is volatile, or may fail for the rows that do not reach it,
+/// or whether the CASE is long.
 fn must_be_lazy(case: &Case) -> bool {
+    /// Written as AND and OR, each branch repeats the conditions of all before it.
+    const EXPANDED_BRANCHES_MAX: usize = 256;
     let may_fail = |part: &Expr| match part {
         Expr::BinaryExpr(both) => Ok(both.op.is_numerical_operators()),
         other => {
@@ -151,7 +154,8 @@ fn must_be_lazy(case: &Case) -> bool {
     };
     let branches = case.when_then_expr.iter().flat_map(|(condition, result)| [condition, result]);
     let mut parts = branches.chain(&case.else_expr);
-    parts.next().is_some_and(|first| first.is_volatile())
+    case.when_then_expr.len() > EXPANDED_BRANCHES_MAX
+        || parts.next().is_some_and(|first| first.is_volatile())
         || parts.any(|part| part.exists(may_fail).unwrap_or(true))
 }
 

@@ -14,6 +14,8 @@ pub(crate) const INSERT_BYTES_MAX: usize = 64 << 20;
 const DEPTH_MAX: usize = 128;
 /// The longest chain of operators, set operations or joins on one level.
 const CHAIN_MAX: usize = 500;
+/// The most branches of one `OR` or `CASE`.
+pub(super) const BRANCHES_MAX: usize = 16_384;
 /// The greatest height of a tree, whichever tokens make it. The stacks of threads have room for it.
 const HEIGHT_MAX: usize = 5_000;
 /// The most elements of a list; longer ones belong into a table.
@@ -43,7 +45,7 @@ pub fn check(tokens: &[TokenWithSpan]) -> Result<()> {
     let (mut chains, mut lists) = (vec![0_usize], vec![0_usize]);
     // Whether the commas of a level join relations: each is a level of the plan.
     let mut relations = vec![false];
-    for token in tokens {
+    for token in without_case_branches(tokens) {
         match &token.token {
             Token::LParen | Token::LBracket => {
                 chains.push(0);
@@ -96,6 +98,32 @@ pub fn check(tokens: &[TokenWithSpan]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Leaves out the word of each `) WHEN (`, which adds no level, up to a limit for each CASE.
+fn without_case_branches(tokens: &[TokenWithSpan]) -> impl Iterator<Item = &TokenWithSpan> {
+    let is_shown = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
+    let (mut around, mut count) = (Vec::new(), 0);
+    let kept = tokens.iter().enumerate().filter(move |(at, token)| {
+        match &token.token {
+            Token::LParen => around.push(std::mem::take(&mut count)),
+            Token::RParen => count = around.pop().unwrap_or(count),
+            Token::Comma | Token::SemiColon => count = 0,
+            Token::Word(word) if word.keyword == Keyword::WHEN && count < BRANCHES_MAX => {
+                count += 1;
+                let neighbours = tokens[..*at]
+                    .iter()
+                    .rfind(is_shown)
+                    .zip(tokens[at + 1..].iter().find(is_shown));
+                return !neighbours.is_some_and(|(before, after)| {
+                    *before == Token::RParen && *after == Token::LParen
+                });
+            }
+            _ => {}
+        }
+        true
+    });
+    kept.map(|(_, token)| token)
 }
 
 /// An upper bound of the height of the tree between two parentheses or brackets.
@@ -159,7 +187,7 @@ fn check_height(tokens: &[TokenWithSpan]) -> Result<()> {
     }
     let (mut around, mut height) = (Vec::new(), Height::default());
     let mut previous = Keyword::NoKeyword;
-    for TokenWithSpan { token, .. } in tokens {
+    for TokenWithSpan { token, .. } in without_case_branches(tokens) {
         match token {
             Token::Whitespace(_) => continue,
             // `check` refuses more.

@@ -16,7 +16,14 @@ pub(super) fn rewritten(
     grammar: Grammar,
 ) -> Result<Vec<TokenWithSpan>> {
     let tokens = crate::dump_notes::applied(tokens)?;
-    limits::check(&tokens)?;
+    let tokens = match limits::check(&tokens) {
+        Ok(()) => tokens,
+        Err(error) if text.len() > limits::SQL_BYTES_MAX => return Err(error),
+        Err(_) => {
+            let grouped = super::branches::group_branches(tokens);
+            limits::check(&grouped).map(|()| grouped)?
+        }
+    };
     let mut tokens = joined_texts(tokens, text)?;
     inserted_parts::mark(&mut tokens, grammar);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
