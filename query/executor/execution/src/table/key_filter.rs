@@ -50,6 +50,11 @@ impl KeyFilter {
         let (keys, mut seen, mut list) = (self.keys.as_ref()?, HashSet::new(), Vec::new());
         for row in (0..keys.len()).filter(|row| keys.is_valid(*row)) {
             let key = ScalarValue::try_from_array(keys, row).ok()?;
+            // `IN` compares the bits of doubles, and these have several.
+            if matches!(key, ScalarValue::Float64(Some(number)) if number == 0.0 || number.is_nan())
+            {
+                return None;
+            }
             if seen.insert(key.clone()) {
                 list.push(lit(key));
             }

@@ -154,14 +154,25 @@ impl<'a> AccessPaths<'a> {
     fn union_of_indexes(&self) -> Option<Lookup> {
         let regions = Some(&self.constraint.regions).filter(|regions| regions.len() > 1)?;
         let mut shares = vec![Vec::new(); self.indexes.len()];
-        for region in regions {
+        let common = self.constraint.hull();
+        for region in regions.iter().filter(|region| !region.is_empty()) {
+            // The indexes of the terms that all regions restrict compete anyway.
+            let rank = |(at, fit): &(usize, Fit)| {
+                let terms = &self.indexes[*at].1.keys[..fit.key_count()];
+                Reverse((
+                    fit.is_unique,
+                    terms.iter().any(|term| common.values(*term).is_none()),
+                    *fit,
+                ))
+            };
             let fits = self.indexes.iter().map(|(_, index)| index.fit_of(region, regions.len()));
-            let (best, fit) = fits.enumerate().min_by_key(|(_, fit)| Reverse(*fit))?;
+            let (best, fit) = fits.enumerate().min_by_key(rank)?;
             shares[best].push(fit.narrows().then(|| region.clone())?);
         }
         let parts = self.indexes.iter().zip(&shares).filter(|(_, share)| !share.is_empty());
         let parts = parts.map(|((_, index), share)| (index, share.as_slice()));
-        (shares[0].len() < regions.len()).then(|| Lookup::new(parts))
+        (shares.iter().any(|share| !share.is_empty()) && shares[0].len() < regions.len())
+            .then(|| Lookup::new(parts))
     }
 
     /// Returns the candidates for each order; `None` if one has none.
@@ -201,12 +212,15 @@ fn attempts<'c, 'a>(
         // All that a loser has read would be a condition of the commit.
         count if count <= 1 || is_checked => &[],
         // A lookup yields the order of the table, which pages of one batch can rely on.
-        _ if is_page => &[PAGE_ENTRIES],
+        _ if is_page => &[BUDGETS[0], PAGE_ENTRIES],
         _ => &BUDGETS,
     };
     let round = |budget: usize| rivals.iter().map(move |(_, candidate)| (*candidate, budget));
     let costly = costly.into_iter().map(|scan| (Candidate::Costly(scan), ROWS_MAX));
-    budgets.iter().copied().flat_map(round).chain(costly).chain(round(ROWS_MAX)).collect()
+    let (before, after) =
+        budgets.split_at(if is_page { budgets.len() } else { budgets.len().min(1) });
+    let later_rounds = after.iter().copied().chain([ROWS_MAX]).flat_map(round);
+    before.iter().copied().flat_map(round).chain(costly).chain(later_rounds).collect()
 }
 
 #[cfg(test)]

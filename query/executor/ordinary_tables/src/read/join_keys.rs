@@ -295,7 +295,8 @@ fn narrowings(join: &Join) -> Result<Vec<Narrowing>> {
             let form = column.data_type();
             let has_key_type = form.is_signed_integer()
                 || matches!(form, DataType::Utf8 | DataType::Date32)
-                || (matches!(form, DataType::Timestamp(..)) && is_ordinary(scan));
+                || (matches!(form, DataType::Timestamp(..) | DataType::Float64)
+                    && is_ordinary(scan));
             if has_key_type && is_plain(other) {
                 let query = LogicalPlanBuilder::from(unlimited.data.clone());
                 let query = query.project([other.clone().alias("key")])?;

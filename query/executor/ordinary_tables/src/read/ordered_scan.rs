@@ -22,9 +22,9 @@ use crate::read::terms::{Term, Terms};
 use crate::read::value_set::{ValueSet, all_values, behind, clip, null_value};
 use crate::row::{RowId, StoredRow};
 
-/// Skipping pays if a partition has about so many entries.
-const PARTITION_ENTRIES_MIN: usize = 256;
-/// The size of partitions is sampled after so many, and whenever their number has grown as often.
+/// Skipping pays unless so many entries have three partitions or more.
+const SAMPLED_ENTRIES: usize = 512;
+/// That is tested after so many partitions, and whenever their number has grown by this factor.
 const SAMPLED_PARTITIONS: usize = 8;
 
 /// The plan of such a scan.
@@ -159,7 +159,7 @@ impl OrderedScan<'_> {
             let mut keys = vec![range.start.clone()];
             if self.is_skip_scan() {
                 let is_sampled = partitions == sample_at;
-                let count = if is_sampled { SAMPLED_PARTITIONS * PARTITION_ENTRIES_MIN } else { 1 };
+                let count = if is_sampled { SAMPLED_ENTRIES } else { 1 };
                 sample_at *= if is_sampled { SAMPLED_PARTITIONS } else { 1 };
                 keys = reader.first_keys(range, count).await?;
             }
@@ -171,7 +171,7 @@ impl OrderedScan<'_> {
                 continue;
             };
             progress.entries_left += 2 * self.count + 1;
-            if prefixes.len() > SAMPLED_PARTITIONS
+            if prefixes.len() > 2
                 || !self.read_partition(reader, prefix, &ranges[next..], &mut progress).await?
             {
                 return Ok(None);

@@ -10,6 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
 use execution::table::time_bounds::TimeColumn;
+use expressions::rules::checked_arithmetic::is_unsigned_zero;
 use model::extension_type::ExtensionType;
 use model::ordinary::OrdinaryTable;
 use values::numeric::arrays::{KEY_FUNCTION, is_free};
@@ -75,6 +76,7 @@ impl<'a> Terms<'a> {
                 let term = Term::Column(column(call.args.first()?)?.0);
                 is_free(self.data_type(term)).then_some(term)
             }
+            Expr::ScalarFunction(call) if is_unsigned_zero(expr) => self.find(call.args.first()?),
             Expr::Cast(cast)
                 if let Some(term) = self.find(&cast.expr)
                     && keeps_keys(self.data_type(term), cast.field.data_type()) =>

@@ -169,7 +169,7 @@ pub fn length_of(interval: Expr) -> Expr {
 }
 
 /// Returns whether an expression is made by [`unsigned_zero`].
-pub(super) fn is_unsigned_zero(expr: &Expr) -> bool {
+pub fn is_unsigned_zero(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(called) if called.name() == "unsigned_zero")
 }
 
