@@ -152,6 +152,12 @@ def compare(ours, theirs, seeds, rows):
     return wrong, costly
 
 
+def check_pages_without_an_order_fit_together(db):
+    query = "SELECT id FROM e WHERE device < 11 AND id % 97 = 0"
+    wanted = sorted(db.execute(query))
+    assert sorted(row for skipped in range(0, len(wanted), 25) for row in db.execute(f"{query} LIMIT 25 OFFSET {skipped}")) == wanted
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=os.path.abspath)
@@ -168,6 +174,7 @@ def main():
             setup = SETUP.format(devices=DEVICES, rows=options.rows).split(";")
             for statement in "SET TIME ZONE 'Asia/Kolkata'", *setup, *(f"CREATE INDEX ON e {index}" for index in INDEXES), "ANALYZE":
                 db.execute(statement)
+        check_pages_without_an_order_fit_together(ours)
         wrong, costly = compare(ours, theirs, range(options.seed, options.seed + options.count), options.rows)
     print(f"{options.count} statements: {len(set(wrong))} wrong, {len(costly)} read too much")
     return bool(wrong) or len(costly) > (1 - SHARE_MIN) * options.count

@@ -2,7 +2,7 @@
 //!
 //! There are no statistics of values, so the candidates compete: each may read a few entries, then
 //! more, until one of them has all rows. A wrong first guess thus costs a bounded multiple of the
-//! best one. The same request in the same snapshot always finds the same rows.
+//! best index. The same request in the same snapshot always finds the same rows.
 
 use std::cmp::Reverse;
 

@@ -213,12 +213,12 @@ impl Planner<'_> {
             with_parameters(&narrowing.scan.filters, self.constants.unwrap_or_default())?;
         filters.extend(table.key_filters.iter().filter_map(KeyFilter::sample));
         let before = table.paths(&filters).fit();
-        let is_ordered = |filters: &[Expr]| {
+        let has_order = |filters: &[Expr]| {
             let demand = table.demand.as_ref().filter(|_| narrowing.serves_demand);
             demand.is_some_and(|demand| table.paths(filters).serve(demand))
         };
         filters.extend(filter.sample());
-        let (after, is_ordered) = (table.paths(&filters).fit(), is_ordered(&filters));
+        let (after, is_ordered) = (table.paths(&filters).fit(), has_order(&filters));
         let has_index = after > before && !before.is_unique;
         let may_skip = !before.narrows() && filter.has_range();
         if !(is_filtered || is_ordered || (has_index && after.is_unique)) {

@@ -25,6 +25,9 @@ pub(super) const ROWS_MAX: usize = 50_000;
 pub(super) const BYTES_MAX: usize = 32 << 20;
 /// Rows that are asked for at once.
 pub(super) const ROWS_AT_ONCE: usize = 1_024;
+/// An index may read so many entries, or this part of its table. Cached columns are faster beyond that.
+const ENTRIES_FEW: usize = 2_048;
+const TABLE_PART: usize = 8;
 /// Beginning a range counts as so many entries.
 pub(super) const SEEK_COST: usize = 4;
 
@@ -51,17 +54,38 @@ pub(super) struct IndexReader<'a> {
     filters: &'a [Expr],
     /// The filters, once they are needed. `None` if they cannot be computed here.
     condition: OnceLock<Option<Option<Arc<dyn PhysicalExpr>>>>,
+    table_rows: OnceLock<Option<usize>>,
     pub(super) entries_read: Count,
 }
 
 impl<'a> IndexReader<'a> {
     pub(super) fn new(access: &'a Access, table: &'a OrdinaryRows, filters: &'a [Expr]) -> Self {
-        Self { access, table, filters, condition: OnceLock::new(), entries_read: Count::new() }
+        Self {
+            access,
+            table,
+            filters,
+            condition: OnceLock::new(),
+            table_rows: OnceLock::new(),
+            entries_read: Count::new(),
+        }
     }
 
     pub(super) async fn has_large_table(&self) -> Result<bool> {
+        Ok(self.table_rows().await?.is_some_and(|rows| rows > PAGE_ENTRIES))
+    }
+
+    /// Returns whether the whole table is read sooner than the rows of so many entries.
+    pub(super) async fn prefers_scan(&self, entries: usize) -> Result<bool> {
+        Ok(entries > ENTRIES_FEW
+            && self.table_rows().await?.is_some_and(|rows| entries > rows / TABLE_PART))
+    }
+
+    async fn table_rows(&self) -> Result<Option<usize>> {
+        if let Some(rows) = self.table_rows.get() {
+            return Ok(*rows);
+        }
         let segments = self.access.segments(&self.table.all_rows()).await?;
-        Ok(segments.is_some_and(|segments| rows_in(&segments) > PAGE_ENTRIES))
+        Ok(*self.table_rows.get_or_init(|| segments.map(|segments| rows_in(&segments))))
     }
 
     pub(super) async fn next_entries(
@@ -179,7 +203,7 @@ impl Lookup {
                     (reader.access.cursor(range), PAGE_ENTRIES.min(budget + 1));
                 while let Some(page) = reader.next_entries(&mut cursor, step).await? {
                     ids.extend(page.into_iter().map(|(_, id)| id));
-                    if ids.len() > budget {
+                    if ids.len() > budget || reader.prefers_scan(ids.len()).await? {
                         return Ok(None);
                     }
                 }

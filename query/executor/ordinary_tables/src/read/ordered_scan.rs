@@ -40,6 +40,7 @@ pub(super) struct OrderedScan<'a> {
     is_backward: bool,
     with_ties: bool,
     count: usize,
+    is_page: bool,
 }
 
 /// The rows of one run so far.
@@ -58,6 +59,7 @@ pub(super) struct ScanGoal<'a> {
     keys: Vec<(Term, &'a SortExpr)>,
     with_ties: bool,
     count: usize,
+    is_page: bool,
 }
 
 impl<'a> ScanGoal<'a> {
@@ -77,7 +79,15 @@ impl<'a> ScanGoal<'a> {
         groups.retain(varies);
         keys.retain(|(term, _)| varies(term) && !groups.contains(term));
         let needs_all = keys.is_empty() && with_ties;
-        (!needs_all).then_some(Self { terms, hull, groups, keys, with_ties, count: demand.count })
+        (!needs_all).then_some(Self {
+            terms,
+            hull,
+            groups,
+            keys,
+            with_ties,
+            count: demand.count,
+            is_page: demand.is_page,
+        })
     }
 
     /// Returns whether no key of an order is left, so that any rows of a group will do.
@@ -117,6 +127,7 @@ impl<'a> ScanGoal<'a> {
             is_backward,
             with_ties: self.with_ties || sorted < self.keys.len(),
             count: self.count,
+            is_page: self.is_page,
         })
     }
 
@@ -141,7 +152,7 @@ impl OrderedScan<'_> {
         self.types.len() - self.partition_keys
     }
 
-    /// Returns the demanded rows; `None` if it would read more than `budget` entries in vain.
+    /// Returns the demanded rows; `None` if it would read too many entries in vain.
     pub(super) async fn rows(
         &self,
         reader: &IndexReader<'_>,
@@ -152,7 +163,8 @@ impl OrderedScan<'_> {
         if self.partition_keys > 0 && ranges.len() * SEEK_COST > budget {
             return Ok(None);
         }
-        let entries_left = budget.min(PAGE_ENTRIES);
+        // A later page that gave up would come in another order than the first.
+        let entries_left = if self.is_page { budget } else { budget.min(PAGE_ENTRIES) };
         let mut progress = Progress { rows: Vec::new(), bytes: 0, entries_left };
         let (mut next, mut partitions, mut sample_at) = (0, 0, SAMPLED_PARTITIONS);
         while let Some(range) = ranges.get(next) {

@@ -27,7 +27,7 @@ pub(super) enum Breadth {
     /// Each range is one value, whose key is its start.
     Points,
     Ranges,
-    /// All but a few values, as of `<>`. No index is read for such a set.
+    /// All but a few values, as of `<>`. It narrows no index.
     Most,
 }
 
