@@ -21,7 +21,8 @@ pub(super) const IDENTITY_WORDS: &str = "id station stn sensor device meter logg
 pub(super) const LABEL_WORDS: &str = "id version firmware revision label code chapter sku";
 /// Words for what changes from row to row.
 pub(super) const STATE_WORDS: &str = "status state flag flags quality qc mode alarm error event \
-    note notes comment comments remarks remark message description condition conditions unit units zustand estado eor cd";
+    note notes comment comments remarks remark message description condition conditions unit units zustand estado eor cd \
+    qualität qualité calidad kwaliteit kvalitet";
 /// The plain names of first columns that number the rows.
 const COUNTERS: &str = "no nr record index row line scan sample column_1 unnamed_0 index_level_0";
 /// Words that SQL takes as names only in quotes.

@@ -520,7 +520,16 @@ impl Search<'_> {
     }
 
     fn unread_clock(&self, parts: &Parts) -> Option<String> {
-        let (name, value) = self.unread(parts, CLOCKS)?;
+        // A heading such as `Time, GMT+02:00` counts only if its values look like times.
+        let under_longer_heading = |at: usize| {
+            let (name, value) = (&*self.columns[at].name, values(self.rows, at).next()?);
+            let is_clock =
+                is_among(name.split('_').next()?, CLOCKS) && is_digits(value.split_once(':')?.0);
+            (is_clock && parts.0.iter().all(|part| part.0 != at)).then_some((name, value))
+        };
+        let (name, value) = self
+            .unread(parts, CLOCKS)
+            .or_else(|| (0..self.columns.len()).find_map(under_longer_heading))?;
         let date: Vec<&str> = parts.0.iter().map(|(at, _)| &*self.columns[*at].name).collect();
         (!parts.0.iter().any(|part| self.has_clock(*part))).then(|| format!(
             "only dates are read; if \"{value:.40}\" is a time of day, use the option time={},{name} with a timestampformat such as '%Y%m%d %H%M%S'",
