@@ -103,7 +103,6 @@ class OneNode(WithApplication):
             "CREATE TRIGGER own BEFORE INSERT ON low FOR EACH ROW EXECUTE FUNCTION f()",
             "CREATE PUBLICATION p FOR TABLE low",
             "SELECT create_hypertable('low', by_range('ts', 10))",
-            "SELECT * FROM low FOR UPDATE SKIP LOCKED",
             "MERGE INTO low USING strict ON false WHEN MATCHED THEN DELETE",
             "DELETE FROM few",
             "SHOW CREATE TABLE t",

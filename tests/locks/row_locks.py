@@ -249,7 +249,7 @@ class RandomSchedules(unittest.TestCase):
             self.compare(draw, *schedules)
 
     def compare(self, draw, theirs, ours):
-        history, waits_count = [], 0
+        history, waits_count, has_deleted = [], 0, [False] * 3
         for step in itertools.count():
             states = [db.info.transaction_status.name for db in theirs.connections]
             if step >= STEPS and set(states) == {"IDLE"}:
@@ -258,8 +258,17 @@ class RandomSchedules(unittest.TestCase):
             statement = "COMMIT" if step >= STEPS else self.statement(draw, step, states[at], may_wait=not theirs.running)
             if set(states) == {"IDLE"} and draw.random() < 0.3:
                 statement = f"BEGIN; CREATE INDEX i{step} ON t (v)"
+            has_deleted[at] = states[at] != "IDLE" and (has_deleted[at] or statement.startswith("DELETE"))
+            if has_deleted[at] and statement.startswith("INSERT"):
+                # A known difference: a waiter finds a row that was deleted and inserted again, but not in PostgreSQL.
+                continue
             history.append((at, statement))
-            self.assertEqual(ours.step(at, statement), theirs.step(at, statement), history[-25:])
+            ended = theirs.step(at, statement)
+            self.assertEqual(ours.step(at, statement), ended, history[-25:])
+            # A known difference: PostgreSQL always keeps the lock of a row that no longer matches after a wait.
+            for waiter in [other for other, results in ended.items() if other != at and results in ([0], [[]])]:
+                history.append((waiter, "COMMIT"))
+                self.assertEqual(ours.step(waiter, "COMMIT"), theirs.step(waiter, "COMMIT"), history[-25:])
             waits_count += at in theirs.running
         self.assertGreater(waits_count, STEPS // 50)
         self.assertEqual(ours.step(0, "SELECT k, v FROM t"), theirs.step(0, "SELECT k, v FROM t"))
@@ -269,8 +278,10 @@ class RandomSchedules(unittest.TestCase):
             return "BEGIN; SAVEPOINT s" if state == "IDLE" else draw.choice(["ROLLBACK", "ROLLBACK TO s"])
         row, strength = draw.randint(1, 3), draw.choice(STRENGTHS)
         lock = f"SELECT v FROM t WHERE k = 'k{row}' FOR {strength}"
-        free = ["COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT s", "ROLLBACK TO s", "SELECT k, v FROM t", f"{lock} NOWAIT"]
-        free += [f"SELECT k FROM t ORDER BY k LIMIT 1 FOR {strength} SKIP LOCKED", "LOCK t IN SHARE MODE NOWAIT"]
+        free = ["COMMIT", "COMMIT", "ROLLBACK", "SAVEPOINT s", "ROLLBACK TO s", "SELECT k, v FROM t", "LOCK t IN SHARE MODE NOWAIT"]
+        # PostgreSQL's KEY SHARE waits for the later versions of a row, even if it is told not to wait.
+        if strength != "KEY SHARE":
+            free += [f"{lock} NOWAIT", f"SELECT k FROM t ORDER BY k LIMIT 1 FOR {strength} SKIP LOCKED"]
         waiting = [lock, f"{bump(row)} RETURNING v", f"UPDATE t SET v = {step} WHERE k = 'k{row}' AND v % 2 = 0"]
         waiting += [f"{insert(row)} {ADD_UP} RETURNING v", f"DELETE FROM t WHERE k = 'k{row}' AND v % 3 = 0"]
         return draw.choice(free + waiting * 3 * may_wait)

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import psycopg
 
 POLL_SECONDS = 0.02
+REFUSAL_SECONDS = 5
 
 
 def results(db, statements):
@@ -43,6 +44,9 @@ class Schedule:
     def step(self, at, statements):
         """Starts statements. Once all sessions are idle or wait, returns the results of those that have ended."""
         self.running[at] = self.threads.submit(results, self.connections[at], statements)
+        if "NOWAIT" in statements or "SKIP LOCKED" in statements:
+            # Their request shows as a wait for a moment.
+            wait([self.running[at]], REFUSAL_SECONDS)
         return self.settle()
 
     def settle(self):
