@@ -53,6 +53,8 @@ pub struct TableRequest {
     pub is_firm: bool,
     /// Whether its owner may store rows at any time, rather than hold them until a commit.
     pub is_storing: bool,
+    /// Whether it leaves the queue in a moment if it is blocked. Then it is no part of a deadlock.
+    pub is_nowait: bool,
 }
 
 /// What has become of a request.
@@ -382,7 +384,8 @@ impl TableQueues {
             return Vec::new();
         };
         let is_own = |entry: &Entry| {
-            entry.claim.request.owner == owner && entry.claim.status != Status::Deadlock
+            let TableClaim { request, status, .. } = entry.claim;
+            request.owner == owner && !request.is_nowait && status != Status::Deadlock
         };
         let Some(position) = queue.waiting.iter().position(is_own) else { return Vec::new() };
         let request = &queue.waiting[position].claim.request;

@@ -44,6 +44,7 @@ fn strict(session: usize, table: u32, mode: TableLockMode) -> TableRequest {
         patience: None,
         is_firm: true,
         is_storing: false,
+        is_nowait: false,
     }
 }
 

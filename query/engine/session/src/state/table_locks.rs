@@ -304,6 +304,7 @@ impl Session {
             patience: (!is_strict).then_some(patience),
             is_firm,
             is_storing: purpose == LockPurpose::Write && !is_in_block,
+            is_nowait: matches!(purpose, LockPurpose::Explicit { is_nowait: true, .. }),
         }
     }
 
