@@ -167,7 +167,7 @@ impl Consequences {
                         name.zip(outlived_field(catalog, view, relation, column))
                     {
                         note.dropped.retain(|(known, _)| *known != name);
-                        note.dropped.push((name, field.sql().to_string()));
+                        note.dropped.push((name, field.sql().clone()));
                     }
                 }
             }

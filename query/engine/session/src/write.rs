@@ -19,6 +19,7 @@
 //! | `refresh`    | the result of a snapshot's query into its table                              |
 //! | `expired`    | stamps for rows in dropped chunks                                            |
 //! | `aggregates` | materialized views that outlive their rows                                   |
+//! | `watched_times` | times of a table at which others must not write before the commit         |
 //! | `state_rows` | downsampled windows that are added to a table                                |
 //! | `late_rows`  | new rows that such a view leaves out                                         |
 //! | `bounds`     | times and ages as a time column stores them                                  |
@@ -57,5 +58,6 @@ pub mod returned;
 pub mod rewrite;
 mod series;
 pub mod state_rows;
+pub mod watched_times;
 
 pub use dispatch::{bind_statement, run, table_of};

@@ -18,9 +18,10 @@ use model::{TableSchema, TimeRange, sqlstate};
 use session::Session;
 use session::state::notice::Notice;
 use session::timescale::chunks::{Selection, retained_from};
-use session::timescale::drops::{ChunkDrop, outliving_states, watch};
+use session::timescale::drops::{ChunkDrop, outliving_states};
 use session::write::aggregates::{frozen_windows, views_over};
 use session::write::ordinary::atomically;
+use session::write::watched_times::watch;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use catalog::timescale::Chunk;
 use cluster::{RowChange, SeriesFilter, UncommittedChange};
 use execution::storage_error::storage_error;
-use execution::table::context::{OpenedScan, ScanObserver};
 use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, StateLayers, States, View};
 use model::windows::window_of;
 use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
@@ -82,18 +81,6 @@ pub fn has_downsampled_windows(catalog: &Catalog, view: &View) -> bool {
         );
     }
     catalog.sealed_of(view).is_none() && all.iter().any(|states| serves(states, view))
-}
-
-/// Makes COMMIT fail if others write to some times of a table from now on.
-///
-/// # Errors
-/// What storage says.
-pub async fn watch(session: &Session, table: &TableSchema, times: TimeRange) -> Result<()> {
-    let (database, table) = (table.database, table.id);
-    let mark = session.database().cluster().mark(database, table).await.map_err(storage_error)?;
-    let scan = OpenedScan { database, table, times, mark: Some(mark) };
-    session.transaction.lock().checks.unrepeatable.opened(scan);
-    Ok(())
 }
 
 impl ChunkDrop {
@@ -274,7 +261,7 @@ impl ChunkDrop {
         TimeRange { min: thin.map_or(min, |bucket| bucket.times.max + 1), ..self.times }
     }
 
-    /// Does [`watch`], and holds the writers of the database back for some seconds.
+    /// Does [`watch`](crate::write::watched_times::watch), and holds the writers of the database back for some seconds.
     ///
     /// # Errors
     /// What storage says.

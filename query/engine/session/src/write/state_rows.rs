@@ -17,9 +17,9 @@ use model::{TableSchema, TimeRange, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::timescale::drops::watch;
 use crate::write::insert::convert;
 use crate::write::points::{Target, WriteContext};
+use crate::write::watched_times::watch;
 
 /// The most bytes of states that one transaction makes of dropped chunks.
 const DROPPED_BYTES_MAX: usize = 128 << 20;

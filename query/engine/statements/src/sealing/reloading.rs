@@ -10,10 +10,10 @@ use model::{TableSchema, TimeRange};
 use runtime::access::Need;
 use session::Session;
 use session::timescale::arguments::Arguments;
-use session::timescale::drops::watch;
 use session::write::aggregates::{Aggregate, in_zone_of};
 use session::write::bounds::bound_in;
 use session::write::ordinary::atomically;
+use session::write::watched_times::watch;
 use stored_views::sealed::Reload;
 use values::error::Result;
 

@@ -19,9 +19,9 @@ use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use session::state::notice::Notice;
-use session::timescale::drops::watch;
 use session::write::aggregates::{Aggregate, unsealed};
 use session::write::ordinary::atomically;
+use session::write::watched_times::watch;
 use values::error::Result;
 
 use super::dumps::exclude_dumps;
