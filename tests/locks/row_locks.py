@@ -95,6 +95,13 @@ class AcrossNodes:
 class Schedules(AcrossNodes):
     """What PostgreSQL does too."""
 
+    def test_a_row_that_is_drawn_at_random_is_locked_and_its_table_can_then_be_dropped(self):
+        self.db.execute("CREATE TABLE drawn (id int PRIMARY KEY) USING heap; INSERT INTO drawn SELECT generate_series(1, 200)")
+        self.one.execute("BEGIN; SELECT * FROM drawn WHERE id = 1 FOR UPDATE")
+        draw = "SELECT * FROM drawn WHERE id = (SELECT id FROM drawn ORDER BY random() LIMIT 1) LIMIT 1 FOR UPDATE"
+        self.assertEqual(self.one.execute(draw).rowcount, 1)
+        self.one.execute("DROP TABLE drawn; COMMIT")
+
     def test_a_waiting_statement_decides_on_the_newest_row(self):
         merge = "MERGE INTO t USING (VALUES ('k1')) AS s(name) ON k = name WHEN MATCHED THEN UPDATE SET v = v * 2"
         for kind in self.each_kind():

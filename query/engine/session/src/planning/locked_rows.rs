@@ -169,9 +169,18 @@ async fn claim(
         !(name.last().is_some_and(|name| catalog::views::returns_set(name))
             || session.routines_named(&name).iter().any(|(_, routine)| routine.returns_set))
     };
+    let is_volatile = |call: &ast::Function| {
+        use model::routine::Volatility::Volatile;
+        const BUILT_IN: [&str; 4] = ["random", "uuid", "gen_random_uuid", "nextval"];
+        let name = sql::ast::parts(&call.name).unwrap_or_default();
+        name.last().is_some_and(|name| BUILT_IN.contains(&name.as_str()))
+            || session.routines_named(&name).iter().any(|(_, own)| own.volatility == Volatile)
+    };
+    let needs_scans =
+        query.needs_more_rows(&is_scalar) || query.may_choose_other_rows(&is_volatile);
     let claimer = match Claimer::new(session, query, params.clone()) {
         claimer if query.skips() => claimer?,
-        Ok(claimer) if !query.needs_more_rows(&is_scalar) => claimer,
+        Ok(claimer) if !needs_scans => claimer,
         _ => return Err(Error::unsupported("locking the rows of this query before it runs")),
     };
     Box::pin(claimer.claim(params)).await

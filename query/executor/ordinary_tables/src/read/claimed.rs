@@ -82,7 +82,7 @@ impl Selection {
 /// 40001 if the rows of a table were replaced.
 pub async fn depend_on_claimed(
     cluster: &Cluster,
-    claimed: &Changes,
+    claimed: &Arc<Changes>,
     changes: &Arc<Changes>,
 ) -> Result<()> {
     let catalog = cluster.catalog();
@@ -99,7 +99,9 @@ pub async fn depend_on_claimed(
             });
             let table = table.ok_or_else(conflict)?;
             if !changes.depends_on(database, &KeyRange::key(&fence_key(table.id))) {
-                Access::open(cluster, database, Arc::clone(changes)).await?.enter(table).await?;
+                // The stored fence counts, because the transaction may have dropped the table.
+                let stored = Access::open(cluster, database, Arc::clone(claimed)).await?;
+                stored.noting_in(Some(Arc::clone(changes))).enter(table).await?;
             }
             changes.depend_on(database, condition)?;
         }

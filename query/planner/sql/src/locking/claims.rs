@@ -164,6 +164,22 @@ impl LockingQuery {
             || keys.iter().any(|key| visit_expressions(&key.expr, check).is_break())
     }
 
+    /// Returns whether another run may reject a row that has not changed: by a scalar subquery, or by
+    /// a volatile function.
+    pub fn may_choose_other_rows(&self, is_volatile: &dyn Fn(&ast::Function) -> bool) -> bool {
+        let Ok(select) = self.select() else { return true };
+        let check = |part: &Expr| match part {
+            Expr::Subquery(_) => ControlFlow::Break(()),
+            Expr::Function(call) if is_volatile(call) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        let conditions = ast::Select { projection: Vec::new(), ..select.clone() };
+        let mut named =
+            self.around.iter().chain(&self.query.with).flat_map(|with| &with.cte_tables);
+        visit_expressions(&conditions, check).is_break()
+            || named.any(|named| visit_expressions(&named.query, check).is_break())
+    }
+
     /// Returns the statement over some rows.
     pub fn over(&self, restriction: &Restriction) -> Statement {
         let mut query = Box::new(self.query.clone());
