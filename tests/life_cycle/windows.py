@@ -66,6 +66,14 @@ class Downsampled(LifeTest):
         self.restart()
         self.assertEqual(self.windows(), before)
 
+    def test_a_dump_without_a_downsampled_table_restores_the_others(self):
+        run(self.db, "CREATE TABLE u AS SELECT 1 AS id")
+        downsample(self.db)
+        dump = self.dump("--exclude-table=d.t")
+        run(self.db, "DROP DATABASE d")
+        self.restore(dump)
+        self.assertEqual(count(self.db, "u"), 1)
+
     def test_postgresql_restores_such_a_dump(self):
         downsample(self.db)
         with servers.postgres() as url, psycopg.connect(url) as pg:

@@ -34,8 +34,9 @@ pub struct WindowRecord {
     /// All layers that have its rows, and the position of its own among them.
     pub(super) layers: Vec<NamedLayer>,
     pub(super) layer: usize,
+    /// Whether a call has dropped its rows, which may be loaded again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) may_return: bool,
+    pub may_return: bool,
     pub(super) tags: BTreeMap<String, String>,
     /// The time of its first row.
     pub first_ns: i64,

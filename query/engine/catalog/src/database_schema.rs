@@ -190,7 +190,8 @@ fn downsampled_rows(
     check(&catalog, who, Need::Read(Object::table(table.database, table.id)))?;
     let gets_hidden_rows = catalogs.system.settings.is_dumping()
         && crate::uses::relations_with_needed_rows(&catalog, table.database).contains(&table.id);
-    Ok(downsampled::provider(catalogs.database.cluster(), table.id, !gets_hidden_rows)?)
+    let dump_start = catalogs.system.transaction.lock().dump_start.clone();
+    Ok(downsampled::provider(catalogs.database.cluster(), table.id, !gets_hidden_rows, dump_start)?)
 }
 
 /// Checks the right to read a relation. Returns its rows if it is an ordinary table.

@@ -38,6 +38,8 @@ struct Windows {
     table: TableId,
     /// False if the reader gets the hidden rows themselves.
     folds_hidden_rows: bool,
+    /// A dump may have read the rows that were hidden after this catalog and time.
+    dump_start: Option<(Arc<Catalog>, i64)>,
     schema: SchemaRef,
 }
 
@@ -58,12 +60,14 @@ pub(crate) fn provider(
     cluster: &Arc<Cluster>,
     table: TableId,
     folds_hidden_rows: bool,
+    dump_start: Option<(Arc<Catalog>, i64)>,
 ) -> Result<Arc<dyn TableProvider>> {
     let schema = Arc::new(Schema::new(vec![Field::new(COLUMN, DataType::Utf8, false)]));
     let windows = Windows {
         cluster: Arc::clone(cluster),
         table,
         folds_hidden_rows,
+        dump_start,
         schema: Arc::clone(&schema),
     };
     Ok(Arc::new(StreamingTable::try_new(schema, vec![Arc::new(windows)])?))
@@ -169,6 +173,9 @@ impl Windows {
         export.add_states(source, database, bucket).await.map_err(storage_error)?;
         let layers = catalog.layers_for(table, bucket.times.max, now_ns);
         if let Some(layers) = layers.filter(|_| self.folds_hidden_rows && bucket.thin.is_none()) {
+            let (earlier, now_ns) =
+                self.dump_start.clone().unwrap_or((Arc::clone(&catalog), now_ns));
+            let database = earlier.database_by_id(database.id).unwrap_or(database);
             let hidden = export.add_hidden_rows(
                 source,
                 database,

@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use meta::{Formats, SecurableKind};
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
+use session::state::notice::Notice;
 use session::write::copy::{CopyIn, Destination, FileReceiver};
 use session::write::ordinary::atomically;
 use session::write::state_rows;
@@ -105,10 +106,39 @@ pub(crate) async fn run(
             _ => "ALTER TABLE",
         },
         Statement::Truncate(_) => "TRUNCATE TABLE",
-        _ if table_named(session, name).is_none() => return Ok(None),
+        _ if table_named(session, name).is_none() => {
+            return Ok(is_restoring(session).then(|| leave_out(session, name, statement)));
+        }
         _ => return write(session, name, statement, params).await.map(Some),
     };
     Ok(is_restoring(session).then_some(Output::Done(tag)))
+}
+
+/// Skips the windows of a table that a dump has excluded.
+fn leave_out(session: &Session, name: &[String], statement: &Statement) -> Output {
+    let message = format!("\"{}\" is left out, because its table is missing", name.join("."));
+    session.notice_once(Notice::warning(sqlstate::WARNING, message));
+    if !matches!(statement, Statement::Copy(_)) {
+        return Output::Affected(tag_of(statement), 0);
+    }
+    let destination = Destination::File(Box::new(SkippedCopy), None);
+    Output::CopyIn(Box::new(CopyIn(destination, Default::default())))
+}
+
+struct SkippedCopy;
+
+impl FileReceiver for SkippedCopy {
+    fn push<'a>(&'a self, _: &'a [u8]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn is_binary(&self) -> bool {
+        false
+    }
+
+    fn finish(self: Box<Self>) -> BoxFuture<'static, Result<u64>> {
+        Box::pin(async { Ok(0) })
+    }
 }
 
 /// Returns the name of the table that stands for such a relation in locks, and any other name as it is.
@@ -208,7 +238,7 @@ async fn add_lines(session: &Session, name: &[String], lines: &[&str]) -> Result
             "windows of \"{}\" are left out that are older than the TTL and DOWNSAMPLE of its database keep",
             table.name
         );
-        session.notice_once(session::state::notice::Notice::warning(sqlstate::WARNING, message));
+        session.notice_once(Notice::warning(sqlstate::WARNING, message));
     }
     state_rows::add(session, &table, &records).await.map(|_| records.len() as u64)
 }

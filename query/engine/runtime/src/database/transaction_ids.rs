@@ -34,6 +34,8 @@ pub struct CurrentTransaction {
     pub snapshot: Option<String>,
     /// Whether a client was told that name.
     pub has_exported: bool,
+    /// The catalog and the time in nanoseconds at which a dump began.
+    pub dump_start: Option<(std::sync::Arc<meta::Catalog>, i64)>,
     was_in_block: bool,
 }
 

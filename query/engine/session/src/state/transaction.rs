@@ -431,6 +431,7 @@ impl Session {
         self.kept.end_block();
         self.system.transaction.lock().id = None;
         self.system.transaction.lock().has_exported = false;
+        self.system.transaction.lock().dump_start = None;
         self.system.transaction.lock().snapshot = None;
         self.temporary.end_transaction();
         self.actor.rows.unlock_after(0);

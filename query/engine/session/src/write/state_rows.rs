@@ -17,6 +17,7 @@ use model::{TableSchema, TimeRange, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
+use crate::state::notice::Notice;
 use crate::write::insert::convert;
 use crate::write::points::{Target, WriteContext};
 use crate::write::watched_times::watch;
@@ -117,11 +118,20 @@ pub(crate) async fn keep_dropped(
     layers: &StateLayers,
     times: TimeRange,
 ) -> Result<()> {
+    if !Box::pin(fit_transaction(session, table, layers, times)).await? {
+        let message = format!(
+            "these chunks of \"{}\" leave no windows, because those exceed {} MiB: a retention policy would keep them",
+            table.name,
+            DROPPED_BYTES_MAX >> 20
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+        return Ok(());
+    }
     let (held, mut rows) = (held_changes(session), Export::default());
     rows.add_rows(source(session, table, &held), layers, times, None)
         .await
         .map_err(storage_error)?;
-    let (mut days, mut size_bytes, mut earlier) = (TimeRange::EMPTY, 0, Vec::new());
+    let (mut days, mut earlier) = (TimeRange::EMPTY, Vec::new());
     while let Some(records) = rows.next_records().await.map_err(storage_error)? {
         let reach =
             records.iter().fold(days, |all, record| all.hull(&window_of(record.first_ns, DAY_NS)));
@@ -139,15 +149,7 @@ pub(crate) async fn keep_dropped(
             }
         }
         days = reach;
-        size_bytes += add(session, table, &records).await?;
-        if size_bytes > DROPPED_BYTES_MAX {
-            let message = format!(
-                "the downsampled windows of one drop exceed {} MiB",
-                DROPPED_BYTES_MAX >> 20
-            );
-            return Err(Error::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
-                .hint("drop fewer chunks at once, or use a retention policy"));
-        }
+        add(session, table, &records).await?;
     }
     for mut states in earlier {
         while let Some(records) = states.next_records().await.map_err(storage_error)? {
@@ -155,6 +157,28 @@ pub(crate) async fn keep_dropped(
         }
     }
     Ok(())
+}
+
+/// Returns whether one transaction can hold the windows of some rows.
+async fn fit_transaction(
+    session: &Session,
+    table: &Arc<TableSchema>,
+    layers: &StateLayers,
+    times: TimeRange,
+) -> Result<bool> {
+    let (held, mut rows, mut size_bytes) = (held_changes(session), Export::default(), 0);
+    rows.add_rows(source(session, table, &held), layers, times, None)
+        .await
+        .map_err(storage_error)?;
+    while size_bytes <= DROPPED_BYTES_MAX
+        && let Some(records) = rows.next_records().await.map_err(storage_error)?
+    {
+        if !records.is_empty() {
+            size_bytes +=
+                StateRows::from_records(table, &records).map_err(storage_error)?.size_bytes;
+        }
+    }
+    Ok(size_bytes <= DROPPED_BYTES_MAX)
 }
 
 /// Returns the delete of the state rows whose windows a delete of rows covers whole, if there may be any.

@@ -26,6 +26,8 @@ pub(crate) async fn begin_dump(session: &Session) -> Result<()> {
     }
     let catalog = session.catalog();
     session.transaction.lock().dump_catalog.get_or_insert_with(|| Arc::clone(&catalog));
+    let start = (Arc::clone(&catalog), session.database().old_by_ns());
+    session.system.transaction.lock().dump_start.get_or_insert(start);
     let is_dumped = |id| {
         let table = catalog.table_by_id(id).filter(|table| table.is_series());
         table.is_some_and(|one| session.check(Need::Read(Object::table(one.database, id))).is_ok())

@@ -71,7 +71,7 @@ pub(super) async fn move_in(
         .map(|()| has_rows)
 }
 
-/// Makes a partition a table that stores its rows itself. In its former table they expire.
+/// Makes a partition a table that stores its rows itself. For subscribers and copies they expire.
 pub(super) async fn move_out(
     session: &Arc<Session>,
     parent: &TableSchema,
@@ -99,13 +99,19 @@ pub(super) async fn move_out(
     };
     let rows = coalesce_batches(rows).map_err(Error::from).boxed();
     copy_rows(session, parent, &table, Some(rows)).await?;
-    if can_expire(parent, &table) {
+    if can_expire(parent, &table) && has_archive(session, parent) {
         match Box::pin(ChunkDrop::of_partition(session, &Arc::new(parent.clone()), &source)).await {
             // A view that cannot seal the rows loses them. They stay in the detached table.
             Err(error) if error.sqlstate == sqlstate::FEATURE_NOT_SUPPORTED => {
                 session.notice(Notice::warning(sqlstate::WARNING, error.message))
             }
-            rows => return expire_rows(session, parent, rows?, &source).await,
+            // Their windows would count beside rows that are changed and attached again.
+            Ok(Some(rows)) if rows.layers(&session.catalog()).is_some() => {}
+            rows => match expire_rows(session, parent, rows?, &source).await {
+                // A hold has removed nothing, and the detached table has the rows.
+                Err(error) if error.sqlstate == sqlstate::OBJECT_IN_USE => {}
+                done => return done,
+            },
         }
     }
     if has_archive(session, parent) && exceed(session, parent, &source, 0).await? {

@@ -15,6 +15,7 @@ use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::{TableId, sqlstate};
 use session::Session;
 use session::planning::generated_query;
+use session::state::notice::Notice;
 use session::timescale::drops::downsampled_states;
 use session::write::rewrite::Rewrite;
 use session::write::rewrite::same_values::is_identity;
@@ -69,6 +70,11 @@ pub(super) async fn copy_state_rows(
         && new.tags().all(|tag| old.tags().any(|before| before.name == tag.name));
     let table = session.catalog().table_by_id(id).filter(|_| can_follow).cloned();
     while let Some(records) = states.next_records().await.map_err(storage_error)? {
+        if table.is_none() && records.iter().all(|record| record.may_return) {
+            let message = format!("\"{}\" loses the windows of its dropped chunks", old.name);
+            session.notice_once(Notice::warning(sqlstate::WARNING, message));
+            continue;
+        }
         state_rows::add(session, table.as_ref().ok_or_else(|| cannot_follow(old))?, &records)
             .await?;
     }
