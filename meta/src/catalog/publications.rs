@@ -117,7 +117,8 @@ impl Publication {
                 .server_logs
                 .as_ref()
                 .is_some_and(|logs| !logs.contains(&(table.database, table.name.clone())));
-        match role.is_among_all(self.skips_histories) && !is_later_log {
+        let is_released_state = role == TableRole::ServerState && self.server_logs.is_none();
+        match is_released_state || (role.is_among_all(self.skips_histories) && !is_later_log) {
             true => self.has(table) && !table.is_partition(),
             false => self.tables.contains(&table.id),
         }
