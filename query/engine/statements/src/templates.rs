@@ -11,6 +11,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
+use model::ordinary::OrdinaryTable;
 use session::Session;
 use session::state::recent_statements::{Lookup, TEXT_BYTES_MAX};
 use sql::normalize::{Constant, LiftedConstant, lift_constants};
@@ -79,7 +80,11 @@ impl Template {
         shape: &Shape<'_>,
     ) -> Option<(Self, usize)> {
         let is_other = |name: &[String]| {
-            session.relation_named(name).is_none_or(|table| table.ordinary().is_none())
+            // Only a literal is checked against the labels of an enum.
+            let has_enum = |table: &OrdinaryTable| {
+                table.columns.iter().any(|column| column.column_type.enum_type().is_some())
+            };
+            session.relation_named(name).is_none_or(|table| table.ordinary().is_none_or(has_enum))
         };
         if written.is_explain() || any_relation(written, &is_other) {
             return None;
