@@ -16,7 +16,7 @@ pub const OCCURRENCE: &str = "occurrence";
 pub const FIRST_OCCURRENCE: &str = "1";
 
 const VERSION: u8 = 1;
-/// The same bytes, of a window that the retention of its view has removed.
+/// The same bytes and a time, of a window that the retention of its view has removed.
 const VERSION_OF_EDGE: u8 = 2;
 const READING_BYTES: usize = 16;
 const RUN_BYTES: usize = 2 * READING_BYTES + 24;
@@ -27,8 +27,9 @@ pub struct Entry<'a> {
     pub series: &'a [u8],
     /// Whether two different readings had one time.
     pub has_ties: bool,
-    /// Whether its window is gone, and it stays only as the neighbour of later ones.
-    pub is_edge: bool,
+    /// If its window is gone, and it stays only as the neighbour of later ones: the time at which
+    /// these begin, as a time column stores it.
+    pub removed_before: Option<i64>,
     readings: &'a [u8],
     runs: &'a [u8],
     /// The whole entry.
@@ -74,11 +75,14 @@ pub fn entries(mut summary: &[u8]) -> impl Iterator<Item = Result<Entry<'_>>> {
 ///
 /// # Errors
 /// XX001 for a damaged summary.
-pub fn as_edge(summary: &[u8]) -> Result<Vec<u8>> {
+pub fn as_edge(summary: &[u8], removed_before: i64) -> Result<Vec<u8>> {
     let mut edge = Vec::with_capacity(summary.len());
     for entry in entries(summary) {
+        let entry = entry?;
+        let end = entry.bytes.len() - entry.removed_before.map_or(0, |time| size_of_val(&time));
         edge.push(VERSION_OF_EDGE);
-        edge.extend_from_slice(&entry?.bytes[1..]);
+        edge.extend_from_slice(&entry.bytes[1..end]);
+        edge.extend(removed_before.to_le_bytes());
     }
     Ok(edge)
 }
@@ -136,10 +140,14 @@ impl<'a> Entry<'a> {
             bytes.split_off(..count.checked_mul(each_bytes)?)
         };
         let (series, readings, runs) = (part(0, 1)?, part(1, READING_BYTES)?, part(2, RUN_BYTES)?);
+        let removed_before = match version {
+            VERSION_OF_EDGE => Some(i64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?)),
+            _ => None,
+        };
         Some(Self {
             series,
             has_ties: ties != 0,
-            is_edge: version == VERSION_OF_EDGE,
+            removed_before,
             readings,
             runs,
             bytes: &all[..all.len() - bytes.len()],

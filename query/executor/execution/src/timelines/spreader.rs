@@ -2,7 +2,7 @@
 //!
 //! It holds the runs of one combination of the keys that tell series apart, and of one batch.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_plan::ExecutionPlan;
+use model::time::{DAY_NS, MICROSECOND_NS};
 use timelines::calendar::ticks;
 use timelines::detours::skip_detours;
 use timelines::doubts::{are_one_counter, has_bad_reading};
@@ -23,6 +24,7 @@ use timelines::events::{Event, event_column};
 use timelines::pieces::{GroupRun, Piece, RowId, pieces, sort_runs};
 use timelines::run::Quantity;
 use timelines::summary::entries;
+use values::moment::is_wide;
 
 use super::exec::SpreadExec;
 use crate::gap_fill::value_of;
@@ -53,8 +55,8 @@ pub(super) struct Spreader {
     complete: VecDeque<(usize, Vec<GroupRun>)>,
     pieces: VecDeque<(usize, Piece)>,
     events: VecDeque<(usize, Event)>,
-    /// The groups whose windows a view has removed. They give only the steps into later windows.
-    edges: BTreeSet<(usize, usize)>,
+    /// The groups whose windows a view has removed. Each gives only the pieces from a time on.
+    edges: BTreeMap<RowId, i64>,
     runs_count: usize,
     memory: MemoryReservation,
 }
@@ -70,7 +72,7 @@ impl Spreader {
             complete: VecDeque::new(),
             pieces: VecDeque::new(),
             events: VecDeque::new(),
-            edges: BTreeSet::new(),
+            edges: BTreeMap::new(),
             runs_count: 0,
             memory,
         }
@@ -109,12 +111,17 @@ impl Spreader {
         if self.edges.is_empty() {
             return Ok(kept);
         }
-        let stays = (0..kept.num_rows()).map(|row| Some(!self.edges.contains(&(batch, row))));
+        let stays = (0..kept.num_rows()).map(|row| Some(!self.edges.contains_key(&(batch, row))));
         Ok(filter_record_batch(&kept, &stays.collect::<BooleanArray>())?)
     }
 
     fn add_runs(&mut self, columns: &[ArrayRef], batch: usize, rows: Range<usize>) -> Result<()> {
         let (times, mut has_ties) = (&columns[self.node.time], false);
+        let tick = match times.data_type() {
+            DataType::Date32 => DAY_NS,
+            form if is_wide(form) => MICROSECOND_NS,
+            _ => 1,
+        };
         for (summaries, open) in columns[self.node.time + 1..].iter().zip(&mut self.open) {
             let summaries = summaries.as_binary::<i64>();
             for row in rows.clone().filter(|row| summaries.is_valid(*row)) {
@@ -122,7 +129,8 @@ impl Spreader {
                 for entry in entries(summaries.value(row)) {
                     let entry = entry?;
                     has_ties |= entry.has_ties && !is_outside;
-                    self.edges.extend(entry.is_edge.then_some(group));
+                    self.edges
+                        .extend(entry.removed_before.map(|cut| (group, cut.div_euclid(tick))));
                     let runs = entry.runs().map(|run| GroupRun { run, group, is_outside });
                     self.runs_count += runs.len();
                     match open.get_mut(entry.series) {
@@ -201,16 +209,20 @@ impl Spreader {
         }
         let removed = runs
             .iter()
-            .filter(|one| self.edges.contains(&one.group))
+            .filter(|one| self.edges.contains_key(&one.group))
             .map(|one| one.run.last.time)
             .max();
         let mut events = skip_detours(&mut runs, rule);
-        events.retain(|event| !self.edges.contains(&event.group));
+        events.retain(|event| !self.edges.contains_key(&event.group));
         if reports.lists_events {
             self.events.extend(events.into_iter().map(|event| (measure, event)));
         }
         let mut found = pieces(runs, rule, until, &mut self.node.calendar)?;
-        found.retain(|piece| Some(piece.time) > removed || !self.edges.contains(&piece.group));
+        found.retain(|piece| {
+            self.edges
+                .get(&piece.group)
+                .is_none_or(|cut| Some(piece.time) > removed && piece.time >= *cut)
+        });
         self.pieces.extend(found.into_iter().map(|piece| (measure, piece)));
         Ok(())
     }

@@ -65,6 +65,8 @@ impl Sealed {
                 }
             }
         }
+        // Removed windows without a reading lie between an edge and the cut.
+        let cut = self.window().map_or(i64::MIN, |window| window.first_time_after(removed.max));
         for entry in blocks {
             let (block, windows) = self.block_with_windows(&entry).await?;
             let is_last = |row: usize| {
@@ -75,15 +77,15 @@ impl Sealed {
             };
             let last = (0..block.num_rows()).map(is_last).collect::<Result<BooleanArray>>()?;
             if has_edges(&block, &slots) {
-                // It stays as it is, unless the removal has rewritten it.
-                if last.false_count() == 0 || edit.removed.contains(&entry.ids) {
+                // The removal may have rewritten it already.
+                if edit.removed.contains(&entry.ids) {
                     continue;
                 }
                 edit.removed.push(entry.ids);
             }
             self.add_block(
                 edit,
-                &into_edges(&filter_record_batch(&block, &last)?, &slots)?,
+                &into_edges(&filter_record_batch(&block, &last)?, &slots, cut)?,
                 entry.times,
             )?;
         }
@@ -119,18 +121,19 @@ impl Sealed {
 /// Returns whether the pieces of a block are edges.
 pub(super) fn has_edges(block: &RecordBatch, slots: &[String]) -> bool {
     let all = slots.iter().filter_map(|slot| summaries(block, slot)).flatten().flatten();
-    all.flat_map(entries).flatten().next().is_some_and(|entry| entry.is_edge)
+    all.flat_map(entries).flatten().next().is_some_and(|entry| entry.removed_before.is_some())
 }
 
 fn summaries<'a>(block: &'a RecordBatch, slot: &str) -> Option<&'a LargeBinaryArray> {
     block.column_by_name(slot)?.as_binary_opt()
 }
 
-fn into_edges(pieces: &RecordBatch, slots: &[String]) -> Result<RecordBatch> {
+fn into_edges(pieces: &RecordBatch, slots: &[String], cut: i64) -> Result<RecordBatch> {
     let mut columns = pieces.columns().to_vec();
     for slot in slots {
         let Some(values) = summaries(pieces, slot) else { continue };
-        let edges = values.iter().map(|summary| summary.map(as_edge).transpose());
+        let edges =
+            values.iter().map(|summary| summary.map(|bytes| as_edge(bytes, cut)).transpose());
         columns[pieces.schema().index_of(slot)?] =
             Arc::new(edges.collect::<Result<LargeBinaryArray>>()?);
     }
