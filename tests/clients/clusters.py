@@ -19,6 +19,7 @@ PIECE_BYTES = 64 << 10
 #: What a link queues before it makes a sender wait.
 QUEUE_SECONDS = 0.02
 POLL_SECONDS = 0.03
+SOCKET_SEARCHES = 5
 
 
 class Link:
@@ -106,11 +107,12 @@ class Node:
     def has_socket(self, port):
         """Returns whether a port on loopback belongs to this node's process."""
         process = pathlib.Path(f"/proc/{self.process.pid}") if self.process else None
-        with contextlib.suppress(OSError):
-            for columns in map(str.split, (process / "net/tcp").read_text().splitlines() if process else []):
-                if columns[1] == f"0100007F:{port:04X}":
-                    own = {os.path.realpath(file).rsplit("/", 1)[-1] for file in (process / "fd").iterdir()}
-                    return f"socket:[{columns[9]}]" in own
+        # The list skips lines while sockets come and go, and other connections may have the same port.
+        for _ in range(SOCKET_SEARCHES if process else 0):
+            with contextlib.suppress(OSError):
+                lines = [line.split() for line in (process / "net/tcp").read_text().splitlines() if f": 0100007F:{port:04X} " in line]
+                if sockets := {f"socket:[{columns[9]}]" for columns in lines if columns[9] != "0"}:
+                    return any(os.path.realpath(file).rsplit("/", 1)[-1] in sockets for file in (process / "fd").iterdir())
         return False
 
     @contextlib.contextmanager

@@ -141,7 +141,7 @@ class CutOffWriter(unittest.TestCase):
             db.execute(f"CREATE TABLE {table} {kind}")
             writer.execute(insert(1, table))
         # A search for a socket can miss it, so only what is known to come from the holder passes.
-        keeper.link.is_lost = functools.cache(lambda port: not any(holder.has_socket(port) for _ in range(5)))
+        keeper.link.is_lost = functools.cache(lambda port: not holder.has_socket(port))
         until(lambda: writer.execute("SELECT 1") and writer.warnings)
         for value, (first, last) in enumerate([SWAP, MOVE], 2):
             for table in tables:
