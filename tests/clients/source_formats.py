@@ -30,6 +30,7 @@ import sources
 from clusters import until
 from google.protobuf import descriptor_pb2, json_format, message_factory
 from paho.mqtt import client as paho
+from paho.mqtt import subscribe
 from pods import main
 from psycopg import errors
 from pysparkplug._protobuf import Payload
@@ -83,7 +84,8 @@ class Formats(sources.Sources):
         authority = authorities.Authority(cls.cluster.folder, "registry")
         cls.registry = authorities.TokenService(cls.cluster.stack, authority)
         cls.registry.pages["/schemas/ids/1"] = json.dumps({"schema": json.dumps(TANK)})
-        return [brokers.connection("plant", cls.mqtt.url), brokers.connection("registry", cls.registry.url, ca_file=authority.file)]
+        (keys := cls.cluster.folder / "registry.toml").write_text('bearer_token = "key"')
+        return [brokers.connection("plant", cls.mqtt.url), brokers.connection("registry", cls.registry.url, ca_file=authority.file, keys_file=keys)]
 
     def follow(self, options, query="", connection="mqtt"):
         self.db.execute(f"CREATE SOURCE s FROM '{connection}' INTO t WITH ({options}) {query}")
@@ -212,6 +214,44 @@ class Formats(sources.Sources):
         self.registry.pages.update({"/schemas/ids/2": json.dumps({"schema": json.dumps(schema)}), "/schemas/ids/3": '{"error_code": 40403}'})
         self.wait(messages=7)
         self.assertEqual((self.numbers(), self.rejects("message")), ([5, 5], [(it,) for it in sorted(bad)]))
+
+    def test_a_schema_of_avro_may_refer_to_others_and_need_not_be_a_record(self):
+        unit = {"type": "enum", "name": "Unit", "namespace": "plant", "symbols": ["bar", "psi"]}
+        pump, alarm = ({**record(**fields), "name": name, "namespace": "plant"} for name, fields in [("Pump", {"unit": "Unit"}), ("Alarm", {"code": "int", "unit": "plant.Unit"})])
+
+        def register(path, schema, *names):
+            references = [{"name": f"plant.{name}", "subject": f"of {name}", "version": 1} for name in names]
+            self.registry.pages[path] = json.dumps({"schema": json.dumps(schema), "references": references})
+
+        for schema, *names in [unit], [pump, "Unit"], [alarm, "Unit"]:
+            register(f"/subjects/of%20{schema['name']}/versions/1", schema, *names)
+        register("/schemas/ids/9", ["plant.Pump", "plant.Alarm"], "Pump", "Alarm")
+        known = {}
+        for schema in unit, pump, alarm:
+            fastavro.parse_schema(schema, known)
+        for name, value in ("plant.Pump", {"unit": "psi"}), ("plant.Alarm", {"code": 7, "unit": "bar"}):
+            message = avro(fastavro.parse_schema(["plant.Pump", "plant.Alarm"], known), (name, value), 9)
+            self.assertEqual(self.decoded(message, "format = avro, schema_registry = registry"), [value])
+        self.assertIn("Bearer key", self.registry.requests[-1])
+        for schema, value in ("double", 1.5), (["null", "string"], "a"), ({"type": "array", "items": "int"}, [1, 2]):
+            self.assertEqual(self.decoded(avro(schema, value), f"format = avro, schema = '{json.dumps(schema)}'"), [value])
+
+    def test_a_primary_host_tells_whether_it_is_online_and_gives_the_flags_of_metrics(self):
+        def state():
+            return json.loads(subscribe.simple("spBv1.0/STATE/historian", hostname="127.0.0.1", port=self.mqtt.port).payload)
+
+        self.db.execute("CREATE TABLE t (metric text, is_historical bool) USING heap")
+        query = "AS SELECT payload->>'metric' AS metric, payload->>'is_historical' AS is_historical FROM message WHERE payload->'is_transient' = 'false'"
+        metrics = [{"name": name, "datatype": 4, "long_value": 1, name: True} for name in ("is_transient", "is_historical")]
+        for version in "5", "3.1.1":
+            self.follow(f"topic = 'spBv1.0/host/#', format = sparkplug, flags = true, primary_host = historian, mqtt_version = '{version}'", query)
+            until(lambda: state()["online"])
+            born = state()
+            self.mqtt.send("spBv1.0/host/NBIRTH/n", [Payload(timestamp=MS, seq=0, metrics=metrics).SerializeToString()])
+            self.wait(messages=1)
+            self.assertEqual(self.query("DELETE FROM t RETURNING *"), [("is_historical", True)])
+            self.db.execute("DROP SOURCE s")
+            until(lambda born=born: state() == born | {"online": False})
 
     def test_binary_values_keep_their_meaning(self):
         common, shown = {1: b"\xff", "n": float("nan"), "u": 2**64 - 1, "l": [None, -0.1]}, {"1": r"\xff", "n": "NaN", "u": 2**64 - 1, "l": [None, -0.1]}

@@ -75,6 +75,8 @@ pub struct Credentials {
     pub user: Option<String>,
     pub password: Option<String>,
     pub token: Option<String>,
+    /// For HTTP, where `token` goes by InfluxDB's scheme.
+    pub bearer_token: Option<String>,
 }
 
 /// A socket with or without TLS.

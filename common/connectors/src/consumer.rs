@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use crate::kafka::KafkaConsumer;
+use crate::kafka::group::Group;
 use crate::mqtt::MqttConsumer;
 use crate::payloads::{bytea_text, malformed};
 use crate::pulsar::PulsarConsumer;
@@ -40,6 +41,10 @@ pub struct Topics {
     pub start: Start,
     /// Whether Kafka is read on if an offset is gone.
     pub skips_gaps: bool,
+    /// Whether the stored offsets go to the consumer group of Kafka that `client_id` names.
+    pub reports_offsets: bool,
+    /// The id under which it tells the nodes of Sparkplug whether it is online.
+    pub primary_host: Option<String>,
     /// Whether MQTT 3.1.1 is spoken instead of 5.
     pub is_mqtt_3: bool,
 }
@@ -109,8 +114,9 @@ pub struct Batch {
 pub trait Consumer: Send {
     /// Returns the next messages, or none after about a second. The batch ends once it takes `bytes_max`.
     fn poll(&mut self, bytes_max: usize) -> BoxFuture<'_, Result<Batch>>;
-    /// Tells the broker that all polled messages are stored.
-    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>>;
+    /// Tells the broker that the batch with this position is stored. It is the last one that was
+    /// polled, unless the consumer reads ahead.
+    fn acknowledge<'a>(&'a mut self, position: &'a str) -> BoxFuture<'a, Result<()>>;
     /// Publishes a message to MQTT, at most once.
     fn publish(&mut self, _topic: String, _payload: Bytes) -> BoxFuture<'_, Result<()>> {
         async { Err(Error::invalid("a source publishes only to MQTT")) }.boxed()
@@ -132,6 +138,7 @@ impl Topics {
         &'a self,
         connection: &'a Arc<Connection>,
         position: &'a str,
+        now_ns: i64,
     ) -> BoxFuture<'a, Result<Box<dyn Consumer>>> {
         Box::pin(async move {
             let consumer: Box<dyn Consumer> = match connection.system {
@@ -140,7 +147,7 @@ impl Topics {
                     Box::new(PulsarConsumer::new(connection, self, decode(position)?))
                 }
                 System::Mqtt => {
-                    Box::new(MqttConsumer::open(connection, self, decode(position)?).await?)
+                    Box::new(MqttConsumer::open(connection, self, decode(position)?, now_ns).await?)
                 }
                 System::Postgres | System::Mysql | System::Cnosdb | System::Http => {
                     return Err(Error::invalid("a database has no topics"));
@@ -150,13 +157,16 @@ impl Topics {
         })
     }
 
-    /// Ends the subscription or session for which the broker keeps messages.
+    /// Ends the subscription, session or group that the broker keeps for it.
     pub fn release<'a>(&'a self, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<()>> {
         match connection.system {
             System::Pulsar => {
                 PulsarConsumer::new(connection, self, Default::default()).unsubscribe().boxed()
             }
             System::Mqtt => crate::mqtt::end_session(connection, self).boxed(),
+            System::Kafka if self.reports_offsets => {
+                Group::new(&self.client_id).delete(connection).boxed()
+            }
             System::Kafka | System::Postgres | System::Mysql | System::Cnosdb | System::Http => {
                 async { Ok(()) }.boxed()
             }
@@ -280,7 +290,7 @@ pub(crate) async fn first_answer<'a, T>(
     Err(first_error.expect("a connection has an address"))
 }
 
-fn decode<T: DeserializeOwned + Default>(position: &str) -> Result<T> {
+pub(crate) fn decode<T: DeserializeOwned + Default>(position: &str) -> Result<T> {
     if position.is_empty() {
         return Ok(T::default());
     }

@@ -94,9 +94,9 @@ impl HttpClient {
         let mut request =
             self.client.request(method, url.map_err(Error::invalid)?).timeout(limit).body(body);
         let keys = self.connection.credentials().await?;
-        if let Some(token) = keys.token {
-            let mut value =
-                HeaderValue::try_from(format!("Token {token}")).map_err(Error::invalid)?;
+        let bearer = keys.bearer_token.map(|token| format!("Bearer {token}"));
+        if let Some(login) = bearer.or(keys.token.map(|token| format!("Token {token}"))) {
+            let mut value = HeaderValue::try_from(login).map_err(Error::invalid)?;
             value.set_sensitive(true);
             request = request.header(AUTHORIZATION, value);
         } else if let Some(user) = keys.user {

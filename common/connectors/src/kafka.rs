@@ -2,8 +2,12 @@
 //!
 //! It joins no consumer group: the offsets are the source's position.
 //! Invariant: an offset moves only past records that are in a batch, or that no consumer may see.
+//!
+//! An unclean election cuts a log, and other records then take the same offsets. So each new leader
+//! is asked where the epoch of the last record that was read ends, and fetches name its epoch (KIP-320).
 
 mod broker;
+pub(crate) mod group;
 pub(crate) mod producer;
 pub(crate) mod records;
 mod scram;
@@ -17,12 +21,15 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use model::sqlstate;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use self::broker::{Broker, Edge, refusal};
+use self::broker::{Broker, Edge, FetchFrom, refusal};
+use self::group::Group;
 use self::records::Fetched;
 use crate::consumer::{DISCOVER_EVERY, LINGER, first_answer};
 use crate::{
@@ -38,13 +45,23 @@ const PAUSE_STEPS_MAX: u32 = 25;
 const BACKLOG_WAIT: Duration = Duration::from_secs(5);
 
 /// How far a topic is read.
-// FORMAT: docs/formats/sources.md, v1
+// FORMAT: docs/formats/sources.md, v3
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TopicPosition {
     /// Tells it from an earlier topic of its name. Brokers before 2.8 have none.
     id: Option<String>,
     /// The next offset of each partition.
     offsets: BTreeMap<i32, i64>,
+    /// The leader epoch of the record before that offset, or else of the leader that had the offset.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    epochs: BTreeMap<i32, i32>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Leader {
+    address: Address,
+    /// Brokers before 2.4 have none that can be used.
+    epoch: Option<i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +76,8 @@ pub(crate) struct KafkaConsumer {
     position: BTreeMap<String, TopicPosition>,
     /// The topics that start at their end, until all their partitions have an offset.
     unstarted: BTreeSet<String>,
-    leaders: BTreeMap<Partition, Address>,
+    /// Those whose logs have the records that were read.
+    leaders: BTreeMap<Partition, Leader>,
     discovered_at: Option<Instant>,
     brokers: BTreeMap<Address, Broker>,
     /// The last stable offset of each partition.
@@ -69,6 +87,7 @@ pub(crate) struct KafkaConsumer {
     rounds: usize,
     trouble: Option<Error>,
     failures: u32,
+    group: Option<Group>,
 }
 
 impl Consumer for KafkaConsumer {
@@ -85,6 +104,7 @@ impl Consumer for KafkaConsumer {
                 }
             }
             let trouble = self.trouble.clone().filter(|_| self.failures >= QUIET_FAILURES);
+            let trouble = trouble.or_else(|| self.group.as_ref()?.trouble());
             let position = serde_json::json!(self.position).to_string();
             let lag = self.leaders.keys().all(|it| self.ends.contains_key(it)).then(|| self.lag());
             let held_bytes = self.fetched.front().map_or(0, Fetched::unpacked_bytes);
@@ -92,8 +112,13 @@ impl Consumer for KafkaConsumer {
         })
     }
 
-    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
-        async { Ok(()) }.boxed()
+    fn acknowledge<'a>(&'a mut self, position: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Some(group) = &mut self.group {
+                group.report(&self.connection, position).await;
+            }
+            Ok(())
+        })
     }
 
     fn reads_ahead(&self) -> bool {
@@ -127,6 +152,7 @@ impl KafkaConsumer {
             rounds: 0,
             trouble: None,
             failures: 0,
+            group: topics.reports_offsets.then(|| Group::new(&topics.client_id)),
         }
     }
 
@@ -134,12 +160,17 @@ impl KafkaConsumer {
         self.position.get(&*partition.topic)?.offsets.get(&partition.index).copied()
     }
 
-    fn set_offset(&mut self, partition: &Partition, offset: i64) {
-        self.position
-            .entry(partition.topic.to_string())
-            .or_default()
-            .offsets
-            .insert(partition.index, offset);
+    fn read_epoch(&self, partition: &Partition) -> Option<i32> {
+        self.position.get(&*partition.topic)?.epochs.get(&partition.index).copied()
+    }
+
+    fn set_offset(&mut self, partition: &Partition, offset: i64, epoch: Option<i32>) {
+        let topic = self.position.entry(partition.topic.to_string()).or_default();
+        topic.offsets.insert(partition.index, offset);
+        match epoch {
+            Some(epoch) => topic.epochs.insert(partition.index, epoch),
+            None => topic.epochs.remove(&partition.index),
+        };
     }
 
     fn lag(&self) -> u64 {
@@ -154,7 +185,15 @@ impl KafkaConsumer {
             && let Some(mut fetched) = self.fetched.pop_front()
         {
             fetched.fill(batch)?;
-            self.set_offset(&fetched.partition, fetched.next_offset);
+            if self.offset(&fetched.partition) != Some(fetched.next_offset) {
+                let has_epochs =
+                    self.leaders.get(&fetched.partition).is_some_and(|it| it.epoch.is_some());
+                self.set_offset(
+                    &fetched.partition,
+                    fetched.next_offset,
+                    fetched.epoch.filter(|_| has_epochs),
+                );
+            }
             if batch.is_full() {
                 self.fetched.push_front(fetched);
             }
@@ -185,17 +224,17 @@ impl KafkaConsumer {
         let known =
             self.brokers.keys().chain(&self.connection.addresses).cloned().collect::<Vec<_>>();
         let (connection, topics) = (&self.connection, &self.topics);
-        let mut metadata = first_answer(&known, |address| {
+        let (mut metadata, has_epochs) = first_answer(&known, |address| {
             async move {
-                Broker::open(connection, address, &topics.client_id)
-                    .await?
-                    .metadata(&topics.names)
-                    .await
+                let mut broker = Broker::open(connection, address, &topics.client_id).await?;
+                Ok((broker.metadata(&topics.names).await?, broker.has_epochs()))
             }
             .boxed()
         })
         .await?;
-        self.leaders.clear();
+        let earlier_leaders = std::mem::take(&mut self.leaders);
+        // Each attempt to reach one of these would hold the others up until its timeout.
+        let mut silent = BTreeSet::new();
         self.keep_matching(&mut metadata.topics)?;
         for topic in &metadata.topics {
             let name: Arc<str> = topic.name.as_ref().map_or("", |name| name.as_str()).into();
@@ -207,12 +246,23 @@ impl KafkaConsumer {
             for found in &topic.partitions {
                 let partition =
                     Partition { topic: Arc::clone(&name), index: found.partition_index };
-                let leader =
-                    metadata.brokers.iter().find(|broker| broker.node_id == found.leader_id);
-                let address =
-                    leader.map(|it| Address { host: it.host.to_string(), port: it.port as u16 });
-                if let Err(error) = self.add_partition(partition, address).await {
-                    self.trouble = Some(error);
+                let Some(leader) = Leader::of(found, &metadata.brokers, has_epochs) else {
+                    self.trouble = Some(Error::unavailable(format!("{partition} has no leader")));
+                    continue;
+                };
+                if earlier_leaders.get(&partition) == Some(&leader)
+                    && self.offset(&partition).is_some()
+                {
+                    self.leaders.insert(partition, leader);
+                } else if !silent.contains(&leader.address) {
+                    let (address, is_asked) = (
+                        leader.address.clone(),
+                        self.read_epoch(&partition).and(leader.epoch).is_some(),
+                    );
+                    self.add_leader(partition, leader, batch).boxed().await?;
+                    if is_asked && !self.brokers.contains_key(&address) {
+                        silent.insert(address);
+                    }
                 }
             }
             if self
@@ -265,6 +315,7 @@ impl KafkaConsumer {
             (self.position.entry(name.to_string()).or_default(), topic.topic_id.to_string());
         if position.id.replace(id.clone()).is_some_and(|old| old != id) {
             position.offsets.clear();
+            position.epochs.clear();
             // The offsets of the options meant the earlier topic.
             if matches!(self.topics.start, Start::Offsets(_)) {
                 self.topics.start = Start::Earliest;
@@ -279,15 +330,55 @@ impl KafkaConsumer {
         Ok(())
     }
 
-    async fn add_partition(&mut self, partition: Partition, leader: Option<Address>) -> Result<()> {
-        let leader =
-            leader.ok_or_else(|| Error::unavailable(format!("{partition} has no leader")))?;
-        if self.offset(&partition).is_none() {
-            let offset = self.first_offset(&leader, &partition).await?;
-            self.set_offset(&partition, offset);
+    /// Fails only at a gap. A leader that does not answer is left out.
+    async fn add_leader(
+        &mut self,
+        partition: Partition,
+        leader: Leader,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let offset = self.offset(&partition);
+        let found = match offset {
+            Some(offset) => self.common_end(&leader, &partition, offset).await,
+            None => self
+                .first_offset(&leader.address, &partition)
+                .await
+                .map(|first| (first, leader.epoch)),
+        };
+        match found {
+            Ok((next, epoch)) => {
+                if let Some(offset) = offset.filter(|offset| next < *offset) {
+                    let reason = format!(
+                        "{partition} was cut to offset {next} after it was read up to {offset}"
+                    );
+                    batch.push(self.gap(&partition.topic, partition.id(next), reason)?);
+                }
+                self.set_offset(&partition, next, epoch);
+                self.leaders.insert(partition, leader);
+            }
+            Err(error) => self.trouble = Some(error),
         }
-        self.leaders.insert(partition, leader);
         Ok(())
+    }
+
+    /// Returns the offset up to which a leader has the records that were read, and the epoch of the last.
+    async fn common_end(
+        &mut self,
+        leader: &Leader,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<(i64, Option<i32>)> {
+        let Some(epoch) = self.read_epoch(partition).filter(|_| leader.epoch.is_some()) else {
+            return Ok((offset, leader.epoch));
+        };
+        let mut broker = self.take_broker(&leader.address).await?;
+        let end = broker.epoch_end(partition, epoch, leader).await?;
+        self.brokers.insert(leader.address.clone(), broker);
+        refusal(end.error_code, partition).map_or(Ok(()), Err)?;
+        Ok(match (0..offset).contains(&end.end_offset) {
+            true => (end.end_offset, Some(end.leader_epoch).filter(|epoch| *epoch >= 0)),
+            false => (offset, Some(epoch)),
+        })
     }
 
     async fn first_offset(&mut self, leader: &Address, partition: &Partition) -> Result<i64> {
@@ -330,10 +421,12 @@ impl KafkaConsumer {
     }
 
     async fn fetch(&mut self, bytes_max: usize) -> Vec<(Partition, PartitionData)> {
-        let mut wanted: BTreeMap<Address, Vec<(Partition, i64)>> = BTreeMap::new();
+        let mut wanted: BTreeMap<Address, Vec<FetchFrom>> = BTreeMap::new();
         for (partition, leader) in &self.leaders {
             if let Some(offset) = self.offset(partition) {
-                wanted.entry(leader.clone()).or_default().push((partition.clone(), offset));
+                let from =
+                    FetchFrom { partition: partition.clone(), offset, leader_epoch: leader.epoch };
+                wanted.entry(leader.address.clone()).or_default().push(from);
             }
         }
         self.brokers.retain(|address, _| wanted.contains_key(address));
@@ -344,8 +437,8 @@ impl KafkaConsumer {
             // A broker serves the partitions in this order until its answer is full.
             let first = self.rounds % offsets.len();
             offsets.rotate_left(first);
-            let is_behind = |(partition, offset): &(Partition, i64)| {
-                self.ends.get(partition).is_some_and(|end| end > offset)
+            let is_behind = |from: &FetchFrom| {
+                self.ends.get(&from.partition).is_some_and(|end| *end > from.offset)
             };
             let (bytes_min, wait) = match offsets.iter().any(is_behind) {
                 true => (1, BACKLOG_WAIT),
@@ -403,7 +496,7 @@ impl KafkaConsumer {
         batch: &mut Batch,
     ) -> Result<()> {
         let Some((offset, leader)) =
-            self.offset(&partition).zip(self.leaders.get(&partition).cloned())
+            self.offset(&partition).zip(self.leaders.get(&partition).map(|it| it.address.clone()))
         else {
             return Err(Error::protocol(format!("Kafka sends {partition} unasked")));
         };
@@ -415,7 +508,8 @@ impl KafkaConsumer {
                 let reason =
                     format!("offset {offset} of {partition} is gone, and the nearest is {nearest}");
                 batch.push(self.gap(&partition.topic, partition.id(offset), reason)?);
-                self.set_offset(&partition, nearest);
+                let epoch = self.leaders.get(&partition).and_then(|leader| leader.epoch);
+                self.set_offset(&partition, nearest, epoch);
                 return Ok(());
             }
         }
@@ -437,6 +531,20 @@ impl KafkaConsumer {
             return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         Ok(Message::faulty(topic, id, Bytes::new(), reason))
+    }
+}
+
+impl Leader {
+    fn of(
+        partition: &MetadataResponsePartition,
+        brokers: &[MetadataResponseBroker],
+        has_epochs: bool,
+    ) -> Option<Self> {
+        let broker = brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
+        Some(Self {
+            address: Address { host: broker.host.to_string(), port: broker.port as u16 },
+            epoch: Some(partition.leader_epoch).filter(|epoch| has_epochs && *epoch >= 0),
+        })
     }
 }
 

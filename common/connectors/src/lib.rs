@@ -31,7 +31,7 @@ pub use consumer::{Batch, Consumer, Headers, Message, MessageId, Start, Topics};
 pub use error::{Error, Result};
 pub use http::{HttpAnswer, HttpClient};
 pub use mqtt::{overlapping_filters, wildcard_values};
-pub use payloads::{Decoder, Effects, Encoding, SourceContext, bytea_text};
+pub use payloads::{Decoder, Effects, Encoding, SourceContext, SparkplugOptions, bytea_text};
 pub use producer::{KeyedMessage, Producer};
 pub use source::Source;
 pub use tls::server_end_point;

@@ -10,10 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, SinkExt, StreamExt};
+use model::time::MILLISECOND_NS;
 use tokio::time::{Instant, timeout};
 use tokio_util::codec::Framed;
 
-use self::codec::{Codec, Incoming, Outgoing};
+use self::codec::{Codec, Incoming, Outgoing, Retained};
 use crate::consumer::{
     IDLE_WAIT, LINGER, REQUEST_TIMEOUT, closed, first_answer, in_time, silent, too_large,
 };
@@ -41,6 +42,15 @@ pub(crate) struct MqttConsumer {
     last: Option<(Message, Vec<NonZeroU32>)>,
     pinged_at: Instant,
     is_answer_due: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Session {
+    /// It ends with the connection.
+    Clean,
+    Lasting {
+        connected_ns: i64,
+    },
 }
 
 struct Link {
@@ -98,9 +108,15 @@ fn levels(filter: &str) -> std::str::Split<'_, char> {
 
 /// Has the broker forget a source's session.
 pub(crate) async fn end_session(connection: &Connection, topics: &Topics) -> Result<()> {
-    let is_lasting = false;
-    let open = |address| Link::open(connection, address, topics, is_lasting).boxed();
+    let open = |address| Link::open(connection, address, topics, Session::Clean).boxed();
     first_answer(&connection.addresses, open).await?.send(vec![Outgoing::Disconnect]).await
+}
+
+/// Returns the `STATE` of a host of Sparkplug. Nodes pair its birth and its will by the time.
+fn host_state(host: &str, is_online: bool, connected_ns: i64) -> Retained {
+    let state =
+        serde_json::json!({"online": is_online, "timestamp": connected_ns / MILLISECOND_NS});
+    Retained { topic: format!("spBv1.0/STATE/{host}"), payload: state.to_string().into() }
 }
 
 impl Consumer for MqttConsumer {
@@ -126,7 +142,7 @@ impl Consumer for MqttConsumer {
         })
     }
 
-    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
+    fn acknowledge<'a>(&'a mut self, _position: &'a str) -> BoxFuture<'a, Result<()>> {
         self.link.send(self.unacknowledged.drain(..).map(Outgoing::Acknowledge).collect()).boxed()
     }
 
@@ -144,9 +160,10 @@ impl MqttConsumer {
         connection: &Connection,
         topics: &Topics,
         mut subscribed: Vec<String>,
+        now_ns: i64,
     ) -> Result<Self> {
-        let is_lasting = true;
-        let open = |address| Link::open(connection, address, topics, is_lasting).boxed();
+        let session = Session::Lasting { connected_ns: now_ns };
+        let open = |address| Link::open(connection, address, topics, session).boxed();
         let (mut link, mut gap) = (first_answer(&connection.addresses, open).await?, None);
         if !link.has_session && !subscribed.is_empty() {
             let fault = "the broker has lost the session: messages that it held for this source are missing";
@@ -165,6 +182,9 @@ impl MqttConsumer {
         }
         // Always, because a session may have been made anew by a run that ended before it subscribed.
         link.subscribe(&topics.names).await?;
+        if let Some(host) = &topics.primary_host {
+            link.send(vec![Outgoing::Retain(host_state(host, true, now_ns))]).await?;
+        }
         let repeating = if topics.is_mqtt_3 { subscribed.clone() } else { Vec::new() };
         Ok(Self {
             link,
@@ -240,7 +260,7 @@ impl Link {
         connection: &Connection,
         address: &Address,
         topics: &Topics,
-        is_lasting: bool,
+        session: Session,
     ) -> Result<Self> {
         let keys = connection.credentials().await?;
         let mut socket = connection.open(address).await?;
@@ -255,10 +275,17 @@ impl Link {
             marks_copies: false,
             ping_every: PING_EVERY,
         };
+        let will = match (session, &topics.primary_host) {
+            (Session::Lasting { connected_ns }, Some(host)) => {
+                Some(host_state(host, false, connected_ns))
+            }
+            _ => None,
+        };
         link.send(vec![Outgoing::Connect {
             client_id: topics.client_id.clone(),
-            keys,
-            is_lasting,
+            keys: Box::new(keys),
+            is_lasting: matches!(session, Session::Lasting { .. }),
+            will,
         }])
         .await?;
         let Incoming::Connected { has_session, keep_alive, marks_copies } =

@@ -38,9 +38,7 @@ pub enum Encoding {
     Cbor,
     MessagePack,
     Senml,
-    Sparkplug {
-        asks_for_rebirths: bool,
-    },
+    Sparkplug(SparkplugOptions),
     /// The descriptor is a `FileDescriptorSet` in Base64.
     Protobuf {
         descriptor: String,
@@ -50,6 +48,14 @@ pub enum Encoding {
     Avro {
         schema: Option<String>,
     },
+}
+
+/// How Sparkplug is read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SparkplugOptions {
+    pub asks_for_rebirths: bool,
+    /// Whether documents have `is_historical` and `is_transient`.
+    pub gives_flags: bool,
 }
 
 /// Reads the messages of one source, in their order.
@@ -103,9 +109,7 @@ impl Decoder {
             Encoding::Cbor => Reader::Stateless(|bytes, _| packed::cbor(bytes)),
             Encoding::MessagePack => Reader::Stateless(|bytes, _| packed::message_pack(bytes)),
             Encoding::Senml => Reader::Stateless(senml::resolve),
-            Encoding::Sparkplug { asks_for_rebirths } => {
-                Reader::Sparkplug(Box::new(Sparkplug::new(*asks_for_rebirths)))
-            }
+            Encoding::Sparkplug(options) => Reader::Sparkplug(Box::new(Sparkplug::new(*options))),
             Encoding::Protobuf { descriptor, message_type } => {
                 Reader::Protobuf(Protobuf::new(descriptor, message_type)?)
             }

@@ -118,7 +118,7 @@ impl Consumer for PulsarConsumer {
         })
     }
 
-    fn acknowledge(&mut self) -> BoxFuture<'_, Result<()>> {
+    fn acknowledge<'a>(&'a mut self, _position: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             for (consumer, partition) in (0..).zip(&mut self.partitions) {
                 if let Some(id) = partition.chunks.take_finished(&mut partition.last_read) {

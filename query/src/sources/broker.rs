@@ -84,16 +84,21 @@ pub(super) async fn read(run: &SourceRun, record: &Schedule) -> Result<()> {
         decoder,
         commands: Vec::new(),
     };
-    let mut consumer = options.topics.open(&run.connection, &position).await.map_err(error)?;
+    let mut consumer = options
+        .topics
+        .open(&run.connection, &position, run.session.now_ns())
+        .await
+        .map_err(error)?;
     let mut polled = consumer.poll(batch_bytes()).await;
     loop {
         let store = writer.store(polled.map_err(error)?).boxed();
         if consumer.reads_ahead() {
             ((), polled) =
                 futures::future::try_join(store, consumer.poll(batch_bytes()).map(Ok)).await?;
+            consumer.acknowledge(&writer.advance.position).await.map_err(error)?;
         } else {
             store.await?;
-            consumer.acknowledge().await.map_err(error)?;
+            consumer.acknowledge(&writer.advance.position).await.map_err(error)?;
             for (topic, payload) in std::mem::take(&mut writer.commands) {
                 consumer.publish(topic, payload).await.map_err(error)?;
             }

@@ -15,19 +15,24 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
-    ProduceResponse, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse, TopicName,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse,
+    RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use tokio::time::Instant;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-use super::Partition;
 use super::scram::Scram;
+use super::{Leader, Partition};
 use crate::consumer::{closed, in_time};
 use crate::{Address, Connection, Error, Result, Sasl, Stream};
 
@@ -35,6 +40,11 @@ use crate::{Address, Connection, Error, Result, Sasl, Stream};
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The first version of the metadata with the ids of topics.
 const TOPIC_IDS_VERSION: i16 = 10;
+/// The first version of the metadata whose leader epochs can be trusted (KAFKA-9212).
+const EPOCHS_VERSION: i16 = 9;
+/// From this version on, a consumer may ask where an epoch ends.
+const EPOCH_ENDS_VERSION: i16 = 3;
+const NO_EPOCH: i32 = -1;
 const READ_COMMITTED: i8 = 1;
 const ALL_IN_SYNC_REPLICAS: i16 = -1;
 const PRODUCE_TIMEOUT_MS: i32 = 20_000;
@@ -51,6 +61,14 @@ pub(super) enum Edge {
     },
 }
 
+/// Where a fetch of a partition begins.
+pub(super) struct FetchFrom {
+    pub(super) partition: Partition,
+    pub(super) offset: i64,
+    /// A leader of another epoch refuses the fetch.
+    pub(super) leader_epoch: Option<i32>,
+}
+
 pub(super) struct Broker {
     address: Address,
     frames: Framed<Stream, LengthDelimitedCodec>,
@@ -62,7 +80,7 @@ pub(super) struct Broker {
 }
 
 /// The library has such a trait only together with the code for brokers, which doubles its size.
-trait Request: Encodable + HeaderVersion {
+pub(super) trait Request: Encodable + HeaderVersion {
     const KEY: i16;
     type Response: Decodable + HeaderVersion;
 }
@@ -80,6 +98,11 @@ impl Request for MetadataRequest {
 impl Request for ListOffsetsRequest {
     const KEY: i16 = ApiKey::ListOffsets as i16;
     type Response = ListOffsetsResponse;
+}
+
+impl Request for OffsetForLeaderEpochRequest {
+    const KEY: i16 = ApiKey::OffsetForLeaderEpoch as i16;
+    type Response = OffsetForLeaderEpochResponse;
 }
 
 impl Request for ProduceRequest {
@@ -136,6 +159,16 @@ impl Broker {
         self.expires_at.is_some_and(|at| at <= Instant::now())
     }
 
+    /// Returns whether it can tell that a log was cut.
+    pub(super) fn has_epochs(&self) -> bool {
+        self.offers::<MetadataRequest>(EPOCHS_VERSION)
+            && self.offers::<OffsetForLeaderEpochRequest>(EPOCH_ENDS_VERSION)
+    }
+
+    fn offers<R: Request>(&self, version_min: i16) -> bool {
+        self.versions.iter().any(|api| api.api_key == R::KEY && api.max_version >= version_min)
+    }
+
     /// Describes some topics, or all if none is named.
     pub(super) async fn metadata(&mut self, topics: &[String]) -> Result<MetadataResponse> {
         let named = topics
@@ -160,11 +193,7 @@ impl Broker {
             })
             .map(|(partition, _)| partition.topic.to_string())
             .collect();
-        let has_ids = self
-            .versions
-            .iter()
-            .any(|api| api.api_key == MetadataRequest::KEY && api.max_version >= TOPIC_IDS_VERSION);
-        if names.is_empty() || !has_ids {
+        if names.is_empty() || !self.offers::<MetadataRequest>(TOPIC_IDS_VERSION) {
             return Ok(Vec::new());
         }
         Ok(self.metadata(&Vec::from_iter(names)).await?.topics)
@@ -192,9 +221,31 @@ impl Broker {
         refusal(found.error_code, partition).map_or(Ok(found.offset), Err)
     }
 
+    /// Asks a leader where an epoch ends in its log.
+    pub(super) async fn epoch_end(
+        &mut self,
+        partition: &Partition,
+        read_epoch: i32,
+        leader: &Leader,
+    ) -> Result<EpochEndOffset> {
+        let asked = OffsetForLeaderPartition::default()
+            .with_partition(partition.index)
+            .with_current_leader_epoch(leader.epoch.unwrap_or(NO_EPOCH))
+            .with_leader_epoch(read_epoch);
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(topic_name(&partition.topic))
+            .with_partitions(vec![asked]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(NO_REPLICA)
+            .with_topics(vec![topic]);
+        let answer = self.ask(&request, EPOCH_ENDS_VERSION..=4).await?;
+        let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        found.ok_or_else(|| Error::protocol(format!("Kafka names no epoch of {partition}")))
+    }
+
     pub(super) async fn fetch(
         &mut self,
-        offsets: &[(Partition, i64)],
+        offsets: &[FetchFrom],
         bytes: RangeInclusive<usize>,
         wait: Duration,
     ) -> Result<Vec<(Partition, PartitionData)>> {
@@ -204,14 +255,15 @@ impl Broker {
             .with_max_wait_ms(wait.as_millis() as i32)
             .with_min_bytes(bytes_min as i32)
             .with_max_bytes(bytes_max as i32);
-        for of_topic in offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
-            let partitions = of_topic.iter().map(|(partition, offset)| {
+        for of_topic in offsets.chunk_by(|a, b| a.partition.topic == b.partition.topic) {
+            let partitions = of_topic.iter().map(|from| {
                 FetchPartition::default()
-                    .with_partition(partition.index)
-                    .with_fetch_offset(*offset)
+                    .with_partition(from.partition.index)
+                    .with_current_leader_epoch(from.leader_epoch.unwrap_or(NO_EPOCH))
+                    .with_fetch_offset(from.offset)
                     .with_partition_max_bytes(bytes_max as i32)
             });
-            let topic = FetchTopic::default().with_topic(topic_name(&of_topic[0].0.topic));
+            let topic = FetchTopic::default().with_topic(topic_name(&of_topic[0].partition.topic));
             request.topics.push(topic.with_partitions(partitions.collect()));
         }
         let answer = self.ask(&request, 4..=11).await?;
@@ -289,7 +341,7 @@ impl Broker {
     }
 
     /// Sends a request in the newest version that both sides know.
-    async fn ask<R: Request>(
+    pub(super) async fn ask<R: Request>(
         &mut self,
         request: &R,
         known: RangeInclusive<i16>,
@@ -343,9 +395,9 @@ pub(super) fn refusal(code: i16, subject: &dyn Display) -> Option<Error> {
     let error = ResponseError::try_from_code(code)?;
     let message = format!("Kafka refuses {subject}: {error}");
     Some(match error {
-        ResponseError::TopicAuthorizationFailed | ResponseError::SaslAuthenticationFailed => {
-            Error::denied(message)
-        }
+        ResponseError::TopicAuthorizationFailed
+        | ResponseError::GroupAuthorizationFailed
+        | ResponseError::SaslAuthenticationFailed => Error::denied(message),
         ResponseError::UnknownTopicOrPartition => {
             Error::new(model::sqlstate::UNDEFINED_OBJECT, format!("{subject} does not exist"))
         }
@@ -353,6 +405,6 @@ pub(super) fn refusal(code: i16, subject: &dyn Display) -> Option<Error> {
     })
 }
 
-fn topic_name(name: &str) -> TopicName {
+pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
 }

@@ -32,6 +32,8 @@ const ABORT: [u8; 2] = [0, 0];
 pub(super) struct Fetched {
     pub(super) partition: Partition,
     pub(super) next_offset: i64,
+    /// That of the leader that wrote the last batch that was opened.
+    pub(super) epoch: Option<i32>,
     rest: Bytes,
     /// Those that have not begun yet, the latest first.
     aborted: Vec<AbortedTransaction>,
@@ -68,6 +70,7 @@ impl Fetched {
         Some(Self {
             partition,
             next_offset,
+            epoch: None,
             rest,
             aborted,
             aborting_producers: HashSet::new(),
@@ -178,7 +181,9 @@ impl Fetched {
         if len < HEADER_BYTES || bytes[VERSION_AT] != 2 {
             return refuse("is not in the message format of Kafka 0.11 or later");
         }
-        bytes.advance(VERSION_AT + 1);
+        bytes.advance(PREFIX_BYTES);
+        self.epoch = Some(bytes.get_i32()).filter(|epoch| *epoch >= 0);
+        let _version = bytes.get_u8();
         if bytes.get_u32() != crc32c::crc32c(&bytes) {
             return refuse("has a wrong checksum");
         }

@@ -20,14 +20,23 @@ const IN_FLIGHT_MAX: u16 = 8_192;
 const CUT_BYTES: usize = 256 << 10;
 
 const UNSUBSCRIBE_ID: NonZeroU16 = NonZeroU16::MAX;
+const RETAIN_ID: Option<NonZeroU16> = NonZeroU16::new(u16::MAX - 1);
 /// How a broker of MQTT 3.1.1 refuses version 5.
 const VERSION_REFUSED: [u8; 4] = [0x20, 2, 0, 1];
+
+/// A message that the broker keeps for later subscribers. It is sent with QoS 1.
+pub(super) struct Retained {
+    pub(super) topic: String,
+    pub(super) payload: Bytes,
+}
 
 pub(super) enum Outgoing {
     Connect {
         client_id: String,
-        keys: Credentials,
+        keys: Box<Credentials>,
         is_lasting: bool,
+        /// The broker publishes it when the connection ends.
+        will: Option<Retained>,
     },
     /// `number` is that of the first filter, from 1 on. If it `is_marked`, its messages bear that.
     Subscribe {
@@ -39,6 +48,7 @@ pub(super) enum Outgoing {
         topic: String,
         payload: Bytes,
     },
+    Retain(Retained),
     Unsubscribe(Vec<String>),
     Acknowledge(NonZeroU16),
     Ping,
@@ -180,10 +190,23 @@ fn publication(topic: String, payload: Bytes) -> Box<Publish> {
     })
 }
 
+impl Retained {
+    fn publication(self) -> Box<Publish> {
+        let plain = *publication(self.topic, self.payload);
+        Box::new(Publish { retain: true, qos: QoS::AtLeastOnce, packet_id: RETAIN_ID, ..plain })
+    }
+}
+
 fn in_version_3(packet: Outgoing) -> v3::Packet {
     match packet {
-        Outgoing::Connect { client_id, keys, is_lasting } => {
+        Outgoing::Connect { client_id, keys, is_lasting, will } => {
             v3::Packet::Connect(Box::new(v3::Connect {
+                last_will: will.map(|will| v3::LastWill {
+                    qos: QoS::AtLeastOnce,
+                    retain: true,
+                    topic: will.topic.into(),
+                    message: will.payload,
+                }),
                 clean_session: !is_lasting,
                 keep_alive: KEEP_ALIVE_SECONDS,
                 client_id: client_id.into(),
@@ -193,6 +216,7 @@ fn in_version_3(packet: Outgoing) -> v3::Packet {
             }))
         }
         Outgoing::Publish { topic, payload } => v3::Packet::Publish(publication(topic, payload)),
+        Outgoing::Retain(message) => v3::Packet::Publish(message.publication()),
         Outgoing::Subscribe { filters, number, .. } => v3::Packet::Subscribe {
             packet_id: number,
             topic_filters: filters.into_iter().map(|it| (it.into(), QoS::AtLeastOnce)).collect(),
@@ -214,8 +238,21 @@ fn in_version_5(packet: Outgoing) -> v5::Packet {
         ..Default::default()
     };
     match packet {
-        Outgoing::Connect { client_id, keys, is_lasting } => {
+        Outgoing::Connect { client_id, keys, is_lasting, will } => {
             v5::Packet::Connect(Box::new(v5::Connect {
+                last_will: will.map(|will| v5::LastWill {
+                    qos: QoS::AtLeastOnce,
+                    retain: true,
+                    topic: will.topic.into(),
+                    message: will.payload,
+                    will_delay_interval_sec: None,
+                    correlation_data: None,
+                    message_expiry_interval: None,
+                    content_type: None,
+                    user_properties: Vec::new(),
+                    is_utf8_payload: None,
+                    response_topic: None,
+                }),
                 clean_start: !is_lasting,
                 session_expiry_interval_secs: if is_lasting { u32::MAX } else { 0 },
                 keep_alive: KEEP_ALIVE_SECONDS,
@@ -227,6 +264,7 @@ fn in_version_5(packet: Outgoing) -> v5::Packet {
             }))
         }
         Outgoing::Publish { topic, payload } => v5::Packet::Publish(publication(topic, payload)),
+        Outgoing::Retain(message) => v5::Packet::Publish(message.publication()),
         Outgoing::Subscribe { filters, number, is_marked } => {
             v5::Packet::Subscribe(v5::Subscribe {
                 packet_id: number,

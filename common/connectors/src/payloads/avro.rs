@@ -1,14 +1,18 @@
 //! Avro, with one given schema or with those of a registry that has Confluent's API.
+//!
+//! The library reads only records, and knows no references. So it gets a record whose last field is
+//! the message. Each schema that is referred to is defined by an earlier field, which is always null.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, StructArray};
+use arrow::array::{Array, AsArray};
 use arrow::datatypes::{DataType, Float32Type, Float64Type};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use arrow_avro::reader::{Decoder, ReaderBuilder};
 use arrow_avro::schema::{AvroSchema, Fingerprint, FingerprintAlgorithm, SchemaStore};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::{Documents, TREE_BYTES_MAX, bytea_text, check_size, double, float, malformed};
 use crate::consumer::MESSAGE_BYTES_MAX;
@@ -21,7 +25,10 @@ const WIDTH_MAX: usize = 4_096;
 /// About what the library takes for a value, even if it is null.
 const VALUE_BYTES: usize = 8;
 const DECODED_BYTES_MAX: usize = 256 << 20;
-const SCHEMA_NOT_FOUND: u64 = 40403;
+/// The most schemas that one refers to, directly or not.
+const REFERENCES_MAX: usize = 128;
+/// How a registry says that it lacks a subject, a version or a schema.
+const NOT_FOUND: [u64; 3] = [40401, 40402, 40403];
 /// The library expects a registry's prefix. Each of its decoders knows one schema, as number 0.
 const PREFIX: [u8; 5] = [0; 5];
 
@@ -32,9 +39,24 @@ pub(super) enum Avro {
 
 pub(super) struct Schema {
     text: String,
+    references_count: usize,
     width: usize,
     /// It is dropped after an error, because it may hold a part of a row.
     decoder: Option<Box<Decoder>>,
+}
+
+/// A registry's answer.
+#[derive(Deserialize)]
+struct Registered {
+    schema: String,
+    references: Option<Vec<Reference>>,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    name: String,
+    subject: String,
+    version: i64,
 }
 
 /// The size of a type.
@@ -47,7 +69,7 @@ struct Extent {
 impl Avro {
     pub(super) fn new(schema: Option<&str>, registry: Option<Arc<Connection>>) -> Result<Self> {
         match (schema, registry) {
-            (Some(text), None) => Schema::new(text).map(Self::Given),
+            (Some(text), None) => Schema::new(text, &[]).map(Self::Given),
             (None, Some(connection)) => Ok(Self::Registry { connection, schemas: HashMap::new() }),
             _ => Err(Error::invalid("avro needs either the option schema or schema_registry")),
         }
@@ -66,7 +88,10 @@ impl Avro {
         let id = u32::from_be_bytes(*id);
         let schema = match schemas.remove(&id) {
             Some(known) => known,
-            None => Schema::new(&fetch(connection, id).await?),
+            None => {
+                let (text, references) = fetch_all(connection, id).await?;
+                Schema::new(&text, &references)
+            }
         };
         if schemas.len() >= SCHEMAS_MAX {
             schemas.clear();
@@ -75,42 +100,74 @@ impl Avro {
     }
 }
 
-async fn fetch(connection: &Arc<Connection>, id: u32) -> Result<String> {
-    let failure = |reason: String| {
-        Error::unavailable(format!(
-            "registry \"{}\" gives no schema {id}: {reason}",
-            connection.name
-        ))
-    };
-    let ask = async {
-        HttpClient::new(Arc::clone(connection)).await?.get(&format!("schemas/ids/{id}")).await
-    };
-    let answer = ask.await.map_err(|error| failure(error.message))?;
-    let body: Value = serde_json::from_str(&answer.text).unwrap_or_default();
-    match body["schema"].as_str() {
-        Some(text) => Ok(text.to_owned()),
-        // Any other 404 may come from a wrong URL, which is not the fault of the message.
-        None if body["error_code"] == SCHEMA_NOT_FOUND => {
-            Err(malformed(format!("the registry has no schema {id}")))
+/// Returns a schema, and those that it refers to, each before its users.
+async fn fetch_all(connection: &Arc<Connection>, id: u32) -> Result<(String, Vec<String>)> {
+    let mut root = fetch(connection, &format!("schemas/ids/{id}"), &format!("schema {id}")).await?;
+    let (mut open, mut references, mut seen) =
+        (Vec::<Registered>::new(), Vec::new(), HashSet::new());
+    loop {
+        let user = open.last_mut().unwrap_or(&mut root);
+        let Some(Reference { name, subject, version }) =
+            user.references.as_mut().and_then(Vec::pop)
+        else {
+            let Some(finished) = open.pop() else { return Ok((root.schema, references)) };
+            references.push(finished.schema);
+            continue;
+        };
+        if !seen.insert(name.clone()) {
+            continue;
         }
-        None => Err(failure(format!("it answers with status {}", answer.status))),
+        if seen.len() > REFERENCES_MAX {
+            return Err(malformed(format!(
+                "schema {id} refers to more than {REFERENCES_MAX} others"
+            )));
+        }
+        let subject: String = url::form_urlencoded::byte_serialize(subject.as_bytes()).collect();
+        let resource = format!("subjects/{}/versions/{version}", subject.replace('+', "%20"));
+        open.push(fetch(connection, &resource, &format!("{name} of schema {id}")).await?);
+    }
+}
+
+async fn fetch(connection: &Arc<Connection>, resource: &str, title: &str) -> Result<Registered> {
+    let failure = |reason: String| {
+        Error::unavailable(format!("registry \"{}\" gives no {title}: {reason}", connection.name))
+    };
+    let ask = async { HttpClient::new(Arc::clone(connection)).await?.get(resource).await };
+    let answer = ask.await.map_err(|error| failure(error.message))?;
+    if let Ok(schema) = serde_json::from_str(&answer.text) {
+        return Ok(schema);
+    }
+    let body: Value = serde_json::from_str(&answer.text).unwrap_or_default();
+    // Any other 404 may come from a wrong URL, which is not the fault of the message.
+    match NOT_FOUND.iter().any(|code| body["error_code"] == *code) {
+        true => Err(malformed(format!("the registry has no {title}"))),
+        false => Err(failure(format!("it answers with status {}", answer.status))),
     }
 }
 
 impl Schema {
-    fn new(text: &str) -> Result<Self> {
-        let tree: Value = serde_json::from_str(text).map_err(wrong_schema)?;
-        let Extent { width, .. } = measure(&tree, &mut HashMap::new())?;
+    fn new(text: &str, references: &[String]) -> Result<Self> {
+        let parse = |text: &str| serde_json::from_str::<Value>(text).map_err(wrong_schema);
+        let mut fields = Vec::new();
+        for (index, reference) in references.iter().enumerate() {
+            fields.push(
+                json!({"name": format!("reference_{index}"), "type": ["null", parse(reference)?]}),
+            );
+        }
+        fields.push(json!({"name": "message", "type": parse(text)?}));
+        let tree = json!({"type": "record", "name": "cnosdb_envelope", "fields": fields});
+        // The envelope does not count.
+        let width = measure(&tree, &mut HashMap::new())?.width - 1;
         // A UUID stays a string. The library would turn it into bytes.
         let text = tree.to_string().replace(r#""logicalType":"uuid""#, r#""was":"uuid""#);
-        Ok(Self { decoder: Some(build(&text)?), text, width })
+        Ok(Self { decoder: Some(build(&text)?), text, references_count: references.len(), width })
     }
 
     fn read(&mut self, datum: &[u8]) -> Result<Documents> {
         check_size(datum.len(), TREE_BYTES_MAX)?;
         check_size(datum.len() * self.width * VALUE_BYTES, DECODED_BYTES_MAX)?;
         let mut decoder = self.decoder.take().map_or_else(|| build(&self.text), Ok)?;
-        let framed = [&PREFIX, datum].concat();
+        let framed = [&PREFIX[..], &[0; REFERENCES_MAX][..self.references_count], datum].concat();
         let unfit = || malformed("its length does not fit its schema");
         if decoder.decode(&framed).map_err(malformed)? != framed.len() {
             return Err(unfit());
@@ -118,7 +175,7 @@ impl Schema {
         let row = decoder.flush().map_err(malformed)?.ok_or_else(unfit)?;
         self.decoder = Some(decoder);
         let mut json = String::new();
-        write(&StructArray::from(row), 0, &mut json).map(|()| Documents(json))
+        write(row.column(self.references_count), 0, &mut json).map(|()| Documents(json))
     }
 }
 
@@ -154,7 +211,7 @@ fn measure<'a>(schema: &'a Value, named: &mut HashMap<&'a str, Extent>) -> Resul
         extent.width += part.width;
         extent.takes_bytes |= part.takes_bytes;
     }
-    if extent.width > WIDTH_MAX || schema["type"] == "array" && !extent.takes_bytes {
+    if extent.width > WIDTH_MAX + 1 || schema["type"] == "array" && !extent.takes_bytes {
         return Err(wrong_schema(format!(
             "it has more than {WIDTH_MAX} values, or an array of empty items"
         )));

@@ -18,7 +18,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::wire::{Metric, Payload, Value};
-use super::{DEPTH_MAX, Documents, Effects, GZIP_MAGIC, SourceContext, check_size, malformed};
+use super::{
+    DEPTH_MAX, Documents, Effects, GZIP_MAGIC, SourceContext, SparkplugOptions, check_size,
+    malformed,
+};
 use crate::compression::Codec;
 use crate::consumer::MESSAGE_BYTES_MAX;
 use crate::{Error, Result};
@@ -45,7 +48,7 @@ const REBIRTH_PAUSE_NS: i64 = 10 * SECOND_NS;
 
 #[derive(Default)]
 pub(super) struct Sparkplug {
-    asks_for_rebirths: bool,
+    options: SparkplugOptions,
     /// By group and name.
     nodes: HashMap<(String, String), Node>,
     births_bytes: usize,
@@ -86,6 +89,7 @@ struct Birth {
 struct Output {
     documents: Documents,
     bytes_max: usize,
+    gives_flags: bool,
     fault: Option<Error>,
     fault_count: usize,
 }
@@ -100,8 +104,8 @@ struct Topic<'a> {
 }
 
 impl Sparkplug {
-    pub(super) fn new(asks_for_rebirths: bool) -> Self {
-        Self { asks_for_rebirths, ..Self::default() }
+    pub(super) fn new(options: SparkplugOptions) -> Self {
+        Self { options, ..Self::default() }
     }
 
     pub(super) fn recall(&mut self, topic: &str, stored: &[u8]) -> Result<()> {
@@ -127,7 +131,7 @@ impl Sparkplug {
             }
             _ => {}
         }
-        let mut output = Output::new(self.context);
+        let mut output = Output::new(self.context, self.options);
         let (payload, node) = (unpack(bytes)?, self.node(topic)?);
         let mut has_gap = false;
         if let Some(sequence) = payload.sequence.map(|number| number as u8) {
@@ -142,7 +146,7 @@ impl Sparkplug {
             "DEATH" => self.read_death(topic, &payload, now_ns, &mut output),
             _ => read_data(topic, &payload, node.birth_of_data(topic, &payload), &mut output),
         };
-        if self.asks_for_rebirths && (has_gap || topic.kind == "DATA" && outcome.is_err()) {
+        if self.options.asks_for_rebirths && (has_gap || topic.kind == "DATA" && outcome.is_err()) {
             self.ask_for_rebirth(topic, now_ns)?;
         }
         outcome?;
@@ -322,10 +326,16 @@ impl Birth {
 }
 
 impl Output {
-    fn new(context: SourceContext) -> Self {
+    fn new(context: SourceContext, options: SparkplugOptions) -> Self {
         let bytes_max =
             (context.memory_bytes / DOCUMENTS_SHARE).clamp(MESSAGE_BYTES_MAX, DOCUMENTS_BYTES_MAX);
-        Self { documents: Documents::default(), bytes_max, fault: None, fault_count: 0 }
+        Self {
+            documents: Documents::default(),
+            bytes_max,
+            gives_flags: options.gives_flags,
+            fault: None,
+            fault_count: 0,
+        }
     }
 
     /// Returns whether the metric got a document.
@@ -336,9 +346,13 @@ impl Output {
         let text = &mut self.documents.0;
         let written = check_size(text.len(), self.bytes_max)
             .and_then(|()| topic.document(metric, time_ms))
-            .map(|document| {
+            .map(|mut document| {
+                if self.gives_flags {
+                    document["is_historical"] = metric.is_historical.into();
+                    document["is_transient"] = metric.is_transient.into();
+                }
                 text.extend((!text.is_empty()).then_some('\n'));
-                text.push_str(&document);
+                text.push_str(&document.to_string());
             });
         written.map_err(|fault| self.note_fault(&metric.name, fault)).is_ok()
     }
@@ -381,7 +395,7 @@ impl<'a> Topic<'a> {
         }
     }
 
-    fn document(self, metric: &Metric, time_ms: Option<u64>) -> Result<String> {
+    fn document(self, metric: &Metric, time_ms: Option<u64>) -> Result<serde_json::Value> {
         let (key, value) = metric.member()?;
         let mut document = json!({
             "time": time_ms.map(wire::time).transpose()?,
@@ -395,7 +409,7 @@ impl<'a> Topic<'a> {
             "quality": metric.quality(),
         });
         document[key] = value;
-        Ok(document.to_string())
+        Ok(document)
     }
 }
 
@@ -435,31 +449,35 @@ fn read_data(
 }
 
 /// Visits the metrics in their order. The members of a template follow it, and inherit its name
-/// as the visitor has left it, and its time.
+/// as the visitor has left it, its time and its flags.
 fn walk(payload: &Payload, visit: &mut dyn FnMut(&mut Metric) -> Result<()>) -> Result<()> {
-    let mut levels = vec![(String::new(), payload.time_ms, payload.metrics.clone().into_iter())];
+    let root = Metric { time_ms: payload.time_ms, ..Metric::default() };
+    let mut levels = vec![(root, payload.metrics.clone().into_iter())];
     let mut names_bytes = 0;
-    while let Some((prefix, time_ms, rest)) = levels.last_mut() {
+    while let Some((inherited, rest)) = levels.last_mut() {
         let Some(bytes) = rest.next() else {
             levels.pop();
             continue;
         };
         let mut metric = Metric::decode(bytes).map_err(malformed)?;
-        metric.time_ms = metric.time_ms.or(*time_ms);
+        metric.time_ms = metric.time_ms.or(inherited.time_ms);
+        metric.is_historical |= inherited.is_historical;
+        metric.is_transient |= inherited.is_transient;
         if !metric.name.is_empty() {
-            metric.name.insert_str(0, prefix);
+            metric.name.insert_str(0, &inherited.name);
         }
         visit(&mut metric)?;
         names_bytes += metric.name.len();
         check_size(names_bytes, MESSAGE_BYTES_MAX)?;
-        if let Some(Value::Template(template)) = metric.value
+        if let Some(Value::Template(template)) = metric.value.take()
             && !template.is_definition
             && !metric.name.is_empty()
         {
             if levels.len() >= DEPTH_MAX {
                 return Err(malformed("it is nested too deeply"));
             }
-            levels.push((metric.name + "/", metric.time_ms, template.metrics.into_iter()));
+            metric.name.push('/');
+            levels.push((metric, template.metrics.into_iter()));
         }
     }
     Ok(())

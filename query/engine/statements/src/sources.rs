@@ -314,18 +314,16 @@ impl<'a> Named<'a> {
             self.session.notice(Notice::warning(sqlstate::WARNING, message));
         }
         // With the name of another client, a source could take that one's messages.
-        if source.options.contains_key("client_id") {
+        if let Some(name) = ["client_id", "primary_host"]
+            .into_iter()
+            .find(|name| source.options.contains_key(*name))
+        {
             self.session
                 .check(Need::Administer)
-                .map_err(|error| error.hint("only administrators set client_id"))?;
+                .map_err(|error| error.hint(format!("only administrators set {name}")))?;
         }
-        if let Some(option) = options::newer_option(source) {
-            require_formats(
-                self.session,
-                Formats::SOURCE_QUERIES,
-                &format!("this {option} of a source"),
-            )
-            .await?;
+        if let Some((option, formats)) = options::newer_option(source) {
+            require_formats(self.session, formats, &format!("this {option} of a source")).await?;
         }
         options.decoding.decoder(self.session)?;
         if options.decoding.has_births() {

@@ -49,7 +49,10 @@ pub(super) struct Metric {
     pub(super) time_ms: Option<u64>,
     #[prost(uint32, tag = "4")]
     pub(super) data_type: u32,
-
+    #[prost(bool, tag = "5")]
+    pub(super) is_historical: bool,
+    #[prost(bool, tag = "6")]
+    pub(super) is_transient: bool,
     #[prost(bool, tag = "7")]
     pub(super) is_null: bool,
     #[prost(message, optional, tag = "9")]

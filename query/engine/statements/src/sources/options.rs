@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use connectors::{Decoder, Encoding, Source, Start, System, Topics};
+use connectors::{Decoder, Encoding, Source, SparkplugOptions, Start, System, Topics};
 use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use meta::Formats;
 use model::ordinary::OrdinaryColumn;
 use model::{ColumnKind, TableSchema, sqlstate};
 use protocols::lines::Precision;
@@ -26,6 +27,7 @@ use crate::columns::relation_columns;
 /// The options of files that a source takes for CSV.
 const CSV_OPTIONS: [&str; 7] =
     ["delimiter", "quote", "escape", "null", "header", "trim", "encoding"];
+const OFF_OR_ON: &[(&str, bool)] = &[("false", false), ("true", true)];
 /// Stands for a level of a topic or a field of CSV that is not stored.
 pub const SKIPPED: &str = "_";
 
@@ -93,14 +95,18 @@ pub fn is_json(column: &Field) -> bool {
     matches!(pg_type::type_oid(column), pg_type::JSON | pg_type::JSONB)
 }
 
-/// Returns an option at which a node of 0.3.0 would fail.
-pub(super) fn newer_option(source: &Source) -> Option<&str> {
+/// Returns an option at which a node of an earlier release would fail, and the version that has it.
+pub(super) fn newer_option(source: &Source) -> Option<(&str, u32)> {
+    let newest = ["report_offsets", "flags", "primary_host"];
+    if let Some(name) = newest.into_iter().find(|name| source.options.contains_key(*name)) {
+        return Some((name, Formats::HIGHER_LIMITS));
+    }
     let is_newer = |(name, value): &(&String, &String)| match name.as_str() {
         "format" => !["json", "csv", "debezium", "line_protocol"].contains(&&*value.to_lowercase()),
         QUERY | "compression" | "on_conflict" | "tombstones" | "timezone" | "shapes" => true,
         other => ["topic_pattern", "start_time", "start_offsets"].contains(&other),
     };
-    source.options.iter().find(is_newer).map(|(name, _)| name.as_str())
+    source.options.iter().find(is_newer).map(|(name, _)| (name.as_str(), Formats::SOURCE_QUERIES))
 }
 
 impl Decoding {
@@ -115,7 +121,7 @@ impl Decoding {
     }
 
     pub(super) fn has_births(&self) -> bool {
-        matches!(self.encoding, Encoding::Sparkplug { .. })
+        matches!(self.encoding, Encoding::Sparkplug(_))
     }
 
     pub(super) fn decoder(&self, session: &Session) -> Result<Decoder> {
@@ -208,6 +214,13 @@ impl BrokerOptions {
     fn check_topics(&self, system: System) -> Result<()> {
         if self.decoding.has_births() && system != System::Mqtt {
             return Err(invalid("sparkplug is read only from MQTT"));
+        }
+        if let Some(host) = &self.topics.primary_host
+            && (!self.decoding.has_births() || host.is_empty() || host.contains(['/', '+', '#']))
+        {
+            return Err(invalid(
+                "primary_host needs format = 'sparkplug', and an id without /, + and #",
+            ));
         }
         if self.topics.pattern.is_some() && self.topic_columns.len() > 1 {
             return Err(invalid("topic_columns needs one name for topic_pattern"));
@@ -357,9 +370,10 @@ impl Unread {
             "messagepack" => Encoding::MessagePack,
             "senml" => Encoding::Senml,
             "avro" => Encoding::Avro { schema: self.0.remove("schema") },
-            "sparkplug" => Encoding::Sparkplug {
+            "sparkplug" => Encoding::Sparkplug(SparkplugOptions {
                 asks_for_rebirths: self.choice("rebirth", &[("request", true), ("wait", false)])?,
-            },
+                gives_flags: self.choice("flags", OFF_OR_ON)?,
+            }),
             "protobuf" => match (self.0.remove("descriptor"), self.0.remove("message_type")) {
                 (Some(descriptor), Some(message_type)) => {
                     Encoding::Protobuf { descriptor, message_type }
@@ -420,6 +434,8 @@ impl Unread {
             start: self.start(system)?,
             skips_gaps: system == System::Kafka
                 && self.choice("on_gap", &[("stop", false), ("skip", true)])?,
+            reports_offsets: system == System::Kafka && self.choice("report_offsets", OFF_OR_ON)?,
+            primary_host: if system == System::Mqtt { self.0.remove("primary_host") } else { None },
             is_mqtt_3: system == System::Mqtt
                 && self.choice("mqtt_version", &[("5", false), ("3.1.1", true)])?,
         })
