@@ -1,6 +1,6 @@
 """A source with a backlog in Kafka, beside HTTP with the same lines: sources.py CNOSDB_BINARY [MILLIONS [OLD_BINARY]]
 
-Each message is one line. The broker is librdkafka's mock, which shares the machine. HTTP has one client, which sends
+Each message is one line. The broker is Apache Kafka, which shares the machine. HTTP has one client, which sends
 10,000 lines a request. The memory of the source is the peak that it needs beyond that of HTTP. Both have a
 memory budget: without one the allocator keeps freed memory for a while.
 

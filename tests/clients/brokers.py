@@ -1,8 +1,9 @@
-"""Brokers for a test, on loopback: librdkafka's mock cluster, Mosquitto and pulsar-lite, each with a real client."""
+"""Brokers for a test, on loopback: Apache Kafka, Mosquitto, Apache Pulsar and pulsar-lite, each with a real client."""
 
 import contextlib
-import ctypes
+import functools
 import getpass
+import os
 import pathlib
 import queue
 import socket
@@ -10,44 +11,18 @@ import socketserver
 import subprocess
 import tempfile
 import threading
+import urllib.request
 
 import confluent_kafka
+from clusters import until
+from confluent_kafka import admin
+
+# A broker of a test lives for seconds, so the optimizing compiler would only cost.
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx1g"]
 
 
-class Kafka:
-    """Three mock brokers within this process. A partition keeps its last 5 MB."""
-
-    def __init__(self, stack):
-        (path,) = pathlib.Path(confluent_kafka.__file__).parents[1].glob("confluent_kafka.libs/librdkafka*")
-        self.library = library = ctypes.CDLL(str(path))
-        for function in library.rd_kafka_conf_new, library.rd_kafka_new, library.rd_kafka_mock_cluster_new:
-            function.restype = ctypes.c_void_p
-        library.rd_kafka_mock_cluster_bootstraps.restype = ctypes.c_char_p
-        settings = ctypes.c_void_p(library.rd_kafka_conf_new())
-        library.rd_kafka_conf_set(settings, b"log_level", b"0", None, 0)
-        owner = ctypes.c_void_p(library.rd_kafka_new(0, settings, None, 0))
-        self.cluster = ctypes.c_void_p(library.rd_kafka_mock_cluster_new(owner, 3))
-        stack.callback(library.rd_kafka_mock_cluster_destroy, self.cluster)
-        self.addresses = library.rd_kafka_mock_cluster_bootstraps(self.cluster).decode()
-        self.url = f"kafka://{self.addresses}"
-
-    def control(self, function, *arguments):
-        """Calls a function of rdkafka_mock.h."""
-        arguments = [one.encode() if isinstance(one, str) else one for one in arguments]
-        assert getattr(self.library, f"rd_kafka_mock_{function}")(self.cluster, *arguments) == 0
-
-    def create(self, topic, partitions=1):
-        self.control("topic_create", topic, partitions, 3)
-
-    def send(self, topic, messages, compression="none", **options):
-        settings = {"bootstrap.servers": self.addresses, "compression.type": compression, "log_level": 0}
-        settings |= {"queue.buffering.max.messages": 0, "sticky.partitioning.linger.ms": 0, "linger.ms": 1000}
-        producer = confluent_kafka.Producer(settings | {"enable.metrics.push": False})
-        for count, message in enumerate(messages, 1):
-            producer.produce(topic, message, **options)
-            if count % 500_000 == 0:
-                producer.flush(60)
-        assert producer.flush(60) == 0
+def java(library):
+    return [*JAVA, "-cp", f"{os.environ['CNOSDB_JARS']}/{library}/*"]
 
 
 class Process:
@@ -66,8 +41,14 @@ class Process:
         return reserved.getsockname()[1]
 
     def start(self):
+        self.launch()
+        self.await_port()
+
+    def launch(self):
         self.process = subprocess.Popen(self.command, cwd=self.folder, stdout=subprocess.DEVNULL)
-        for _ in range(3_000):
+
+    def await_port(self):
+        for _ in range(15_000):
             with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port)):
                 return
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -78,6 +59,102 @@ class Process:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+
+class KafkaBroker(Process):
+    """A broker that is also a controller."""
+
+    def __init__(self, stack, number):
+        super().__init__(stack)
+        self.number, self.controller_port, self.secure_port = number, self.reserve_port(), self.reserve_port()
+        self.command = [*java("kafka"), "kafka.Kafka", "settings"]
+
+    def prepare(self, peers, login):
+        listeners = f"PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{self.controller_port}"
+        settings = {
+            "process.roles": "broker,controller",
+            "node.id": self.number,
+            "controller.quorum.voters": ",".join(f"{peer.number}@127.0.0.1:{peer.controller_port}" for peer in peers),
+            "controller.listener.names": "CONTROLLER",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
+            "listeners": listeners + (f",SASL_SSL://127.0.0.1:{self.secure_port}" if login else ""),
+            "log.dirs": "data",
+            "log.retention.ms": -1,
+            "log.cleaner.enable": "false",
+            "auto.create.topics.enable": "false",
+            "broker.heartbeat.interval.ms": 500,
+            "broker.session.timeout.ms": 9_000 if len(peers) > 1 else 120_000,
+            "offsets.topic.num.partitions": 1,
+            "offsets.topic.replication.factor": len(peers),
+            "transaction.state.log.num.partitions": 1,
+            "transaction.state.log.replication.factor": len(peers),
+            "transaction.state.log.min.isr": 1,
+        }
+        if login:
+            (certificate, key), password = login
+            (self.folder / "keys.pem").write_text(key.read_text() + certificate.read_text())
+            module = "org.apache.kafka.common.security"
+            settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": "keys.pem", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"}
+            settings["listener.name.sasl_ssl.plain.sasl.jaas.config"] = f'{module}.plain.PlainLoginModule required user_reader="{password}";'
+            for bits in 256, 512:
+                settings[f"listener.name.sasl_ssl.scram-sha-{bits}.sasl.jaas.config"] = f"{module}.scram.ScramLoginModule required;"
+        (self.folder / "settings").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+        tool = [*java("kafka"), "kafka.tools.StorageTool", "format", "-t", "Q25vc0RCIHRlc3QgS2FmaQ", "-c", "settings"]
+        formatted = subprocess.run(tool, cwd=self.folder, capture_output=True, check=False)
+        assert formatted.returncode == 0, formatted
+
+
+class Kafka:
+    """Apache Kafka, which starts at its first use. With a `login`, of certificate files and a password, `secure_url` takes `reader`."""
+
+    def __init__(self, stack, count=1, login=None):
+        self.brokers, self.login = [KafkaBroker(stack, number) for number in range(1, count + 1)], login
+        self.addresses = ",".join(f"127.0.0.1:{broker.port}" for broker in self.brokers)
+        self.url, self.secure_url = f"kafka://{self.addresses}", f"kafka://127.0.0.1:{self.brokers[0].secure_port}"
+        self.settings = {"bootstrap.servers": self.addresses, "log_level": 0, "enable.metrics.push": False}
+
+    @functools.cached_property
+    def admin(self):
+        for broker in self.brokers:
+            broker.prepare(self.brokers, self.login)
+            broker.launch()
+        for broker in self.brokers:
+            broker.await_port()
+        client = admin.AdminClient(self.settings)
+        until(lambda: len(client.list_topics(timeout=120).brokers) == len(self.brokers), 120)
+        for mechanism in [admin.ScramMechanism.SCRAM_SHA_256, admin.ScramMechanism.SCRAM_SHA_512] if self.login else []:
+            user = admin.UserScramCredentialUpsertion("reader", admin.ScramCredentialInfo(mechanism, 4096), self.login[1].encode(), b"salt")
+            results(client.alter_user_scram_credentials([user]))
+        return client
+
+    def create(self, topic, partitions=1, replicas=None, settings=None):
+        """`replicas` lists the brokers of each partition, the leader first."""
+        placing = {"replica_assignment": replicas} if replicas else {"replication_factor": len(self.brokers)}
+        results(self.admin.create_topics([admin.NewTopic(topic, partitions, config=settings or {}, **placing)], operation_timeout=60))
+        until(lambda: [one.leader > 0 for one in self.partitions(topic)] == [True] * partitions)
+
+    def delete(self, topic):
+        results(self.admin.delete_topics([topic], operation_timeout=60))
+        until(lambda: not self.partitions(topic))
+
+    def partitions(self, topic):
+        with contextlib.suppress(confluent_kafka.KafkaException):
+            return sorted(self.admin.list_topics(topic, timeout=3).topics[topic].partitions.values(), key=lambda one: one.id)
+        return []
+
+    def send(self, topic, messages, compression="none", **options):
+        settings = {"compression.type": compression, "queue.buffering.max.messages": 0, "sticky.partitioning.linger.ms": 0, "linger.ms": 1000}
+        producer, failures = confluent_kafka.Producer(self.settings | settings | {"enable.idempotence": len(self.brokers) > 1}), []
+        for count, message in enumerate(messages, 1):
+            producer.produce(topic, message, on_delivery=lambda error, _: error and failures.append(error), **options)
+            if count % 500_000 == 0:
+                producer.flush(60)
+        assert (producer.flush(120), failures) == (0, [])
+
+
+def results(futures):
+    """Waits for the answers to a request of Kafka's admin client."""
+    return [future.result(120) for future in futures.values()]
 
 
 class Mosquitto(Process):
@@ -132,7 +209,7 @@ class PulsarRelay(socketserver.BaseRequestHandler):
             broker.shutdown(socket.SHUT_WR)
 
 
-class Pulsar(Process):
+class PulsarLite(Process):
     def __init__(self, stack, partitions=0):
         import pulsar
         import pulsar_lite
@@ -161,6 +238,40 @@ class Pulsar(Process):
     def nudge(self, topic):
         """pulsar-lite sometimes misses a dispatch until the next message. Empty ones have no rows."""
         self.send(topic, ["", ""])
+
+
+class ApachePulsar(PulsarLite):
+    """A standalone broker with its bookie. scripts/install-test-tools.sh --applications downloads it."""
+
+    def __init__(self, stack, partitions=0):
+        import pulsar
+
+        Process.__init__(self, stack)
+        web_port, self.url = self.reserve_port(), f"pulsar://127.0.0.1:{self.port}"
+        settings = ["clusterName=standalone", f"brokerServicePort={self.port}", f"webServicePort={web_port}", "bindAddress=127.0.0.1"]
+        settings += ["advertisedAddress=127.0.0.1", "allowLoopback=true", "listeningInterface=lo", "journalSyncData=false", "diskUsageThreshold=0.999"]
+        settings += [f"managedLedgerDefault{name}=1" for name in ("EnsembleSize", "WriteQuorum", "AckQuorum")]
+        settings += ["defaultRetentionTimeInMinutes=-1", "defaultRetentionSizeInMB=-1", "loadBalancerEnabled=false", "maxMessageSize=1048576"]
+        settings += ["allowAutoTopicCreationType=partitioned", f"defaultNumPartitions={partitions}"] if partitions else []
+        (self.folder / "settings").write_text("\n".join(settings))
+        opened = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.io", "java.nio", "java.util.zip", "sun.net", "jdk.internal.misc")]
+        self.command = [*java("pulsar"), *opened, "org.apache.pulsar.PulsarStandaloneStarter", "-c", "settings", "-nfw", "-nss"]
+        self.start()
+        self.client = pulsar.Client(self.url, logger=pulsar.ConsoleLogger(pulsar.LoggerLevel.Error))
+        stack.callback(self.client.close)
+
+        def has_namespace():
+            with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{web_port}/admin/v2/namespaces/public") as answer:
+                return b"public/default" in answer.read()
+            return False
+
+        until(has_namespace, 120)
+
+    def nudge(self, topic):
+        pass
+
+
+Pulsar = ApachePulsar if os.environ.get("CNOSDB_PULSAR") == "apache" else PulsarLite
 
 
 def make_certificate(folder, name="broker", extensions=("subjectAltName=IP:127.0.0.1", "basicConstraints=CA:FALSE")):

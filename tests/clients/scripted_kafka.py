@@ -1,4 +1,5 @@
-"""A broker with one partition, for what librdkafka's mock lacks: TLS, SASL, aborted transactions and compaction.
+"""A broker with one partition, for what Apache Kafka cannot be made to do on demand: batches with holes, fetches that
+end within a transaction, tiered storage, and the refusals of Event Hubs.
 
 It follows Kafka's protocol guide. Tests also read it with librdkafka's consumer, which is the judge.
 """

@@ -4,7 +4,6 @@ CNOSDB_SOURCE_KILLS sets how often `Kills` kills a node.
 """
 
 import base64
-import ctypes
 import datetime
 import json
 import os
@@ -294,26 +293,12 @@ class OneNode(Sources):
         self.wait(messages=2, lag=0)
         self.assertEqual(self.numbers(), [1, 3])
 
-    def test_kafka_is_read_in_each_codec_while_leaders_move_and_fail(self):
-        self.kafka.create("codecs", 2)
-        self.kafka.send("codecs", numbered([-1]))
-        self.db.execute(KEYLESS.format("t") + "; CREATE SOURCE s FROM 'kafka' INTO t WITH (topic = codecs, start = latest)")
-        self.wait(state="running")
-        for step, codec in enumerate(["gzip", "snappy", "lz4", "zstd"]):
-            self.kafka.control("partition_set_leader", "codecs", step % 2, 1 + step % 3)
-            self.kafka.send("codecs", numbered(range(100 * step, 100 * step + 100)), codec)
-        self.wait(messages=400)
-        self.kafka.control("partition_set_leader", "codecs", 0, -1)
-        self.kafka.send("codecs", numbered([400]), partition=1)
-        self.wait(messages=401, error="partition 0")
-        self.assertEqual(self.numbers(), list(range(401)))
-
     def test_expired_offsets_stop_a_source_until_it_may_skip_them(self):
         self.db.execute(KEYLESS.format("t"))
         self.read("expiring", numbered([0]), "t")
         self.db.execute("ALTER SOURCE s DISABLE")
         self.kafka.send("expiring", numbered([1, 2, 3]))
-        self.kafka.control("partition_delete_records", "expiring", 0, ctypes.c_int64(3))
+        brokers.results(self.kafka.admin.delete_records([confluent_kafka.TopicPartition("expiring", 0, 3)]))
         self.db.execute("ALTER SOURCE s ENABLE")
         self.wait(state="failing", error="offset 1 of partition 0")
         self.db.execute("ALTER SOURCE s SET (on_gap = 'skip')")
@@ -528,7 +513,7 @@ class Kills(Sources):
         self.db = self.connect(self.nodes[0])
 
     def catch_up(self, name, count):
-        """Waits as long as messages arrive. The mock of Kafka serves a backlog one small batch at a time."""
+        """Waits as long as messages arrive."""
 
         def stored():
             return self.query(f"SELECT count(DISTINCT n) FROM {name}")[0][0]

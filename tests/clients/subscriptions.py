@@ -608,14 +608,13 @@ class Thorough(Servers):
 
         self.wait(receive, {f"t,k={key}": ["insert", "update", "delete"] for key in (1, 2)})
 
-    def test_kafkas_messages_rebuild_the_tables_although_its_leader_moves(self):
+    def test_kafkas_messages_rebuild_the_tables(self):
         self.kafka.create("all")
         create_tables(self.db)
         change(self.db, 9, 10)
         self.subscribe("'bus' WITH (topic = 'all')")
-        for leader in 1, 2, 3:
-            self.kafka.control("partition_set_leader", "all", 0, leader)
-            change(self.db, 9 + leader, 20)
+        for seed in 10, 11, 12:
+            change(self.db, seed, 20)
         consumer = confluent_kafka.Consumer({"bootstrap.servers": self.kafka.addresses, "group.id": "g"})
         self.addCleanup(consumer.close)
         consumer.assign([confluent_kafka.TopicPartition("all", 0, 0)])

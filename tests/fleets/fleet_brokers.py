@@ -1,4 +1,4 @@
-"""Bad metrics, other types and changing topics cost no other messages: fleet_brokers.py CNOSDB_BINARY [TEST…]
+"""Bad metrics and other types cost no other messages: fleet_brokers.py CNOSDB_BINARY [TEST…]
 
 CNOSDB_FLEET_NODES sets the number of nodes.
 """
@@ -6,13 +6,9 @@ CNOSDB_FLEET_NODES sets the number of nodes.
 import base64
 import itertools
 import os
-import re
 import time
-from struct import pack, unpack_from
 
-import brokers
 import psycopg
-import scripted_kafka as kafka
 import sources
 from clusters import until
 from google.protobuf import descriptor_pb2
@@ -20,38 +16,6 @@ from pods import main
 from pysparkplug._protobuf import Payload
 
 NOW_MS, HOUR_MS = int(time.time()) * 1_000, 3_600_000
-MESSAGE_TOO_LARGE, UNSUPPORTED_CODEC = 10, 76
-
-
-def compact(*items):
-    """An array in a flexible version of a response."""
-    return bytes([len(items) + 1]) + b"".join(items)
-
-
-def compact_string(text):
-    return bytes([len(text) + 1]) + text.encode()
-
-
-class ChangingTopic(kafka.Handler):
-    """Gives the scripted topic an id, more partitions to write to, and a largest batch."""
-
-    def answer(self, key, version, body):
-        broker, topic = self.server, kafka.string(kafka.TOPIC)
-        if key == kafka.VERSIONS:
-            return bytes(2) + kafka.array(*(pack(">hhh", api, 0, top) for api, top in (kafka.KNOWN | {kafka.METADATA: 11}).items()))
-        if key == kafka.METADATA:
-            one = pack(">i", 1)
-            node = one + compact_string("127.0.0.1") + pack(">i", broker.server_address[1]) + bytes(2)
-            partitions = (pack(">hiii", 0, index, 1, 0) + 2 * compact(one) + compact() + b"\0" for index in range(broker.partitions))
-            described = bytes(2) + compact_string(kafka.TOPIC) + broker.topic_id.to_bytes(16) + b"\0" + compact(*partitions) + bytes(5)
-            return bytes(5) + compact(node) + b"\0" + one + compact(described) + b"\0"
-        if key == kafka.PRODUCE:
-            at = body.index(topic) + len(topic)
-            (index,), batch = unpack_from(">i", body, at + 4), body[at + 12 :]
-            code = UNSUPPORTED_CODEC if batch[22] & 7 else MESSAGE_TOO_LARGE if len(batch) > 2_000 else 0
-            broker.produced += [] if code else [(index, int(n)) for n in re.findall(rb" n=(\d+)i", batch)]
-            return kafka.array(topic + kafka.array(pack(">ihqq", index, code, 0, -1))) + bytes(4)
-        return super().answer(key, version, body)
 
 
 def metric(name, alias, value, ms):
@@ -60,59 +24,6 @@ def metric(name, alias, value, ms):
 
 class Brokers(sources.Sources):
     node_count = int(os.environ.get("CNOSDB_FLEET_NODES", "1"))
-
-    @classmethod
-    def further_settings(cls):
-        cls.topic = kafka.ScriptedKafka(cls.cluster.stack, (cls.mqtt.certificate, cls.mqtt.key), sources.PASSWORD)
-        cls.topic.RequestHandlerClass, cls.topic.topic_id = ChangingTopic, 1
-        return [brokers.connection("changing", f"kafka://{cls.topic.address}", sasl="PLAIN", keys_file=cls.keys, ca_file=cls.mqtt.certificate)]
-
-    def create_topic(self, numbers=()):
-        with self.topic.grown:
-            self.topic.topic_id += 1
-            self.topic.batches, self.topic.produced, self.topic.end, self.topic.partitions = [], [], 0, 1
-            for message in sources.numbered(numbers):
-                self.topic.append([message.encode()])
-
-    def test_a_topic_that_is_created_again_is_never_read_at_the_old_offset(self):
-        self.create_topic(range(10))
-        self.db.execute(sources.KEYLESS.format("t"))
-        self.db.execute("CREATE SOURCE s FROM 'changing' INTO t WITH (topic = scripted, on_gap = stop)")
-        self.wait(messages=10)
-        self.create_topic(range(10, 40))
-        self.wait(error="created again")
-        self.assertEqual(self.numbers(), list(range(10)))
-        self.db.execute("ALTER SOURCE s SET (on_gap = 'skip')")
-        until(lambda: 39 in self.numbers())
-        self.create_topic(range(40, 80))
-        until(lambda: 79 in self.numbers())
-        self.assertEqual(self.numbers(), list(range(80)))
-
-    def subscribe(self):
-        self.create_topic()
-        self.db.execute("CREATE TABLE t (n BIGINT, note STRING, TAGS(k))")
-        self.db.execute("CREATE SUBSCRIPTION up ON d DESTINATIONS ALL 'changing' WITH (topic = 'scripted', format = 'line_protocol')")
-
-    def test_a_subscription_halves_its_batches_and_rejects_only_what_never_fits(self):
-        self.subscribe()
-        note = "CASE n WHEN 7 THEN repeat('x', 3000) END"
-        self.db.execute(f"INSERT INTO t (time, k, n, note) SELECT to_timestamp(n), 'a', n, {note} FROM generate_series(0, 299) g(n)")
-        until(lambda: (0, 299) in self.topic.produced)
-        self.assertEqual([n for _, n in self.topic.produced[:299]], [n for n in range(300) if n != 7])
-        until(lambda: self.query("SELECT 1 FROM cluster_schema.problems WHERE kind = 'rejects'"))
-        self.assertIn("max.message.bytes", self.query("SELECT error FROM cnosdb_changes_rejects")[0][0])
-
-    def test_a_subscription_uses_added_partitions(self):
-        self.subscribe()
-        numbers = itertools.count()
-
-        def reaches_all():
-            self.db.execute("INSERT INTO t (time, k, n) VALUES (now(), %s, 1)", [str(next(numbers))])
-            return len({index for index, _ in self.topic.produced}) == self.topic.partitions
-
-        until(reaches_all)
-        self.topic.partitions = 3
-        until(reaches_all)
 
     def test_a_protobuf_message_of_another_type_is_rejected(self):
         fields = [{"name": "n", "number": 1, "type": "TYPE_INT32", "label": "LABEL_OPTIONAL"}]

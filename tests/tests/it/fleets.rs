@@ -13,6 +13,6 @@ fn large_outages_fire_and_tenants_have_many_rules() {
 }
 
 #[test]
-fn a_bad_metric_or_a_changed_topic_costs_no_other_messages() {
+fn a_bad_metric_or_another_type_costs_no_other_messages() {
     unittest("fleets/fleet_brokers.py", &[]);
 }
