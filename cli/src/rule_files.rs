@@ -44,6 +44,9 @@ pub(crate) struct LoadRules {
     /// Drops the rules that have left these files. Otherwise they are listed, and go on running.
     #[arg(long, conflicts_with = "print")]
     prune: bool,
+    /// Knows a file by its path as given, so that files of one name in several directories stay apart.
+    #[arg(long)]
+    by_path: bool,
     /// Only prints the statements. Needs no server.
     #[arg(long)]
     pub(crate) print: bool,
@@ -137,7 +140,8 @@ impl Plan {
     fn read(wanted: &LoadRules) -> Self {
         let (mut plan, mut names, mut seen) = (Self::default(), Names::default(), BTreeSet::new());
         for path in wanted.files.iter().filter(|path| seen.insert(*path)) {
-            let (file, shown) = (names::file_name(path), path.display().to_string());
+            let file = if wanted.by_path { names::file_path(path) } else { names::file_name(path) };
+            let shown = path.display().to_string();
             let groups = yaml::read(path).unwrap_or_else(|error| {
                 plan.report(&shown, &error);
                 plan.damaged_files.insert(file.clone());

@@ -212,6 +212,14 @@ class Single(unittest.TestCase):
         self.load("groups: []", "--prune")
         self.assertEqual([name.split("@")[0] for name in self.schedules()], ["DiskFull", "DiskFull", "Stays", "by_hand", "leaves"])
 
+    def test_files_of_one_name_stay_apart_by_their_paths_and_thanos_field_is_ignored(self):
+        for team in "ab":
+            (self.folder / team).mkdir()
+            group = {"name": team, "partial_response_strategy": "warn", "rules": [{"alert": "Down", "expr": "up == 0"}]}
+            self.load(json.dumps({"groups": [group]}), "--by-path", file=f"{team}/alerts.yml")
+        self.load("groups: []", "--by-path", "--prune", file="./a/alerts.yml")
+        self.assertEqual([name.split("#")[0] for name in self.schedules()], ["Down@b:alerts.yml"])
+
     def test_long_names_stay_apart_in_the_dialect_of_postgresql(self):
         rules = [{"record": "long:" * 20 + end, "expr": "1", "labels": {"k": k}} for end in "ab" for k in "12"]
         printed = self.load_rules(rules, "--print")

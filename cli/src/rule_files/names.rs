@@ -4,7 +4,7 @@
 //! all four by their order. The name of the schedule says the same, so the catalog needs no more.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use super::yaml::{Group, Rule};
 
@@ -75,6 +75,13 @@ impl Names {
 /// Returns the name of a file without its directory, which differs from checkout to checkout.
 pub(super) fn file_name(path: &Path) -> String {
     part(&path.file_name().unwrap_or_default().to_string_lossy(), FILE_BYTES_MAX)
+}
+
+/// Returns the name of a file with its directories, so that `./a/x.yml` and `a//x.yml` are one.
+pub(super) fn file_path(path: &Path) -> String {
+    let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
+    // `part` would confuse `a/x.yml` with `a_x.yml`.
+    part(&path.to_string_lossy().replace('/', ":"), FILE_BYTES_MAX)
 }
 
 /// Returns a text as a part of a name. One that is too long ends with a hash of the whole.

@@ -37,6 +37,9 @@ pub(super) struct Group {
     pub(super) limit: Option<u32>,
     labels: Pairs,
     pub(super) rules: Option<Vec<Rule>>,
+    /// Thanos' choice when a store is away. A query here reads all its rows, or fails.
+    #[serde(rename = "partial_response_strategy")]
+    _partial_response_strategy: Option<String>,
     #[serde(flatten)]
     pub(super) unknown: Unknown,
 }
