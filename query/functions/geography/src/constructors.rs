@@ -58,7 +58,7 @@ fn point(row: &Row<'_>) -> Result<Option<Spatial>> {
 }
 
 /// Reads two shapes, or an array without its NULLs.
-fn members(row: &Row<'_>) -> Result<Vec<Spatial>> {
+pub(crate) fn members(row: &Row<'_>) -> Result<Vec<Spatial>> {
     let read = |text: &str| values::token::check().and_then(|()| Spatial::parse(text));
     let all = match row.has(1) {
         true => vec![read(row.text(0))?, read(row.text(1))?],
@@ -128,11 +128,15 @@ fn polygon(row: &Row<'_>) -> Result<Option<Spatial>> {
 fn envelope(row: &Row<'_>) -> Result<Option<Spatial>> {
     let value = row.shape()?;
     let Some(area) = bounds(&value.figure) else { return Ok(Some(value)) };
+    Ok(Some(Spatial { srid: value.srid, ..of_box(area) }))
+}
+
+/// Returns a rectangle, or the line or the point that is left of it.
+pub(crate) fn of_box(area: Rect) -> Spatial {
     let corners = [area.min(), area.max()].map(|at| [at.x, at.y, 0.0]);
-    let figure = match (area.width(), area.height()) {
+    flat(match (area.width(), area.height()) {
         (0.0, 0.0) => Figure::Point(Some(corners[0])),
         (0.0, _) | (_, 0.0) => Figure::Line(corners.into()),
         _ => outline(area),
-    };
-    Ok(Some(Spatial { srid: value.srid, ..flat(figure) }))
+    })
 }

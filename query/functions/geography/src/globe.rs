@@ -35,6 +35,7 @@ pub(crate) static ALL: &[Function] = &[
     function(&["st_distancespheroid"], &[GEOMETRY; 2], Double(|row| distance(row, Surface::Spheroid))),
     function(&["st_dwithin"], &[GEOGRAPHY, GEOGRAPHY, FLOAT8, BOOL], Bool(is_near)).optional(SPHEROID),
     function(&["st_intersects"], TWO, Bool(|row| Ok(Some(distance(row, Surface::Sphere)? == Some(0.0))))),
+    function(&["geography_overlaps", "&&"], TWO, Bool(boxes_overlap)),
     function(&["st_covers"], TWO, Bool(|row| covers(row.pair()?))),
     function(&["st_coveredby"], TWO, Bool(|row| covers(swapped(row.pair()?)))),
     function(&["st_length"], &[GEOGRAPHY, BOOL], Double(|row| length(row, Shape::LineString))).optional(SPHEROID),
@@ -111,6 +112,19 @@ fn is_near(row: &Row<'_>) -> Result<Option<bool>> {
         metres = Surface::of(row, 3).distance(ends);
     }
     Ok(Some(rounded(metres) <= radius))
+}
+
+/// Compares boxes in space, which have no seam at the date line.
+fn boxes_overlap(row: &Row<'_>) -> Result<Option<bool>> {
+    let [left, right] = row.pair()?;
+    for axis in 0..3 {
+        let ranges = [left.outline()?.range(axis)?, right.outline()?.range(axis)?];
+        if !matches!(ranges.map(|range| range.map(plane::widened)), [Some(a), Some(b)] if a[0] <= b[1] && b[0] <= a[1])
+        {
+            return Ok(Some(false));
+        }
+    }
+    Ok(Some(true))
 }
 
 fn covers([outer, inner]: Pair) -> Result<Option<bool>> {

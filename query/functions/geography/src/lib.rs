@@ -8,6 +8,7 @@
 //! | `accessors`    | the coordinates and the parts of a shape                |
 //! | `plane`        | measures and relations of `geometry`                    |
 //! | `globe`        | those of `geography`, which `sphere` has the arcs for   |
+//! | `maps`         | reprojection, buffers, simplification and extents       |
 //! | `geohashes`    | geohashes                                               |
 //! | `cubes`        | `cube` and `earthdistance`                              |
 //! | `points`       | `point`                                                 |
@@ -20,6 +21,7 @@ mod constructors;
 mod cubes;
 mod geohashes;
 mod globe;
+mod maps;
 mod notations;
 mod operands;
 mod plane;
@@ -39,6 +41,7 @@ pub fn functions() -> impl Iterator<Item = &'static Function> {
         accessors::ALL,
         plane::ALL,
         globe::ALL,
+        maps::ALL,
         geohashes::ALL,
         cubes::ALL,
         points::ALL,

@@ -9,6 +9,8 @@ use expressions::overloads::Row;
 use values::error::Result;
 use values::spatial::{self, Spatial, invalid};
 
+use crate::constructors::of_box;
+
 /// The length of a stored point with its height and SRID. Points are faster to read than to look up.
 const POINT_BYTES_MAX: usize = 66;
 
@@ -41,19 +43,34 @@ impl ShapeArguments for Row<'_> {
     }
 
     fn shape(&self) -> Result<Spatial> {
-        Spatial::parse(self.text(0))
+        parse(self.text(0))
     }
 
     fn operand(&self, at: usize) -> Result<Rc<Operand>> {
         self.prepared(at, POINT_BYTES_MAX, |text| {
             let (planar, validity, spherical) = Default::default();
-            Ok(Operand { value: Spatial::parse(text)?, planar, validity, spherical })
+            Ok(Operand { value: parse(text)?, planar, validity, spherical })
         })
     }
 
     fn pair(&self) -> Result<[Rc<Operand>; 2]> {
         let [left, right] = [self.operand(0)?, self.operand(1)?];
         check_srids([left.value.srid, right.value.srid]).map(|()| [left, right])
+    }
+}
+
+/// Reads a shape, or a box as `ST_Extent` writes it.
+fn parse(text: &str) -> Result<Spatial> {
+    let corners = text.strip_prefix("BOX(").and_then(|rest| {
+        let numbers =
+            rest.strip_suffix(')')?.split([' ', ',']).take(5).map(|number| number.parse().ok());
+        <[f64; 4]>::try_from(numbers.collect::<Option<Vec<f64>>>()?).ok()
+    });
+    match corners.filter(|corners| corners.iter().all(|number| number.is_finite())) {
+        Some([west, south, east, north]) => {
+            Ok(of_box(geo::Rect::new((west, south), (east, north))))
+        }
+        None => Spatial::parse(text),
     }
 }
 

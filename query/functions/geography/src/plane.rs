@@ -79,7 +79,7 @@ fn line(path: &[Position]) -> LineString {
     path.iter().cycle().take(path.len().max(2)).map(|&[x, y, _]| (x, y)).collect()
 }
 
-fn planar(figure: &Figure) -> Geometry {
+pub(crate) fn planar(figure: &Figure) -> Geometry {
     let parts = || figure.parts().into_iter().map(planar);
     match figure {
         _ if figure.is_empty() => Geometry::GeometryCollection(geo::GeometryCollection::empty()),
@@ -194,7 +194,10 @@ fn holds(pair: Pair, relation: fn(&Matrix) -> bool) -> Result<Option<bool>> {
         return Err(Error::unsupported("this relation of a GeometryCollection")
             .hint("use ST_Intersects, or take its members with ST_GeometryN"));
     }
-    Ok(Some(relation(&relate(pair[0].valid()?, pair[1].valid()?))))
+    let points =
+        pair.each_ref().map(|one| one.only_position().map(|at| Geometry::Point(at.into())));
+    let shape = |at: usize| points[at].as_ref().map_or_else(|| pair[at].valid(), Ok);
+    Ok(Some(relation(&relate(shape(0)?, shape(1)?))))
 }
 
 fn is_valid(row: &Row<'_>) -> Result<Option<bool>> {
@@ -202,16 +205,21 @@ fn is_valid(row: &Row<'_>) -> Result<Option<bool>> {
     values::token::check().map(|()| Some(is_valid))
 }
 
-/// Compares the ranges of two shapes on both axes. PostGIS rounds them outwards to `real`.
-fn boxes(row: &Row<'_>, compare: fn([f32; 2], [f32; 2]) -> bool) -> Result<Option<bool>> {
+/// Rounds a range outwards to `real`, as PostGIS' boxes do.
+pub(crate) fn widened((least, most): (f64, f64)) -> [f32; 2] {
     let floor = |exact: f64| match exact as f32 {
         near if f64::from(near) > exact => near.next_down(),
         near => near,
     };
+    [floor(least), -floor(-most)]
+}
+
+/// Compares the ranges of two shapes on both axes.
+fn boxes(row: &Row<'_>, compare: fn([f32; 2], [f32; 2]) -> bool) -> Result<Option<bool>> {
     let ranges = [row.operand(0)?, row.operand(1)?].map(|one| {
         let area = bounds(&one.value.figure)?;
         let axes = [(area.min().x, area.max().x), (area.min().y, area.max().y)];
-        Some(axes.map(|(least, most)| [floor(least), -floor(-most)]))
+        Some(axes.map(widened))
     });
     Ok(Some(matches!(ranges, [Some(a), Some(b)] if compare(a[0], b[0]) && compare(a[1], b[1]))))
 }

@@ -104,6 +104,16 @@ impl Outline {
         Ok(!other.edges.is_empty())
     }
 
+    /// Returns the least and the greatest coordinate on an axis through the centre of the sphere.
+    pub(crate) fn range(&self, axis: usize) -> Result<Option<(f64, f64)>> {
+        let reach = |sign: f64| -> Result<Option<f64>> {
+            let pole = Vector([0, 1, 2].map(|at| if at == axis { sign } else { 0.0 }));
+            let reaches = self.edges.iter().map(|edge| edge.nearest(pole).dot(pole));
+            Ok(if self.encloses(pole)? { Some(1.0) } else { reaches.reduce(f64::max) })
+        };
+        Ok(reach(-1.0)?.map(|least| -least).zip(reach(1.0)?))
+    }
+
     /// The answer for a position on an edge is either.
     fn encloses(&self, point: Vector) -> Result<bool> {
         token::check()?;
