@@ -1,11 +1,14 @@
 //! The sizes of tables on this node and in the cluster.
 //!
 //! `vnodes` measures the vnodes of a node, `directory` the rest of its data directory, and `activity`
-//! counts the scans and writes of tables. A node adds up its buckets before it answers, so an answer
+//! counts the scans and writes of tables. `sets` has the bytes that limits count, and `usage` carries
+//! the questions of a bill. A node adds up its buckets before it answers, so an answer
 //! does not grow with their number.
 
 mod activity;
 mod directory;
+pub(crate) mod sets;
+mod usage;
 pub(crate) mod vnodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +23,9 @@ use model::{DatabaseId, NodeId, TableId, VnodeId};
 use serde::{Deserialize, Serialize};
 
 pub use activity::{Activity, TableActivity, TableCounters};
-pub use directory::{DirectoryUsage, directories};
+pub use directory::{DirectoryUsage, directories, tenant_bytes_here};
 pub use tskv::census::TableSize;
+pub use usage::{UsageSource, ask_for_usage};
 
 use crate::Cluster;
 use crate::rpc::service::Handler;
@@ -52,6 +56,12 @@ pub struct Census {
 pub(crate) enum CensusRequest {
     Tables(Vec<DatabaseId>),
     Directory,
+    /// The node first flushes the vnodes that have so many bytes in memory.
+    Sets {
+        databases: Vec<DatabaseId>,
+        flush_bytes: u64,
+    },
+    Usage(String),
 }
 
 /// These requests share one name in the service `rows`.
@@ -67,6 +77,9 @@ pub(crate) enum CensusEnvelope {
 pub(crate) enum CensusReply {
     Census(NodeCensus),
     Directory(DirectoryUsage),
+    Sets(Vec<(model::ReplicaSetId, sets::SetSize)>),
+    /// `None` while the node starts.
+    Usage(Option<String>),
 }
 
 impl Request for CensusEnvelope {
@@ -167,6 +180,12 @@ impl Handler for CensusEnvelope {
             Self::Census(CensusRequest::Directory) => {
                 CensusReply::Directory(directory::directory_here(cluster).await?)
             }
+            Self::Census(CensusRequest::Sets { databases, flush_bytes }) => {
+                CensusReply::Sets(sets::measure_here(cluster, &databases, flush_bytes).await)
+            }
+            Self::Census(CensusRequest::Usage(question)) => {
+                CensusReply::Usage(cluster.usage_source.answer(question).await)
+            }
         };
         Ok((Response::Reply(reply), Bytes::new()))
     }
@@ -218,7 +237,7 @@ fn placements(
     databases: &[DatabaseId],
 ) -> Vec<(Placement, Vec<meta::VnodePlace>)> {
     let (wanted, mut all) = (BTreeSet::from_iter(databases), Vec::new());
-    for bucket in catalog.all_buckets().filter(|bucket| wanted.contains(&bucket.database)) {
+    for bucket in wanted.into_iter().flat_map(|database| catalog.database_buckets(*database)) {
         for (shard, set) in bucket.replica_sets.iter().enumerate() {
             let members: Vec<_> =
                 set.vnodes.iter().filter(|one| one.state.counts()).copied().collect();

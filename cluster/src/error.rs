@@ -71,6 +71,18 @@ pub enum Error {
         /// How many there would be.
         wanted: u64,
     },
+    /// The tables of a tenant take all the disk that it may have.
+    #[error(
+        "tenant \"{tenant}\" may store {max} bytes (max_disk_bytes), and stores {stored}: drop tables, delete rows and run COMPACT DATABASE, or have the limit raised"
+    )]
+    DiskLimit {
+        /// Whose rows they are.
+        tenant: String,
+        /// Its limit.
+        max: u64,
+        /// The bytes of all replicas.
+        stored: u64,
+    },
     /// The rows of one batch take more bytes than an entry of the log may have.
     #[error("a batch of rows takes {bytes} bytes, more than an entry of the log may have")]
     TooLarge {
@@ -183,6 +195,7 @@ impl Error {
             Self::TooLarge { .. }
             | Self::TransactionTooLarge { .. }
             | Self::SeriesLimit { .. }
+            | Self::DiskLimit { .. }
             | Self::DiskFull { .. } => ErrorKind::LimitReached,
             Self::Partial { kind, .. } | Self::Remote { kind, .. } => *kind,
             Self::LockLost

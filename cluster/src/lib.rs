@@ -9,6 +9,7 @@
 //! | `health`       | the disks and links of all nodes; leads leave a sick node    |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
+//! | `quotas`       | a tenant's limits on disk, buckets and series, before writes |
 //! | `rpc`          | the framing and routing of all subsystems' requests          |
 //! | `coordination` | locks of tables and keys, and messages between sessions      |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
@@ -23,6 +24,7 @@ mod coordination;
 mod error;
 mod health;
 mod maintenance;
+pub mod quotas;
 mod read;
 mod replicas;
 mod rpc;
@@ -209,6 +211,10 @@ pub struct Cluster {
     pub(crate) spill_files: AtomicU64,
     pub(crate) this: Weak<Self>,
     pub(crate) known_series: KnownSeries,
+    pub(crate) disk_quotas: quotas::DiskQuotas,
+    pub(crate) size_limits: maintenance::size_limit::SizeLimits,
+    /// Answers the questions of other nodes about usage.
+    pub usage_source: census::UsageSource,
     pub(crate) compared: replicas::repair::Compared,
     pub(crate) open_times: Arc<read::read_any::OpenTimes>,
     pub(crate) hand_off: Arc<HandOff>,
@@ -278,8 +284,6 @@ impl ClusterNode {
                 .as_ref()
                 .map(|network| Network::new(Arc::clone(&network.transport), VNODES, config.node));
             let groups = group_config(way.clone(), network.as_ref());
-            let series_cache = Arc::new(SeriesCache::new(config.series_cache_bytes));
-            let decoded_cache = Arc::new(DecodedCache::new(config.decoded_cache_bytes));
             let space = DiskSpace::new(
                 config.data_dir.clone(),
                 Arc::clone(&disk),
@@ -301,6 +305,9 @@ impl ClusterNode {
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: PinnedResources::new(session),
                 known_series: KnownSeries::default(),
+                disk_quotas: quotas::DiskQuotas::default(),
+                size_limits: maintenance::size_limit::SizeLimits::default(),
+                usage_source: census::UsageSource::default(),
                 compared: replicas::repair::Compared::default(),
                 open_times: Arc::default(),
                 hand_off: Arc::new(hand_off),
@@ -315,12 +322,12 @@ impl ClusterNode {
                 compactions: maintenance::compaction::Compactions::default(),
                 thin: maintenance::expiry::ThinVnodes::default(),
                 disk: Arc::new(FewOpen::new(disk, config.open.files_count)),
+                series_cache: Arc::new(SeriesCache::new(config.series_cache_bytes)),
+                decoded_cache: Arc::new(DecodedCache::new(config.decoded_cache_bytes)),
                 config,
                 meta,
                 wal,
                 gauge,
-                series_cache,
-                decoded_cache,
                 clock,
             });
             cluster.remove_strangers().await?;

@@ -2,11 +2,14 @@
 //!
 //! - `upkeep`: the tasks and their rounds
 //! - `flushes`: which vnodes are flushed when
+//! - `early_flush`: the flush of a vnode that is about to be measured
 //! - `removal`: the vnodes that were dropped
 //! - `compaction`: which vnodes are compacted when
 //! - `turns`: which rewrites of files run at once
+//! - `fair_rounds`: the order of tenants in a round of flushes or compactions
 //! - `reclaim`: the space of what was deleted or dropped
 //! - `expiry`: buckets past the TTL, dropped or downsampled
+//! - `size_limit`: the buckets that end early and expire for `MAX_SIZE`
 //! - `deferred_sync`: the log of databases with `WAL_SYNC 'false'`
 //! - `auto_shards`: more shards for a database whose series have grown
 //! - `end_bucket`: buckets that end before their time
@@ -26,9 +29,11 @@ mod auto_shards;
 pub(crate) mod compaction;
 pub(crate) mod deferred_sync;
 pub(crate) mod disk_space;
+pub(crate) mod early_flush;
 pub(crate) mod end_bucket;
 pub(crate) mod expiry;
-mod flushes;
+mod fair_rounds;
+pub(crate) mod flushes;
 pub(crate) mod health;
 mod host;
 pub(crate) mod leases;
@@ -40,6 +45,7 @@ pub(crate) mod quarantine;
 mod reclaim;
 mod removal;
 pub(crate) mod retention_clock;
+pub(crate) mod size_limit;
 pub(crate) mod stopped_log;
 pub(crate) mod stopping;
 mod turns;

@@ -114,6 +114,7 @@ impl Cluster {
             let replaceable =
                 batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
             let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
+            crate::quotas::check_new_buckets(self, database, &batches).await?;
             let parts = self.place_all(database, batches, &made_for).await?;
             let count = parts.len();
             // Other nodes must know the buckets and columns of rows that are acknowledged.
@@ -138,6 +139,7 @@ impl Cluster {
     /// # Errors
     /// Buckets that cannot be made.
     pub async fn settle_buckets(&self, database: DatabaseId, rows: &[Points]) -> Result<()> {
+        crate::quotas::check_new_buckets(self, database, rows).await?;
         for points in rows {
             let times = points.time_range();
             loop {
@@ -280,6 +282,9 @@ impl Cluster {
         times: &'a [i64],
     ) -> BoxFuture<'a, Result<Option<Duration>>> {
         Box::pin(async move {
+            if missing_bucket(&self.meta.catalog(), database, times).is_some() {
+                crate::quotas::check_buckets(self, database, &[times]).await?;
+            }
             loop {
                 let (catalog, now) = (self.meta.catalog(), self.clock.now_ns());
                 let Some(time) = missing_bucket(&catalog, database, times) else {

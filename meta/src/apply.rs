@@ -95,6 +95,16 @@ impl Changes {
 
 /// Returns what `command` does to `catalog`.
 pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>, Reply)> {
+    let is_of_primary = matches!(command, Command::Role(_));
+    let (changes, reply) = apply_unlimited(catalog, command)?;
+    if !is_of_primary {
+        catalog.check_added_tables(&changes)?;
+    }
+    Ok((changes, reply))
+}
+
+/// Leaves out `max_tables`, which holds for the outcome of all commands of a statement.
+fn apply_unlimited(catalog: &Catalog, command: Command) -> Result<(Vec<Change>, Reply)> {
     if let Command::All(commands) = command {
         return apply_all(catalog, commands);
     }
@@ -110,6 +120,7 @@ pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>,
     if !keeps_records {
         uses::unbind(catalog, &mut changes);
         acls::forget_dropped(catalog, &mut changes);
+        acls::follow_columns(catalog, &mut changes);
         scheduled_jobs::follow_relations(catalog, &mut changes);
     }
     if changes.counters != catalog.counters {
@@ -132,7 +143,7 @@ fn apply_all(catalog: &Catalog, commands: Vec<Command>) -> Result<(Vec<Change>, 
             return Err(nested());
         }
         let is_schedule = matches!(command, Command::CreateSchedule { .. });
-        let (mut changes, _) = apply(&copy, command)?;
+        let (mut changes, _) = apply_unlimited(&copy, command)?;
         if is_schedule {
             changes.iter_mut().for_each(|change| ownership::keep_paused(catalog, change));
         }

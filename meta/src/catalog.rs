@@ -11,14 +11,17 @@ mod instances;
 mod jobs;
 mod log_state;
 mod logged_rows;
+mod lookups;
 mod nodes;
 mod object_ids;
 mod ownership;
 mod partitions;
 mod privileges;
 mod publications;
+mod quotas;
 mod references;
 mod retention;
+mod row_security;
 mod rows;
 mod scheduled_jobs;
 mod schedules;
@@ -26,6 +29,7 @@ mod securables;
 mod snapshots;
 mod ttl_grace;
 pub(crate) mod uses;
+mod versions;
 mod views;
 
 use std::collections::BTreeMap;
@@ -60,6 +64,7 @@ pub use ownership::DataDirectory;
 pub use privileges::{Privileges, SecurableKind};
 pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
+pub use row_security::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};
 pub(crate) use rows::{Change, Entity, Key};
 pub use scheduled_jobs::{
     JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob,
@@ -68,6 +73,7 @@ pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub use securables::{Securable, SecurableName};
 pub use snapshots::{Snapshot, TableRole};
 pub(crate) use ttl_grace::TtlGrace;
+pub use versions::TenantVersion;
 pub use views::{LateRows, Materialized, Renamed, View};
 
 /// A tenant.
@@ -322,6 +328,12 @@ pub struct DatabaseOptions {
     /// The window states that outlive the rows.
     #[serde(default, skip_serializing_if = "Downsample::is_off")]
     pub downsample: Downsample,
+    /// The bytes of one replica, above which the oldest buckets expire.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_size_bytes: Option<u64>,
+    /// How far the time of a new row may lie ahead of the clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_future_ns: Option<i64>,
 }
 
 /// A database of a tenant.
@@ -495,6 +507,8 @@ pub struct Catalog {
     vnode_counts: BTreeMap<NodeId, usize>,
     /// The user of each API token, by its hash.
     token_users: OrdMap<String, UserId>,
+    lookups: lookups::Lookups,
+    revisions: versions::Revisions,
 }
 
 impl Catalog {
@@ -518,11 +532,6 @@ impl Catalog {
         self.named_tenant(name).filter(|tenant| tenant.drop_at.is_none())
     }
 
-    /// Returns a tenant by name, also one that waits to be dropped.
-    pub fn named_tenant(&self, name: &str) -> Option<&Arc<Tenant>> {
-        self.tenants.values().find(|tenant| tenant.name == name)
-    }
-
     /// Returns a tenant by id.
     pub fn tenant_by_id(&self, id: TenantId) -> Option<&Arc<Tenant>> {
         self.tenants.get(&id)
@@ -531,11 +540,6 @@ impl Catalog {
     /// Returns all tenants, also those that wait to be dropped.
     pub fn tenants(&self) -> impl Iterator<Item = &Arc<Tenant>> {
         self.tenants.values()
-    }
-
-    /// Returns a user by name.
-    pub fn user(&self, name: &str) -> Option<&Arc<User>> {
-        self.users.values().find(|user| user.name == name)
     }
 
     /// Returns a user by id.

@@ -594,6 +594,10 @@ pub enum DatabaseChange {
     Windows(bool),
     /// Other states that outlive the rows.
     Downsample(Downsample),
+    /// Another size by which the oldest buckets expire, or none. Needs [`Formats::QUOTAS`].
+    MaxSize(Option<u64>),
+    /// Another limit for times in the future, or none. Needs [`Formats::QUOTAS`].
+    MaxFuture(Option<i64>),
 }
 
 /// A column to be made.

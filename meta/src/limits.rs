@@ -26,12 +26,40 @@ pub struct ObjectLimits {
     /// Series of its vnodes together, on each node.
     #[serde(default)]
     pub series: Option<u64>,
+    /// Tables and views. This and the following need [`crate::Formats::QUOTAS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tables: Option<u32>,
+    /// Buckets of all its databases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub buckets: Option<u32>,
+    /// Bytes of its tables on the disks of all nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_bytes: Option<u64>,
+    /// Its share of busy processors, relative to the weights of other tenants.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_weight: Option<u32>,
 }
 
 impl ObjectLimits {
-    /// Returns all limits with the names SQL gives them.
-    pub fn named(&self) -> [(&'static str, Option<u64>); 8] {
-        [
+    /// The weight of a tenant that has none.
+    pub const DEFAULT_CPU_WEIGHT: u32 = 100;
+    /// The highest weight. The lowest is 1.
+    pub const CPU_WEIGHT_MAX: u32 = 10_000;
+
+    /// Returns the weight by which the tenant shares busy processors.
+    pub fn weight(&self) -> u32 {
+        self.cpu_weight.unwrap_or(Self::DEFAULT_CPU_WEIGHT)
+    }
+
+    /// Returns whether a limit is set that needs [`crate::Formats::QUOTAS`].
+    pub fn needs_quota_formats(&self) -> bool {
+        self.named_quotas().next().is_some()
+    }
+
+    /// Returns the limits with their names in SQL. Those of [`crate::Formats::QUOTAS`] are listed only
+    /// if they are set, because programs compare the list.
+    pub fn named(&self) -> impl Iterator<Item = (&'static str, Option<u64>)> + use<> {
+        let always = [
             ("max_users_number", self.users.map(u64::from)),
             ("max_databases", self.databases.map(u64::from)),
             ("max_shard_number", self.shards.map(u64::from)),
@@ -40,7 +68,18 @@ impl ObjectLimits {
             ("max_running_statements", self.statements.map(u64::from)),
             ("max_query_memory", self.query_memory),
             ("max_series", self.series),
-        ]
+        ];
+        always.into_iter().chain(self.named_quotas())
+    }
+
+    fn named_quotas(&self) -> impl Iterator<Item = (&'static str, Option<u64>)> + use<> {
+        let all = [
+            ("max_tables", self.tables.map(u64::from)),
+            ("max_buckets", self.buckets.map(u64::from)),
+            ("max_disk_bytes", self.disk_bytes),
+            ("cpu_weight", self.cpu_weight.map(u64::from)),
+        ];
+        all.into_iter().filter(|(_, value)| value.is_some())
     }
 }
 

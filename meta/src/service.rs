@@ -42,6 +42,7 @@ const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 
 /// What a meta member is asked.
 #[derive(Debug, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "a request is moved a few times, and never stored")]
 pub(crate) enum Request {
     /// Change the catalog. Who does not lead passes it on once.
     Submit {

@@ -314,6 +314,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
         (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
         (Formats::POSTGRES_MODE, !excerpt.acls.is_empty()),
+        (Formats::ROW_SECURITY, excerpt.acls.iter().any(|(_, acl)| acl.has_restrictions())),
         (
             Formats::POSTGRES_MODE,
             databases.iter().flat_map(|one| &one.routines).any(|one| one.is_newer()),
@@ -333,6 +334,7 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
             excerpt.schedules.iter().any(|one| one.definition.kind == meta::ScheduleKind::Iceberg),
         ),
         (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
+        (Formats::QUOTAS, excerpt.needs_quota_formats()),
         (Formats::OBJECT_IDS, keeps_object_ids),
         (Formats::LASTING_HISTORY, has_lasting_history(excerpt)),
         (

@@ -51,6 +51,22 @@ pub fn directories(cluster: &Cluster) -> BoxFuture<'_, Vec<(NodeId, Option<Direc
     Box::pin(join_all(nodes.into_iter().map(measure)))
 }
 
+/// Returns the allocated bytes of some tenants in this node's directory. It opens no vnode.
+pub fn tenant_bytes_here(
+    cluster: &Cluster,
+    tenants: Vec<TenantId>,
+) -> BoxFuture<'static, Vec<(TenantId, u64)>> {
+    let directory = cluster.config.data_dir.clone();
+    let measure =
+        move |tenant: TenantId| (tenant, allocated_bytes(directory.join(tenant.0.to_string())));
+    Box::pin(async move {
+        let measured = tokio::task::spawn_blocking(move || {
+            tenants.into_iter().map(measure).collect::<Vec<_>>()
+        });
+        measured.await.unwrap_or_default()
+    })
+}
+
 pub(super) async fn directory_here(cluster: &Cluster) -> Result<DirectoryUsage> {
     let (catalog, mut usage) = (cluster.catalog(), DirectoryUsage::default());
     let databases: Vec<_> = catalog.all_databases().map(|database| database.id).collect();

@@ -5,6 +5,7 @@
 //! 3. Each replica flushes, and compacts its files to thin ones.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use chrono::{NaiveDate, NaiveTime};
 use meta::{
@@ -28,24 +29,55 @@ const LOG_TARGET: &str = "cluster::expiry";
 #[derive(Debug, Default)]
 pub(crate) struct ThinVnodes(Mutex<HashMap<VnodeId, KeptStates>>);
 
+impl ThinVnodes {
+    /// Returns whether a vnode is known to have no rows.
+    pub(crate) fn has(&self, vnode: VnodeId) -> bool {
+        self.0.lock().contains_key(&vnode)
+    }
+}
+
+/// How far the expiry of a database has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// No bucket waits.
+    Done,
+    /// A view is about to seal a bucket.
+    AwaitsView,
+    /// A bucket waits for a reader, a copy or a view that fails.
+    Held,
+}
+
 impl Cluster {
     /// Has the catalog drop or downsample the buckets of a database whose time is over. Those within the grace
     /// period of a shortened TTL stay, unless they take space on this node and its disk is filling.
     pub(crate) async fn expire_buckets(&self, database: DatabaseId) -> Result<()> {
-        self.expire(database, &|bucket| takes_scarce_space(self, bucket)).await
+        let catalog = self.meta.catalog();
+        match catalog.database_by_id(database).and_then(|found| found.options.max_size_bytes) {
+            Some(_) => self.size_limits.request_round(database),
+            None => _ = self.expire_noting(database, None).await?,
+        }
+        Ok(())
+    }
+
+    /// Does that at once. The ledger gets the reason `excess` unless a bucket is held.
+    pub(super) async fn expire_noting(
+        &self,
+        database: DatabaseId,
+        excess: Option<String>,
+    ) -> Result<Progress> {
+        self.expire(database, &|bucket| takes_scarce_space(self, bucket), excess).await
     }
 
     async fn expire(
         &self,
         database: DatabaseId,
         ends_grace: &(dyn Fn(&Bucket) -> bool + Sync),
-    ) -> Result<()> {
+        excess: Option<String>,
+    ) -> Result<Progress> {
         let (catalog, now) = (self.meta.catalog(), self.old_by_ns());
-        let Some(found) = catalog.database_by_id(database) else { return Ok(()) };
-        let Span::Ns(ttl) = found.options.ttl else {
-            return Box::pin(note_hold(self, database, None, None)).await;
-        };
-        let old = TimeRange { min: i64::MIN, max: now.saturating_sub(ttl) };
+        let Some(found) = catalog.database_by_id(database) else { return Ok(Progress::Done) };
+        let old = TimeRange { min: i64::MIN, max: found.ttl_start(now) };
+        let mut progress = Progress::Done;
         // What holds a bucket holds the later ones too.
         let (mut hold, mut is_unread) = (None, false);
         for bucket in catalog.buckets(database, old) {
@@ -59,12 +91,14 @@ impl Cluster {
             let rows = ExpiringRows { database, table: None, before_ns: bucket.times.max + 1 };
             let needs_space = takes_scarce_space(self, &bucket);
             if bucket.thin.is_none() {
-                hold = hold.or_else(|| awaited_copy(&catalog, found, &bucket, ttl));
+                hold = hold.or_else(|| awaited_copy(&catalog, found, &bucket));
                 if let Some(reason) = hold.take_if(|_| needs_space) {
                     tracing::warn!(target: LOG_TARGET, %database, reason, "the disk is filling, so a bucket expires");
                 }
                 // Not even a filling disk ends this wait, because the view has no other copy.
-                hold = hold.or_else(|| awaited_view(&catalog, found, &bucket));
+                if hold.is_none() {
+                    (hold, progress) = awaited_view(&catalog, found, &bucket);
+                }
                 if hold.is_none() {
                     hold = Box::pin(admit(self, &self.catalog(), rows, needs_space)).await?;
                 }
@@ -84,7 +118,10 @@ impl Cluster {
         }
         let unread = "the changes of a bucket are not read yet: SHOW READERS tells by which reader";
         let hold = hold.or_else(|| is_unread.then(|| unread.to_owned()));
-        Box::pin(note_hold(self, database, None, hold)).await
+        if hold.is_some() && progress == Progress::Done {
+            progress = Progress::Held;
+        }
+        Box::pin(note_hold(self, database, None, hold.or(excess))).await.map(|()| progress)
     }
 
     /// Closes all replicas of the buckets of a database that are due for downsampling, so that a compaction makes them thin.
@@ -100,7 +137,7 @@ impl Cluster {
             .database_by_id(database)
             .is_some_and(|found| found.recoverable_ttl(self.old_by_ns()) > found.options.ttl);
         if (is_downsampled || is_in_grace) && !self.clock_in_doubt() {
-            self.expire(database, &|_| true).await?;
+            self.expire(database, &|_| true, None).await?;
         }
         for bucket in self.meta.catalog().buckets(database, TimeRange::ALL) {
             let Some(kept) = &bucket.thin else { continue };
@@ -116,7 +153,20 @@ impl Cluster {
     pub(crate) async fn thin_vnodes(&self) {
         let catalog = self.meta.catalog();
         self.thin.0.lock().retain(|vnode, _| catalog.replica_set_of(*vnode).is_some());
-        for (bucket, set) in catalog.replica_sets() {
+        let thin = catalog.all_buckets().filter(|bucket| bucket.thin.is_some());
+        let thin: Vec<_> = thin.cloned().collect();
+        self.thin_buckets(&thin).await;
+    }
+
+    /// Does that for some buckets.
+    pub(super) async fn thin_buckets(&self, buckets: &[Arc<Bucket>]) {
+        for bucket in buckets {
+            self.thin_bucket(bucket).await;
+        }
+    }
+
+    async fn thin_bucket(&self, bucket: &Bucket) {
+        for set in &bucket.replica_sets {
             let here = set.vnodes.iter().find(|place| place.node == self.config.node);
             let (Some(kept), Some(place)) = (&bucket.thin, here) else { continue };
             if !place.state.counts() || self.thin.0.lock().get(&place.id) == Some(kept) {
@@ -157,7 +207,7 @@ impl Cluster {
 /// Returns the age up to which a table outlives the TTL, because it is the history of a view with a `ttl`.
 pub fn history_age(catalog: &Catalog, table: &TableSchema) -> Option<Span> {
     let age = catalog.view_kept_in(table)?.materialized.as_ref()?.ttl?;
-    (age > catalog.database_by_id(table.database)?.options.ttl).then_some(age)
+    catalog.database_by_id(table.database)?.is_outlived_by(age).then_some(age)
 }
 
 /// Returns whether a bucket must stay for such a history. A history does not grow, so later buckets expire.
@@ -184,15 +234,12 @@ fn may_have_kept_history(catalog: &Catalog, bucket: &Bucket, now: i64) -> bool {
 }
 
 /// Returns which copy must still read a bucket past the TTL: that of a job, or one in Iceberg.
-fn awaited_copy(
-    catalog: &Catalog,
-    database: &Database,
-    bucket: &Bucket,
-    ttl_ns: i64,
-) -> Option<String> {
+fn awaited_copy(catalog: &Catalog, database: &Database, bucket: &Bucket) -> Option<String> {
     if let Some(job) = catalog.jobs().find(|job| job.database == database.id) {
         return Some(format!("job {} is copying table \"{}\"", job.id, job.table));
     }
+    // A database with MAX_SIZE has no copy that keeps expired rows.
+    let Span::Ns(ttl_ns) = database.options.ttl else { return None };
     // From then on its days took no rows, so any later run has seen all of them.
     let closed_ns = window_of(bucket.times.max, DAY_NS).max.saturating_add(ttl_ns);
     let closed_ns = Some(closed_ns).max(database.ttl_grace.map(|grace| grace.began_ns()));
@@ -202,10 +249,18 @@ fn awaited_copy(
 }
 
 /// Returns which materialized view must still seal a bucket, and why it fails if that is noted.
-fn awaited_view(catalog: &Catalog, database: &Database, bucket: &Bucket) -> Option<String> {
-    let reason = catalog.unsealed_views(bucket).next()?.unsealed_reason();
-    let noted = database.expired.hold(None).filter(|hold| hold.reason.starts_with(&reason));
-    Some(noted.map_or(reason, |hold| hold.reason.clone()))
+fn awaited_view(
+    catalog: &Catalog,
+    database: &Database,
+    bucket: &Bucket,
+) -> (Option<String>, Progress) {
+    let Some(view) = catalog.unsealed_views(bucket).next() else { return (None, Progress::Done) };
+    let reason = view.unsealed_reason();
+    let noted = database.expired.hold(None).map(|hold| &hold.reason);
+    match noted.filter(|noted| noted.starts_with(&reason) && **noted != reason) {
+        Some(failure) => (Some(failure.clone()), Progress::Held),
+        None => (Some(reason), Progress::AwaitsView),
+    }
 }
 
 /// Returns whether a bucket is on this node, and its disk is filling.

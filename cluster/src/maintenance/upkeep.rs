@@ -78,17 +78,7 @@ impl Chores {
         self.begin_one("restore", cluster, |node| async move {
             node.end_abandoned_restores().await;
         });
-        if cluster.catalog().jobs().next().is_some() {
-            self.begin_one("jobs", cluster, |node| async move {
-                node.undo_jobs_of_earlier_starts().await;
-            });
-        }
-        if cluster.catalog().has_readers() {
-            self.begin_one("cuts", cluster, change_log::rounds::run);
-        }
-        if cluster.catalog().log_epoch() > 0 {
-            self.begin_one("records", cluster, retention::run);
-        }
+        self.begin_followers(cluster);
         if rounds.is_multiple_of(BALANCE_ROUNDS) {
             self.begin_one("balance", cluster, |node| async move { node.balance_leaders().await });
         }
@@ -100,6 +90,21 @@ impl Chores {
                 node.make_buckets_ahead().await;
             });
             self.begin_one("thin", cluster, |node| async move { node.thin_vnodes().await });
+        }
+    }
+
+    /// Begins those that follow each change of the catalog. None walks the open vnodes.
+    fn begin_followers(&mut self, cluster: &Arc<Cluster>) {
+        if cluster.catalog().jobs().next().is_some() {
+            self.begin_one("jobs", cluster, |node| async move {
+                node.undo_jobs_of_earlier_starts().await;
+            });
+        }
+        if cluster.catalog().has_readers() {
+            self.begin_one("cuts", cluster, change_log::rounds::run);
+        }
+        if cluster.catalog().log_epoch() > 0 {
+            self.begin_one("records", cluster, retention::run);
         }
     }
 
@@ -123,6 +128,11 @@ impl Chores {
         );
         self.begin_one("view stores", cluster, view_stores::remove_unused);
         self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
+    }
+
+    fn begin_compactions(&mut self, cluster: &Arc<Cluster>) {
+        self.begin_one("compact", cluster, compaction::compact_due);
+        self.begin_one("pass", cluster, compaction::pass_long_rewrite);
     }
 
     /// Begins one, unless it is still being done.
@@ -182,6 +192,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
             removal::run(node, Arc::clone(&known), stopped.clone())
         });
         chores.begin_one("evict", &cluster, eviction::run);
+        chores.begin_one("size", &cluster, super::size_limit::run);
         tokio::select! {
             _ = &mut stop => break,
             _ = round.tick() => {
@@ -189,25 +200,31 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
                 cluster.signals.flush_wanted();
                 chores.begin_surveys(&cluster);
             }
-            () = cluster.signals.files_added.notified() => {}
+            () = cluster.signals.files_added.notified() => {
+                writers.begin_compactions(&cluster);
+                continue;
+            }
             changed = catalogs.changed() => {
                 if changed.is_err() {
                     break;
                 }
                 let fresh = Arc::clone(&catalogs.borrow_and_update());
                 // A copy that has ended makes room for the next.
-                if !known.buckets_changed_in(&fresh).is_empty() || known.nodes().ne(fresh.nodes()) {
-                    chores.begin_surveys(&cluster);
-                }
+                let moves_vnodes =
+                    !known.buckets_changed_in(&fresh).is_empty() || known.nodes().ne(fresh.nodes());
                 known = fresh;
+                if !moves_vnodes {
+                    chores.begin_followers(&cluster);
+                    continue;
+                }
+                chores.begin_surveys(&cluster);
             }
         }
         cluster.held.expire();
         if deferred_sync::is_due(&cluster) {
             writers.begin_one("sync", &cluster, deferred_sync::run);
         }
-        writers.begin_one("compact", &cluster, compaction::compact_due);
-        writers.begin_one("pass", &cluster, compaction::pass_long_rewrite);
+        writers.begin_compactions(&cluster);
         chores.begin(&cluster, rounds);
         if rounds >= EXPIRY_ROUNDS {
             rounds = 0;

@@ -220,6 +220,8 @@ impl Cluster {
                     RowChange::Write(points) | RowChange::DeleteRows(points)
                         if missing_bucket(&catalog, database, &points.times).is_some() =>
                     {
+                        let rows = std::slice::from_ref::<Points>(points);
+                        Box::pin(crate::quotas::check_new_buckets(self, database, rows)).await?;
                         self.make_missing(database, points).await?;
                     }
                     RowChange::Spilled(rows) if !rows.is_placed_in(&catalog) => {

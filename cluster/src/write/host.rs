@@ -15,6 +15,7 @@ use tskv::{CommitStep, Outcome, RowCommit, commit_step};
 use crate::Cluster;
 use crate::change_log::host as log_host;
 use crate::error::{Error, Result};
+use crate::maintenance::flushes;
 use crate::replicas::change_queue::ChangeScope;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::{APPLY_TIMEOUT, LOCK_TIMEOUT, wait_for_resolved};
@@ -70,6 +71,10 @@ impl Handler for WriteRequest {
                 Response::Done
             }
             Self::HandedOff => Response::Reply(WriteReply::HandedOff(cluster.handed_off_here())),
+            Self::CheckSeries { vnode, pending } => {
+                let hosted = cluster.vnode_by_id(vnode).await?;
+                cluster.check_series(&hosted, &payload, &pending).await?
+            }
         };
         Ok((response, Bytes::new()))
     }
@@ -101,7 +106,9 @@ impl Cluster {
             return self.propose_bounded(hosted, (bucket, false), Bounds::default(), command).await;
         }
         log_host::follow_catalog(self, hosted).await?;
-        self.wait_for_memory().await?;
+        if !flushes::may_use_headroom(self, hosted.replica.vnode.id()) {
+            self.wait_for_memory().await?;
+        }
         // On the heap: few tenants have this limit, and its state would make every write's future large.
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         if let Some(lock) = lock {

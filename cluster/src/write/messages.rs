@@ -40,12 +40,16 @@ pub(crate) enum WriteRequest {
     Applied { vnode: VnodeId, index: u64 },
     /// What waits in the hand-off queue?
     HandedOff,
+    /// Count the new series of the payload, and refuse it if `max_series` would. `pending` has the new
+    /// series that other parts of the same write bring to each node. Nothing is proposed.
+    CheckSeries { vnode: VnodeId, pending: Vec<(NodeId, usize)> },
 }
 
 /// The replies that only these requests have.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum WriteReply {
     HandedOff(Vec<HandedOff>),
+    NewSeries(usize),
 }
 
 impl Request for WriteRequest {

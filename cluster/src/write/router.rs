@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meta::{Bucket, Catalog, ReplicaSet};
-use model::placement::shard_of;
+use meta::{Bucket, Catalog, Database, ReplicaSet};
+use model::placement::{bucket_range, shard_of};
 use model::series_key::hash_bytes;
 use model::{DatabaseId, Points, TableId, TimeRange};
 
@@ -31,6 +31,11 @@ pub(crate) fn missing_bucket(
         }
         known.is_empty()
     })
+}
+
+/// Returns a time by which the buckets that are still to be created differ.
+pub(crate) fn new_bucket_start(database: &Database, time: i64) -> i64 {
+    bucket_range(time, database.options.vnode_duration_ns).min
 }
 
 /// Splits a batch by bucket and shard; every row must have a bucket.

@@ -45,6 +45,8 @@ pub enum Reason {
     DiskFull,
     /// The tenant may not have so many series.
     TooManySeries,
+    /// The tenant may not have so many tables or buckets.
+    TooManyObjects,
     /// A cold store cannot be reached.
     StoreUnavailable,
     /// A cold store refuses the credentials.

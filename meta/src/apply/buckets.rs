@@ -53,6 +53,7 @@ pub(super) fn create_bucket(
     if let Some(bucket) = catalog.bucket_of(database.id, time) {
         return Ok(Reply::Bucket(bucket.id));
     }
+    catalog.check_room_for_buckets(database.id, 1)?;
     check_bucket_limits(catalog, &mut database, now)?;
     let replicas = database.options.replicas as usize;
     let policy = catalog.policy_of(database.id).map(AsRef::as_ref);

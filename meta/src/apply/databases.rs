@@ -172,6 +172,8 @@ pub(super) fn default_options() -> DatabaseOptions {
         wal_sync_off: false,
         windows_off: false,
         downsample: Downsample::default(),
+        max_size_bytes: None,
+        max_future_ns: None,
     }
 }
 
@@ -242,6 +244,16 @@ fn alter_database(
             // Sealed buckets may take rows again.
             database.expired.sealed.clear();
         }
+        DatabaseChange::MaxSize(bytes) => {
+            let before = std::mem::replace(&mut options.max_size_bytes, *bytes);
+            // As with a longer TTL, hidden rows return, and their times take rows again.
+            if bytes.is_none_or(|bytes| Some(bytes) > before)
+                && database.expired.size_horizon_ns.take().is_some()
+            {
+                database.expired.sealed.clear();
+            }
+        }
+        DatabaseChange::MaxFuture(ns) => options.max_future_ns = *ns,
         DatabaseChange::TtlGrace(grace) => database.ttl_grace = Some(*grace),
         DatabaseChange::Shards(shards) => (options.shards, options.auto_shards) = (*shards, false),
         DatabaseChange::AutoShards => options.auto_shards = true,

@@ -49,6 +49,10 @@ pub enum ExpiryCommand {
     Unhide(TableId, i64),
     /// Notes state rows of some times. Needs [`Formats::LASTING_HISTORY`].
     NoteStateRows(TableId, StateLayers, TimeRange),
+    /// Expires the rows before a time, unless `MAX_SIZE` is no longer this one. Needs [`Formats::QUOTAS`].
+    ExpireBySize(DatabaseId, u64, i64),
+    /// Notes that a view has sealed a bucket, if that is still expired by size. Needs [`Formats::QUOTAS`].
+    SealedBySize(BucketId, TableId),
 }
 
 pub(super) fn apply(
@@ -81,11 +85,16 @@ pub(super) fn apply(
             edit(catalog, database, changes, |ledger| ledger.has_keeping_copy = true);
         }
         ExpiryCommand::Sealed(bucket, view, ttl) => {
-            let database =
-                catalog.bucket(bucket).and_then(|one| catalog.database_by_id(one.database));
-            if let Some(database) = database.filter(|one| one.options.ttl == ttl) {
-                edit(catalog, database.id, changes, |ledger| {
-                    ledger.sealed.extend([(bucket, view)])
+            note_sealed(catalog, bucket, view, changes, |database, _| database.options.ttl == ttl);
+        }
+        ExpiryCommand::SealedBySize(bucket, view) => {
+            note_sealed(catalog, bucket, view, changes, Database::is_expired_by_size);
+        }
+        ExpiryCommand::ExpireBySize(database, max_bytes, before_ns) => {
+            let found = catalog.database_by_id(database);
+            if found.is_some_and(|found| found.options.max_size_bytes == Some(max_bytes)) {
+                edit(catalog, database, changes, |ledger| {
+                    ledger.size_horizon_ns = ledger.size_horizon_ns.max(Some(before_ns));
                 });
             }
         }
@@ -110,6 +119,20 @@ pub(super) fn apply(
         }
     }
     Ok(())
+}
+
+fn note_sealed(
+    catalog: &Catalog,
+    id: BucketId,
+    view: TableId,
+    changes: &mut Changes,
+    is_still_expired: impl Fn(&Database, &Bucket) -> bool,
+) {
+    let Some(bucket) = catalog.bucket(id) else { return };
+    let database = catalog.database_by_id(bucket.database);
+    if database.is_some_and(|database| is_still_expired(database, bucket)) {
+        edit(catalog, bucket.database, changes, |ledger| ledger.sealed.extend([(id, view)]));
+    }
 }
 
 fn keep_windows(

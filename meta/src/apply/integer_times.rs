@@ -33,6 +33,8 @@ pub(super) fn check(catalog: &Catalog, changes: &[Change]) -> Result<()> {
 
 fn check_pair(database: &Database, table: &TableSchema) -> Result<()> {
     let option = match (database.options.ttl, database.cold.after_ns) {
+        _ if database.options.max_size_bytes.is_some() => "MAX_SIZE",
+        _ if database.options.max_future_ns.is_some() => "MAX_FUTURE",
         (Span::Infinite, None) => return Ok(()),
         (Span::Infinite, Some(_)) => "COLD_AFTER",
         (Span::Ns(_), _) => "a TTL",

@@ -255,6 +255,12 @@ fn tie_of_times(
     if ttl_ns(to) < ttl_ns(from) {
         return Some(format!("{} has a shorter TTL, by which rows would expire: {COPY}", to.name));
     }
+    if to.options.max_size_bytes.is_some() || from.expired.size_horizon_ns.is_some() {
+        return Some(format!(
+            "rows expire by the MAX_SIZE of {} or {}: {COPY}",
+            from.name, to.name
+        ));
+    }
     let downsamples =
         |one: &&Database| catalog.has_thin_buckets(one.id) || !one.options.downsample.is_off();
     [from, to].into_iter().find(downsamples).map(|one| format!("{} downsamples: {COPY}", one.name))

@@ -259,7 +259,7 @@ impl Catalog {
         let steps = found.options.downsample.tiers();
         let steps =
             steps.map(|tier| Retained { states: States::Step(tier.step_ns), keep: tier.keep });
-        let sets = self.views.values().filter_map(|view| {
+        let sets = self.materialized_views().filter_map(|view| {
             let keep = view.materialized.as_ref()?.ttl?;
             let (table, set) = view.window_set()?;
             let is_here = self.table_by_id(*table)?.database == database;
@@ -303,8 +303,8 @@ impl Catalog {
 
     /// Returns what is due for a bucket at `now`; `None` if it stays as it is.
     pub fn expiry(&self, bucket: &Bucket, now: i64) -> Option<Expiry> {
-        let Span::Ns(ttl) = self.database_by_id(bucket.database)?.options.ttl else { return None };
-        if bucket.holds_tables() || bucket.times.max >= now.saturating_sub(ttl) {
+        let first_kept = self.database_by_id(bucket.database)?.ttl_start(now);
+        if bucket.holds_tables() || bucket.times.max >= first_kept {
             return None;
         }
         // Queries round the oldest time down to a step, and every step divides a day.

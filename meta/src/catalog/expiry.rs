@@ -22,6 +22,9 @@ const RANGES_MAX: usize = 16;
 pub struct ExpiryLedger {
     /// The end of the last bucket whose rows the TTL has removed.
     pub(crate) before_ns: Option<i64>,
+    /// Earlier rows have expired by `MAX_SIZE`, and count as past the TTL. It is the end of a bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size_horizon_ns: Option<i64>,
     /// What keeps the TTL from removing a bucket.
     pub(crate) hold: Option<ExpiryHold>,
     /// Whether an Iceberg copy has run with `keep_expired`.
@@ -215,12 +218,39 @@ impl Database {
         }
     }
 
-    /// Returns the first time within its TTL.
+    /// Returns the first time within its TTL and its `MAX_SIZE`.
     pub fn ttl_start(&self, now_ns: i64) -> i64 {
-        match self.options.ttl {
+        let by_age = match self.options.ttl {
             Span::Infinite => i64::MIN,
             Span::Ns(ttl) => now_ns.saturating_sub(ttl),
-        }
+        };
+        by_age.max(self.expired.size_horizon_ns.unwrap_or(i64::MIN))
+    }
+
+    /// Returns that time, unless nothing has expired or will by its age.
+    pub fn first_kept(&self, now_ns: i64) -> Option<i64> {
+        Some(self.ttl_start(now_ns)).filter(|first| *first > i64::MIN)
+    }
+
+    /// Returns the times that new rows may have.
+    pub fn writable_times(&self, now_ns: i64) -> TimeRange {
+        let max = self.options.max_future_ns.map_or(i64::MAX, |ns| now_ns.saturating_add(ns));
+        TimeRange { min: self.ttl_start(now_ns), max }
+    }
+
+    /// Returns whether it has a TTL or a `MAX_SIZE`.
+    pub fn expires_rows(&self) -> bool {
+        self.options.ttl != Span::Infinite || self.options.max_size_bytes.is_some()
+    }
+
+    /// Returns whether something that is kept up to an age may outlive the rows.
+    pub fn is_outlived_by(&self, age: Span) -> bool {
+        age > self.options.ttl || self.options.max_size_bytes.is_some()
+    }
+
+    /// Returns whether the rows of a bucket have expired by `MAX_SIZE`.
+    pub fn is_expired_by_size(&self, bucket: &Bucket) -> bool {
+        !bucket.holds_tables() && Some(bucket.times.max) < self.expired.size_horizon_ns
     }
 }
 

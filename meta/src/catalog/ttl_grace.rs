@@ -40,9 +40,10 @@ impl Database {
         grace.map_or(self.options.ttl, |grace| grace.ttl.max(self.options.ttl))
     }
 
-    /// Returns whether a bucket is within that TTL.
+    /// Returns whether a bucket is within that TTL. `MAX_SIZE` has no grace period.
     pub fn is_recoverable(&self, bucket: &Bucket, now: i64) -> bool {
         match self.recoverable_ttl(now) {
+            _ if self.is_expired_by_size(bucket) => false,
             Span::Infinite => true,
             Span::Ns(ttl) => bucket.times.max >= now.saturating_sub(ttl),
         }

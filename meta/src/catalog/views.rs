@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::time::{Span, exact_span};
 use model::windows::WindowSet;
-use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
+use model::{DatabaseId, TableId, TableSchema, UserId};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::uses::Dependent;
@@ -191,6 +191,9 @@ impl Catalog {
             }
         };
         let database = self.database_by_id(view.database)?;
+        if database.options.max_size_bytes.is_some() {
+            return Some(age);
+        }
         let hides_chunks =
             database.expired.tables.values().any(|one| one.hidden_before_ns.is_some());
         (hides_chunks || age > database.options.ttl).then_some(age.max(database.options.ttl))
@@ -230,13 +233,6 @@ impl Catalog {
         if let Dependent::Relation(id) = dependent { self.view_by_id(id) } else { None }
     }
 
-    /// Returns the views and external tables of all databases of a tenant.
-    pub fn views_of_tenant(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<View>> {
-        self.views.values().filter(move |view| {
-            self.database_by_id(view.database).is_some_and(|database| database.tenant == tenant)
-        })
-    }
-
     /// Returns the database and the name of a table, a sequence or a view.
     pub fn relation_name(&self, id: TableId) -> Option<(DatabaseId, &str)> {
         let view = || self.view_by_id(id).map(|view| (view.database, view.name.as_str()));
@@ -252,8 +248,7 @@ impl Catalog {
 
     /// Returns the materialized views that have a window set on a table.
     pub fn views_with_sets(&self, table: TableId) -> impl Iterator<Item = &Arc<View>> {
-        self.views
-            .values()
+        self.materialized_views()
             .filter(move |view| view.window_set().is_some_and(|(of, _)| *of == table))
     }
 }

@@ -115,6 +115,8 @@ impl Formats {
     pub const REASONS: u32 = 6;
     /// The first version with more than 4,096 columns of a series table and 1,000 schedules.
     pub const HIGHER_LIMITS: u32 = 7;
+    /// The first version with policies, grants on columns, and the options of plain views.
+    pub const ROW_SECURITY: u32 = 7;
     /// The first version with `WAL_SYNC 'false'`.
     pub const DEFERRED_SYNC: u32 = 7;
     /// The first version in which a table keeps its object id through a rewrite.
@@ -125,6 +127,8 @@ impl Formats {
     pub const DECLARED_SERIES: u32 = 7;
     /// The first version with state rows, and in which history outlasts clones, restores and DDL.
     pub const LASTING_HISTORY: u32 = 7;
+    /// The first version with quotas of tables, buckets and disk, CPU weights, `MAX_SIZE` and `MAX_FUTURE`.
+    pub const QUOTAS: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

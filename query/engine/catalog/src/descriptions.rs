@@ -11,7 +11,7 @@ pub fn time_text(ns: i64) -> String {
 }
 
 /// What a database is told to do, as columns.
-pub const OPTIONS: [&str; 13] = [
+pub const OPTIONS: [&str; 15] = [
     "ttl",
     "shard",
     "vnode_duration",
@@ -25,6 +25,8 @@ pub const OPTIONS: [&str; 13] = [
     "max_cache_readers",
     "windows",
     "downsample",
+    "max_size",
+    "max_future",
 ];
 
 /// Returns the values of [`OPTIONS`]. Released versions write a year as `11months 30days 3h 50m 24s`.
@@ -44,6 +46,8 @@ pub fn options_in_words(options: &DatabaseOptions, is_postgres_mode: bool) -> Ve
         options.max_cache_readers.map(|count| count.to_string()).unwrap_or_default(),
         if options.windows_off { "off" } else { "on" }.to_owned(),
         options.downsample.to_string(),
+        options.max_size_bytes.map_or_else(|| "off".to_owned(), bytes_in_words),
+        options.max_future_ns.map_or_else(|| "off".to_owned(), |ns| exact_span(Span::Ns(ns))),
     ]
 }
 

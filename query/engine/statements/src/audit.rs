@@ -214,6 +214,8 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
         AlterDatabaseOption::ColdAfter(_) => "COLD_AFTER",
         AlterDatabaseOption::ColdStore(_) => "COLD_STORE",
         AlterDatabaseOption::WalSync(_) => "WAL_SYNC",
+        AlterDatabaseOption::MaxSize(_) => "MAX_SIZE",
+        AlterDatabaseOption::MaxFuture(_) => "MAX_FUTURE",
     }
 }
 

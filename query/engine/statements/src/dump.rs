@@ -117,6 +117,9 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
     } else {
         lines = statements_of_table(&catalog, &session.user_table(name)?.1);
     }
+    lines.extend(
+        relation.iter().flat_map(|one| catalog::pg_catalog::policies::statements(&catalog, one.id)),
+    );
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
 
@@ -172,7 +175,7 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     if let Some(ns) = tenant.drop_after_ns {
         options.push(format!("drop_after = {}", quoting::text(&exact_span(Span::Ns(ns)))));
     }
-    let limits = tenant.limits.named().into_iter();
+    let limits = tenant.limits.named();
     let limits = limits.filter_map(|(name, most)| Some(format!("{name} = {}", most?)));
     let limits: Vec<String> = limits.collect();
     if !limits.is_empty() {
@@ -378,10 +381,7 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
         let changes = rollups.into_iter().chain(changes);
         lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
     }
-    lines.extend(options.auto_shards.then(|| format!("ALTER DATABASE {name} SET SHARD 'auto'")));
-    lines.extend(
-        options.wal_sync_off.then(|| format!("ALTER DATABASE {name} SET WAL_SYNC 'false'")),
-    );
+    lines.extend(later_options(options).map(|set| format!("ALTER DATABASE {name} SET {set}")));
     lines.extend(crate::cold::definitions(database));
     let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
     let policies = [
@@ -395,6 +395,18 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
             series::declared_definition(table).unwrap_or_else(|| series::definition(table));
         lines.push(table_line(&name, table, &definition));
     }
+}
+
+/// Returns the options that are set by ALTER DATABASE, because the first database exists already.
+fn later_options(options: &meta::DatabaseOptions) -> impl Iterator<Item = String> {
+    let future = options.max_future_ns.map(|ns| quoting::text(&exact_span(Span::Ns(ns))));
+    let all = [
+        options.auto_shards.then(|| "SHARD 'auto'".to_owned()),
+        options.wal_sync_off.then(|| "WAL_SYNC 'false'".to_owned()),
+        options.max_size_bytes.map(|bytes| format!("MAX_SIZE '{bytes}'")),
+        future.map(|span| format!("MAX_FUTURE {span}")),
+    ];
+    all.into_iter().flatten()
 }
 
 fn table_line(database: &str, table: &TableSchema, definition: &str) -> String {
@@ -419,7 +431,9 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
         return Some(format!("{head} WITH {options} AS {query} WITH NO DATA"));
     }
-    Some(format!("CREATE OR REPLACE VIEW {name} ({columns}) AS {query}"))
+    let options = catalog.view_security(view.id).listed().join(", ");
+    let with = if options.is_empty() { options } else { format!(" WITH ({options})") };
+    Some(format!("CREATE OR REPLACE VIEW {name} ({columns}){with} AS {query}"))
 }
 
 fn external_line(name: &str, view: &View) -> Option<String> {

@@ -13,7 +13,7 @@ use cluster::ChangeLog;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Command, Excerpt, ExpiringRows, ExpiryCommand, Formats};
-use model::time::{DAY_NS, SECOND_NS, Span};
+use model::time::{DAY_NS, SECOND_NS};
 use model::{TableSchema, TimeRange, sqlstate};
 use session::Session;
 use session::state::notice::Notice;
@@ -62,6 +62,7 @@ enum LateRows {
 /// The first error of a table. The other tables get their turn all the same.
 pub fn apply_retention(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
+        let _all_rows = session.begin_maintenance();
         let (catalog, database) =
             (session.catalog(), session.user_database(&session.database_name())?);
         check_clock(session)?;
@@ -137,7 +138,7 @@ pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
         session.notice(Notice::plain(format!(
             "the dropped chunks of \"{name}\" keep their downsampled windows, and their disk space until the TTL: {late}"
         )));
-    } else if database.options.ttl == Span::Infinite && !database.options.downsample.is_off() {
+    } else if !database.expires_rows() && !database.options.downsample.is_off() {
         let message =
             format!("the dropped chunks of \"{name}\" leave no windows: DOWNSAMPLE needs a TTL");
         session.notice(Notice::warning(sqlstate::WARNING, message));

@@ -207,6 +207,9 @@ fn check_session(session: &Session) -> Result<()> {
 
 /// Refuses a TTL under which a day would begin to expire before a run has seen all of it.
 fn check_kept_ttl(database: &Database, every_ns: i64) -> Result<()> {
+    if database.options.max_size_bytes.is_some() {
+        return Err(crate::ddl::databases::size::keeping_copy_error(database).hint("use a TTL"));
+    }
     let needed = Span::Ns(every_ns.max(DAY_NS).saturating_add(DAY_NS));
     if database.options.ttl < needed {
         let (needed, name) = (exact_span(needed), &database.name);

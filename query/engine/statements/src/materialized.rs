@@ -80,6 +80,8 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             } else {
                 Box::pin(create(session, (database, own), commands, set, options, query)).await?;
             }
+            let policies = options.policies.as_deref();
+            Box::pin(crate::postgres::restore_policies(session, name, policies)).await?;
             if let Some(view) = session.catalog().view(database, own) {
                 Box::pin(tell_of_new_view(session, view, options)).await;
             }
@@ -302,6 +304,7 @@ async fn submit(
 
 async fn tell_of_new_view(session: &Session, view: &Arc<View>, options: &ViewOptions) {
     tell_of_ttl(session, view, options.ttl.flatten());
+    crate::ddl::databases::size::warn_of_expiring_view(session, view);
     if view.window_set().is_none()
         && let Ok(Some(reason)) = session.why_unstored(view).await
     {
@@ -386,7 +389,7 @@ fn check_age_stays(session: &Session, old: &View, new: &Materialized) -> Result<
         .map(|one| one.keep)
         .max();
     let Some(age) =
-        lost.filter(|age| Some(*age) > new.ttl && *age > ttl_of_rows(session, old.database))
+        lost.filter(|age| Some(*age) > new.ttl && outlives_rows(session, old.database, *age))
     else {
         return Ok(());
     };
@@ -450,7 +453,7 @@ async fn changed_options(
 /// Tells of a `ttl` that makes no difference.
 fn tell_of_ttl(session: &Session, view: &View, ttl: Option<Span>) {
     let (Some(ttl), name) = (ttl, &view.name) else { return };
-    if ttl <= ttl_of_rows(session, view.database) {
+    if !outlives_rows(session, view.database, ttl) {
         let message = format!(
             "the ttl of {KIND} \"{name}\" has no effect until the TTL of its database is shorter"
         );
@@ -458,8 +461,16 @@ fn tell_of_ttl(session: &Session, view: &View, ttl: Option<Span>) {
     }
 }
 
+fn outlives_rows(session: &Session, database: DatabaseId, age: Span) -> bool {
+    session.catalog().database_by_id(database).is_some_and(|found| found.is_outlived_by(age))
+}
+
+/// Returns the age up to which a database is sure to have its rows. `MAX_SIZE` promises none.
 fn ttl_of_rows(session: &Session, database: DatabaseId) -> Span {
-    session.catalog().database_by_id(database).map_or(Span::Infinite, |found| found.options.ttl)
+    match session.catalog().database_by_id(database).map(|found| found.options) {
+        Some(options) if options.max_size_bytes.is_some() => Span::Ns(0),
+        options => options.map_or(Span::Infinite, |options| options.ttl),
+    }
 }
 
 /// Returns the warning for a view that keeps less with another `ttl`, or is among the views that are `gone`.

@@ -17,7 +17,6 @@ use meta::Formats;
 use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target, View};
 use model::TableSchema;
 use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE, UNDEFINED_TABLE, WARNING};
-use model::time::Span;
 use runtime::access::{Need, Object};
 use runtime::database::running::CopyProgress;
 use session::Session;
@@ -317,10 +316,8 @@ impl Target for TargetSession {
     }
 
     fn oldest_kept_ns(&self) -> Option<i64> {
-        match self.session.user_database(&self.session.database_name()).ok()?.options.ttl {
-            Span::Infinite => None,
-            Span::Ns(ttl) => Some(self.session.database().now_ns().saturating_sub(ttl)),
-        }
+        let database = self.session.user_database(&self.session.database_name()).ok()?;
+        database.first_kept(self.session.database().now_ns())
     }
 
     fn is_upgraded(&self) -> BoxFuture<'_, bool> {

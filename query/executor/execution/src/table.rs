@@ -32,7 +32,6 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::prelude::SessionConfig;
 use expressions::walk::Walk;
-use model::time::Span;
 use model::{ColumnKind, DatabaseId, TableId, TableSchema, TimeRange};
 use values::error::Error;
 use values::parameter::placeholder;
@@ -296,7 +295,7 @@ impl TskvTable {
     /// Returns whether its database has a TTL or a downsampled bucket.
     pub(crate) fn may_have_history(&self) -> bool {
         let database = &self.table.database;
-        database.options.ttl != Span::Infinite
+        database.expires_rows()
             || database.expired.hidden_before(self.table.table.id).is_some()
             || database.expired.has_state_rows(self.table.table.id)
             || self.cluster.catalog().has_thin_buckets(database.id)
@@ -308,7 +307,7 @@ impl TskvTable {
         let catalog = self.cluster.catalog();
         catalog.has_thin_buckets(database.id)
             || database.expired.has_state_rows(table.id)
-            || (database.options.ttl != Span::Infinite
+            || (database.expires_rows()
                 && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
     }
 

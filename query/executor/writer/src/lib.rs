@@ -14,6 +14,7 @@
 //! | `assign`     | values of any type to the type of a column                             |
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
 //! | `rows`       | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
+//! | `row_rules`  | policies, and the CHECK OPTION of views                                |
 //! | `series`     | the same for rows of series, which have no ids                         |
 //! | `partitions` | the bounds of a partitioned table                                      |
 //! | `partition_rules` | the constraints that only some of its partitions have             |
@@ -56,6 +57,7 @@ mod projection;
 mod redefine;
 mod references;
 mod row_numbers;
+pub mod row_rules;
 mod rows;
 pub mod series;
 mod statement_triggers;
@@ -238,12 +240,17 @@ pub trait Host: Send + Sync {
     ///
     /// # Errors
     /// 57014 if the statement is cancelled.
-    fn account(&self, database: DatabaseId, rows: usize, bytes: usize)
-    -> BoxFuture<'_, Result<()>>;
+    fn account(
+        &self,
+        database: DatabaseId,
+        table: TableId,
+        rows: usize,
+        bytes: usize,
+    ) -> BoxFuture<'_, Result<()>>;
 
     /// Does [`Self::account`] without rows.
     fn pause(&self) -> BoxFuture<'_, Result<()>> {
-        self.account(DatabaseId::TEMPORARY, 0, 0)
+        self.account(DatabaseId::TEMPORARY, TableId(0), 0, 0)
     }
 }
 

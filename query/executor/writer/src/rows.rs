@@ -334,8 +334,10 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) async fn insert(&mut self, table: &Table<'a>, rows: &RecordBatch) -> Result<()> {
+        self.ctx.check_rules(table, |rules| &rules.inserted, rows).await?;
         if table.schema.is_series() && rows.num_rows() > 0 {
             Box::pin(self.insert_series(table, rows)).await?;
+            self.ctx.check_rules(table, |rules| &rules.of_views, rows).await?;
             return self.note_written(table, &[], None, Some(rows));
         }
         for start in (0..rows.num_rows()).step_by(PART_ROWS) {
@@ -351,7 +353,7 @@ impl<'a> Writer<'a> {
             let ids: Vec<RowId> = (0..part.num_rows()).map(fresh).collect();
             Box::pin(self.apply(table, &ids, None, Some(&part))).await?;
         }
-        Ok(())
+        self.ctx.check_rules(table, |rules| &rules.of_views, rows).await
     }
 
     /// Replaces rows, or deletes them if there are no new ones.
@@ -364,11 +366,19 @@ impl<'a> Writer<'a> {
         if old.rows.num_rows() == 0 {
             return Ok(());
         }
+        if let Some(new) = new {
+            self.ctx.check_rules(table, |rules| &rules.updated, new).await?;
+        }
         if table.schema.is_series() {
             Box::pin(self.replace_series(table, &old.rows, new)).await?;
-            return self.note_written(table, &[], Some(&old.rows), new);
+            self.note_written(table, &[], Some(&old.rows), new)?;
+        } else {
+            Box::pin(self.apply(table, &old.ids, Some(&old.rows), new)).await?;
         }
-        Box::pin(self.apply(table, &old.ids, Some(&old.rows), new)).await
+        match new {
+            Some(new) => self.ctx.check_rules(table, |rules| &rules.of_views, new).await,
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn put_rows(
@@ -388,7 +398,12 @@ impl<'a> Writer<'a> {
         let stored_count = if table.schema.id.is_temporary() { 0 } else { ids.len() };
         self.ctx
             .host
-            .account(table.schema.database, stored_count, values.iter().map(Bytes::len).sum())
+            .account(
+                table.schema.database,
+                table.schema.id,
+                stored_count,
+                values.iter().map(Bytes::len).sum(),
+            )
             .await?;
         let mut entries = table.row_keys(ids).into_iter().zip(values);
         entries.try_for_each(|(key, value)| self.access.put(key, value))

@@ -16,7 +16,6 @@ use std::time::Duration;
 use cluster::{ChangeLog, Cluster, Cut, CutStream, RecordedChange, changes_of};
 use execution::storage_error::storage_error;
 use meta::{Catalog, Formats, Reader, ReaderUpdate};
-use model::time::Span;
 use model::{Points, ReplicaSetId};
 use session::write::expired::{are_late, without_put_back};
 use session::write::returned::rows_of;
@@ -343,8 +342,8 @@ fn gets_all_removals(cluster: &Cluster, table: &Table) -> bool {
     wanted.deletes_rows
         && wanted.deletes_ranges
         && wanted.truncates
-        && catalog.database_by_id(table.schema.database).is_some_and(|it| {
-            it.options.ttl == Span::Infinite && it.expired.removed(table.schema.id).is_empty()
-        })
+        && catalog
+            .database_by_id(table.schema.database)
+            .is_some_and(|it| !it.expires_rows() && it.expired.removed(table.schema.id).is_empty())
         && catalog.table_by_id(table.schema.id).is_some_and(|now| now.drop_after().is_none())
 }

@@ -93,7 +93,7 @@ impl Error {
         let is_of_rows = self.sqlstate.starts_with("22") || self.sqlstate.starts_with("42");
         // P0 is the class of what a trigger raises.
         let breaks_constraint = self.sqlstate.starts_with("23") || self.sqlstate.starts_with("P0");
-        self.reason == Reason::TooManySeries
+        matches!(self.reason, Reason::TooManySeries | Reason::TooManyObjects)
             || breaks_constraint
             || (is_of_rows
                 && ![sqlstate::INSUFFICIENT_PRIVILEGE, sqlstate::UNDEFINED_TABLE]

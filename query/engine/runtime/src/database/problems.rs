@@ -161,7 +161,8 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
         }
     }
     for (database, table, hold) in catalog.expiry_holds() {
-        let name = table.and_then(|id| catalog.table_by_id(id)).map_or("TTL", |it| &it.name);
+        let option = if database.options.max_size_bytes.is_some() { "MAX_SIZE" } else { "TTL" };
+        let name = table.and_then(|id| catalog.table_by_id(id)).map_or(option, |it| &it.name);
         all.push(Problem::new("expiry", name, State::Held, &hold.reason).within(Some(database.id)));
     }
     if let Some(standby) = catalog.standby() {

@@ -1,4 +1,4 @@
-//! What a tenant may ask for on this node: rates, statements at once, memory of its queries.
+//! What a tenant may ask for on this node: rates, statements at once, memory of its queries, rows.
 //!
 //! A rate is a token bucket that all nodes share (`meta`), and a bucket here that is filled from it: only
 //! what the bucket here lacks is asked for, together with `local_max` more. Where no meta member answers,
@@ -15,11 +15,12 @@ use datafusion::execution::memory_pool::{
     MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
 use datafusion::execution::runtime_env::RuntimeEnv;
+use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::{Rate, RateGroup, Tenant};
-use model::TenantId;
+use meta::{Catalog, Rate, RateGroup, Tenant};
+use model::{DatabaseId, Points, TenantId};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use values::error::{Error, Result};
 
@@ -27,10 +28,18 @@ use crate::database::QueryRuntime;
 use crate::database::running::Running;
 
 /// The buckets and the memory of the tenants of this node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Quotas {
     buckets: Mutex<HashMap<(TenantId, RateGroup), Arc<Bucket>>>,
     memory: Mutex<HashMap<TenantId, Arc<AtomicUsize>>>,
+    creation_turns: TenantPlaces,
+}
+
+impl Default for Quotas {
+    fn default() -> Self {
+        let creation_turns = TenantPlaces::new(1);
+        Self { buckets: Mutex::default(), memory: Mutex::default(), creation_turns }
+    }
 }
 
 /// The most of some resource of a node, such as threads or sessions, that each tenant may hold.
@@ -62,6 +71,9 @@ impl TenantPlaces {
 const TIMEOUT: Duration = Duration::from_millis(300);
 /// How long nobody asks again after that.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How long a write waits for its turn to create tables before it goes on without.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Bucket = Mutex<Tokens>;
 
@@ -154,14 +166,51 @@ impl Admission {
         )))
     }
 
-    /// Takes what was given already: what there is too little of is owed by the next request.
-    fn owe(&self, group: RateGroup, count: u64) {
+    /// Admits rows of so many bytes to a database, by the tenant's rate and disk.
+    ///
+    /// # Errors
+    /// 53400 if it has used up one of them.
+    pub async fn rows(&self, database: DatabaseId, bytes: u64) -> Result<()> {
+        self.take(RateGroup::CoordDataIn, bytes).await?;
+        let admitted = cluster::quotas::admit_rows(self.database.cluster(), database, bytes);
+        admitted.await.map_err(storage_error)
+    }
+
+    /// Refuses rows that need a new table, column or bucket, if a limit would refuse them afterwards.
+    /// Nothing is taken from a rate.
+    ///
+    /// # Errors
+    /// 53400.
+    pub fn before_creating<'a>(
+        &'a self,
+        database: DatabaseId,
+        rows: &'a [Points],
+        bytes: u64,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let checked =
+                cluster::quotas::check_before_creating(self.database.cluster(), database, rows);
+            checked.await.map_err(storage_error)?;
+            self.take(RateGroup::CoordDataIn, bytes).await?;
+            self.add_tokens(RateGroup::CoordDataIn, whole(bytes));
+            Ok(())
+        })
+    }
+
+    /// Waits until no other write of the tenant on this node creates tables, columns or buckets.
+    pub async fn turn_to_create(&self) -> Option<OwnedSemaphorePermit> {
+        let turn = self.database.quotas().creation_turns.of(self.tenant).acquire_owned();
+        tokio::time::timeout(TURN_TIMEOUT, turn).await.ok()?.ok()
+    }
+
+    /// Gives tokens back, or takes those that were used already: the next request owes what is missing.
+    fn add_tokens(&self, group: RateGroup, count: i64) {
         let catalog = self.database.catalog();
         let rate = catalog.tenant_by_id(self.tenant).and_then(|one| one.rates.get(&group).copied());
         if let Some(rate) = rate {
             let bucket = self.database.quotas().bucket((self.tenant, group), rate);
             let mut tokens = bucket.lock();
-            tokens.left = tokens.left.saturating_sub(whole(count));
+            tokens.left = tokens.left.saturating_add(count);
         }
     }
 
@@ -188,7 +237,7 @@ impl Admission {
 
     /// Notes bytes of an answer over HTTP. What was done is answered: who had too much is refused later.
     pub fn answered(&self, bytes: usize) {
-        self.owe(RateGroup::HttpDataOut, bytes as u64);
+        self.add_tokens(RateGroup::HttpDataOut, -whole(bytes as u64));
     }
 
     /// Lets a statement begin that is counted in a group.
@@ -210,6 +259,12 @@ impl Admission {
 }
 
 impl Quotas {
+    /// Forgets the tenants that no longer exist.
+    pub(super) fn forget_dropped(&self, catalog: &Catalog) {
+        self.buckets.lock().retain(|(tenant, _), _| catalog.tenant_by_id(*tenant).is_some());
+        self.memory.lock().retain(|tenant, _| catalog.tenant_by_id(*tenant).is_some());
+    }
+
     fn bucket(&self, key: (TenantId, RateGroup), rate: Rate) -> Arc<Bucket> {
         let mut buckets = self.buckets.lock();
         let fresh = || Arc::new(Bucket::new(Tokens::new(rate)));

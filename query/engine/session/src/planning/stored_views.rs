@@ -109,12 +109,10 @@ impl Session {
         };
         // Without a TTL, only dropped chunks are hidden, and the view outlives those.
         let source = aggregation.source_id().and_then(|id| catalog.table_by_id(id));
-        let ttl = source
+        let expires_rows = source
             .and_then(|table| catalog.database_by_id(table.database))
-            .map(|one| one.options.ttl);
-        if catalog.sealed_age(view).is_some()
-            || (sealed.is_some() && ttl == Some(model::time::Span::Infinite))
-        {
+            .map(|one| one.expires_rows());
+        if catalog.sealed_age(view).is_some() || (sealed.is_some() && expires_rows == Some(false)) {
             aggregation = aggregation.with_hidden_rows()?;
         }
         let read =

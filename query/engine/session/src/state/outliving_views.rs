@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::uses::{read_through, relations_with_needed_rows};
 use meta::{Catalog, View};
-use model::{TableId, TableSchema};
+use model::{DatabaseId, TableId, TableSchema};
 
 use crate::state::Session;
 
@@ -17,6 +17,13 @@ impl Session {
                 && read_through(&catalog, view.id).contains(&relation)
         };
         catalog.views_of_tenant(self.identity().tenant).filter(outlives).cloned().collect()
+    }
+
+    /// Returns whether the open transaction edits the sealed states that a table has.
+    pub(crate) fn is_sealing_into(&self, database: DatabaseId, table: TableId) -> bool {
+        let count =
+            |catalog: &Catalog| catalog.database_by_id(database)?.expired.table(table)?.edits_count;
+        count(&self.catalog()) > count(&self.database().catalog())
     }
 
     /// Returns whether a view with a longer `ttl` reads the hidden rows of a table until it seals them.

@@ -50,7 +50,7 @@ pub fn outliving_states(catalog: &Catalog, table: &TableSchema) -> Vec<Retained>
     let has_hidden = database.expired.hidden_before(table.id).is_some();
     let mut kept = catalog.retained(table.database);
     kept.retain(|one| {
-        one.states.are_of(table.id) && (has_hidden || one.keep > database.options.ttl)
+        one.states.are_of(table.id) && (has_hidden || database.is_outlived_by(one.keep))
     });
     kept
 }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use cluster::Consistency;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::RateGroup;
 use model::Points;
 use runtime::access::Need;
 use runtime::database::commit_groups::{self, Outcome};
@@ -65,7 +64,7 @@ pub(super) fn insert<'a>(
         };
         let sizes: Vec<_> = changes.iter().filter_map(points_of).map(size).collect();
         for (_, bytes) in &sizes {
-            session.admission().take(RateGroup::CoordDataIn, *bytes).await?;
+            session.admission().rows(database, *bytes).await?;
         }
         session.check_still_allowed()?;
         session.actor.mailbox.check_room()?;

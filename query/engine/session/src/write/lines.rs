@@ -4,6 +4,8 @@
 mod batch;
 mod columns;
 mod load;
+mod other_types;
+mod quotas;
 
 use std::sync::Arc;
 
@@ -17,7 +19,9 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::transaction::held::{check_unaltered, writes};
 use crate::write::defaults::Defaults;
-use crate::write::points::{Target, consistency_of, oldest_kept, size, too_old};
+use crate::write::points::{
+    Target, check_size_horizon, check_times, consistency_of, size, too_new, too_old,
+};
 pub use batch::sent_name;
 pub use load::Load;
 use model::sqlstate;
@@ -155,10 +159,8 @@ pub async fn hold_batches(
     batches: &[RowBatch],
 ) -> Result<()> {
     let database = session.user_database(&session.database_name())?;
-    let oldest = oldest_kept(&database, session.now_ns());
-    if batches.iter().flat_map(|batch| &batch.times).any(|time| *time < oldest) {
-        return Err(too_old(&database));
-    }
+    let now_ns = session.now_ns();
+    batches.iter().try_for_each(|batch| check_times(&database, &batch.times, now_ns))?;
     let _locks = session.lock_for_writing(database.id, table_names(batches)).await?;
     let (alone, together): (Vec<_>, Vec<_>) =
         batches.iter().partition(|batch| hypertable(session, &database, batch).is_some());
@@ -168,20 +170,26 @@ pub async fn hold_batches(
     Ok(())
 }
 
-/// Returns the rows that are written together, in order. Refuses those that are older than the TTL.
+/// Returns the rows that are written together, in order. Refuses those that are too old or too new.
 fn groups(
     session: &Session,
     database: &meta::Database,
     batches: &[RowBatch],
     written: &mut Written,
 ) -> Vec<Vec<BatchRows>> {
-    let oldest = oldest_kept(database, session.now_ns());
+    let now_ns = session.now_ns();
+    let writable = database.writable_times(now_ns);
     let (mut groups, mut room): (Vec<Vec<BatchRows>>, usize) = (Vec::new(), 0);
     for (batch, all) in batches.iter().enumerate() {
-        let (rows, old): (Vec<u32>, Vec<u32>) =
-            (0..all.times.len() as u32).partition(|row| all.times[*row as usize] >= oldest);
+        let (rows, others): (Vec<u32>, Vec<u32>) = (0..all.times.len() as u32)
+            .partition(|row| writable.contains(all.times[*row as usize]));
+        let (old, new): (Vec<u32>, Vec<u32>) =
+            others.into_iter().partition(|row| all.times[*row as usize] < writable.min);
         if !old.is_empty() {
-            written.refused.push((BatchRows { batch, rows: old }, too_old(database)));
+            written.refused.push((BatchRows { batch, rows: old }, too_old(database, now_ns)));
+        }
+        if !new.is_empty() {
+            written.refused.push((BatchRows { batch, rows: new }, too_new(database)));
         }
         if rows.is_empty() {
             continue;
@@ -243,6 +251,9 @@ async fn store(
         session.allow_cancel();
         return Ok(());
     }
+    // A transaction takes no turn, because the holder of the turn may be waiting for its locks.
+    let check = quotas::check(definer.unwrap_or(session), database, chosen, definer.is_none());
+    let _turn = Box::pin(check).await?;
     let tables = columns::grown_tables(definer.unwrap_or(session), database, chosen).await?;
     let (mut all, made_for) =
         (Vec::with_capacity(chosen.len()), Arc::<[_]>::from(tables.as_slice()));
@@ -256,7 +267,7 @@ async fn store(
     }
     if definer.is_some() {
         let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;
-        let size = admit_bytes(session, &all).await?;
+        let size = admit_bytes(session, database, &all).await?;
         let catalog = session.database().catalog();
         made_for.iter().try_for_each(|table| check_unaltered(&catalog, table))?;
         let count = session.system.insert_counter(&all);
@@ -280,7 +291,8 @@ async fn write(
     database: &meta::Database,
     (all, made_for): (Vec<Points>, Arc<[Arc<model::TableSchema>]>),
 ) -> Result<()> {
-    let size = admit_bytes(session, &all).await?;
+    let size = admit_bytes(session, database, &all).await?;
+    check_size_horizon(session.database(), database, &all)?;
     let cluster = session.database().cluster();
     let count = session.system.insert_counter(&all);
     cluster
@@ -292,9 +304,13 @@ async fn write(
     Ok(())
 }
 
-/// Waits for the tenant's rate. Returns the rows and the bytes.
-async fn admit_bytes(session: &Session, all: &[Points]) -> Result<(u64, u64)> {
+/// Admits rows by the limits of the tenant. Returns the rows and the bytes.
+async fn admit_bytes(
+    session: &Session,
+    database: &meta::Database,
+    all: &[Points],
+) -> Result<(u64, u64)> {
     let (rows, bytes) =
         all.iter().map(size).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-    session.admission().take(RateGroup::CoordDataIn, bytes).await.map(|()| (rows, bytes))
+    session.admission().rows(database.id, bytes).await.map(|()| (rows, bytes))
 }

@@ -8,7 +8,7 @@ use execution::storage_error::storage_error;
 use model::Points;
 use values::error::Result;
 
-use crate::write::points::Target;
+use crate::write::points::{Target, size};
 use runtime::database::QueryRuntime;
 use runtime::database::running::Running;
 
@@ -21,6 +21,13 @@ pub(crate) async fn make_buckets(
     target: &Target,
     points: &[Points],
 ) -> Result<()> {
+    let (catalog, id) = (database.catalog(), target.database.id);
+    if let Some(admission) = &target.intake.admission
+        && points.iter().any(|points| cluster::quotas::lacks_bucket(&catalog, id, &points.times))
+    {
+        let bytes = points.first().map_or(0, |first| size(first).1);
+        admission.before_creating(id, points, bytes).await?;
+    }
     for points in points {
         wait_for_buckets(database, &target.database, &points.times, &target.intake.running).await?;
     }

@@ -202,6 +202,7 @@ pub fn change<'a>(
             let bound = bind_checked(session, &table, triggers, statement, params).await?;
             let ctx = writing.context()?;
             if let (Statement::Insert(insert), Triggers::Skip) = (statement, triggers)
+                && !bound.write.target.has_rules()
                 && hypertable::reads_stored_key(&table, insert, is_alone)
             {
                 return Box::pin(hypertable::insert(session, &ctx, &bound, insert, params)).await;
@@ -232,9 +233,17 @@ pub fn merge<'a>(
     bound: &'a BoundStatement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
-    Box::pin(
-        async move { writer::run(&Writing::of(session).context()?, &bound.write, params).await },
-    )
+    Box::pin(async move {
+        let merged = writer::run(&Writing::of(session).context()?, &bound.write, params).await;
+        merged.map_err(|mut error| {
+            // The details of a violated constraint may show a row that policies hide.
+            if let Some(details) = error.details.as_mut().filter(|_| bound.write.target.has_rules())
+            {
+                details.text = None;
+            }
+            error
+        })
+    })
 }
 
 /// Checks the foreign keys of all parts of a statement, and runs their AFTER triggers.
@@ -707,14 +716,16 @@ impl Host for Writing<'_> {
     fn account(
         &self,
         database: DatabaseId,
+        table: TableId,
         rows: usize,
         bytes: usize,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if rows > 0 {
-                WriteContext::of(self.session)
-                    .account(database, vec![(rows as u64, bytes as u64)])
-                    .await?;
+                let mut context = WriteContext::of(self.session);
+                // Rows cannot expire before their views have sealed them, so no quota stops that.
+                context.admission.take_if(|_| self.session.is_sealing_into(database, table));
+                context.account(database, vec![(rows as u64, bytes as u64)]).await?;
             }
             if rows != 1 {
                 tokio::task::yield_now().await;

@@ -16,11 +16,10 @@ use intake::cells::{Cell, CellBuilder, CellReader};
 use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
-use meta::RateGroup;
 use model::ordinary::ColumnType;
 use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
-use model::time::{DAY_NS, Span};
+use model::time::{DAY_NS, Span, exact_span};
 use model::{Column, ColumnKind, Points, TableSchema, TimeRange};
 use runtime::database::row_changes::points_bytes;
 use values::error::{Error, Result, nearest};
@@ -76,6 +75,8 @@ pub(crate) struct RowsBuilder {
     reader: CellReader,
     /// What was wrong with a default of a row that has ended.
     failed: Option<Error>,
+    /// How many rows were older than the TTL. `None` if such rows are refused.
+    pub(crate) skipped: Option<u64>,
 }
 
 impl Target {
@@ -207,7 +208,8 @@ impl Target {
         let of_kind = |kind: ColumnKind| all.clone().filter(move |(c, _)| c.kind == kind);
         let time = of_kind(ColumnKind::Time).next().map(|(_, array)| array);
         let time = time.ok_or_else(|| Error::internal("a target names its time"))?;
-        let times = self.times(time.as_primitive(), now_ns)?;
+        let times = self.times(time.as_primitive())?;
+        self.check_alive(&times, now_ns)?;
         let tags: Vec<_> = of_kind(ColumnKind::Tag).collect();
         let (series, row_series) = self.series(&tags, times.len())?;
         let fields = all.clone().filter_map(|(column, array)| match column.kind {
@@ -220,18 +222,15 @@ impl Target {
         Ok(Points { table, keyless, series, row_series, times, fields: fields.collect() })
     }
 
-    fn times(&self, times: &TimestampNanosecondArray, now_ns: i64) -> Result<Vec<i64>> {
+    fn times(&self, times: &TimestampNanosecondArray) -> Result<Vec<i64>> {
         if times.null_count() > 0 {
             return Err(null_value(self.table.time_name(), &self.table.name));
         }
-        let times = times.values().to_vec();
-        self.check_alive(&times, now_ns)?;
-        Ok(times)
+        Ok(times.values().to_vec())
     }
 
     pub(crate) fn check_alive(&self, times: &[i64], now_ns: i64) -> Result<()> {
-        let oldest = oldest_kept(&self.database, now_ns);
-        if times.iter().all(|time| *time >= oldest) { Ok(()) } else { Err(too_old(&self.database)) }
+        check_times(&self.database, times, now_ns)
     }
 
     fn series(&self, tags: &[(&Column, &ArrayRef)], rows: usize) -> Result<(SeriesKeys, Vec<u32>)> {
@@ -269,15 +268,50 @@ pub fn bound_of(table: &TableSchema, time: i64) -> ScalarValue {
     time_value(table, time.saturating_add(i64::from(is_date) * (DAY_NS - 1)))
 }
 
-/// Returns the earliest time of which a database keeps rows.
-pub(crate) fn oldest_kept(database: &meta::Database, now_ns: i64) -> i64 {
-    match database.options.ttl {
-        Span::Infinite => i64::MIN,
-        Span::Ns(ttl) => now_ns.saturating_sub(ttl),
+/// Refuses times that have expired in a database, or lie beyond its `MAX_FUTURE`.
+pub(crate) fn check_times(database: &meta::Database, times: &[i64], now_ns: i64) -> Result<()> {
+    let writable = database.writable_times(now_ns);
+    match times.iter().find(|time| !writable.contains(**time)) {
+        None => Ok(()),
+        Some(time) if *time < writable.min => Err(too_old(database, now_ns)),
+        Some(_) => Err(too_new(database)),
     }
 }
 
-pub(crate) fn too_old(database: &meta::Database) -> Error {
+/// Refuses rows whose times `MAX_SIZE` has expired since their statement read the database as `known`.
+pub(crate) fn check_size_horizon(
+    runtime: &QueryRuntime,
+    known: &meta::Database,
+    rows: &[Points],
+) -> Result<()> {
+    let catalog = runtime.catalog();
+    let Some(database) = catalog.database_by_id(known.id) else { return Ok(()) };
+    let horizon = database.expired.size_horizon_ns;
+    if horizon > known.expired.size_horizon_ns && Some(times_of(rows).min) < horizon {
+        return Err(too_old(database, runtime.now_ns()));
+    }
+    Ok(())
+}
+
+pub(crate) fn too_new(database: &meta::Database) -> Error {
+    let limit = exact_span(database.options.max_future_ns.map_or(Span::Infinite, Span::Ns));
+    let message = format!(
+        "a row lies more than {limit} in the future, the MAX_FUTURE of database \"{}\"",
+        database.name
+    );
+    Error::new(model::sqlstate::DATETIME_FIELD_OVERFLOW, message)
+        .hint("check the clock of the sender, and the unit of its times")
+}
+
+pub(crate) fn too_old(database: &meta::Database, now_ns: i64) -> Error {
+    if database.expired.size_horizon_ns == Some(database.ttl_start(now_ns)) {
+        let message = format!(
+            "a row is older than all that the MAX_SIZE of database \"{}\" keeps",
+            database.name
+        );
+        return Error::new(model::sqlstate::DATETIME_FIELD_OVERFLOW, message)
+            .hint("a larger MAX_SIZE makes room for older rows, except in times that are downsampled already");
+    }
     let message = format!("a row is older than the TTL of database \"{}\"", database.name);
     Error::new("22008", message).hint("ALTER DATABASE ... SET TTL makes room for older rows, except in times that are downsampled already; in PostgreSQL mode it is ALTER SCHEMA")
 }
@@ -373,7 +407,7 @@ impl WriteContext {
     ) -> Result<()> {
         for size in sizes {
             if let Some(admission) = &self.admission {
-                admission.take(RateGroup::CoordDataIn, size.1).await?;
+                admission.rows(database, size.1).await?;
             }
             self.count(database, size);
         }
@@ -409,7 +443,13 @@ fn read_exactly(values: ArrayRef, column: &Column, target: &Target) -> Result<Ar
 impl RowsBuilder {
     pub(crate) fn new(target: Target) -> Self {
         let rows = Rows::new(target.table.id, &target.columns, &target.omitted);
-        Self { rows, reader: CellReader::of_sql(target.calendar()), target, failed: None }
+        Self {
+            rows,
+            reader: CellReader::of_sql(target.calendar()),
+            target,
+            failed: None,
+            skipped: None,
+        }
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -504,11 +544,21 @@ impl RowsBuilder {
         }
         let series = self.rows.series.finish();
         let times = times.ok_or_else(|| Error::internal("a target names its time"))?;
-        let times = self.target.times(times.as_primitive(), now_ns)?;
+        let times = self.target.times(times.as_primitive())?;
         let (series, row_series) =
             series.map_err(|tag| null_value(tag, &self.target.table.name))?;
         let (table, keyless) = (self.target.table.id, self.target.table.keyless);
-        let points = Points { table, keyless, series, row_series, times, fields };
+        let mut points = Points { table, keyless, series, row_series, times, fields };
+        if let Some(skipped) = &mut self.skipped {
+            let oldest = self.target.database.ttl_start(now_ns);
+            let alive = (0..).zip(&points.times).filter(|(_, time)| **time >= oldest);
+            points = points.select(&alive.map(|(row, _)| row).collect::<Vec<u32>>());
+            *skipped += (rows - points.rows()) as u64;
+            if points.rows() == 0 {
+                return Ok(Vec::new());
+            }
+        }
+        self.target.check_alive(&points.times, now_ns)?;
         self.target.admitted(points.split(POINTS_ROWS_MAX))
     }
 }
@@ -597,7 +647,10 @@ async fn store_one(
     (_, bytes): (u64, u64),
 ) -> Result<()> {
     if let Some(admission) = &target.intake.admission {
-        admission.take(RateGroup::CoordDataIn, bytes).await?;
+        admission.rows(target.database.id, bytes).await?;
+    }
+    if !target.table.is_copy() {
+        check_size_horizon(database, &target.database, std::slice::from_ref(&points))?;
     }
     let consistency = consistency_of(&target.table, target.intake.consistency)?;
     let rows = (vec![points], Arc::from([Arc::clone(&target.table)]));

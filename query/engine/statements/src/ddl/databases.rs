@@ -1,5 +1,6 @@
 //! Databases: made, changed, dropped at once or after a while, brought back.
 
+pub(crate) mod size;
 pub(crate) mod ttl;
 
 use std::sync::Arc;
@@ -106,6 +107,9 @@ pub(crate) async fn require_formats_of(session: &Session, options: &DatabaseOpti
     if options.wal_sync_off {
         require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
     }
+    if options.needs_quota_formats() {
+        require_formats(session, Formats::QUOTAS, "MAX_SIZE or MAX_FUTURE").await?;
+    }
     Ok(())
 }
 
@@ -129,6 +133,7 @@ async fn drop_database(
         .map(|()| Output::Done("DROP DATABASE"))
 }
 
+#[allow(clippy::too_many_lines, reason = "one exhaustive match, with an arm for each option")]
 async fn alter_database(
     session: &Arc<Session>,
     name: &str,
@@ -194,6 +199,12 @@ async fn alter_database(
             require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
             DatabaseChange::WalSync(is_on)
         }
+        AlterDatabaseOption::MaxSize(bytes) => {
+            return Box::pin(size::set_max_size(session, &found, bytes)).await;
+        }
+        AlterDatabaseOption::MaxFuture(ns) => {
+            return size::set_max_future(session, &found, ns).await;
+        }
         AlterDatabaseOption::Precision(_) => return Err(fixed("PRECISION")),
         AlterDatabaseOption::MemcachePartitions(_) => return Err(fixed("MEMCACHE_PARTITIONS")),
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
@@ -254,7 +265,8 @@ async fn define_retention(
 
 /// Tells of steps that have no effect, and of buckets that are too short for them.
 fn advise_on_downsampling(session: &Session, options: &DatabaseOptions) {
-    for tier in options.downsample.tiers().filter(|tier| tier.keep <= options.ttl) {
+    let is_idle = |tier: &meta::Tier| tier.keep <= options.ttl && options.max_size_bytes.is_none();
+    for tier in options.downsample.tiers().filter(is_idle) {
         let [step, keep] = [Span::Ns(tier.step_ns), tier.keep].map(exact_span);
         let message =
             format!("DOWNSAMPLE step {step} has no effect until the TTL is shorter than {keep}");
@@ -274,9 +286,10 @@ fn advise_on_downsampling(session: &Session, options: &DatabaseOptions) {
 
 /// Warns if new steps keep less than the present ones.
 fn warn_of_loss(session: &Session, before: &DatabaseOptions, after: Downsample) {
-    for old in before.downsample.tiers().filter(|old| old.keep > before.ttl) {
+    let of_rows = if before.max_size_bytes.is_some() { Span::Ns(0) } else { before.ttl };
+    for old in before.downsample.tiers().filter(|old| old.keep > of_rows) {
         let covering = after.tiers().filter(|new| new.step_ns <= old.step_ns);
-        let left = covering.map(|new| new.keep).fold(before.ttl, Span::max);
+        let left = covering.map(|new| new.keep).fold(of_rows, Span::max);
         if left < old.keep {
             let [step, left] = [Span::Ns(old.step_ns), left].map(exact_span);
             let message = format!(
@@ -349,6 +362,8 @@ pub(crate) fn options_of(
             AlterDatabaseOption::Windows(are_on) => read.windows_off = !are_on,
             AlterDatabaseOption::Downsample(steps) => read.downsample = steps,
             AlterDatabaseOption::WalSync(is_on) => read.wal_sync_off = !is_on,
+            AlterDatabaseOption::MaxSize(bytes) => read.max_size_bytes = bytes,
+            AlterDatabaseOption::MaxFuture(ns) => read.max_future_ns = ns,
             AlterDatabaseOption::ColdAfter(_) | AlterDatabaseOption::ColdStore(_) => {}
             AlterDatabaseOption::RetentionPolicy(_)
             | AlterDatabaseOption::DefaultRetentionPolicy(_) => {
@@ -385,6 +400,8 @@ fn default_options(
         wal_sync_off: false,
         windows_off: false,
         downsample: Downsample::default(),
+        max_size_bytes: None,
+        max_future_ns: None,
     };
     if let Some(defaults) = catalog.instance(tenant).and_then(|one| one.mode.schema_options) {
         let has_ttl = options.iter().any(|one| matches!(one, AlterDatabaseOption::Ttl(_)));

@@ -14,7 +14,6 @@ use cluster::ChangeLog;
 use execution::storage_error::storage_error;
 use meta::{AlterTable, Command, ExpiringRows};
 use model::ordinary::Relation;
-use model::time::Span;
 use model::{TableId, TableSchema, TimeRange, sqlstate};
 use session::Session;
 use session::state::hidden_rows::{ReadingExpired, hidden_times};
@@ -40,9 +39,9 @@ pub(super) const EXPIRED_ROWS_COUNT: &str =
 /// downsampled or wait for it.
 pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
     let (catalog, now) = (session.catalog(), session.database().cluster().old_by_ns());
-    let ttl = catalog.database_by_id(table.database).map(|database| database.options.ttl);
-    let has_expired = |ttl: i64| {
-        let expired = TimeRange { max: now.saturating_sub(ttl), ..TimeRange::ALL };
+    let first_kept = catalog.database_by_id(table.database).and_then(|one| one.first_kept(now));
+    let has_expired = |max: i64| {
+        let expired = TimeRange { max, ..TimeRange::ALL };
         !catalog.buckets(table.database, expired).is_empty()
     };
     catalog.has_thin_buckets(table.database)
@@ -50,8 +49,7 @@ pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
             .database_by_id(table.database)
             .is_some_and(|one| one.expired.has_state_rows(table.id))
         || catalog.views_with_sets(table.id).next().is_some()
-        || (!catalog.retained(table.database).is_empty()
-            && matches!(ttl, Some(Span::Ns(ttl)) if has_expired(ttl)))
+        || (!catalog.retained(table.database).is_empty() && first_kept.is_some_and(has_expired))
 }
 
 /// Returns what other sessions see of a table, which the open transaction may have replaced.

@@ -26,6 +26,7 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
             check_name(name)?;
+            require_formats_of(session, options).await?;
             let create = Command::CreateTenant {
                 name: name.clone(),
                 comment: options.comment.clone().unwrap_or_default(),
@@ -47,6 +48,15 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
         }
         _ => Err(Error::internal("a tenant was expected")),
     }
+}
+
+/// Refuses limits that some node would not enforce.
+async fn require_formats_of(session: &Session, options: &TenantOptions) -> Result<()> {
+    if options.limits.is_some_and(|limits| limits.needs_quota_formats()) {
+        let what = "max_tables, max_buckets, max_disk_bytes or cpu_weight";
+        require_formats(session, Formats::QUOTAS, what).await?;
+    }
+    Ok(())
 }
 
 pub(crate) fn check_name(name: &str) -> Result<()> {
@@ -94,7 +104,10 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         TenantAction::RemoveUser(user) if tenant.postgres.is_some() => {
             return crate::postgres::change_member(session, tenant, user, None).await;
         }
-        TenantAction::Set(set) => options(set.clone(), false),
+        TenantAction::Set(set) => {
+            require_formats_of(session, set).await?;
+            options(set.clone(), false)
+        }
         TenantAction::UnsetLimits => {
             let limits = Some(ObjectLimits::default());
             let rates = Some(Rates::new());

@@ -343,10 +343,7 @@ impl<'a> Update<'a> {
         let catalog = runtime.catalog();
         let database =
             catalog.database_by_id(self.source.database.id).unwrap_or(&self.source.database);
-        let expiring_day = match database.options.ttl {
-            Span::Ns(ttl) => Some(runtime.old_by_ns().saturating_sub(ttl).div_euclid(DAY_NS)),
-            Span::Infinite => None,
-        };
+        let expiring_day = database.first_kept(runtime.old_by_ns()).map(|ns| ns.div_euclid(DAY_NS));
         let (files, progress) = (&mut self.run.state.files, &mut self.progress);
         if progress.keeps_expired {
             let has_rows = |id| catalog.bucket(id).is_some_and(|bucket| bucket.thin.is_none());

@@ -29,6 +29,8 @@ use super::{DUMP_WAIT_MAX, Removal, Slices, remove_windows, seal, write};
 use crate::supervision::Supervision;
 
 const ROUND: Duration = Duration::from_secs(30);
+/// The pause between two looks at a changing catalog.
+const WATCH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Does both for all databases.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ struct Horizon {
 impl SealTask {
     /// Returns the task, if a catalog may have work for it.
     pub fn due(catalog: &Catalog) -> Option<Arc<dyn Task>> {
-        let mut views = catalog.all_databases().flat_map(|database| catalog.views(database.id));
+        let mut views = catalog.materialized_views().filter(|view| view.snapshot.is_none());
         let seals = |view: &Arc<View>| {
             catalog.sealed_of(view).is_some() || catalog.sealed_age(view).is_some()
         };
@@ -73,8 +75,12 @@ impl Task for SealTask {
     fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
         Box::pin(attempt.until_stopped(Box::pin(async move {
             let (runtime, mut removed) = (&attempt.runtime, BTreeMap::new());
+            let mut horizons = Vec::new();
             loop {
-                tokio::time::sleep(ROUND).await;
+                let moved = next_horizons(runtime, &horizons);
+                if let Ok(fresh) = tokio::time::timeout(ROUND, moved).await {
+                    horizons = fresh;
+                }
                 let catalog = runtime.catalog();
                 let grace = if ChangeLog::new(runtime.cluster()).is_expiry_urgent() { Grace::Ended } else { Grace::Kept };
                 removed.retain(|id, _| catalog.view_by_id(*id).is_some());
@@ -85,6 +91,29 @@ impl Task for SealTask {
                 }
             }
         })))
+    }
+}
+
+/// Returns how far each database has expired by its size, once that differs from `known`. Writers may
+/// be waiting for those rows to go.
+async fn next_horizons(
+    runtime: &QueryRuntime,
+    known: &[(DatabaseId, i64)],
+) -> Vec<(DatabaseId, i64)> {
+    let mut catalogs = runtime.meta().watch();
+    loop {
+        let catalog = Arc::clone(&catalogs.borrow_and_update());
+        let horizons = catalog
+            .all_databases()
+            .filter_map(|database| Some((database.id, database.expired.size_horizon_ns?)));
+        let horizons: Vec<_> = horizons.collect();
+        if horizons != known {
+            return horizons;
+        }
+        tokio::time::sleep(WATCH_PAUSE).await;
+        if catalogs.changed().await.is_err() {
+            return std::future::pending().await;
+        }
     }
 }
 
@@ -169,16 +198,19 @@ async fn remove_old(session: &Arc<Session>, view: &View, end: Option<i64>) -> Re
 /// below it keeps its rows.
 fn oldest_window(catalog: &Catalog, view: &View, now: i64) -> Option<i64> {
     catalog.sealed_of(view)?;
-    let ages =
+    let start_of = |age| if let Span::Ns(age) = age { now.saturating_sub(age) } else { i64::MIN };
+    let starts =
         read_through(catalog, view.id).into_iter().filter_map(|id| match catalog.table_by_id(id) {
-            Some(table) => catalog
-                .database_by_id(table.database)
-                .filter(|_| table.is_series())
-                .map(|one| one.recoverable_ttl(now)),
-            None => catalog.sealed_age(catalog.view_by_id(id)?),
+            Some(table) => {
+                let database =
+                    catalog.database_by_id(table.database).filter(|_| table.is_series())?;
+                let by_size = database.expired.size_horizon_ns.unwrap_or(i64::MIN);
+                Some(start_of(database.recoverable_ttl(now)).max(by_size))
+            }
+            None => catalog.sealed_age(catalog.view_by_id(id)?).map(start_of),
         });
-    let Span::Ns(age) = ages.max()? else { return None };
-    Some(window_of(now.saturating_sub(age), DAY_NS).min)
+    let start = starts.min().filter(|start| *start > i64::MIN)?;
+    Some(window_of(start, DAY_NS).min)
 }
 
 /// Seals a bucket and notes that in the ledger, or else notes the error there.
@@ -193,6 +225,9 @@ async fn seal_bucket(
         .run(None, Box::pin(seal_times(session, view, bucket.times)))
         .await;
     let command = match outcome.clone() {
+        Ok(()) if database.is_expired_by_size(bucket) => {
+            ExpiryCommand::SealedBySize(bucket.id, view.id)
+        }
         Ok(()) => ExpiryCommand::Sealed(bucket.id, view.id, database.options.ttl),
         Err(error) => {
             let reason = unsealed(view, error).message;

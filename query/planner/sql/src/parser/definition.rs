@@ -284,7 +284,7 @@ pub(super) fn database_options(p: &mut Parser<'_>) -> Parsed<Vec<AlterDatabaseOp
     Ok(options)
 }
 
-pub(super) const DATABASE_OPTIONS: [&str; 17] = [
+pub(super) const DATABASE_OPTIONS: [&str; 19] = [
     "TTL",
     "SHARD",
     "VNODE_DURATION",
@@ -302,6 +302,8 @@ pub(super) const DATABASE_OPTIONS: [&str; 17] = [
     "DOWNSAMPLE",
     "COLD_AFTER",
     "COLD_STORE",
+    "MAX_SIZE",
+    "MAX_FUTURE",
 ];
 
 pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption> {
@@ -353,7 +355,10 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
             Ok(AlterDatabaseOption::Downsample(steps))
         }
         "WAL_SYNC" => boolean(p).map(AlterDatabaseOption::WalSync),
-        "COLD_AFTER" | "COOLING_DURATION" => cold_after(p).map(AlterDatabaseOption::ColdAfter),
+        "COLD_AFTER" | "COOLING_DURATION" => span_or_off(p).map(AlterDatabaseOption::ColdAfter),
+        "MAX_SIZE" if take_off(p) => Ok(AlterDatabaseOption::MaxSize(None)),
+        "MAX_SIZE" => Ok(AlterDatabaseOption::MaxSize(Some(bytes(p, &option)?))),
+        "MAX_FUTURE" => span_or_off(p).map(AlterDatabaseOption::MaxFuture),
         "COLD_STORE" => Ok(AlterDatabaseOption::ColdStore(p.parse_literal_string()?)),
         other => {
             let error = Error::syntax(format!("unknown database option {other}"));
@@ -366,9 +371,17 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
     }
 }
 
-fn cold_after(p: &mut Parser<'_>) -> Parsed<Option<i64>> {
-    if p.peek_token_ref().token.to_string().trim_matches('\'').eq_ignore_ascii_case("off") {
+fn take_off(p: &mut Parser<'_>) -> bool {
+    let is_off =
+        p.peek_token_ref().token.to_string().trim_matches('\'').eq_ignore_ascii_case("off");
+    if is_off {
         p.advance_token();
+    }
+    is_off
+}
+
+fn span_or_off(p: &mut Parser<'_>) -> Parsed<Option<i64>> {
+    if take_off(p) {
         return Ok(None);
     }
     Ok(match span(p)? {
@@ -392,7 +405,7 @@ const FLUSH_BYTES_MIN: u64 = 1 << 20;
 /// A flush writes so many files at most, each by a thread.
 const PARTITIONS_MAX: u32 = 64;
 
-/// Reads a size from which on vnodes are flushed.
+/// Reads a size of at least 1 MiB.
 fn bytes(p: &mut Parser<'_>, option: &str) -> Parsed<u64> {
     let found = p.next_token();
     let text = match &found.token {
@@ -416,21 +429,19 @@ pub(super) fn span(p: &mut Parser<'_>) -> Parsed<Span> {
     parse_span(&text).map_err(|message| Error::new("22023", message).into())
 }
 
-/// Reads `[RECURSIVE] VIEW name [(column, …)] AS query`.
+/// Reads `[RECURSIVE] VIEW name [(column, …)] [WITH (option, …)] AS query [WITH CHECK OPTION]`.
 pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement> {
     let is_recursive = take(p, "RECURSIVE");
     expect(p, "VIEW")?;
     let name = object_name(p)?;
     let columns = if p.peek_token_ref().token == Token::LParen { names(p)? } else { Vec::new() };
+    let options = take(p, "WITH").then(|| super::postgres::policies::view_options(p));
+    let mut security = options.transpose()?.unwrap_or_default();
     expect(p, "AS")?;
     let dialect = crate::dialect_marks::named_ahead(p);
     let owner = crate::dump_notes::Note::Owner.ahead(p);
     let mut query = tables::query(p)?;
-    if word(p, 0) == "WITH" && (word(p, 1) == "CHECK" || word(p, 2) == "CHECK") {
-        return Err(Error::unsupported("WITH CHECK OPTION")
-            .hint("give the table a CHECK constraint or a trigger")
-            .into());
-    }
+    security.check = super::postgres::policies::check_option(p).or(security.check);
     if is_recursive {
         let parts = [&Fragment::names(name.last()), &Fragment::names(&columns)];
         let outer =
@@ -441,7 +452,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
             with.cte_tables[0].query = inner;
         }
     }
-    definition(Definition::CreateView { name, columns, replace, dialect, owner, query })
+    definition(Definition::CreateView { name, columns, replace, dialect, owner, security, query })
 }
 
 pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {

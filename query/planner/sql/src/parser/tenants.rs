@@ -62,7 +62,9 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
             },
             "object_config" => options.limits = Some(object_limits(p)?),
             "_limiter" => limiter(&p.parse_literal_string()?, &mut options)?,
-            limit if limit.starts_with("max_") && takes_single_limits => {
+            limit
+                if (limit.starts_with("max_") || limit == "cpu_weight") && takes_single_limits =>
+            {
                 single_limits.push((limit.to_owned(), amount(p)?));
             }
             other => {
@@ -103,6 +105,18 @@ fn set_limit(limits: &mut ObjectLimits, name: &str, value: u64) -> Result<()> {
             limits.series = Some(value);
             return Ok(());
         }
+        "max_disk_bytes" => {
+            limits.disk_bytes = Some(value);
+            return Ok(());
+        }
+        "cpu_weight" if !(1..=u64::from(ObjectLimits::CPU_WEIGHT_MAX)).contains(&value) => {
+            let message =
+                format!("cpu_weight must be between 1 and {}", ObjectLimits::CPU_WEIGHT_MAX);
+            return Err(Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message));
+        }
+        "cpu_weight" => &mut limits.cpu_weight,
+        "max_tables" => &mut limits.tables,
+        "max_buckets" => &mut limits.buckets,
         "max_users_number" => &mut limits.users,
         "max_databases" => &mut limits.databases,
         "max_shard_number" => &mut limits.shards,
@@ -112,7 +126,8 @@ fn set_limit(limits: &mut ObjectLimits, name: &str, value: u64) -> Result<()> {
         other => {
             let hint = "limits are max_users_number, max_databases, max_shard_number, \
                         max_replicate_number, max_retention_time, max_running_statements, \
-                        max_query_memory, max_series";
+                        max_query_memory, max_series, max_tables, max_buckets, max_disk_bytes, \
+                        cpu_weight";
             return Err(Error::syntax(format!("unknown limit {other}")).hint(hint));
         }
     };

@@ -85,6 +85,7 @@ pub enum Definition {
         dialect: Option<model::Dialect>,
         /// The user that a note of a dump names.
         owner: Option<String>,
+        security: meta::ViewSecurity,
         query: Box<ast::Query>,
     },
     DropView {
@@ -430,6 +431,8 @@ pub struct ViewOptions {
     pub late_rows: Option<Option<String>>,
     /// The value of `keep_pruned`, if it is named.
     pub keep_pruned: Option<bool>,
+    /// The statements that make its policies, which `pg_dump` writes only for tables.
+    pub policies: Option<String>,
     /// The option `timezone`.
     pub zone: Option<String>,
     /// The interval between the refreshes of a snapshot, which is infinite for `'manual'`.
@@ -475,6 +478,10 @@ pub enum AlterDatabaseOption {
     ColdAfter(Option<i64>),
     ColdStore(String),
     WalSync(bool),
+    /// In bytes; `None` is `'off'`.
+    MaxSize(Option<u64>),
+    /// In nanoseconds; `None` is `'off'`.
+    MaxFuture(Option<i64>),
 }
 
 /// A table whose columns another gets.

@@ -14,7 +14,6 @@ use futures::TryStreamExt;
 use model::ordinary::ColumnType;
 use model::points::batch_bytes;
 use model::series_key::hash_bytes;
-use model::time::Span;
 use model::{TimeRange, sqlstate};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -179,11 +178,10 @@ impl CopyGuard<'_, '_> {
     /// Leaves out the times past the TTL here. They take no rows, so nothing would replace their downsampled windows.
     fn unexpired(&self, range: RangeDelete) -> Option<RangeDelete> {
         let Destination { session, database, table, .. } = &self.destination;
-        match database.options.ttl {
-            Span::Ns(ttl) if table.is_series() && !range.times.is_empty() => within(
-                &range,
-                TimeRange { min: session.now_ns().saturating_sub(ttl), max: i64::MAX },
-            ),
+        match database.first_kept(session.now_ns()) {
+            Some(min) if table.is_series() && !range.times.is_empty() => {
+                within(&range, TimeRange { min, max: i64::MAX })
+            }
             _ => Some(range),
         }
     }

@@ -123,11 +123,14 @@ fn field(target: &Target, name: &str, values: &ArrayRef) -> Result<PointsColumn>
     Ok(PointsColumn { id: column.id, value_type, values: Arc::clone(values) })
 }
 
-/// Turns rows into points of a table that has all their columns.
-pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
+/// Visits the key of each series of a batch, in order. Tags that the table lacks are left out.
+pub(super) fn each_key(
+    target: &Target,
+    batch: &RowBatch,
+    defaults: &Defaults,
+    visit: &mut dyn FnMut(&[u8]),
+) -> Result<()> {
     let table = &target.table;
-    let mut dictionary = SeriesDictionary::with_capacity(batch.series.len());
-    let mut numbers = Vec::with_capacity(batch.series.len());
     let mut key = Vec::new();
     let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
     tags.sort_by_key(|(tag, _)| tag.id);
@@ -161,8 +164,17 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
         key.clear();
         let texts = values.iter().map(|(id, value)| (*id, value.as_deref()));
         SeriesKey::encode_into(&mut key, table.id, texts);
-        numbers.push(dictionary.number(&key));
+        visit(&key);
     }
+    Ok(())
+}
+
+/// Turns rows into points of a table that has all their columns.
+pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
+    let table = &target.table;
+    let mut dictionary = SeriesDictionary::with_capacity(batch.series.len());
+    let mut numbers = Vec::with_capacity(batch.series.len());
+    each_key(target, batch, defaults, &mut |key| numbers.push(dictionary.number(key)))?;
     let fields = batch.fields.iter().map(|(name, values)| field(target, name, values));
     let mut fields = fields.collect::<Result<Vec<_>>>()?;
     // Of two values for one column the later counts.

@@ -53,7 +53,10 @@ pub(super) async fn grown_tables(
                 if [sqlstate::DUPLICATE_TABLE, sqlstate::DUPLICATE_COLUMN]
                     .contains(&error.sqlstate) => {}
             // Too many tags: unlike a rate, this limit does not pass, so senders must not repeat.
-            Err(error) if error.sqlstate == sqlstate::CONFIGURATION_LIMIT_EXCEEDED => {
+            Err(error)
+                if error.sqlstate == sqlstate::CONFIGURATION_LIMIT_EXCEEDED
+                    && !error.is_of_rows() =>
+            {
                 return Err(Error::new("22023", error.message));
             }
             Err(error) => return Err(error),

@@ -16,7 +16,7 @@ use super::batch::{column_name, value_type};
 use crate::state::Session;
 use crate::state::notice::Notice;
 use crate::write::new_buckets::wait_for_buckets;
-use crate::write::points::oldest_kept;
+use crate::write::points::too_new;
 
 /// The most fields whose change of type is reported.
 const REPORTED_MAX: usize = 20;
@@ -52,16 +52,23 @@ impl Load {
         batches: Vec<TableRows>,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let (oldest, mut new_types) = (oldest_kept(database, session.now_ns()), HashMap::new());
+            let (writable, mut new_types) =
+                (database.writable_times(session.now_ns()), HashMap::new());
             let mut kept = Vec::with_capacity(batches.len());
             for TableRows { table, series, row_series, times, fields } in batches {
                 let series = series.iter().map(|tags| TagSet::new(tags)).collect();
                 let mut batch = RowBatch { table, series, row_series, times, fields };
-                if batch.times.iter().any(|time| *time < oldest) {
+                if batch.times.iter().any(|time| !writable.contains(*time)) {
                     let count = batch.times.len();
-                    let rows = (0..count as u32).filter(|row| batch.times[*row as usize] >= oldest);
+                    let rows = (0..count as u32)
+                        .filter(|row| writable.contains(batch.times[*row as usize]));
                     let rows: Vec<u32> = rows.collect();
-                    self.too_old += ((count - rows.len()) * batch.fields.len()) as u64;
+                    let new_count = batch.times.iter().filter(|time| **time > writable.max).count();
+                    self.too_old += ((count - rows.len() - new_count) * batch.fields.len()) as u64;
+                    if new_count > 0 {
+                        self.refused.get_or_insert((0, too_new(database))).0 +=
+                            (new_count * batch.fields.len()) as u64;
+                    }
                     batch = batch.select(&rows).into_owned();
                 }
                 if batch.times.is_empty() {

@@ -8,7 +8,6 @@ use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::TryStreamExt;
-use model::time::Span;
 use model::{TableSchema, TimeRange};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -80,9 +79,13 @@ impl Rewrite<'_> {
                 return Err(duplicate.hint(format!("{grouped} finds it")));
             }
         }
-        match session.catalog().database_by_id(copy.database).map(|database| database.options.ttl) {
+        match session
+            .catalog()
+            .database_by_id(copy.database)
+            .map(|database| database.expires_rows())
+        {
             // Rows have expired since they were read.
-            Some(Span::Ns(_)) => Ok(()),
+            Some(true) => Ok(()),
             _ => Err(catalog_conflict(format!("the rows of \"{}\" have changed", self.new.name))),
         }
     }

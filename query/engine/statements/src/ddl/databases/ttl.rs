@@ -101,8 +101,14 @@ pub(crate) fn left_out_of_restore(
     into: &Database,
 ) -> Option<String> {
     let (ttl, now) = (into.options.ttl, session.database().old_by_ns());
-    let expired = between(oldest(from.recoverable_ttl(taken_ns), taken_ns), oldest(ttl, now));
+    let expired = between(oldest(from.recoverable_ttl(taken_ns), taken_ns), into.ttl_start(now));
     has_times(&backup.buckets, from.id, expired).then(|| {
+        if into.ttl_start(now) > oldest(ttl, now) {
+            return format!(
+                "rows that the MAX_SIZE of database \"{}\" has expired were not restored, if the table had any. To get them, restore the table into another database",
+                into.name
+            );
+        }
         format!(
             "{} are past the TTL of database \"{}\", and were not restored if the table had any. To get them, restore the table into a database without a TTL",
             rows_past(ttl, now),

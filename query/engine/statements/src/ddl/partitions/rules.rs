@@ -63,9 +63,10 @@ pub(super) fn check_keys(table: &TableSchema, key: &OrdinaryColumn) -> Result<()
 
 /// Returns whether the schema of a table has a TTL or COLD_AFTER.
 pub(super) fn ages_rows(session: &Session, table: &TableSchema) -> bool {
-    session.catalog().database_by_id(table.database).is_some_and(|schema| {
-        schema.options.ttl != model::time::Span::Infinite || schema.cold.after_ns.is_some()
-    })
+    session
+        .catalog()
+        .database_by_id(table.database)
+        .is_some_and(|schema| schema.expires_rows() || schema.cold.after_ns.is_some())
 }
 
 /// Returns whether an ordinary table is partitioned by time, and can be a hypertable.
