@@ -3,6 +3,7 @@
 //! A tenant sees its own usage; who is an administrator sees all of it in the first tenant. The
 //! installation's tenants, users, disks and metrics are for administrators alone.
 
+mod daily;
 mod disk;
 mod history;
 mod tables;
@@ -33,7 +34,7 @@ pub(crate) const CLUSTER_SCHEMA: &str = "cluster_schema";
 /// Tables of what vnodes take.
 const VNODES: [&str; 2] = ["vnode_disk_storage", "vnode_cache_size"];
 /// The other tables of `usage_schema` that are no counters.
-const LISTINGS: [&str; 2] = ["tables", "sql_history"];
+const LISTINGS: [&str; 3] = ["tables", "sql_history", "daily"];
 const CLUSTER: [&str; 7] =
     ["tenants", "users", "sql_history", "hand_off", "problems", "disk_usage", "metrics_history"];
 
@@ -69,10 +70,14 @@ impl SchemaProvider for UsageSchema {
 impl UsageSchema {
     /// Returns whether who asks may see what a tenant uses.
     fn sees(&self, tenant: model::TenantId) -> bool {
+        tenant == self.0.identity.tenant || self.sees_all()
+    }
+
+    fn sees_all(&self) -> bool {
         let catalog = self.0.system.catalog();
         let own = self.0.identity.tenant;
         let in_first = catalog.tenant_by_id(own).is_some_and(|own| own.name == meta::FIRST_TENANT);
-        tenant == own || (in_first && check(&catalog, self.0.identity, Need::Administer).is_ok())
+        in_first && check(&catalog, self.0.identity, Need::Administer).is_ok()
     }
 
     fn counters(&self, counted: Counted) -> Vec<Reading> {
@@ -146,6 +151,9 @@ impl UsageSchema {
                 self.batch(&["database", "node_id", "tenant", "vnode_id"], readings)?
             } else if name == "tables" {
                 tables::overview(&self.0).await?
+            } else if name == "daily" {
+                let only = (!self.sees_all()).then_some(self.0.identity.tenant);
+                daily::usage(&self.0.database, only).await?
             } else if name == "sql_history" {
                 history::own_statements(&self.0)?
             } else {
@@ -177,7 +185,6 @@ impl ClusterSchema {
             let limits: serde_json::Map<String, serde_json::Value> = tenant
                 .limits
                 .named()
-                .into_iter()
                 .map(|(name, limit)| (name.to_owned(), limit.into()))
                 .collect();
             let rates: serde_json::Map<String, serde_json::Value> = tenant

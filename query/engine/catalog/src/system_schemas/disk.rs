@@ -84,6 +84,7 @@ fn part_of(entry: &str) -> Part {
         "files" => ("files", "Users' exports and files to import."),
         "audit" => ("audit log", "Logins and changes of definitions."),
         "history" => ("history", "Slow statements and a week of metrics."),
+        "daily_usage" => ("daily usage", "The days of usage_schema.daily."),
         "restore" => ("restore", "A restore that has not finished."),
         "quarantine" | "removed" => {
             ("set aside", "The directories quarantine and removed, which only you delete.")

@@ -1,8 +1,9 @@
 //! What each tenant uses of this node: statements, requests, rows and bytes, counted where they pass.
 //!
 //! Counted by database and user, and over HTTP by route besides; `usage_schema` shows it. The counters
-//! outlive the process: `kept` writes them down.
+//! outlive the process: `kept` writes them down. `daily` adds them up by tenant and day, for all nodes.
 
+pub mod daily;
 pub mod kept;
 
 use std::collections::HashMap;

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use values::error::Result;
 
+use crate::database::usage::daily::{DailyUsage, SharedDailyUsage};
 use crate::database::usage::{COUNTED, Usage, UsageKey};
 use crate::database::{QueryRuntime, history};
 
@@ -64,23 +65,32 @@ impl QueryRuntime {
                 tracing::error!(target: LOG_TARGET, reason, "the counters of usage start from zero, see {DAMAGED}");
                 self.cluster().replace_own_file(DAMAGED, bytes).await.map_err(storage_error)?;
             }
-            let stop = CancellationToken::new();
+            let (stop, daily) = (CancellationToken::new(), DailyUsage::open(self).await);
             self.running().slow.load(self.cluster()).await;
             let (runtime, stopped) = (Arc::clone(self), stop.clone());
             let task = tokio::spawn(async move {
-                tokio::join!(keep(&runtime, &stopped), history::metrics::keep(&runtime, &stopped));
+                tokio::join!(
+                    keep(&runtime, &daily, &stopped),
+                    history::metrics::keep(&runtime, &stopped)
+                );
             });
             Ok(UsageKeeper { stop, task })
         })
     }
 }
 
-async fn keep(database: &QueryRuntime, stop: &CancellationToken) {
+async fn keep(database: &QueryRuntime, daily: &SharedDailyUsage, stop: &CancellationToken) {
     let mut written = encode(database.usage());
     loop {
         let last = tokio::time::timeout(INTERVAL, stop.cancelled()).await.is_ok();
         database.running().slow.save(database.cluster()).await;
-        forget_dropped(database);
+        {
+            // The day gets the last counts of a dropped tenant, and sees no counter that is being moved.
+            let mut daily = daily.lock().await;
+            let catalog = database.catalog();
+            daily.keep(database, last).await;
+            forget_dropped(database, &catalog);
+        }
         let now = encode(database.usage());
         if now != written {
             match database.cluster().replace_own_file(FILE, now.clone()).await {
@@ -98,10 +108,10 @@ async fn keep(database: &QueryRuntime, stop: &CancellationToken) {
 
 /// Counts what dropped databases and users of a tenant used under no name, so that keys do not pile up;
 /// forgets what dropped tenants did.
-fn forget_dropped(database: &QueryRuntime) {
+fn forget_dropped(database: &QueryRuntime, billed: &meta::Catalog) {
     let catalog = database.catalog();
     database.usage().rename(|key| {
-        catalog.tenant_by_id(key.tenant)?;
+        catalog.tenant_by_id(key.tenant).or(billed.tenant_by_id(key.tenant))?;
         let known = |id: &DatabaseId| catalog.database_by_id(*id).is_some();
         let user = catalog.user_by_id(key.user).map_or(NOBODY, |user| user.id);
         Some(UsageKey { database: key.database.filter(known), user, ..key.clone() })
