@@ -69,6 +69,7 @@ pub use apply::{
 };
 pub use apply::{SYSTEM_DATABASES, TEMPORARY_SCHEMA, TemporaryObjects};
 pub use backup::{dump, restore};
+pub use catalog::TenantVersion;
 pub use catalog::uses::texts::{StoredText, TextForm};
 pub use catalog::uses::{Dependent, Part, Used, Uses};
 pub use catalog::{
@@ -82,6 +83,7 @@ pub use catalog::{
     TableRole, Tenant, User, View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
+pub use catalog::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};
 pub use catalog::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
     PredefinedRole, StoredSettings,

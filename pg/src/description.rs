@@ -1,6 +1,6 @@
 //! The columns that a client is told, and the checks that a prepared statement still has them.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use arrow::datatypes::{FieldRef, Schema};
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
@@ -9,8 +9,8 @@ use pgwire::api::portal::Format;
 use pgwire::messages::data::{FieldDescription, RowDescription};
 use query::pg_type::{INT4_ARRAY, OID_ARRAY};
 use query::{
-    Catalog, Error, Prepared, PreparedBy, Result, Session, SqlType, Statement, modifier, origin,
-    type_oid,
+    Error, Prepared, PreparedBy, Result, Session, SqlType, Statement, TenantVersion, modifier,
+    origin, type_oid,
 };
 
 /// Drivers prepare a statement again, and may repeat it, after an error of this routine.
@@ -20,13 +20,13 @@ const REVALIDATION_ROUTINE: &str = "RevalidateCachedQuery";
 #[derive(Debug)]
 pub(crate) struct Revalidation {
     source: PreparedBy,
-    /// The last catalog in which it had the described columns.
-    catalog: Mutex<Weak<Catalog>>,
+    /// The last version in which it had the described columns.
+    version: Mutex<TenantVersion>,
 }
 
 impl Revalidation {
-    pub(crate) fn new(source: PreparedBy, catalog: Weak<Catalog>) -> Self {
-        Self { source, catalog: Mutex::new(catalog) }
+    pub(crate) fn new(source: PreparedBy, version: TenantVersion) -> Self {
+        Self { source, version: Mutex::new(version) }
     }
 
     pub(crate) async fn check(&self, session: &Arc<Session>, prepared: &Prepared) -> Result<()> {
@@ -36,8 +36,8 @@ impl Revalidation {
             return Ok(());
         };
         session.database().meta().confirm().await;
-        let catalog = Arc::downgrade(&session.catalog());
-        if self.catalog.lock().ptr_eq(&catalog) {
+        let version = session.catalog_version();
+        if *self.version.lock() == version {
             return Ok(());
         }
         // Any other fault is reported when the statement runs.
@@ -46,7 +46,7 @@ impl Revalidation {
         {
             check_types(described, &columns)
                 .map_err(|error| error.in_routine(REVALIDATION_ROUTINE))?;
-            *self.catalog.lock() = catalog;
+            *self.version.lock() = version;
         }
         Ok(())
     }

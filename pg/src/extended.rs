@@ -85,7 +85,7 @@ impl Connection {
             .map(|oid| session.wire_type_of_oid(oid.cast_signed()))
             .collect();
         let types: Vec<_> = declared.iter().map(|ty| ty.as_ref()?.declared_form()).collect();
-        let catalog = Arc::downgrade(&session.catalog());
+        let version = session.catalog_version();
         let prepared = query::prepare(session, &message.query, &types, &message.type_oids).await;
         let located = |error| wire_error(query::located(error, &message.query));
         let prepared = prepared.map_err(located)?;
@@ -94,7 +94,7 @@ impl Connection {
             declared: types.clone(),
             oids: message.type_oids.clone(),
         };
-        let revalidation = prepared.columns.is_some().then(|| Revalidation::new(source(), catalog));
+        let revalidation = prepared.columns.is_some().then(|| Revalidation::new(source(), version));
         let prepared = match &message.name {
             None => Arc::new(prepared),
             Some(name) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use meta::{Catalog, DataDirectory};
 use runtime::database::QueryRuntime;
+use runtime::database::dropped_tenants::ForgetTask;
 use runtime::database::supervisor::{Supervisor, Task};
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
@@ -27,7 +28,7 @@ pub async fn start_background_tasks(
     let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
     let node = Arc::clone(&runtime);
     let due = move |catalog: &Catalog| {
-        let mut all = vec![Arc::clone(&rebuild)];
+        let mut all = vec![Arc::clone(&rebuild), Arc::new(ForgetTask)];
         if !catalog.is_read_only() {
             all.push(Arc::new(BindTask));
         }

@@ -32,7 +32,7 @@ pub use execution::stages::worker::StageService;
 pub use execution::stages::{ChannelTo, STAGE_SERVICE, StageNetwork};
 pub use intake::bytes::clean_text;
 pub use intake::encoding::{Encoding, utf8};
-pub use meta::{Catalog, LoginMethod, TEMPORARY_SCHEMA};
+pub use meta::{LoginMethod, TEMPORARY_SCHEMA, TenantVersion};
 pub use runtime::access::client_certificate::CertifiedName;
 pub use runtime::access::jwt::TOKEN_BYTES_MAX;
 pub use runtime::access::oidc::{OidcConfig, OidcIssuer};
@@ -75,7 +75,7 @@ pub use statements::output::Output;
 pub use statements::parameters::input::{
     StatementClock, array_parameter, parameter_of_text, parameter_of_value, parameter_zone,
 };
-pub use statements::parameters::{number_placeholders, without_iox};
+pub use statements::parameters::{number_placeholders, with_influxdb3_types, without_iox};
 pub use statements::parsing::parse;
 pub use statements::prepare::prepare;
 pub use statements::prepared::with_tree;

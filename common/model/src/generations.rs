@@ -63,6 +63,14 @@ impl<K: Hash + Eq, V: Clone> Generations<K, V> {
         Some(value)
     }
 
+    /// Removes the values whose keys are not wanted any more.
+    pub fn retain(&mut self, is_wanted: impl Fn(&K) -> bool) {
+        for generation in [&mut self.young, &mut self.old] {
+            generation.values.retain(|key, _| is_wanted(key));
+            generation.cost = generation.values.values().map(|(_, cost)| cost).sum();
+        }
+    }
+
     /// Keeps a value, in the stead of what the key had.
     pub fn put(&mut self, key: K, value: V, cost: usize) {
         self.young.take(&key);
@@ -89,5 +97,8 @@ mod tests {
         assert_eq!(kept.get(&1), None, "nobody asked for it");
         kept.put(0, 100, 2);
         assert_eq!(kept.get(&0), Some(100));
+        kept.retain(|key| *key == 0);
+        assert_eq!((kept.get(&19), kept.get(&0)), (None, Some(100)));
+        assert!(kept.cost() <= 3, "only the value of this key and its older one count");
     }
 }

@@ -1,6 +1,6 @@
 //! The one row of the catalog that counts its ids and changes, and says which formats are in use.
 
-use model::NodeId;
+use model::{NodeId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
@@ -106,6 +106,11 @@ impl Catalog {
     /// Returns whether a number was given to a node that is not listed any more.
     pub fn has_left(&self, node: NodeId) -> bool {
         (1..=self.counters.node).contains(&node.0) && self.node(node).is_none()
+    }
+
+    /// Returns whether a tenant was there and is gone. One that is newer than this catalog is not.
+    pub fn tenant_was_dropped(&self, id: TenantId) -> bool {
+        id.0 <= self.counters.tenant && self.tenant_by_id(id).is_none()
     }
 
     /// Returns `REPLICA` of the databases that are created without one.

@@ -56,7 +56,7 @@ pub struct InstanceRole {
     pub creates_roles: bool,
     /// `NOINHERIT`.
     pub inherits_nothing: bool,
-    /// `BYPASSRLS`. There are no policies to bypass.
+    /// `BYPASSRLS`.
     pub bypasses_policies: bool,
     /// `CONNECTION LIMIT`.
     pub connections_max: Option<u32>,
@@ -155,12 +155,6 @@ impl Catalog {
         self.tenant_by_id(tenant).map_or(tenant, |one| one.first())
     }
 
-    /// Returns a tenant and the others of its instance.
-    pub fn tenants_beside(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<Tenant>> {
-        let first = self.quota_id(tenant);
-        self.tenants().filter(move |one| one.first() == first)
-    }
-
     /// Returns the name of a user or a predefined role.
     pub fn role_name(&self, id: UserId) -> Option<&str> {
         self.user_by_id(id)
@@ -183,7 +177,7 @@ impl<'a> Instance<'a> {
 
     /// Returns its roles, without the predefined ones.
     pub fn users(self) -> impl Iterator<Item = &'a Arc<User>> {
-        self.catalog.users().filter(move |user| self.has(user))
+        self.catalog.users_of(self.tenant.id)
     }
 
     /// Finds one of its roles.

@@ -7,6 +7,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::lookups::IndexChange;
 use super::uses::{Dependent, Uses};
 use super::{
     Acl, Base, Bucket, Catalog, Counters, Database, Job, LogState, Node, PlacementPolicy, Schedule,
@@ -132,6 +133,8 @@ impl Key {
             Self::Uses(Dependent::Relation(id)) => (16, id.0),
             Self::Uses(Dependent::Functions(id)) => (17, id.0),
             Self::Uses(Dependent::Schedule(id)) => (18, id.0),
+            // No row has this key, because policies have no record.
+            Self::Uses(Dependent::Policies(id)) => (u8::MAX, id.0),
             Self::Receipt(number) => return [&[Receipt::KIND][..], &number.to_be_bytes()].concat(),
         };
         let mut bytes = vec![kind];
@@ -177,7 +180,20 @@ impl Catalog {
     }
 
     pub(crate) fn put(&mut self, entity: Entity) {
-        self.delete(entity.key());
+        let key = entity.key();
+        self.renew_versions_for(&entity);
+        self.remove_row(key);
+        self.insert_row(entity);
+        self.index_row(key, IndexChange::Insert);
+        self.renew_versions(key);
+    }
+
+    pub(super) fn delete(&mut self, key: Key) {
+        self.renew_versions_without(key);
+        self.remove_row(key);
+    }
+
+    fn insert_row(&mut self, entity: Entity) {
         match entity {
             Entity::Counters(counters) => self.counters = counters,
             Entity::Log(state) => self.log = Arc::new(state),
@@ -226,7 +242,8 @@ impl Catalog {
         }
     }
 
-    pub(super) fn delete(&mut self, key: Key) {
+    fn remove_row(&mut self, key: Key) {
+        self.index_row(key, IndexChange::Remove);
         match key {
             Key::Counters | Key::Commits(_) | Key::Log | Key::Journal(_) | Key::Receipt(_) => {}
             Key::Tenant(id) => drop(self.tenants.remove(&id)),

@@ -198,9 +198,9 @@ impl Catalog {
         kind: ScheduleKind,
         name: &str,
     ) -> Option<&Arc<Schedule>> {
-        self.schedules().find(|schedule| {
+        self.schedules_of(tenant).find(|schedule| {
             let one = &schedule.definition;
-            (one.tenant, one.database, one.kind) == (tenant, database, kind) && one.name == name
+            (one.database, one.kind) == (database, kind) && one.name == name
         })
     }
 }

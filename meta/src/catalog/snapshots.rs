@@ -89,11 +89,6 @@ impl Catalog {
         snapshot.is_some_and(|one| !one.is_populated)
     }
 
-    /// Returns the views of a database, and the queries of its snapshots.
-    pub fn views_and_snapshots(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<View>> {
-        self.views.values().filter(move |view| view.database == database)
-    }
-
     /// Returns the schedule that refreshes a snapshot.
     pub fn refresh_schedule(&self, view: &View) -> Option<&Arc<Schedule>> {
         let tenant = self.database_by_id(view.database)?.tenant;
@@ -125,8 +120,10 @@ impl Catalog {
     }
 
     fn is_server_log(&self, table: &TableSchema) -> bool {
-        let mut schedules = self
-            .schedules()
+        let tenant = self.database_by_id(table.database).map(|database| database.tenant);
+        let mut schedules = tenant
+            .into_iter()
+            .flat_map(|tenant| self.schedules_of(tenant))
             .map(|one| &one.definition)
             .filter(|one| one.database == Some(table.database));
         if let Some(source) = table.name.strip_suffix("_rejects") {

@@ -10,7 +10,9 @@ use model::{DatabaseId, TableSchema, TenantId};
 use serde_json::Value;
 
 use super::{Dependent, Part};
-use crate::catalog::{Catalog, Change, Entity, Key, ScheduleDefinition, ScheduleKind, View};
+use crate::catalog::{
+    Acl, Catalog, Change, Entity, Key, ScheduleDefinition, ScheduleKind, Securable, View,
+};
 use crate::excerpt::Excerpt;
 
 /// How a stored text is read.
@@ -55,11 +57,12 @@ impl Catalog {
         let tables = databases().flat_map(|one| self.relations(one.id)).map(|one| one.id);
         let tables = tables.filter(|id| self.snapshot(*id).is_none());
         let relations = tables.chain(self.views_of_tenant(tenant).map(|one| one.id));
-        let schedules = self.schedules().filter(move |one| one.definition.tenant == tenant);
+        let schedules = self.schedules_of(tenant);
         relations
             .map(Dependent::Relation)
             .chain(databases().map(|one| Dependent::Functions(one.id)))
             .chain(schedules.map(|one| Dependent::Schedule(one.id)))
+            .chain(self.relations_with_policies(tenant).map(Dependent::Policies))
             .filter(|one| self.uses(*one).is_some() || !self.texts(*one).is_empty())
     }
 
@@ -81,6 +84,7 @@ impl Catalog {
             ],
             Dependent::Functions(id) => [Some(Key::Database(id)), None],
             Dependent::Schedule(id) => [Some(Key::Schedule(id)), None],
+            Dependent::Policies(id) => [Some(Key::Acl(Securable::Relation(id))), None],
         };
         keys.into_iter().flatten().filter_map(|key| self.row_with_texts(key, visit)).collect()
     }
@@ -90,6 +94,7 @@ impl Catalog {
         match row.as_mut() {
             Entity::Table(table) => of_table(table, visit),
             Entity::View(view) => of_view(view, visit),
+            Entity::Acl(_, acl) => of_policies(acl, visit),
             Entity::Database(database) => of_functions(&mut database.routines, visit),
             Entity::Schedule(schedule) => of_schedule(&mut schedule.definition, visit),
             _ => {}
@@ -103,6 +108,7 @@ impl Excerpt {
     pub fn each_text(&mut self, visit: Visit<'_>) {
         self.tables.iter_mut().for_each(|table| of_table(table, visit));
         self.views.iter_mut().for_each(|view| of_view(view, visit));
+        self.acls.iter_mut().for_each(|(_, acl)| of_policies(acl, visit));
         self.databases.iter_mut().for_each(|one| of_functions(&mut one.routines, visit));
     }
 }
@@ -115,6 +121,14 @@ fn has_texts(table: &TableSchema) -> bool {
         || !table.checks().is_empty()
         || defined.is_some_and(|one| one.user_types().any(|own| own.database.is_some()))
         || defined.is_some_and(|one| one.expressions().next().is_some() || !one.triggers.is_empty())
+}
+
+fn of_policies(acl: &mut Acl, visit: Visit<'_>) {
+    for policy in &mut acl.rows.policies {
+        for text in policy.using.iter_mut().chain(&mut policy.check) {
+            visit(Part::Policy(policy.name.clone()), TextForm::Query, text);
+        }
+    }
 }
 
 fn of_view(view: &mut View, visit: Visit<'_>) {

@@ -4,13 +4,13 @@
 //! waits until all nodes are upgraded, because until then writers compute different keys.
 //! Invariant: no row is removed. Rows that turn out to share a unique key stay, and are reported.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{Catalog, Formats};
-use model::{DatabaseId, TableId, sqlstate};
+use model::{DatabaseId, TableId, TenantId, sqlstate};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
@@ -61,13 +61,19 @@ impl Task for RebuildTask {
         let runtime = &attempt.runtime;
         Box::pin(attempt.until_stopped(Box::pin(async move {
             let (mut failures, mut catalogs) = (Failures::new(), runtime.meta().watch());
+            // The tenants that have changed, or have an index left.
+            let (mut known, mut tenants) = (Arc::<Catalog>::default(), BTreeSet::new());
             loop {
                 catalogs.mark_unchanged();
+                let catalog = runtime.catalog();
+                tenants.extend(known.tenants_changed_in(&catalog));
+                known = catalog;
                 let turn = Turn::take().await;
-                rebuild_all(runtime, &mut failures).await;
+                rebuild_all(runtime, &tenants, &mut failures).await;
                 drop(turn);
                 self.0.notify_one();
-                if outdated(&runtime.catalog(), &failures).is_empty() {
+                tenants.retain(|id| !outdated(&runtime.catalog(), *id, &failures).is_empty());
+                if tenants.is_empty() {
                     catalogs.changed().await.map_err(Error::internal)?;
                 }
                 tokio::time::sleep(RETRY_AFTER).await;
@@ -84,18 +90,17 @@ impl Turn {
     /// Tries once to rebuild each outdated index. Returns a message for each that needs its owner's attention.
     pub(crate) fn rebuild_now(self, runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, Vec<String>> {
         Box::pin(async move {
-            let problems = rebuild_all(runtime, &mut Failures::new()).await;
+            let tenants = runtime.catalog().tenants().map(|tenant| tenant.id).collect();
+            let problems = rebuild_all(runtime, &tenants, &mut Failures::new()).await;
             drop(self);
             problems
         })
     }
 }
 
-fn outdated(catalog: &Catalog, failures: &Failures) -> Vec<OutdatedIndex> {
-    let databases = catalog.all_databases().filter(|database| {
-        let tenant = catalog.tenant_by_id(database.tenant);
-        database.drop_at.is_none() && tenant.is_some_and(|tenant| tenant.drop_at.is_none())
-    });
+fn outdated(catalog: &Catalog, tenant: TenantId, failures: &Failures) -> Vec<OutdatedIndex> {
+    let is_there = catalog.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none());
+    let databases = catalog.databases(tenant).filter(|_| is_there);
     let mut all = Vec::new();
     for database in databases.filter(|_| !catalog.is_read_only()) {
         let tables = catalog.relations(database.id).filter_map(|table| table.ordinary());
@@ -112,8 +117,13 @@ fn outdated(catalog: &Catalog, failures: &Failures) -> Vec<OutdatedIndex> {
     all
 }
 
-async fn rebuild_all(runtime: &Arc<QueryRuntime>, failures: &mut Failures) -> Vec<String> {
-    let (all, mut problems) = (outdated(&runtime.catalog(), failures), Vec::new());
+async fn rebuild_all(
+    runtime: &Arc<QueryRuntime>,
+    tenants: &BTreeSet<TenantId>,
+    failures: &mut Failures,
+) -> Vec<String> {
+    let (catalog, mut problems) = (runtime.catalog(), Vec::new());
+    let all: Vec<_> = tenants.iter().flat_map(|id| outdated(&catalog, *id, failures)).collect();
     if all.is_empty() || !runtime.cluster().enable_formats(Formats::FUNCTION_RESULTS).await {
         return problems;
     }

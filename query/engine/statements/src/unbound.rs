@@ -1,9 +1,13 @@
 //! The task that records what unbound definitions use: those of earlier versions and of restores,
 //! and those whose objects were replaced. Until then, each reader resolves their names.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use meta::{Catalog, Dependent};
+use model::TenantId;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use session::planning::uses::record;
@@ -12,9 +16,14 @@ use values::error::{Error, Result};
 /// The pause between two rounds. Each analyzes the broken views again.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 
-/// Does a round after each change of the catalog.
+/// Does a round after each change of the catalog, for the tenants that have changed or have work left.
 #[derive(Debug)]
 pub struct BindTask;
+
+/// Returns the unbound definitions of a tenant that can get a record. Policies never do.
+fn to_record(catalog: &Catalog, tenant: TenantId) -> impl Iterator<Item = Dependent> {
+    catalog.unbound(tenant).filter(|dependent| !matches!(dependent, Dependent::Policies(_)))
+}
 
 impl Task for BindTask {
     fn key(&self) -> String {
@@ -28,10 +37,14 @@ impl Task for BindTask {
     fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
         Box::pin(attempt.until_stopped(Box::pin(async move {
             let mut catalogs = attempt.runtime.meta().watch();
+            let (mut known, mut tenants) = (Arc::<Catalog>::default(), BTreeSet::new());
             loop {
                 catalogs.mark_unchanged();
                 let catalog = attempt.runtime.catalog();
-                let all: Vec<_> = catalog.tenants().flat_map(|it| catalog.unbound(it.id)).collect();
+                tenants.extend(known.tenants_changed_in(&catalog));
+                known = Arc::clone(&catalog);
+                tenants.retain(|tenant| to_record(&catalog, *tenant).next().is_some());
+                let all: Vec<_> = tenants.iter().flat_map(|id| to_record(&catalog, *id)).collect();
                 let is_due = !all.is_empty()
                     && attempt.runtime.cluster().enable_formats(meta::Formats::USES).await;
                 for dependent in if is_due { all } else { Vec::new() } {

@@ -69,11 +69,12 @@ impl StoreTask {
 }
 
 fn stored_views(catalog: &Catalog) -> impl Iterator<Item = &Arc<View>> {
-    let tenants = catalog.tenants().filter(|tenant| tenant.drop_at.is_none());
-    let databases = tenants.flat_map(|tenant| catalog.databases(tenant.id));
-    databases
-        .flat_map(|database| catalog.views(database.id))
-        .filter(|view| needs_store(catalog, view))
+    let is_there = |view: &View| {
+        let database = catalog.database_by_id(view.database).filter(|it| it.drop_at.is_none());
+        let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
+        tenant.is_some_and(|tenant| tenant.drop_at.is_none()) && view.snapshot.is_none()
+    };
+    catalog.materialized_views().filter(move |view| is_there(view) && needs_store(catalog, view))
 }
 
 /// Returns those of some views, and of the views that they read, which have stores. Each follows what it reads.

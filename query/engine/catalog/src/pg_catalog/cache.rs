@@ -1,4 +1,4 @@
-//! The objects and system tables of one version of the catalog, made when they are first read.
+//! The objects and system tables of one version of a tenant, made when they are first read.
 //!
 //! The sessions of one user in one tenant share them, except a session with temporary or uncommitted
 //! objects. A session holds them only during a statement, so that idle ones take no memory.
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use datafusion::catalog::TableProvider;
-use meta::{Catalog, TemporaryObjects};
+use meta::{Catalog, TemporaryObjects, TenantVersion};
 use parking_lot::Mutex;
 use runtime::database::system_tables::{Tables, Viewer};
 use values::error::Result;
@@ -34,7 +34,7 @@ type TableKey = (String, bool, bool);
 #[derive(Debug)]
 struct SystemTables {
     viewer: Viewer,
-    version: u64,
+    version: TenantVersion,
     objects: OnceLock<Arc<Objects>>,
     /// By name, by whether the dialect was `postgresql`, and by whether the client was `pg_dump`.
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/contribute/building.md).
@@ -102,7 +102,8 @@ impl SystemCatalog {
     }
 
     fn tables(&self, catalog: &Catalog) -> Arc<SystemTables> {
-        let (temporary, version) = (self.temporary.objects(), catalog.version());
+        let (temporary, version) =
+            (self.temporary.objects(), catalog.tenant_version(self.identity.tenant));
         let is_private =
             temporary.is_some() || self.deferred().is_some() || self.settings.is_dumping();
         let mut kept = self.kept.lock();
@@ -119,7 +120,7 @@ impl SystemCatalog {
         let viewer = Viewer { identity: self.identity, private: kept.private };
         let empty = || {
             let (objects, tables, bytes) = Default::default();
-            SystemTables { viewer, version, objects, tables, bytes }
+            SystemTables { viewer, version: version.clone(), objects, tables, bytes }
         };
         let is_current = |tables: &SystemTables| tables.version == version;
         let tables = self.database.system_tables().get_or_put(viewer, is_current, empty);

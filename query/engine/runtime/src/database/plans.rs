@@ -98,6 +98,10 @@ impl PlanCache {
         self.kinds.lock().cost()
     }
 
+    pub(super) fn forget_dropped(&self, catalog: &meta::Catalog) {
+        self.kinds.lock().retain(|kind| catalog.tenant_by_id(kind.scope.identity.tenant).is_some());
+    }
+
     /// Counts a step of preparing a statement.
     pub fn count(&self, phase: Phase) {
         self.phases[phase as usize].fetch_add(1, Ordering::Relaxed);

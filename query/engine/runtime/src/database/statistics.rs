@@ -33,11 +33,14 @@ pub struct TenantStatistics {
 impl Statistics {
     /// Returns the statistics of a tenant.
     pub fn of(&self, catalog: &Catalog, tenant: TenantId) -> Arc<TenantStatistics> {
-        let mut all = self.0.lock();
-        if !all.contains_key(&tenant) {
-            all.retain(|id, one| Arc::strong_count(one) > 1 || catalog.tenant_by_id(*id).is_some());
+        match catalog.tenant_by_id(tenant) {
+            Some(_) => Arc::clone(self.0.lock().entry(tenant).or_default()),
+            None => Arc::default(),
         }
-        Arc::clone(all.entry(tenant).or_default())
+    }
+
+    pub(super) fn forget_dropped(&self, catalog: &Catalog) {
+        self.0.lock().retain(|id, _| !catalog.tenant_was_dropped(*id));
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! This is the one staleness check. A bound statement is valid for as long as its session returns
 //! the context in which it was bound. DDL, GRANT, REVOKE, SET and a change of role give another.
+//! What other tenants define does not.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
@@ -12,7 +13,7 @@ use catalog::settings::role::Loan;
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::ScalarUDF;
 use datafusion::prelude::SessionConfig;
-use meta::Catalog;
+use meta::{Catalog, TenantVersion};
 use model::Dialect;
 use parking_lot::Mutex;
 use runtime::access::Identity;
@@ -26,7 +27,7 @@ const CONTEXTS_MAX: usize = 16;
 /// An immutable view of a session, with the values that statements derive from it.
 pub struct StatementContext {
     /// It includes the session's temporary objects and uncommitted definitions.
-    pub(crate) catalog: Weak<Catalog>,
+    pub(crate) version: TenantVersion,
     mode: BindingMode,
     settings: Vec<(String, String)>,
     /// The resolved search path.
@@ -47,9 +48,17 @@ struct BindingMode {
     is_dump: bool,
 }
 
-/// The latest contexts of a session, the newest first.
+/// The latest contexts of a session.
 #[derive(Default)]
-pub(crate) struct RecentContexts(Mutex<VecDeque<Arc<StatementContext>>>);
+pub(crate) struct RecentContexts(Mutex<ContextsOfCatalog>);
+
+#[derive(Default)]
+struct ContextsOfCatalog {
+    /// The last catalog in which they were valid.
+    catalog: Weak<Catalog>,
+    /// The newest first.
+    contexts: VecDeque<Arc<StatementContext>>,
+}
 
 /// A value that is valid in one context.
 pub struct ContextCell<T>(Mutex<Option<(Weak<StatementContext>, T)>>);
@@ -80,7 +89,7 @@ impl StatementContext {
         let settings = session.settings.lock().for_binding().map(owned).collect();
         let names = session.names();
         Self {
-            catalog: Arc::downgrade(catalog),
+            version: catalog.tenant_version(mode.identity.tenant),
             mode,
             settings,
             plan_scope: plan_scope(session, catalog, mode, &names).map(Arc::new),
@@ -115,6 +124,11 @@ impl StatementContext {
 }
 
 impl Session {
+    /// Returns the version of the objects that the session sees.
+    pub fn catalog_version(&self) -> TenantVersion {
+        self.catalog().tenant_version(self.system.identity.tenant)
+    }
+
     /// Returns the present context. It is the same object for as long as nothing in it changes.
     pub fn statement_context(&self) -> Arc<StatementContext> {
         let (keeps_order, is_dump) = {
@@ -123,8 +137,13 @@ impl Session {
         };
         let (identity, loan, dialect) = (self.identity(), self.system.loan(), self.dialect());
         let mode = BindingMode { identity, loan, dialect, keeps_order, is_dump };
-        let (catalog, mut recent) = (self.catalog(), self.contexts.0.lock());
-        recent.retain(|context| std::ptr::eq(context.catalog.as_ptr(), Arc::as_ptr(&catalog)));
+        let (catalog, mut guard) = (self.catalog(), self.contexts.0.lock());
+        let ContextsOfCatalog { catalog: valid_in, contexts: recent } = &mut *guard;
+        if !std::ptr::eq(valid_in.as_ptr(), Arc::as_ptr(&catalog)) {
+            let version = catalog.tenant_version(identity.tenant);
+            recent.retain(|context| context.version == version);
+            *valid_in = Arc::downgrade(&catalog);
+        }
         let is_present = |context: &&Arc<StatementContext>| {
             let settings = context.settings.iter().map(|(name, value)| (&**name, &**value));
             context.mode == mode && self.settings.lock().for_binding().eq(settings)
@@ -147,6 +166,10 @@ fn plan_scope(
 ) -> Option<PlanScope> {
     // A scope does not tell whose privileges a view has lent.
     if mode.is_dump || mode.loan.view.is_some() || !session.settings.lock().caches_plans() {
+        return None;
+    }
+    // A plan with policies must not run where they are an error.
+    if session.is_postgres_mode() && !session.settings.lock().applies_policies() {
         return None;
     }
     let has_own_catalog = !std::ptr::eq(catalog, Arc::as_ptr(&session.database.catalog()));

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use analyzer::{Input, Parameter};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
@@ -100,10 +100,10 @@ pub enum RowCount {
 #[derive(Debug, Default)]
 pub struct Dependencies {
     pub tables: Vec<NamedTable>,
-    /// Whether any change of the catalog may change what a name means, as for a view.
+    /// Whether any change of the tenant's objects may change what a name means, as for a view.
     pub is_whole_catalog: bool,
-    /// The last catalog in which the plan was valid.
-    pub valid_in: Mutex<Weak<meta::Catalog>>,
+    /// The last version in which the plan was valid.
+    pub valid_in: Mutex<meta::TenantVersion>,
 }
 
 /// A table as a query found it.

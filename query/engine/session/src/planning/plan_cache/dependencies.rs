@@ -1,6 +1,6 @@
 //! Finds the objects that a plan depends on, and checks them after a change of the catalog.
 //!
-//! The catalog changes with each new bucket of any table, so a plan outlives changes that leave its
+//! A tenant's version changes with each of its new buckets, so a plan outlives changes that leave its
 //! own tables and the privileges on them as they were.
 
 use std::sync::Arc;
@@ -23,7 +23,11 @@ pub(super) fn find(
     context: &StatementContext,
     query: &DfStatement,
 ) -> Option<Dependencies> {
-    let catalog = context.catalog.upgrade().filter(|_| !files::reads_files(query))?;
+    let catalog = session.catalog();
+    let version = catalog.tenant_version(session.identity().tenant);
+    if version != context.version || files::reads_files(query) {
+        return None;
+    }
     let references = session.database().template().resolve_table_references(query).ok()?;
     // A constant is cheap to plan again, and a new type or function may change its meaning.
     let (mut tables, mut is_whole_catalog) = (Vec::new(), references.is_empty());
@@ -35,6 +39,12 @@ pub(super) fn find(
                 is_whole_catalog |=
                     reference.schema().is_none() && named.database.name != session.database_name();
                 may_lock |= named.table.ordinary().is_some();
+                // Policies depend on roles, and may read other tables.
+                if catalog.has_restrictions(named.table.id)
+                    || session.system.loan().restricted.is_some()
+                {
+                    (is_whole_catalog, may_lock) = (true, true);
+                }
                 tables.push(named);
             }
             (_, Some(view))
@@ -49,7 +59,7 @@ pub(super) fn find(
     (!may_lock || session.row_scans().are_unchecked()).then(|| Dependencies {
         tables,
         is_whole_catalog,
-        valid_in: Arc::downgrade(&catalog).into(),
+        valid_in: version.into(),
     })
 }
 
@@ -59,7 +69,7 @@ pub(super) fn are_current(
     session: &Session,
     context: &StatementContext,
 ) -> bool {
-    if dependencies.valid_in.lock().ptr_eq(&context.catalog) {
+    if *dependencies.valid_in.lock() == context.version {
         return true;
     }
     let (catalog, identity) = (session.catalog(), session.identity());
@@ -75,7 +85,7 @@ pub(super) fn are_current(
     };
     let are_current = !dependencies.is_whole_catalog && dependencies.tables.iter().all(is_current);
     if are_current {
-        *dependencies.valid_in.lock() = Arc::downgrade(&catalog);
+        *dependencies.valid_in.lock() = catalog.tenant_version(identity.tenant);
     }
     are_current
 }
