@@ -13,13 +13,14 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::Result;
-use datafusion::logical_expr::Documentation;
+use datafusion::logical_expr::{Documentation, Expr};
 use futures::future::BoxFuture;
 use values::pg_type::VARCHAR;
 
 use crate::descriptions::{self, OPTIONS, options_in_words};
 use crate::information_schema::standard::Source;
 use crate::pg_catalog::exported::exported;
+use crate::pg_catalog::lookup::allowed_names;
 use crate::pg_catalog::rows::{Rows, SystemTable};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
@@ -37,6 +38,19 @@ const OWN: [&str; 8] = [
     "resource_status",
     "placement_policys",
     "materialized_views",
+];
+
+/// The views whose rows for a relation all have its own name as `table_name`.
+const BY_TABLE_NAME: [&str; 9] = [
+    "columns",
+    "tables",
+    "views",
+    "table_privileges",
+    "role_table_grants",
+    "column_privileges",
+    "role_column_grants",
+    "table_constraints",
+    "key_column_usage",
 ];
 
 /// Columns that views of the standard have here besides.
@@ -96,16 +110,24 @@ impl InformationSchema {
             None => Arc::clone(table),
         };
         let (names, schema) = (self.0.system.names(), Arc::clone(&table.schema));
-        let Some(text_columns) = text_columns(&self.0.system, name) else {
-            let rows = self.standard_rows(&table, &Texts::stored(&names))?;
+        let text_columns = text_columns(&self.0.system, name).unwrap_or_default();
+        if text_columns.is_empty() && !BY_TABLE_NAME.contains(&name) {
+            let rows = self.standard_rows(&table, &Texts::stored(&names), &[])?;
             return Ok(Some(Arc::new(MemTable::try_new(schema, vec![rows])?)));
-        };
+        }
         let own = Self(self.0.clone());
-        let make_rows = Box::new(move |texts: &Texts<'_>| own.standard_rows(&table, texts));
+        let make_rows = Box::new(move |texts: &Texts<'_>, filters: &[Expr]| {
+            own.standard_rows(&table, texts, filters)
+        });
         Ok(Some(Arc::new(OnDemand { names, schema, text_columns, cached: None, make_rows })))
     }
 
-    fn standard_rows(&self, table: &SystemTable, texts: &Texts<'_>) -> Result<Vec<RecordBatch>> {
+    fn standard_rows(
+        &self,
+        table: &SystemTable,
+        texts: &Texts<'_>,
+        filters: &[Expr],
+    ) -> Result<Vec<RecordBatch>> {
         let (mut rows, name, exported) = (Rows::new(table), table.name.as_str(), exported()?);
         if name == "routines" {
             self.routines(&mut rows);
@@ -119,6 +141,8 @@ impl InformationSchema {
             exported,
             user: user.map_or("", |user| &user.name),
             own: &OWN,
+            table_names: allowed_names(&table.schema, filters, "table_name")
+                .filter(|_| BY_TABLE_NAME.contains(&name)),
         };
         source.add(&mut rows, name);
         Ok(vec![rows.finish()?])

@@ -5,6 +5,7 @@
 //! | `exported`  | what PostgreSQL says of its own types, functions and system tables       |
 //! | `objects`   | what a tenant has, under OIDs                                            |
 //! | `cache`     | the objects and rows that sessions share                                 |
+//! | `lookup`    | the rows of one name or OID                                              |
 //! | `parts`     | the indexes, constraints and sequence of a relation                      |
 //! | `definitions` | ordinary tables and sequences as relations                             |
 //! | `dumped_types` | the types of columns with the comments that `pg_dump` gets            |
@@ -15,6 +16,7 @@
 //! | `dependencies` | those of `pg_depend`                                                |
 //! | `constraints` | the tenant's rows of `pg_index` and `pg_constraint`                    |
 //! | `partitions` | partitioned tables and their partitions                                 |
+//! | `policies`  | the rows of `pg_policy` and `pg_policies`                                |
 //! | `sequences` | the rows of `pg_sequence` and `pg_sequences`                             |
 //! | `listings`  | the tenant's rows of `pg_tables`, `pg_views`, `pg_indexes` …             |
 //! | `server`    | users, settings, running statements, time zones                          |
@@ -29,7 +31,7 @@
 //! | `types`     | types and functions as PostgreSQL writes them                            |
 //!
 //! Invariant: a session sees the objects of its own tenant alone. Rows of the catalog are made when a table is first read
-//! and kept until the catalog changes.
+//! and kept until the tenant's part of the catalog changes.
 
 pub mod acl;
 mod cache;
@@ -43,10 +45,12 @@ pub mod exported;
 mod extensions;
 pub(crate) mod instance;
 pub mod listings;
+pub(crate) mod lookup;
 pub mod names;
 pub mod objects;
 pub(crate) mod partitions;
 pub mod parts;
+pub mod policies;
 pub mod prepared;
 pub(crate) mod relations;
 mod replication;
@@ -64,8 +68,9 @@ use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
+use datafusion::catalog::{SchemaProvider, TableProvider};
 use datafusion::common::Result;
+use datafusion::logical_expr::Expr;
 use futures::future::BoxFuture;
 use meta::Catalog;
 use model::{DatabaseId, TableId, TableSchema};
@@ -77,6 +82,7 @@ use values::time_zone::Zone;
 use crate::deferred::Deferred;
 use crate::pg_catalog::cache::CachedCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
+use crate::pg_catalog::lookup::IndexedTable;
 use crate::pg_catalog::names::CatalogNames;
 use crate::pg_catalog::objects::{Objects, user_oid};
 use crate::pg_catalog::rows::Rows;
@@ -85,7 +91,7 @@ use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
 use crate::search_path::SearchPath;
 use crate::settings::role::{CurrentRole, Loan};
 use crate::temporary::Temporary;
-use runtime::access::{Identity, Need, check, may_enter};
+use runtime::access::{Identity, Need, check};
 use runtime::database::QueryRuntime;
 use runtime::database::session_memory::SessionMemory;
 use runtime::database::statistics::TenantStatistics;
@@ -270,10 +276,7 @@ impl SystemCatalog {
     /// Returns the users who may enter the tenant: OID, name, whether it is an administrator.
     pub fn users(&self) -> Vec<(i32, String, bool)> {
         let catalog = self.catalog();
-        let tenant = catalog.tenant_by_id(self.identity.tenant);
-        let users = catalog.users();
-        let users =
-            users.filter(|user| tenant.is_some_and(|tenant| may_enter(&catalog, user, tenant)));
+        let users = catalog.users_of(self.identity.tenant);
         users.map(|user| (user_oid(user.id), user.name.clone(), user.admin)).collect()
     }
 
@@ -310,11 +313,12 @@ impl SystemCatalog {
             return Ok(cached);
         };
         let objects = self.objects();
-        let make_rows = Box::new(move |texts: &Texts<'_>| -> Result<Vec<RecordBatch>> {
-            let mut rows = Rows::new(table);
-            listings::add(&mut rows, &table.name, &objects, exported, texts);
-            Ok(exported.batch(table)?.into_iter().chain([rows.finish()?]).collect())
-        });
+        let make_rows =
+            Box::new(move |texts: &Texts<'_>, _: &[Expr]| -> Result<Vec<RecordBatch>> {
+                let mut rows = Rows::new(table);
+                listings::add(&mut rows, &table.name, &objects, exported, texts);
+                Ok(exported.batch(table)?.into_iter().chain([rows.finish()?]).collect())
+            });
         let (names, schema) = (self.names(), Arc::clone(&table.schema));
         Ok(Some(Arc::new(OnDemand { names, schema, text_columns, cached, make_rows })))
     }
@@ -323,16 +327,15 @@ impl SystemCatalog {
         let exported = exported()?;
         let Some(table) = exported.table(PG_CATALOG_OID, name) else { return Ok(None) };
         let batches = |own: Option<RecordBatch>, made: RecordBatch| {
-            let partition = own.into_iter().chain([made]).collect();
-            let rows = MemTable::try_new(Arc::clone(&table.schema), vec![partition])?;
-            Ok(Arc::new(rows) as Arc<dyn TableProvider>)
+            let all = own.into_iter().chain([made]).collect();
+            Arc::new(IndexedTable::new(Arc::clone(&table.schema), all)) as Arc<dyn TableProvider>
         };
         let mut rows = Rows::new(table);
         if statistics::add(&mut rows, name, self)
             || instance::add(&mut rows, name, self)?
             || server::add(&mut rows, name, self, exported)
         {
-            return batches(None, rows.finish()?).map(Some);
+            return Ok(Some(batches(None, rows.finish()?)));
         }
         let make = |objects: &Objects| {
             let (names, mut rows) = (self.names(), Rows::new(table));
@@ -340,7 +343,7 @@ impl SystemCatalog {
             if !relations::add(&mut rows, name, objects, exported, &texts)? {
                 listings::add(&mut rows, name, objects, exported, &texts);
             }
-            batches(exported.batch(table)?, rows.finish()?)
+            Ok(batches(exported.batch(table)?, rows.finish()?))
         };
         self.cached_table(name, make).map(Some)
     }

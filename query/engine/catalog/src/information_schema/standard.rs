@@ -8,7 +8,7 @@ use values::pg_type as pg;
 use crate::INFORMATION_SCHEMA;
 use crate::pg_catalog::SystemCatalog;
 use crate::pg_catalog::enums::{self, default_label};
-use crate::pg_catalog::exported::Exported;
+use crate::pg_catalog::exported::{Exported, RelationRow};
 use crate::pg_catalog::listings::{OWNER, schema_of};
 use crate::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
 use crate::pg_catalog::rows::{Cell, Rows};
@@ -28,6 +28,8 @@ pub(super) struct Source<'a> {
     pub(super) user: &'a str,
     /// The tables of information_schema that are no views of the standard.
     pub(super) own: &'a [&'a str],
+    /// The only relations whose rows are needed, if the query names some.
+    pub(super) table_names: Option<Vec<&'a str>>,
 }
 
 pub(super) type Named<'a> = (&'a str, Cell<'a>);
@@ -87,11 +89,24 @@ impl Source<'_> {
         {
             Some(instance) => {
                 let actor = Actor::of(instance, who.user);
-                !(actor.held(one.securable()) | actor.grantable(one.securable())).is_empty()
+                let of_columns = actor.held_on_any_column(&catalog.acl(one.securable()));
+                !(actor.held(one.securable()) | actor.grantable(one.securable()) | of_columns)
+                    .is_empty()
             }
             None => check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok(),
         };
-        self.objects.relations.iter().filter(reads)
+        let relations = match &self.table_names {
+            Some(names) => self.objects.relations_named(names),
+            None => self.objects.relations.iter().collect(),
+        };
+        relations.into_iter().filter(reads)
+    }
+
+    /// Returns the system tables and views whose rows are needed.
+    fn system_relations(&self) -> impl Iterator<Item = &RelationRow> {
+        let is_needed =
+            |name: &str| self.table_names.as_ref().is_none_or(|names| names.contains(&name));
+        self.exported.relations().iter().filter(move |one| one.kind != "i" && is_needed(&one.name))
     }
 
     /// Names a relation.
@@ -131,7 +146,7 @@ impl Source<'_> {
             ];
             rows.add(self.named(one).into_iter().chain(rest));
         }
-        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+        for one in self.system_relations() {
             rows.add([
                 ("table_catalog", (&self.system.name).into()),
                 ("table_schema", schema_of(one).into()),
@@ -194,7 +209,7 @@ impl Source<'_> {
                 );
             }
         }
-        for one in self.exported.relations().iter().filter(|one| one.kind != "i") {
+        for one in self.system_relations() {
             let Some(table) = self.exported.table(one.schema, &one.name) else { continue };
             for (at, column) in table.columns.iter().enumerate() {
                 let names = [
@@ -309,9 +324,13 @@ impl Source<'_> {
         let may = ["is_trigger_updatable", "is_trigger_deletable", "is_trigger_insertable_into"];
         for one in self.readable().filter(|one| one.definition.is_some()) {
             let is_simple = self.simple_view(one).is_some();
+            let check = one.row_security(&self.system.catalog()).and_then(|own| own.view.check);
             let rest = [
                 ("view_definition", self.texts.listed_view(one).into()),
-                ("check_option", "NONE".into()),
+                (
+                    "check_option",
+                    check.map_or("none", meta::CheckOption::name).to_uppercase().into(),
+                ),
                 ("is_updatable", yes_or_no(is_simple)),
                 ("is_insertable_into", yes_or_no(is_simple)),
             ];
@@ -326,7 +345,12 @@ impl Source<'_> {
     }
 
     /// Returns the grants on a relation from or to who asks, each with the name of its privilege.
-    fn grants<'a>(&'a self, one: &Relation) -> Vec<(&'static str, [Named<'a>; 4])> {
+    /// Those on a column are among them if it is named.
+    fn grants<'a>(
+        &'a self,
+        one: &Relation,
+        column: Option<&str>,
+    ) -> Vec<(&'static str, [Named<'a>; 4])> {
         let (catalog, who) = (self.system.catalog(), self.system.acting());
         let grant = |grantor: &str, grantee: &str, privilege: &'static str, is_grantable| {
             (
@@ -351,19 +375,19 @@ impl Source<'_> {
             Vec::new(),
         );
         let name = |role| catalog.role_name(role).unwrap_or("PUBLIC");
-        for item in &acl.items {
+        let of_column = column.and_then(|name| acl.columns.get(name)).into_iter().flatten();
+        for item in acl.items.iter().chain(of_column) {
             if item.grantee == meta::PUBLIC_ROLE
                 || actor.inherits(item.grantee)
                 || actor.inherits(item.grantor)
             {
                 for (own, _, privilege) in item.privileges.each() {
                     let is_grantable = item.grantee == acl.owner || item.options.contains(own);
-                    all.push(grant(
-                        name(item.grantor),
-                        name(item.grantee),
-                        privilege,
-                        is_grantable,
-                    ));
+                    let new =
+                        grant(name(item.grantor), name(item.grantee), privilege, is_grantable);
+                    if !all.contains(&new) {
+                        all.push(new);
+                    }
                 }
             }
         }
@@ -372,7 +396,7 @@ impl Source<'_> {
 
     fn table_privileges(&self, rows: &mut Rows<'_>) {
         for one in self.readable() {
-            for (privilege, grant) in self.grants(one) {
+            for (privilege, grant) in self.grants(one, None) {
                 let below = if privilege == "SELECT" { "YES" } else { "NO" };
                 let names = grant.into_iter().chain(self.named(one));
                 rows.add(names.chain([("with_hierarchy", below.into())]));
@@ -384,7 +408,7 @@ impl Source<'_> {
         for one in self.readable() {
             for column in &one.columns {
                 for (_, grant) in self
-                    .grants(one)
+                    .grants(one, Some(&column.name))
                     .into_iter()
                     .filter(|(privilege, _)| !["DELETE", "TRUNCATE", "TRIGGER"].contains(privilege))
                 {

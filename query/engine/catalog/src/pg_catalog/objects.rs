@@ -76,9 +76,9 @@ pub(crate) fn schema_oid(id: DatabaseId) -> i32 {
     oid(FIRST + 4 * i64::from(id.0))
 }
 
-/// Returns the OID of a tenant, which is a database to clients.
+/// Returns the OID of a tenant, which is a database to clients. pgAdmin hides those below `FIRST`.
 pub fn tenant_oid(id: TenantId) -> i32 {
-    oid(i64::from(id.0))
+    oid(FIRST + i64::from(id.0))
 }
 
 /// Returns the OID of a user, which is a role to clients.
@@ -329,6 +329,18 @@ impl Objects {
 
     pub fn relation(&self, schema: &str, name: &str) -> Option<&Relation> {
         self.by_oid(self.oid_of(schema, name)?)
+    }
+
+    /// Returns the relations of all schemas that have one of some names, in their usual order.
+    pub(crate) fn relations_named(&self, names: &[&str]) -> Vec<&Relation> {
+        let oids = self
+            .oids
+            .values()
+            .flat_map(|schema| names.iter().filter_map(move |name| schema.get(*name)));
+        let mut places: Vec<usize> = oids.filter_map(|oid| self.places.get(oid).copied()).collect();
+        places.sort_unstable();
+        places.dedup();
+        places.into_iter().map(|place| &self.relations[place]).collect()
     }
 
     pub(crate) fn enum_by_oid(&self, oid: i32) -> Option<&Enum> {

@@ -10,12 +10,12 @@ use datafusion::arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, Session, TableProvider};
 use datafusion::common::Result;
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use futures::future::BoxFuture;
 
-use super::SystemCatalog;
 use super::objects::{TEMPORARY_OID, storage_id};
+use super::{SystemCatalog, lookup};
 use crate::sizes;
 
 /// A system table whose first column has the OIDs of relations.
@@ -70,7 +70,7 @@ impl RowCounts {
                 && let Some(census) = sizes::estimates(&self.system).await
             {
                 let batches =
-                    collect(rows.scan(state, None, &[], None).await?, state.task_ctx()).await?;
+                    collect(rows.scan(state, None, filters, None).await?, state.task_ctx()).await?;
                 let batches = batches.iter().map(|batch| self.filled(batch, at, &census));
                 rows = Arc::new(MemTable::try_new(
                     self.schema(),
@@ -89,6 +89,13 @@ impl TableProvider for RowCounts {
 
     fn table_type(&self) -> TableType {
         TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(lookup::pushdown(&self.schema(), filters))
     }
 
     execution::scan_by!(plan_scan);

@@ -7,28 +7,31 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::{MemTable, Session, TableProvider};
 use datafusion::common::Result;
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use deparser::Style;
 use futures::future::BoxFuture;
 
 use super::Texts;
 use crate::SystemCatalog;
+use crate::pg_catalog::lookup;
 use crate::pg_catalog::names::CatalogNames;
 
 /// The tables of `pg_catalog` and `information_schema`, and their columns, that the deparser writes.
-const TEXT_COLUMNS: [(&str, &[&str]); 8] = [
+const TEXT_COLUMNS: [(&str, &[&str]); 9] = [
     ("check_constraints", &["check_clause"]),
     ("columns", &["column_default", "generation_expression"]),
     ("parameters", &["parameter_default"]),
     ("pg_indexes", &["indexdef"]),
     ("pg_matviews", &["definition"]),
+    ("pg_policies", &["qual", "with_check"]),
     ("pg_views", &["definition"]),
     ("triggers", &["action_condition"]),
     ("views", &["view_definition"]),
 ];
 
-type MakeRows = dyn Fn(&Texts<'_>) -> Result<Vec<RecordBatch>> + Send + Sync;
+/// It may leave out the rows that the conditions refuse.
+type MakeRows = dyn Fn(&Texts<'_>, &[Expr]) -> Result<Vec<RecordBatch>> + Send + Sync;
 
 /// A table whose rows are made when it is scanned.
 pub(crate) struct OnDemand {
@@ -47,17 +50,24 @@ pub(crate) fn text_columns(system: &SystemCatalog, table: &str) -> Option<&'stat
 }
 
 impl OnDemand {
-    fn rows(&self, projection: Option<&Vec<usize>>) -> Result<Arc<dyn TableProvider>> {
+    fn rows(
+        &self,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+    ) -> Result<Arc<dyn TableProvider>> {
         let is_text =
             |at: &usize| self.text_columns.contains(&self.schema.field(*at).name().as_str());
+        let reads_text =
+            !self.text_columns.is_empty() && projection.is_none_or(|read| read.iter().any(is_text));
         let texts = match &self.cached {
-            _ if projection.is_none_or(|read| read.iter().any(is_text)) => {
-                Texts::new(&self.names, Style::default())
-            }
+            _ if reads_text => Texts::new(&self.names, Style::default()),
             Some(cached) => return Ok(Arc::clone(cached)),
             None => Texts::stored(&self.names),
         };
-        Ok(Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![(self.make_rows)(&texts)?])?))
+        Ok(Arc::new(MemTable::try_new(
+            Arc::clone(&self.schema),
+            vec![(self.make_rows)(&texts, filters)?],
+        )?))
     }
 
     fn plan_scan<'a>(
@@ -67,9 +77,9 @@ impl OnDemand {
         filters: &'a [Expr],
         limit: Option<usize>,
     ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(
-            async move { self.rows(projection)?.scan(state, projection, filters, limit).await },
-        )
+        Box::pin(async move {
+            self.rows(projection, filters)?.scan(state, projection, filters, limit).await
+        })
     }
 }
 
@@ -86,6 +96,13 @@ impl TableProvider for OnDemand {
 
     fn table_type(&self) -> TableType {
         TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> Result<Vec<TableProviderFilterPushDown>> {
+        Ok(lookup::pushdown(&self.schema(), filters))
     }
 
     execution::scan_by!(plan_scan);
