@@ -1,7 +1,7 @@
 //! Compactions of this node's vnodes, by upkeep or on demand.
 //!
-//! A round gives each vnode one merge. It holds only the vnode whose turn has come, so that the
-//! others can be closed or removed meanwhile.
+//! A round gives each vnode one merge, and tenants take turns. It holds only the vnode whose turn
+//! has come, so that the others can be closed or removed meanwhile.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tskv::{CompactionRequest, Vnode};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::fair_rounds::{FairRound, TenantVnode};
 use crate::maintenance::messages::{MaintenanceReply, MaintenanceRequest, VnodeFiles};
 use crate::maintenance::turns::{Turn, Turns};
 use crate::maintenance::{COLD, all_read_states, reclaim};
@@ -126,11 +127,15 @@ pub(super) async fn compact_due(cluster: Arc<Cluster>) {
         false if finished.contains(&hosted.replica.vnode.id()) => CompactionRequest::Past,
         false => CompactionRequest::Due,
     };
-    for id in open_ids(&cluster, |hosted| is_due(&cluster, hosted, request_for(hosted))) {
-        let turn = compactions.turns.take(id).await;
-        if let Some(hosted) = cluster.vnodes.open_one(id).await {
+    let list = || open_vnodes(&cluster, |hosted| is_due(&cluster, hosted, request_for(hosted)));
+    let mut round = FairRound::new(list());
+    while let Some(next) = round.next(list) {
+        let turn = compactions.turns.take(next.vnode).await;
+        let began = Instant::now();
+        if let Some(hosted) = cluster.vnodes.open_one(next.vnode).await {
             compact_if_due(&cluster, &hosted, request_for(&hosted), turn).await;
         }
+        round.charge(next, began.elapsed());
     }
 }
 
@@ -164,12 +169,15 @@ pub(super) async fn pass_long_rewrite(cluster: Arc<Cluster>) {
     let is_small = |hosted: &HostedVnode| {
         (1..=PASSING_BYTES_MAX).contains(&hosted.replica.vnode.bytes_to_rewrite(request))
     };
-    for id in open_ids(&cluster, is_small) {
-        if let Some(hosted) = cluster.vnodes.open_one(id).await
-            && let Some(turn) = turns.try_pass(id)
+    let mut round = FairRound::new(open_vnodes(&cluster, is_small));
+    while let Some(next) = round.next(|| open_vnodes(&cluster, is_small)) {
+        let began = Instant::now();
+        if let Some(hosted) = cluster.vnodes.open_one(next.vnode).await
+            && let Some(turn) = turns.try_pass(next.vnode)
         {
             compact_if_due(&cluster, &hosted, request, turn).await;
         }
+        round.charge(next, began.elapsed());
     }
 }
 
@@ -199,9 +207,10 @@ fn idle_request(cluster: &Cluster, vnode: VnodeId) -> CompactionRequest {
     if has_passed { CompactionRequest::Past } else { CompactionRequest::Idle }
 }
 
-fn open_ids(cluster: &Cluster, is_wanted: impl Fn(&HostedVnode) -> bool) -> Vec<VnodeId> {
+fn open_vnodes(cluster: &Cluster, is_wanted: impl Fn(&HostedVnode) -> bool) -> Vec<TenantVnode> {
+    let catalog = cluster.meta.catalog();
     let wanted = cluster.vnodes.open_now().into_iter().filter(|(_, hosted)| is_wanted(hosted));
-    wanted.map(|(member, _)| VnodeId(member)).collect()
+    wanted.map(|(member, _)| TenantVnode::new(&catalog, VnodeId(member))).collect()
 }
 
 fn is_due(cluster: &Cluster, hosted: &HostedVnode, request: CompactionRequest) -> bool {
@@ -298,6 +307,8 @@ impl Cluster {
     }
 
     pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {
+        let tenant = TenantVnode::new(&self.meta.catalog(), hosted.replica.vnode.id()).tenant;
+        let _first_of_tenant = self.compactions.turns.queue_demand(tenant).await;
         // Before the flush: on a full disk there is room for it once a compaction under way has removed its old files.
         let turn = self.compactions.turns.take(hosted.replica.vnode.id()).await;
         flush_for_rewrite(self, hosted).await?;

@@ -1,21 +1,43 @@
 //! Flushes the vnodes that are large or have many deletes, the largest if memory or disk is short,
-//! and those that keep old segments of the log.
+//! and those that keep old segments of the log. Tenants take turns.
 //!
 //! Invariant: this task waits for no compaction and no removal, because all writers wait for it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::VnodeId;
 use replication::Purge;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use super::fair_rounds::{FairRound, TenantVnode};
 use super::{LOG_TARGET, all_read_states};
 use crate::Cluster;
 use crate::replicas::vnodes::HostedVnode;
 
 /// How long a flush waits for the catalog to allow window states. It writes none otherwise.
 const FORMATS_TIMEOUT: Duration = Duration::from_millis(250);
+/// Tenants that hold little may exceed the limit of all memcaches by that limit divided by this.
+const HEADROOM_DIVISOR: usize = 8;
+
+/// Returns whether a write may go on although the memcaches are full, because another tenant holds
+/// at least twice as much in them.
+pub(crate) fn may_use_headroom(cluster: &Cluster, vnode: VnodeId) -> bool {
+    let bytes_max = cluster.config.memcache_bytes_max;
+    let headroom = bytes_max..bytes_max.saturating_add(bytes_max / HEADROOM_DIVISOR);
+    if !headroom.contains(&cluster.gauge.bytes()) {
+        return false;
+    }
+    let (catalog, mut totals) = (cluster.meta.catalog(), HashMap::<_, usize>::new());
+    for (member, hosted) in cluster.vnodes.open_now() {
+        let tenant = TenantVnode::new(&catalog, VnodeId(member)).tenant;
+        *totals.entry(tenant).or_default() += hosted.replica.vnode.memcache_bytes();
+    }
+    let own = totals.remove(&TenantVnode::new(&catalog, vnode).tenant).unwrap_or(0);
+    totals.into_values().any(|bytes| bytes / 2 > own)
+}
 
 /// Runs a round whenever one is wanted, until the sender of `stop` is dropped.
 pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<()>) {
@@ -60,7 +82,7 @@ async fn flush_holder(cluster: &Cluster, vnode: VnodeId) {
     }
 }
 
-async fn flush_large(cluster: &Cluster) {
+fn due_vnodes(cluster: &Cluster) -> Vec<TenantVnode> {
     let mut due = cluster.vnodes.open_now();
     let sizes = due.iter().map(|(_, hosted)| hosted.replica.vnode.memcache_bytes());
     let largest = sizes.max().unwrap_or(0);
@@ -72,14 +94,25 @@ async fn flush_large(cluster: &Cluster) {
             || vnode.has_costly_deletes()
             || (is_short && vnode.memcache_bytes() >= largest.max(1))
     });
+    let catalog = cluster.meta.catalog();
+    due.iter().map(|(member, _)| TenantVnode::new(&catalog, VnodeId(*member))).collect()
+}
+
+async fn flush_large(cluster: &Cluster) {
+    let due = due_vnodes(cluster);
     if !due.is_empty()
         && all_read_states(&cluster.meta.catalog())
         && tokio::time::timeout(FORMATS_TIMEOUT, cluster.has_transactions()).await != Ok(true)
     {
         tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
     }
-    for (_, hosted) in due {
-        flush(cluster, hosted, Purge::Replicated).await;
+    let mut round = FairRound::new(due);
+    while let Some(next) = round.next(|| due_vnodes(cluster)) {
+        let began = Instant::now();
+        if let Some(hosted) = cluster.vnodes.open_one(next.vnode).await {
+            flush(cluster, hosted, Purge::Replicated).await;
+        }
+        round.charge(next, began.elapsed());
     }
 }
 

@@ -1,7 +1,8 @@
 //! Finds the vnodes of this node that hold garbage, and frees it ([`tskv::reclaim`]).
 //!
 //! A vnode is surveyed after a start, after a change, and after its database has lost a table or a
-//! column. One that sleeps is surveyed from its files, and is woken only if that pays.
+//! column. One that sleeps is surveyed from its files, and is woken only if that pays. A round
+//! does not visit it again until it wakes, or its tenant's part of the catalog changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +43,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct GarbageSurveys {
     surveys: BTreeMap<VnodeId, Survey>,
-    catalog: Option<Arc<Catalog>>,
+    /// The vnodes that are open, or that sleep and may need a survey.
+    watched: BTreeSet<VnodeId>,
+    catalog: Arc<Catalog>,
 }
 
 #[derive(Default)]
@@ -73,22 +76,30 @@ impl GarbageSurveys {
     /// Runs one round.
     pub(super) async fn run(&mut self, cluster: &Cluster) {
         let catalog = cluster.meta.catalog();
-        let older = self.catalog.replace(Arc::clone(&catalog));
-        let shrunk = older.map(|older| shrunk_databases(&older, &catalog)).unwrap_or_default();
-        let opened = std::mem::take(&mut *cluster.compactions.opened.lock());
-        let (mut earlier, mut sleepers) = (std::mem::take(&mut self.surveys), 0);
-        let sets: Vec<_> = catalog.replica_sets().collect();
-        for (bucket, set) in sets {
-            let here = set.vnodes.iter().find(|place| place.node == cluster.config.node);
-            let Some(id) = here.filter(|place| place.state.counts()).map(|place| place.id) else {
+        self.follow_catalog(cluster, &catalog);
+        for id in std::mem::take(&mut *cluster.compactions.opened.lock()) {
+            self.watch_again(id);
+        }
+        self.watched.extend(cluster.vnodes.open_now().iter().map(|(member, _)| VnodeId(*member)));
+        let mut sleepers = 0;
+        for id in self.watched.clone() {
+            let is_here = |(_, set): &(_, &ReplicaSet)| {
+                let mut places = set.vnodes.iter();
+                places.any(|place| {
+                    place.id == id && place.node == cluster.config.node && place.state.counts()
+                })
+            };
+            let Some((bucket, set)) = catalog.replica_set_of(id).filter(is_here) else {
+                self.watched.remove(&id);
+                self.surveys.remove(&id);
                 continue;
             };
-            let survey = self.surveys.entry(id).or_insert(earlier.remove(&id).unwrap_or_default());
-            if opened.contains(&id) || shrunk.contains(&bucket.database) {
-                survey.state = None;
-            }
+            let survey = self.surveys.entry(id).or_default();
             let place = Place { cluster, bucket, set, id };
             let state = place.state().await;
+            if survey.state == Some(state) && state == VnodeState::Asleep {
+                self.watched.remove(&id);
+            }
             if survey.state == Some(state)
                 || survey.not_before.is_some_and(|at| Instant::now() < at)
             {
@@ -110,6 +121,35 @@ impl GarbageSurveys {
             });
             survey.not_before = Some(Instant::now() + pause);
         }
+    }
+
+    /// Watches the vnodes of the tenants that have changed since the last round.
+    fn follow_catalog(&mut self, cluster: &Cluster, newer: &Arc<Catalog>) {
+        let older = std::mem::replace(&mut self.catalog, Arc::clone(newer));
+        let vnodes_here = |bucket: &Bucket| -> Vec<VnodeId> {
+            let places = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
+            places.filter(|place| place.node == cluster.config.node).map(|place| place.id).collect()
+        };
+        // The round forgets those of them that have left.
+        for bucket in older.buckets_changed_in(newer) {
+            self.watched.extend(vnodes_here(&bucket));
+        }
+        for tenant in older.tenants_changed_in(newer) {
+            for database in newer.named_databases(tenant) {
+                let has_shrunk = has_shrunk(&older, newer, database.id);
+                let buckets = newer.database_buckets(database.id);
+                for id in buckets.iter().flat_map(|bucket| vnodes_here(bucket)) {
+                    if has_shrunk || !self.surveys.contains_key(&id) {
+                        self.watch_again(id);
+                    }
+                }
+            }
+        }
+    }
+
+    fn watch_again(&mut self, id: VnodeId) {
+        self.watched.insert(id);
+        self.surveys.entry(id).or_default().state = None;
     }
 }
 
@@ -254,9 +294,9 @@ pub(super) fn in_use(vnode: VnodeId) -> Error {
     Error::of_kind(ErrorKind::Unavailable, message)
 }
 
-/// Returns the databases that have lost a series table or one of its columns. A drop among
+/// Returns whether a database has lost a series table or one of its columns. A drop among
 /// ordinary tables changes their vnode anyway.
-fn shrunk_databases(older: &Catalog, newer: &Catalog) -> BTreeSet<DatabaseId> {
+fn has_shrunk(older: &Catalog, newer: &Catalog, database: DatabaseId) -> bool {
     let has_shrunk = |table: &Arc<meta::Table>| {
         let lacks_column = |new: &Arc<meta::Table>| {
             let is_kept = |id| new.columns.iter().any(|column| column.id == id);
@@ -264,11 +304,7 @@ fn shrunk_databases(older: &Catalog, newer: &Catalog) -> BTreeSet<DatabaseId> {
         };
         table.is_series() && newer.table_by_id(table.id).is_none_or(lacks_column)
     };
-    if older.version() == newer.version() {
-        return BTreeSet::new();
-    }
-    let databases = older.all_databases().map(|database| database.id);
-    databases.filter(|id| older.relations_and_copies(*id).any(has_shrunk)).collect()
+    older.relations_and_copies(database).any(has_shrunk)
 }
 
 async fn blocking<T: Send + 'static>(

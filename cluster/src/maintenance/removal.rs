@@ -4,6 +4,7 @@
 //! What is left when the node stops is removed at the next start.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +29,12 @@ pub(super) async fn run(
     mut stop: watch::Receiver<()>,
 ) {
     let (mut catalogs, mut pending) = (cluster.meta.watch(), BTreeMap::new());
+    let mut parents = BTreeSet::new();
     loop {
         let fresh = Arc::clone(&catalogs.borrow_and_update());
         if !Arc::ptr_eq(&known, &fresh) {
             pending.extend(forget_dropped(&cluster, &known, &fresh));
+            parents.extend(dropped_parents(&cluster, &known, &fresh));
             known = fresh;
         }
         for (vnode, directory) in std::mem::take(&mut pending) {
@@ -40,6 +43,14 @@ pub(super) async fn run(
                 pending.insert(vnode, directory);
             } else if let Err(error) = remove_closed(&cluster, vnode, directory).await {
                 tracing::error!(target: LOG_TARGET, %vnode, %error, "a dropped vnode is left on disk");
+            }
+        }
+        if pending.is_empty() && !parents.is_empty() {
+            let (disk, parents) = (Arc::clone(&cluster.disk), std::mem::take(&mut parents));
+            if let Err(error) =
+                tokio::task::spawn_blocking(move || remove_empty(&*disk, &parents)).await
+            {
+                tracing::debug!(target: LOG_TARGET, %error, "empty directories stay");
             }
         }
         tokio::select! {
@@ -68,6 +79,41 @@ fn forget_dropped(
     let mut dropped = places(older, changed.iter(), cluster);
     dropped.retain(|vnode, _| !kept.contains_key(vnode) && newer.has_given(*vnode));
     dropped
+}
+
+/// Returns the directories of the tenants, databases, buckets and replica sets that only the older
+/// catalog has.
+fn dropped_parents(cluster: &Cluster, older: &Catalog, newer: &Catalog) -> Vec<PathBuf> {
+    let directory = |ids: &[u32]| {
+        ids.iter().fold(cluster.config.data_dir.clone(), |path, id| path.join(id.to_string()))
+    };
+    let mut parents = Vec::new();
+    for tenant in older.tenants_changed_in(newer) {
+        parents.extend(newer.tenant_by_id(tenant).is_none().then(|| directory(&[tenant.0])));
+        let databases = older.named_databases(tenant).map(|database| database.id);
+        let dropped = databases.filter(|id| newer.database_by_id(*id).is_none());
+        parents.extend(dropped.map(|id| directory(&[tenant.0, id.0])));
+    }
+    for bucket in older.buckets_changed_in(newer) {
+        let Some(database) = older.database_by_id(bucket.database) else { continue };
+        let own = directory(&[database.tenant.0, database.id.0, bucket.id.0]);
+        let dropped = bucket.replica_sets.iter().filter(|set| newer.replica_set(set.id).is_none());
+        parents.extend(dropped.map(|set| own.join(set.id.to_string())));
+        parents.extend(newer.bucket(bucket.id).is_none().then_some(own));
+    }
+    parents
+}
+
+/// Removes those of some directories that are empty, each before its parent. It can lose no file.
+fn remove_empty(disk: &dyn tskv::disk::Disk, directories: &BTreeSet<PathBuf>) {
+    // A simulated disk has no empty directories.
+    for directory in directories.iter().rev().filter(|_| disk.blocks()) {
+        if let Err(error) = std::fs::remove_dir(directory)
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::debug!(target: LOG_TARGET, directory = %directory.display(), %error, "a directory stays");
+        }
+    }
 }
 
 async fn remove_closed(cluster: &Cluster, vnode: VnodeId, directory: PathBuf) -> Result<()> {
@@ -100,7 +146,8 @@ impl Cluster {
         let known: BTreeSet<PathBuf> = known.into_values().collect();
         let (disk, root) = (Arc::clone(&self.disk), self.config.data_dir.clone());
         let removed = tokio::task::spawn_blocking(move || {
-            for folder in vnode_folders(&*disk, root.clone())? {
+            let (folders, mut parents) = vnode_folders(&*disk, root.clone())?;
+            for folder in folders {
                 if known.contains(&folder) {
                     continue;
                 }
@@ -112,6 +159,10 @@ impl Cluster {
                     put_folder_aside(&*disk, &root, &folder)?;
                 }
             }
+            for parent in known.iter().flat_map(|folder| folder.ancestors()) {
+                parents.remove(parent);
+            }
+            remove_empty(&*disk, &parents);
             Ok::<_, std::io::Error>(())
         });
         removed.await.map_err(Error::internal)?.map_err(Error::internal)
@@ -143,10 +194,17 @@ fn places<'a>(
     places
 }
 
-/// Lists the folders of vnodes: five levels of numbers below the data directory.
-fn vnode_folders(disk: &dyn tskv::disk::Disk, root: PathBuf) -> std::io::Result<Vec<PathBuf>> {
-    let mut level = vec![root];
-    for _ in 0..5 {
+/// Lists the folders of vnodes: five levels of numbers below the data directory. Then lists the
+/// directories of the four levels above them.
+fn vnode_folders(
+    disk: &dyn tskv::disk::Disk,
+    root: PathBuf,
+) -> std::io::Result<(Vec<PathBuf>, BTreeSet<PathBuf>)> {
+    let (mut level, mut parents) = (vec![root], BTreeSet::new());
+    for depth in 0..5 {
+        if depth > 0 {
+            parents.extend(level.iter().cloned());
+        }
         let mut below = Vec::new();
         for folder in level {
             for name in disk.list(&folder)? {
@@ -157,5 +215,5 @@ fn vnode_folders(disk: &dyn tskv::disk::Disk, root: PathBuf) -> std::io::Result<
         }
         level = below;
     }
-    Ok(level)
+    Ok((level, parents))
 }

@@ -5,11 +5,11 @@
 //! Invariant: a vnode has at most one turn at a time.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use model::VnodeId;
+use model::{TenantId, VnodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as Lane, OwnedMutexGuard};
 use tokio::time::Instant;
@@ -21,6 +21,8 @@ const LONG_AFTER: Duration = Duration::from_secs(1);
 pub(super) struct Turns {
     main_lane: Arc<Lane<()>>,
     side_lane: Arc<Lane<()>>,
+    /// The queues of the tenants that demand compactions now.
+    demands: Mutex<HashMap<TenantId, Weak<Lane<()>>>>,
     running: Arc<Mutex<HashMap<VnodeId, Rewrite>>>,
     is_stopped: AtomicBool,
 }
@@ -47,6 +49,19 @@ impl Turns {
         // The side lane may still work on this vnode.
         let _side_lane = self.side_lane.lock().await;
         self.begin(vnode, lane)
+    }
+
+    /// Waits until a tenant's earlier `COMPACT` statements have done one vnode each. So a tenant
+    /// has one place in the main lane, however many sessions it has.
+    pub(super) async fn queue_demand(&self, tenant: TenantId) -> OwnedMutexGuard<()> {
+        let queue = {
+            let mut demands = self.demands.lock();
+            demands.retain(|_, queue| queue.strong_count() > 0);
+            let queue = demands.get(&tenant).and_then(Weak::upgrade).unwrap_or_default();
+            demands.insert(tenant, Arc::downgrade(&queue));
+            queue
+        };
+        queue.lock_owned().await
     }
 
     /// Returns whether a rewrite keeps the others waiting.

@@ -91,7 +91,7 @@ impl Cluster {
                 return Some(set.id);
             }
         }
-        let after = self.config.compare_after?;
+        let after = self.config.compare_after.filter(|_| self.peers.is_some())?;
         let mine = catalog.replica_sets().map(|(_, set)| set).filter(|set| {
             let first = set.vnodes.first().is_some_and(|first| first.node == self.config.node);
             // The replicas of a cold set would all download the same bytes.
