@@ -97,6 +97,7 @@ impl Run {
                 never = abandoned => never,
             }
         };
+        values::shares::give_up_turn();
         self.session
             .database()
             .query_threads()

@@ -4,8 +4,10 @@ pub mod advisory_locks;
 pub mod audit;
 pub mod backends;
 pub mod commit_groups;
+pub mod dropped_tenants;
 pub mod history;
 pub mod logins;
+mod memory_shares;
 pub mod messages;
 pub mod metrics;
 pub mod notifications;
@@ -40,9 +42,7 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::cache::cache_manager::CacheManagerConfig;
 use datafusion::execution::config::SessionConfig;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion::execution::memory_pool::{
-    FairSpillPool, GreedyMemoryPool, MemoryPool, TrackConsumersPool,
-};
+use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryPool, TrackConsumersPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
 use execution::apply::TakesParameters;
@@ -64,6 +64,7 @@ use crate::access::scram::Verifier;
 use crate::database::audit::Audit;
 use crate::database::backends::Backends;
 use crate::database::logins::AuditedRequests;
+use crate::database::memory_shares::LendingPool;
 use crate::database::notifications::Listeners;
 use crate::database::plans::PlanCache;
 use crate::database::quotas::Quotas;
@@ -197,7 +198,9 @@ impl QueryRuntime {
         threads: Handle,
         network: Option<StageNetwork>,
     ) -> Result<Arc<Self>> {
-        let mut template = template(config)?;
+        let vnodes = cluster::VnodeBudget::from_cluster(&cluster);
+        let watchdog = Watchdog::start(vnodes, threads.metrics().num_workers())?;
+        let mut template = template(config, Arc::clone(&watchdog))?;
         let quotas = Arc::<Quotas>::default();
         let stages = |network| {
             let (meta, quotas) = (meta.clone(), Arc::clone(&quotas));
@@ -213,7 +216,6 @@ impl QueryRuntime {
             template = stages.in_template(template)?;
         }
         let (running, usage) = (Arc::default(), Usage::default());
-        let watchdog = Watchdog::start(cluster::VnodeBudget::from_cluster(&cluster))?;
         let sequences = Arc::default();
         let (listeners, backends) =
             messages::receive(cluster.relay(), &meta, &running, Arc::clone(&sequences));
@@ -257,10 +259,9 @@ impl QueryRuntime {
 
     /// Returns the service that takes stages of other nodes' queries, where there are others.
     pub fn stage_service(&self) -> Option<StageService> {
-        let watchdog = Arc::clone(&self.watchdog);
-        Some(
-            self.stages.as_ref()?.service(self.threads.clone(), Arc::new(move || watchdog.token())),
-        )
+        let (watchdog, meta) = (Arc::clone(&self.watchdog), self.meta.clone());
+        let new_token = move |tenant| watchdog.token(&meta.catalog(), tenant);
+        Some(self.stages.as_ref()?.service(self.threads.clone(), Arc::new(new_token)))
     }
 
     /// Returns whether other nodes may do part of a query. Stages need direct links.
@@ -438,8 +439,8 @@ impl QueryRuntime {
 }
 
 /// Builds what every session starts from: functions, rules and the shared memory.
-fn template(config: &DatabaseConfig) -> Result<SessionState> {
-    let pool = FairSpillPool::new(config.memory_bytes);
+fn template(config: &DatabaseConfig, watchdog: Arc<Watchdog>) -> Result<SessionState> {
+    let pool = LendingPool::new(config.memory_bytes, Box::new(move || watchdog.holdings()));
     let disk = DiskManagerBuilder::default()
         .with_mode(DiskManagerMode::Directories(vec![config.spill_dir.clone()]))
         .with_max_temp_directory_size(config.spill_bytes);

@@ -50,7 +50,7 @@ impl Supervision {
         text: impl Into<StatementText>,
     ) -> Result<Self> {
         session.routines.interpreter.get_or_init(|| crate::functions::interpret);
-        let token = session.database().watchdog().token();
+        let token = new_token(session);
         session.cancel_handle().replace(Arc::downgrade(&token));
         session.check_not_terminated()?;
         let all = session.database().running();
@@ -196,7 +196,7 @@ impl<'a> Preparation<'a> {
         if token::current().is_some() {
             return None;
         }
-        let token = session.database().watchdog().token();
+        let token = new_token(session);
         let timeout = session.settings.lock().statement_timeout();
         token.set_deadline(timeout.map(|time| Instant::now() + time.max(PREPARATION_TIMEOUT_MIN)));
         let previous = session.cancel_handle().replace(Arc::downgrade(&token));
@@ -236,6 +236,11 @@ impl Drop for WatchedDeadline<'_> {
     fn drop(&mut self) {
         self.0.set_deadline(None);
     }
+}
+
+fn new_token(session: &Session) -> Arc<StatementToken> {
+    let runtime = session.database();
+    runtime.watchdog().token(&runtime.catalog(), session.system.identity.tenant)
 }
 
 /// Reports why work was stopped, instead of the error that it has made of that.

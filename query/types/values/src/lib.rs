@@ -4,6 +4,7 @@
 //! |----------------------------------------------------|--------------------------------------------------|
 //! | `error`                                            | errors with a SQLSTATE, for every crate above    |
 //! | `token`                                            | whether the running statement has to stop        |
+//! | `shares`                                           | the turns of tenants on the processors           |
 //! | `sql_type`                                         | the one description of a type                    |
 //! | `export`                                           | the rows of PostgreSQL 15's own catalog          |
 //! | `types`, `pg_type`, `named`, `parameter`           | Arrow's types under PostgreSQL's names and OIDs  |
@@ -61,6 +62,7 @@ pub mod range;
 pub mod record;
 pub mod regex;
 mod session_option;
+pub mod shares;
 pub mod spatial;
 pub mod sql_type;
 pub mod strict;

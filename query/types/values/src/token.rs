@@ -3,13 +3,14 @@
 //! A thread has a current token while it works for a statement, so long loops only call [`check`].
 //! That also moves the other tasks of the thread elsewhere once the work has not yielded for long.
 //! DataFusion's tasks inherit the token by themselves, and others by [`inherit`].
+//! The same places count processor time, and wait for the tenant's [turn](crate::shares).
 //! Invariant: [`check`] does not fail while a statement applies its changes.
 
 use std::cell::{Cell, RefCell};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use heap::{Account, AccountId};
@@ -19,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
+use crate::shares::{self, StatementShare, Turn, WorkGuard};
 
 /// Work is long if it has not yielded for so many calls of [`tick`].
 const LONG_TICKS: u64 = 3;
@@ -38,6 +40,8 @@ thread_local! {
     /// The tick at which the thread began its present work, and that of its next offer.
     static BEGAN: Cell<u64> = const { Cell::new(0) };
     static NEXT_OFFER: Cell<u64> = const { Cell::new(0) };
+    /// The tick at which [`check`] next looks at its turn and at that offer.
+    static NEXT_LOOK: Cell<u64> = const { Cell::new(0) };
     /// The tick at which it last released its stack. Work that goes deep takes longer than one.
     static RELEASED: Cell<u64> = const { Cell::new(0) };
 }
@@ -46,6 +50,7 @@ thread_local! {
 #[derive(Debug)]
 pub struct StatementToken {
     owner: Owner,
+    share: Option<Arc<StatementShare>>,
     /// Why it has to stop, and since when.
     reason: OnceLock<(Error, Instant)>,
     stopped: Notify,
@@ -67,6 +72,11 @@ impl Default for StatementToken {
 }
 
 impl StatementToken {
+    /// Makes the token of a tenant's statement. The default one never waits for a turn.
+    pub fn with_share(share: StatementShare) -> Self {
+        Self { share: Some(Arc::new(share)), ..Self::default() }
+    }
+
     /// Makes the token of a part of the current statement. It stops with the statement, or alone.
     pub fn of_part() -> Arc<Self> {
         Arc::new(current().map_or_else(Self::default, |whole| Self::of(Owner::PartOf(whole))))
@@ -74,7 +84,12 @@ impl StatementToken {
 
     fn of(owner: Owner) -> Self {
         let (reason, stopped, deadline, applies, has_ended) = Default::default();
-        Self { owner, reason, stopped, deadline, applies, has_ended }
+        Self { owner, share: None, reason, stopped, deadline, applies, has_ended }
+    }
+
+    /// Returns the whole statement's part in the share of its tenant.
+    pub fn share(&self) -> Option<&Arc<StatementShare>> {
+        self.statement().share.as_ref()
     }
 
     /// Returns the token of the whole statement.
@@ -164,12 +179,13 @@ impl StatementToken {
     /// Does some work on this thread with the token as the current one.
     pub fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         let _entered = Entered::new(Some(Arc::clone(self)));
+        let _measured = self.share().and_then(|share| WorkGuard::begin(share, None));
         work()
     }
 
     /// Makes the token the current one whenever a future is polled.
     pub fn scope<F: Future + Unpin>(self: &Arc<Self>, work: F) -> Scoped<F> {
-        Scoped { token: Some(Arc::clone(self)), work, is_long: false }
+        Scoped { token: Some(Arc::clone(self)), work, is_long: false, queued: None }
     }
 
     fn failure(&self) -> Option<&Error> {
@@ -197,17 +213,31 @@ pub struct Scoped<F> {
     work: F,
     /// Whether its last poll took long. The next may too, and need not call [`check`].
     is_long: bool,
+    /// Its place in the queue for a turn.
+    queued: Option<Turn>,
 }
 
 impl<F: Future + Unpin> Future for Scoped<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let Self { token, work, is_long } = self.get_mut();
+        let Self { token, work, is_long, queued } = self.get_mut();
+        let outermost = token.as_deref().filter(|_| !shares::is_working());
+        let share = outermost.and_then(StatementToken::share);
+        // Work that was stopped only has to free its memory.
+        let is_stopped = outermost.is_some_and(|token| token.failure().is_some());
+        let turn = match share.filter(|_| !is_stopped) {
+            Some(share) => ready!(share.poll_turn(queued, context.waker())),
+            None => None,
+        };
+        *queued = None;
         let (_entered, began) = (Entered::new(token.clone()), TICKS.load(Ordering::Relaxed));
+        let measured = share.and_then(|share| WorkGuard::begin(share, turn));
         let mut poll = || Pin::new(&mut *work).poll(context);
         let polled = if *is_long { without_other_tasks(poll) } else { poll() };
         *is_long = TICKS.load(Ordering::Relaxed) >= began + LONG_TICKS;
+        *queued =
+            measured.filter(|_| polled.is_pending()).and_then(|it| it.suspend(context.waker()));
         polled
     }
 }
@@ -219,7 +249,7 @@ impl<F: Future + Unpin> Future for Scoped<F> {
 #[inline]
 pub fn check() -> Result<()> {
     let is_due = |token: &Arc<StatementToken>| {
-        token.failure().is_some() || TICKS.load(Ordering::Relaxed) >= NEXT_OFFER.get()
+        token.failure().is_some() || TICKS.load(Ordering::Relaxed) >= NEXT_LOOK.get()
     };
     if CURRENT.with_borrow(|token| token.as_ref().is_some_and(is_due)) { attend() } else { Ok(()) }
 }
@@ -247,15 +277,15 @@ pub fn current() -> Option<Arc<StatementToken>> {
 
 /// Lets a future keep the current token in another task.
 pub fn inherit<F: Future + Unpin>(work: F) -> Scoped<F> {
-    Scoped { token: current(), work, is_long: false }
+    Scoped { token: current(), work, is_long: false, queued: None }
 }
 
 /// Lets a function keep the current token on another thread.
 pub fn inherit_blocking<T, F: FnOnce() -> T>(work: F) -> impl FnOnce() -> T + use<T, F> {
     let token = current();
-    move || {
-        let _entered = Entered::new(token);
-        work()
+    move || match token {
+        Some(token) => token.enter(work),
+        None => shielded(work),
     }
 }
 
@@ -292,8 +322,19 @@ pub fn out_of_memory(cause: &str) -> Error {
 
 #[cold]
 fn attend() -> Result<()> {
-    if let Some(failure) = current().as_deref().and_then(StatementToken::failure) {
+    let Some(token) = current() else { return Ok(()) };
+    if token.failure().is_none() {
+        shares::renew_turn(|pause| {
+            without_other_tasks(|| std::thread::park_timeout(pause));
+            token.failure().is_none()
+        });
+    }
+    if let Some(failure) = token.failure() {
         return Err(failure.clone());
+    }
+    NEXT_LOOK.set(TICKS.load(Ordering::Relaxed) + 1);
+    if TICKS.load(Ordering::Relaxed) < NEXT_OFFER.get() {
+        return Ok(());
     }
     // If another thread takes the tasks during the pause, it keeps them, and this one is left to
     // the statement until it yields. Tokio does not tell, so the offer is repeated.
@@ -313,6 +354,7 @@ impl Entered {
         let previous = CURRENT.replace(token);
         if previous.is_none() {
             BEGAN.set(TICKS.load(Ordering::Relaxed));
+            NEXT_LOOK.set(BEGAN.get() + 1);
             NEXT_OFFER.set(BEGAN.get() + LONG_TICKS);
         }
         Self(previous, heap::charge_to(account))

@@ -128,6 +128,7 @@ impl QueryRuntime {
                 .map(|(consumer, bytes)| Metric::memory(consumer, bytes as f64)),
             );
             measures.extend(self.heap_measures());
+            measures.extend(self.tenant_measures());
             measures.extend(self.catalog_measures());
             measures.extend(self.cache_measures());
             measures.extend(self.group_measures().await);
@@ -164,6 +165,22 @@ impl QueryRuntime {
             Metric::gauge("heap_bytes", "Memory that the process has allocated", allocated as f64),
             Metric::gauge("heap_ceiling_bytes", "Its ceiling", heap::ceiling_bytes() as f64),
             Metric::counter("memory_stops", "Statements stopped at that ceiling", stops as f64),
+        ]
+    }
+
+    fn tenant_measures(&self) -> [Metric; 2] {
+        let (waits, misses) = (self.watchdog().turn_waits(), self.system_tables().misses());
+        [
+            Metric::counter(
+                "turn_waits",
+                "Tasks that waited for their tenant's turn",
+                waits as f64,
+            ),
+            Metric::counter(
+                "system_table_misses",
+                "Times that a user's system tables were missing or outdated",
+                misses as f64,
+            ),
         ]
     }
 

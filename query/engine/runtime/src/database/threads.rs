@@ -18,6 +18,7 @@ pub fn beside_the_network<T>(work: impl FnOnce() -> T) -> T {
 pub fn wait_for<T: Send + 'static>(threads: &Handle, work: BoxFuture<'static, T>) -> Result<T> {
     use std::sync::mpsc::{RecvTimeoutError, sync_channel};
     const CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+    values::shares::give_up_turn();
     beside_the_network(|| {
         let (sender, receiver) = sync_channel(1);
         let _task = AbortOnDrop(threads.spawn(async move {

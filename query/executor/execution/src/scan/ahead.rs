@@ -50,6 +50,7 @@ fn make(mut batches: impl Iterator<Item = Result<RecordBatch>>, sender: &mpsc::S
             bytes += batch.as_ref().map_or(0, batch_bytes);
             some.push(batch);
         }
+        values::shares::give_up_turn();
         if some.is_empty() || sender.blocking_send(some).is_err() {
             return;
         }

@@ -117,9 +117,12 @@ impl ExecutionPlan for ErrorCodesExec {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let token = Arc::clone(&self.1);
-        let mut rows = unless_stopped(token.enter(|| self.0.execute(partition, context))?);
+        let rows = unless_stopped(token.enter(|| self.0.execute(partition, context))?);
         let schema = rows.schema();
-        let rows = stream::poll_fn(move |context| token.enter(|| rows.poll_next_unpin(context)));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.map_err(with_code))))
+        let rows = stream::unfold((rows, token), |(mut rows, token)| async move {
+            let batch = token.scope(rows.next()).await?;
+            Some((batch, (rows, token)))
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.fuse().map_err(with_code))))
     }
 }

@@ -36,8 +36,8 @@ pub(super) const BUILD_HEADER: &str = "x-cnosdb-build";
 pub(super) const OTHER_BUILD: &str = "a shuffle between different builds";
 /// Gives the memory of a tenant's queries.
 pub(super) type RuntimeOf = Arc<dyn Fn(TenantId) -> Arc<RuntimeEnv> + Send + Sync>;
-/// Makes a token that the node's watchdog knows.
-pub type NewToken = Arc<dyn Fn() -> Arc<StatementToken> + Send + Sync>;
+/// Makes a token of a tenant that the node's watchdog knows.
+pub type NewToken = Arc<dyn Fn(TenantId) -> Arc<StatementToken> + Send + Sync>;
 /// The request that brings the plan of a stage. Its body ends when the query does.
 const PLAN_PATH: &str = "/worker.WorkerService/CoordinatorChannel";
 /// The most bytes of a plan.
@@ -46,6 +46,10 @@ const PLAN_BYTES_MAX: usize = 64 << 20;
 /// Names what the hash of a key may depend on. Nodes that hash differently would split a group.
 pub(super) fn build_name() -> String {
     [env!("CARGO_PKG_VERSION"), datafusion::DATAFUSION_VERSION, std::env::consts::ARCH].join(" ")
+}
+
+fn tenant_of(headers: &http::HeaderMap) -> Option<TenantId> {
+    headers.get(TENANT_HEADER)?.to_str().ok()?.parse().ok().map(TenantId)
 }
 
 /// Makes what runs stages.
@@ -94,8 +98,7 @@ impl StageSessions {
         if told(BUILD_HEADER).is_some_and(|build| build != build_name()) {
             return Err(Error::unsupported(OTHER_BUILD).into());
         }
-        let tenant = told(TENANT_HEADER).and_then(|id| id.parse().ok()).map(TenantId);
-        let tenant = tenant.ok_or_else(|| Error::internal("a stage of no tenant"))?;
+        let tenant = tenant_of(&headers).ok_or_else(|| Error::internal("a stage of no tenant"))?;
         let template = &self.template;
         // The sender matches metrics to its own plan, operator by operator.
         if !DistributedConfig::from_config_options(config.options())
@@ -142,7 +145,8 @@ impl Service<http::Request<Body>> for StageService {
         let server = self.worker.clone().into_worker_server();
         let mut server = server.max_decoding_message_size(PLAN_BYTES_MAX);
         let answered = if request.uri().path() == PLAN_PATH {
-            let token = (self.new_token)();
+            // Its session refuses a stage of no tenant.
+            let token = (self.new_token)(tenant_of(request.headers()).unwrap_or_default());
             let stopped_with_query = CancelOnDrop(Arc::clone(&token));
             let request = request.map(|body| {
                 Body::new(body.map_frame(move |frame| {
