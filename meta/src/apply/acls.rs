@@ -1,8 +1,12 @@
 //! Owners and grants in PostgreSQL mode. Invariant: a list goes with its object, and names only roles that exist.
 
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+
 use model::{ErrorKind, TableId, UserId};
 
 use super::Changes;
+use crate::catalog::uses::Used;
 use crate::catalog::{
     Acl, AclChange, Catalog, Change, Entity, Instance, Key, PUBLIC_ROLE, Schedule, Securable,
     SecurableName, View,
@@ -30,13 +34,35 @@ pub(super) fn apply(
         AclCommand::Adopt(_) if catalog.acls.contains_key(&object) => return Ok(()),
         AclCommand::Adopt(creator) => acl = of_new_object(instance, object, creator),
         AclCommand::Restore(old) => acl = old,
-        AclCommand::Owner(owner, _) | AclCommand::Change(owner, _) if owner != acl.owner => {
+        AclCommand::Owner(owner, _)
+        | AclCommand::Change(owner, _)
+        | AclCommand::ChangeColumns(owner, _)
+            if owner != acl.owner =>
+        {
             return Err(conflict());
         }
         AclCommand::Owner(_, to) => {
             acl = acl.mapped(to, Some);
             if let Securable::Relation(id) = object {
                 follow_owner(catalog, id, to, changes);
+            }
+        }
+        AclCommand::Protect { old: Some(old), .. } if *old != acl.rows => return Err(conflict()),
+        AclCommand::Protect { new, .. } => acl.rows = *new,
+        AclCommand::DropPolicy(name) => acl.rows.policies.retain(|policy| policy.name != name),
+        AclCommand::ChangeColumns(_, all) => {
+            let Securable::Relation(id) = object else { return Err(conflict()) };
+            let names = catalog.column_names(id);
+            for (column, change) in all {
+                if let AclChange::Grant(new) = change {
+                    let options = |of: &Acl| of.grantable_by(&[new.grantor], new.privileges);
+                    let options = options(&acl) | options(&acl.of_column(&column));
+                    if options != new.privileges || !names.contains(&column.as_str()) {
+                        return Err(conflict());
+                    }
+                }
+                acl.change_column(&column, change, &|role| instance.inherited(role))
+                    .map_err(|_| conflict())?;
             }
         }
         AclCommand::Change(_, all) => {
@@ -121,4 +147,56 @@ pub(super) fn forget_dropped(before: &Catalog, changes: &mut Changes) {
     for object in doubted.into_iter().filter(|object| after.name_of(*object).is_none()) {
         changes.delete(Key::Acl(object));
     }
+}
+
+/// Lets the grants on columns follow the renames and drops among the changes of a command.
+pub(super) fn follow_columns(before: &Catalog, changes: &mut Changes) {
+    let has_grants = |id: &TableId| {
+        before.acls.get(&Securable::Relation(*id)).is_some_and(|acl| !acl.columns.is_empty())
+    };
+    let changed = changes.list.iter().filter_map(|change| match (change, change.key()) {
+        (Change::Put(_), Key::Table(id) | Key::View(id)) => Some(id),
+        _ => None,
+    });
+    let changed: Vec<TableId> = changed.filter(has_grants).collect();
+    if changed.is_empty() {
+        return;
+    }
+    let after = changes.applied_to(before);
+    for id in changed {
+        let acl = after.acl(Securable::Relation(id));
+        let columns = acl.columns.iter().filter_map(|(name, items)| {
+            Some((present_name(before, &after, id, name)?.to_owned(), items.clone()))
+        });
+        let columns: BTreeMap<_, _> = columns.collect();
+        if columns != acl.columns {
+            changes.put(Entity::Acl(Securable::Relation(id), Acl { columns, ..Acl::clone(&acl) }));
+        }
+    }
+}
+
+/// Returns the name that a column has after a command, unless it was dropped.
+fn present_name<'a>(
+    before: &Catalog,
+    after: &'a Catalog,
+    id: TableId,
+    name: &str,
+) -> Option<&'a str> {
+    let names = after.column_names(id);
+    let Some((old, new)) = before.table_by_id(id).zip(after.table_by_id(id)) else {
+        // The columns of a view keep their places.
+        let former = before.column_names(id);
+        let in_place = || {
+            names
+                .get(former.iter().position(|own| *own == name)?)
+                .filter(|new| !former.contains(new))
+        };
+        return names.iter().find(|own| **own == name).or_else(in_place).copied();
+    };
+    // A table that changes its kind numbers its columns again.
+    if old.relation.as_deref().map(discriminant) != new.relation.as_deref().map(discriminant) {
+        return names.into_iter().find(|own| *own == name);
+    }
+    let Used::Column(_, column) = Used::column(old, name)? else { return None };
+    after.column_name(id, column)
 }

@@ -173,7 +173,7 @@ fn alter(catalog: &Catalog, tenant: &mut Tenant, change: ModeChange) -> Result<(
 
 /// Returns the default privileges that change nothing.
 fn usual_defaults(schema: Option<DatabaseId>, kind: SecurableKind, owner: UserId) -> Acl {
-    if schema.is_some() { Acl { owner, items: Vec::new() } } else { Acl::new(kind, owner) }
+    if schema.is_some() { Acl::empty(owner) } else { Acl::new(kind, owner) }
 }
 
 fn alter_role(

@@ -1,10 +1,13 @@
 //! The owner and the access control list of one object, with PostgreSQL's rules for changing them.
 
+use std::collections::BTreeMap;
+
 use model::UserId;
 use serde::{Deserialize, Serialize};
 
 use super::instances::PUBLIC_ROLE;
 use super::privileges::{Privileges, SecurableKind};
+use super::row_security::RowSecurity;
 
 /// The most items of a list.
 const ITEMS_MAX: usize = 2_000;
@@ -17,6 +20,12 @@ pub struct Acl {
     pub owner: UserId,
     /// At most one for each pair of grantee and grantor. The owner's privileges are among them.
     pub items: Vec<AclItem>,
+    /// The grants on single columns of a relation, by their names. Needs [`crate::Formats::ROW_SECURITY`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub columns: BTreeMap<String, Vec<AclItem>>,
+    /// What protects the rows of a relation. Needs [`crate::Formats::ROW_SECURITY`].
+    #[serde(default, skip_serializing_if = "RowSecurity::is_unset")]
+    pub rows: RowSecurity,
 }
 
 /// What one role has granted to another.
@@ -63,11 +72,53 @@ type RolesOf<'a> = &'a dyn Fn(UserId) -> Vec<UserId>;
 impl Acl {
     /// Returns the list of an object on which nothing was granted or revoked.
     pub fn new(kind: SecurableKind, owner: UserId) -> Self {
-        let mut acl = Self { owner, items: Vec::new() };
+        let mut acl = Self::empty(owner);
         for (grantee, privileges) in [(PUBLIC_ROLE, kind.public()), (owner, kind.all())] {
             acl.add(AclItem { grantee, grantor: owner, privileges, options: Privileges::NONE });
         }
         acl
+    }
+
+    /// Returns a list that grants nothing.
+    pub fn empty(owner: UserId) -> Self {
+        Self { owner, items: Vec::new(), columns: BTreeMap::new(), rows: RowSecurity::default() }
+    }
+
+    /// Returns whether it has row-level security, options of a view, or grants on columns.
+    pub fn has_restrictions(&self) -> bool {
+        !self.rows.is_unset() || !self.columns.is_empty()
+    }
+
+    /// Returns the list of a column, without the grants on its whole relation.
+    #[must_use]
+    pub fn of_column(&self, column: &str) -> Self {
+        let items = self.columns.get(column).cloned().unwrap_or_default();
+        Self { items, ..Self::empty(self.owner) }
+    }
+
+    /// Applies a change to the list of a column.
+    pub fn change_column(
+        &mut self,
+        column: &str,
+        change: AclChange,
+        roles_of: RolesOf<'_>,
+    ) -> Result<(), AclRefusal> {
+        let mut own = self.of_column(column);
+        match change {
+            // The grantor may have its option on the whole relation.
+            AclChange::Grant(item)
+                if self.grantable_by(&[item.grantor], item.options) == item.options =>
+            {
+                own.add(item);
+                if own.items.len() > ITEMS_MAX {
+                    return Err(AclRefusal::Full);
+                }
+            }
+            _ => own.change(change, roles_of)?,
+        }
+        self.columns.insert(column.to_owned(), own.items);
+        self.columns.retain(|_, items| !items.is_empty());
+        Ok(())
     }
 
     /// Returns what was granted to some roles or to `PUBLIC`.
@@ -87,7 +138,9 @@ impl Acl {
 
     /// Returns all roles that it names.
     pub fn roles(&self) -> impl Iterator<Item = UserId> {
-        self.items.iter().flat_map(|item| [item.grantee, item.grantor]).chain([self.owner])
+        let items = self.items.iter().chain(self.columns.values().flatten());
+        let of_policies = self.rows.policies.iter().flat_map(|policy| &policy.roles).copied();
+        items.flat_map(|item| [item.grantee, item.grantor]).chain(of_policies).chain([self.owner])
     }
 
     /// Applies a change. After a refusal the list must be discarded.
@@ -110,14 +163,26 @@ impl Acl {
     /// Other roles are mapped too, and the items of those that become `None` are left out.
     #[must_use]
     pub fn mapped(&self, owner: UserId, map: impl Fn(UserId) -> Option<UserId>) -> Self {
-        let map = |role| if role == self.owner { Some(owner) } else { map(role) };
-        let mut acl = Self { owner, items: Vec::new() };
-        for item in &self.items {
-            if let Some((grantee, grantor)) = map(item.grantee).zip(map(item.grantor)) {
-                acl.add(AclItem { grantee, grantor, ..*item });
+        let in_grant = |role| if role == self.owner { Some(owner) } else { map(role) };
+        let mapped = |items: &[AclItem]| {
+            let mut acl = Self::empty(owner);
+            for item in items {
+                if let Some((grantee, grantor)) = in_grant(item.grantee).zip(in_grant(item.grantor))
+                {
+                    acl.add(AclItem { grantee, grantor, ..*item });
+                }
             }
+            acl.items
+        };
+        let columns = self.columns.iter().map(|(name, items)| (name.clone(), mapped(items)));
+        let columns = columns.filter(|(_, items)| !items.is_empty()).collect();
+        // A policy stays with its roles, also with the former owner.
+        let mut rows = self.rows.clone();
+        for policy in &mut rows.policies {
+            policy.roles = policy.roles.iter().filter_map(|role| map(*role)).collect();
         }
-        acl
+        rows.policies.retain(|policy| !policy.roles.is_empty());
+        Self { owner, items: mapped(&self.items), columns, rows }
     }
 
     pub(crate) fn add(&mut self, new: AclItem) {

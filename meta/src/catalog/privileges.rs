@@ -26,6 +26,9 @@ impl Privileges {
     pub const CONNECT: Self = Self(1 << 11);
     /// INSERT, UPDATE and DELETE.
     pub const WRITE: Self = Self(Self::INSERT.0 | Self::UPDATE.0 | Self::DELETE.0);
+    /// Those that can be granted on a column.
+    pub const OF_COLUMNS: Self =
+        Self(Self::SELECT.0 | Self::INSERT.0 | Self::UPDATE.0 | Self::REFERENCES.0);
 
     /// The letter and the name of each, in the order in which PostgreSQL writes them.
     pub const NAMES: [(char, &str); 14] = [

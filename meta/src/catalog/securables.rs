@@ -213,7 +213,11 @@ impl Catalog {
     pub fn dependent_of_role(&self, role: UserId) -> Option<String> {
         let names = |acl: &Acl| acl.roles().any(|one| one == role);
         if let Some((object, acl)) = self.acls.iter().find(|(_, acl)| names(acl)) {
-            let relation = if acl.owner == role { "owner of" } else { "privileges for" };
+            let relation = match acl.rows.policies.iter().find(|one| one.roles.contains(&role)) {
+                _ if acl.owner == role => "owner of".to_owned(),
+                Some(policy) => format!("target of policy {} on", policy.name),
+                None => "privileges for".to_owned(),
+            };
             let within =
                 self.schema_of(*object).and_then(|_| self.tenant_by_id(self.tenant_of(*object)?));
             let within = within.map(|one| format!(" in database {}", one.name)).unwrap_or_default();

@@ -29,6 +29,8 @@ pub enum Dependent {
     Functions(DatabaseId),
     /// An alert, a source or a subscription.
     Schedule(ScheduleId),
+    /// The policies of a relation. They never have a record. Needs [`crate::Formats::ROW_SECURITY`].
+    Policies(TableId),
 }
 
 /// The part of a dependent that CASCADE drops.
@@ -50,6 +52,8 @@ pub enum Part {
     Option(String),
     /// The function with a number.
     Function(u16),
+    /// A policy.
+    Policy(String),
 }
 
 /// An object that is used.
@@ -176,7 +180,7 @@ impl Catalog {
     /// Returns the database of a dependent.
     pub fn home_of(&self, dependent: Dependent) -> Option<&Arc<Database>> {
         self.database_by_id(match dependent {
-            Dependent::Relation(id) => self.relation_name(id)?.0,
+            Dependent::Relation(id) | Dependent::Policies(id) => self.relation_name(id)?.0,
             Dependent::Functions(id) => id,
             Dependent::Schedule(id) => self.schedule_by_id(id)?.definition.database?,
         })
@@ -242,7 +246,9 @@ impl Catalog {
     /// Does the same for a part of a dependent.
     pub fn describe_part(&self, dependent: Dependent, part: &Part) -> Option<String> {
         let whole = match (dependent, part) {
-            (Dependent::Relation(id), _) => self.describe(Used::Rows(id))?,
+            (Dependent::Relation(id) | Dependent::Policies(id), _) => {
+                self.describe(Used::Rows(id))?
+            }
             (Dependent::Functions(of), Part::Function(number)) => {
                 self.describe(Used::Function(of, *number))?
             }
@@ -261,6 +267,7 @@ impl Catalog {
             Part::Check(name) => format!("constraint {name} on {whole}"),
             Part::Option(name) => format!("option {name} of {whole}"),
             Part::Index(name) => format!("index {name}"),
+            Part::Policy(name) => format!("policy {name} on {whole}"),
             Part::Trigger(name) => format!("trigger {name} on {whole}"),
         })
     }

@@ -4,7 +4,7 @@ use model::{DatabaseId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
 use super::Command;
-use crate::catalog::{Acl, AclChange, DatabaseOptions, SecurableKind, SecurableName};
+use crate::catalog::{Acl, AclChange, DatabaseOptions, RowSecurity, SecurableKind, SecurableName};
 
 /// A change of who owns an object, or may use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +17,17 @@ pub enum AclCommand {
     Owner(UserId, UserId),
     /// Grants or revokes, unless the object has another owner by now.
     Change(UserId, Vec<AclChange>),
+    /// Does the same for columns. Needs [`crate::Formats::ROW_SECURITY`].
+    ChangeColumns(UserId, Vec<(String, AclChange)>),
+    /// Drops a policy with an object that it uses. Needs [`crate::Formats::ROW_SECURITY`].
+    DropPolicy(String),
+    /// Replaces what protects the rows of a relation. Needs [`crate::Formats::ROW_SECURITY`].
+    Protect {
+        /// What it must still have; `None` for a view that has just been defined.
+        old: Option<Box<RowSecurity>>,
+        /// What it gets.
+        new: Box<RowSecurity>,
+    },
 }
 
 /// A change of an instance.

@@ -43,3 +43,20 @@ fn a_role_can_be_dropped_once_the_schema_with_its_objects_is() {
         after(&[FOUND, CREATE, r#"{"DropDatabase": {"database": 2}}"#, DROP_ROLE]).unwrap();
     assert_eq!(catalog.acl(Securable::Schema(DatabaseId(2))).owner, meta::FIRST_USER_ID);
 }
+
+#[test]
+fn policies_and_grants_on_columns_are_stored_in_the_list_and_hold_their_role() {
+    let item = json!({"grantee": 2, "grantor": 3, "privileges": 4, "options": 0});
+    let policy = json!({"name": "own", "is_permissive": true, "command": 2, "roles": [3],
+        "using": "SELECT 1 FROM public.t WHERE v > 0", "check": null});
+    let rows = json!({"is_enabled": true, "is_forced": false, "policies": [policy],
+        "view": {"barrier": null, "invoker": null, "check": null}});
+    let change = |command| json!({"Acl": [{"Relation": [2, "t"]}, command]}).to_string();
+    let grant = change(json!({"ChangeColumns": [3, [["v", {"Grant": item}]]]}));
+    let protect = change(json!({"Protect": {"old": {}, "new": rows}}));
+    let stored = json!(*after(&[FOUND, CREATE, &grant, &protect]).unwrap().acl(TABLE));
+    assert_eq!((&stored["columns"], &stored["rows"]), (&json!({"v": [item]}), &rows));
+    assert!(after(&[FOUND, CREATE, &protect, &protect]).is_err());
+    let given = after(&[FOUND, CREATE, &protect, GIVE]).unwrap();
+    assert!(given.dependent_of_role(UserId(3)).unwrap().contains("target of policy own"));
+}

@@ -56,7 +56,7 @@ pub(super) fn restore_by_names(
                 if role(acl.owner).is_none()
                     && matches!(object, Securable::Relation(id) if after.view_by_id(id).is_some()) =>
             {
-                Acl::new(after.kind_of(object), heir)
+                Acl { rows: acl.mapped(heir, role).rows, ..Acl::new(after.kind_of(object), heir) }
             }
             Some(acl) => acl.mapped(role(acl.owner).unwrap_or(heir), role),
             None => Acl::new(after.kind_of(object), heir),

@@ -18,7 +18,7 @@ use crate::external::ExternalTable;
 use crate::information_schema::InformationSchema;
 use crate::system_schemas::ClusterSchema;
 use crate::views::ViewShape;
-use crate::{SessionCatalogs, downsampled};
+use crate::{SessionCatalogs, downsampled, postgis};
 use runtime::access::{Identity, Need, Object, check, check_sequence};
 
 /// A database, as a schema.
@@ -77,6 +77,9 @@ impl DatabaseSchema {
             if let Some(table) = downsampled::table_of(&catalog, self.database.id, name) {
                 return downsampled_rows(&self.catalogs, table).map(Some);
             }
+            if postgis::has_table(&self.catalogs, name) {
+                return postgis::table(&self.catalogs, name).map(Some);
+            }
             if name.starts_with("pg_") {
                 // As PostgreSQL does: pg_catalog is searched, whatever the search path says.
                 return self.catalogs.pg_catalog().table(name).await;
@@ -115,18 +118,25 @@ impl SchemaProvider for DatabaseSchema {
         self.catalogs.system.readable(&catalog, self.database.id, name).is_some()
             || catalog.view(self.database.id, name).is_some()
             || downsampled::table_of(&catalog, self.database.id, name).is_some()
+            || postgis::has_table(&self.catalogs, name)
             || (name.starts_with("pg_") && self.catalogs.pg_catalog().table_exist(name))
     }
 }
 
 /// Returns a database whose tables are read with the rights of another user. System tables keep those of the session.
 pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<dyn SchemaProvider> {
-    let Some((own, user)) = schema.downcast_ref::<DatabaseSchema>().zip(reader) else {
-        return schema;
+    let Some(user) = reader else { return schema };
+    let lend = |own: &SessionCatalogs| SessionCatalogs {
+        identity: Identity::of_view(user, own.identity.tenant),
+        ..own.clone()
     };
-    let mut catalogs = own.catalogs.clone();
-    catalogs.identity = Identity::of_view(user, catalogs.identity.tenant);
-    Arc::new(DatabaseSchema { catalogs, database: Arc::clone(&own.database) })
+    if let Some(DatabaseSchema { catalogs, database }) = schema.downcast_ref() {
+        Arc::new(DatabaseSchema { catalogs: lend(catalogs), database: Arc::clone(database) })
+    } else if let Some(StoredSchema(own)) = schema.downcast_ref() {
+        Arc::new(StoredSchema(lend(own)))
+    } else {
+        schema
+    }
 }
 
 /// Returns a schema as a view reads it in PostgreSQL mode: without what only administrators see.

@@ -94,7 +94,9 @@ pub fn continuous_options(catalog: &meta::Catalog, view: &View) -> Vec<(String, 
 
 /// Returns them as WITH takes them, if there are any.
 pub fn continuous_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
-    let all = continuous_options(catalog, view).into_iter();
+    let policies = crate::pg_catalog::policies::statements(catalog, view.id);
+    let policies = (!policies.is_empty()).then(|| ("policies".to_owned(), policies.join("; ")));
+    let all = continuous_options(catalog, view).into_iter().chain(policies);
     let all: Vec<_> =
         all.map(|(name, value)| format!("{name} = {}", values::quoting::text(&value))).collect();
     (!all.is_empty()).then(|| format!("({})", all.join(", ")))

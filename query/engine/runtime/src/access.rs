@@ -13,6 +13,7 @@ pub mod oidc;
 pub mod postgres;
 pub mod profile;
 pub mod public_key;
+pub mod row_security;
 pub mod scram;
 
 use meta::{
@@ -40,6 +41,9 @@ pub struct Identity {
     pub is_confined: bool,
     /// A table that the statement may read and write as it needs, because its clauses were checked before.
     pub target: Option<TableId>,
+    /// Whether it changes definitions or removes old rows. That takes all rows of its own tables,
+    /// also under FORCE ROW LEVEL SECURITY.
+    pub is_maintaining: bool,
 }
 
 impl Identity {
@@ -53,6 +57,7 @@ impl Identity {
             is_view: false,
             is_confined: false,
             target: None,
+            is_maintaining: false,
         }
     }
 
@@ -83,8 +88,13 @@ pub enum Need {
     Create(DatabaseId),
     /// To change one object of a database, or the name or the comment of that database.
     Own(DatabaseId, Securable),
-    /// To do with a table what all of some privileges allow.
+    /// To do with a table what all of some privileges allow. Like `Read` and `Write`, it is refused
+    /// if that reaches rows and policies apply, so a caller that knows no policies shows no row.
     Hold(Object, Privileges),
+    /// The same, for a caller that applies the policies or touches no row.
+    Filtered(Object, Privileges),
+    /// The same for at least one column. The caller also checks the columns.
+    Columns(Object, Privileges),
     /// To have any of some privileges that all members of other tenants have, such as EXECUTE.
     Use(Securable, Privileges),
 }
@@ -110,6 +120,9 @@ impl Need {
         Some(match self {
             Self::Administer | Self::Govern | Self::Extend | Self::See | Self::Use(..) => {
                 return None;
+            }
+            Self::Filtered(object, wanted) | Self::Columns(object, wanted) => {
+                return Self::Hold(object, wanted).level();
             }
             Self::Create(id) | Self::Own(id, _) => (Object::database(id), Level::All),
             Self::Define(object)

@@ -118,6 +118,7 @@ fn as_view(catalog: &Catalog, partition: &TableSchema, path: &[String]) -> Resul
         reader: catalog.user(meta::FIRST_USER).map(|user| user.id),
         routines: Default::default(),
         materialized: None,
+        is_barrier: false,
     })
 }
 

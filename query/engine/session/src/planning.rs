@@ -9,6 +9,7 @@
 //! |            | `analyzer`: casts to the types of parameters                                     |
 //! |            | `files`: tables in the place of `read_csv` and its like                          |
 //! |            | `analyzer`: names and types, with the tables and views of `relations`            |
+//! |            | `analyzer`: the policies and the grants on columns that `restrictions` finds     |
 //! | its plan   | the rules of `runtime::database::rules`                                          |
 //! |            | the cut into stages (`execution::stages`), then `execution::cancellation`        |
 //!
@@ -29,6 +30,7 @@ pub mod parameters;
 pub mod pivots;
 pub mod plan_cache;
 mod relations;
+pub(crate) mod restrictions;
 pub mod stored_views;
 pub mod uses;
 pub(crate) mod view_owners;

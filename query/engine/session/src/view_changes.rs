@@ -12,6 +12,7 @@ use meta::{
 use model::{Column, DatabaseId, Dialect, TableId, TableSchema};
 use runtime::access::Need;
 use sql::dialect_marks::unmarked;
+use sql::policy_queries::{self, Renaming};
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
 use sql::view_sources::{mentions, prefers_names, reading};
 use values::error::{Error, Result};
@@ -176,6 +177,33 @@ impl Consequences {
     }
 }
 
+/// Returns the command that gives some policies the new names of a relation and of its columns.
+fn follow_in_policies(
+    catalog: &Catalog,
+    policies: Dependent,
+    relation: [&str; 2],
+    changes: &[SourceChange<'_>],
+) -> Result<Option<Command>> {
+    uses::rewrite(catalog, policies, &|stored| {
+        let mut text = stored.text.clone();
+        // The relation gets its new name last.
+        for change in changes.iter().rev() {
+            let renaming = match *change {
+                SourceChange::Rename(new) => Renaming::Table(new),
+                SourceChange::RenameColumn(old, new) => Renaming::Column { old, new },
+                SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => continue,
+            };
+            text = policy_queries::renamed(&text, relation, renaming)?.ok_or_else(|| {
+                let name = catalog.describe_part(policies, &stored.part).unwrap_or_default();
+                let message = format!("{name} cannot follow, because its names would mean others");
+                Error::new(model::sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .hint("change it first with ALTER POLICY")
+            })?;
+        }
+        Ok(text)
+    })
+}
+
 /// Returns a field of a table if a view goes on without it, and reads NULL. Otherwise the drop of
 /// the field would hide the view's expired windows, and stop the expiry of the table.
 pub fn outlived_field<'a>(
@@ -221,6 +249,11 @@ impl Session {
             all.commands = uses::bodies::follow(&catalog, database.tenant, id, to);
         }
         for dependent in uses::dependents(&catalog, database.tenant, &Used::whole(id)) {
+            if matches!(dependent, Dependent::Policies(_)) {
+                let relation = [database.name.as_str(), name];
+                all.commands.extend(follow_in_policies(&catalog, dependent, relation, changes)?);
+                continue;
+            }
             if let Some(SourceChange::Rename(to)) = changes.first() {
                 all.rename_in(self, dependent, id, to)?;
             }

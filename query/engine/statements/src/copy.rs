@@ -17,9 +17,11 @@ use writer::CopiedRows;
 use crate::output::Output;
 use crate::{table_locks, transaction};
 use model::calendar::Calendar;
-use runtime::access::Need;
+use runtime::access::row_security::{check_columns, policies_apply};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
+use session::state::loans::Borrowing;
 use session::state::notice::Remarks;
 use session::write::copy::{CopyFormat, CopyIn, CopyOut, Destination, SeriesCopy};
 use session::write::defaults::Defaults;
@@ -69,6 +71,7 @@ pub(crate) async fn copy(
     let name = sql::ast::parts(table_name)?;
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     let locks = table_locks::lock_loaded(session, &name).await?;
+    let _columns = open_columns(session, &name, &names)?;
     if let Some(table) = table_named(session, &name) {
         let mut options = options;
         refuse_value_options(&options.reading)?;
@@ -100,9 +103,35 @@ pub(crate) async fn copy(
     let undecided = is_undecided.then(|| (Vec::new(), first_row::redirect(session, copy, &target)));
     let mut rows = SeriesCopy::new(Arc::clone(session), target, decoder);
     rows.undecided = undecided;
+    if session.setting("cnosdb.skip_expired")? == "on" {
+        rows.skip_expired();
+    }
     rows.tell(Remarks::new(session));
     rows.count_in(session.begin_copy(("COPY FROM", "PIPE"), 0));
     Ok(Output::CopyIn(Box::new(CopyIn(Destination::Series(Box::new(rows)), locks))))
+}
+
+/// Refuses a table whose policies apply, as PostgreSQL does. Opens one to a role that may insert
+/// the listed columns.
+fn open_columns<'a>(
+    session: &'a Session,
+    name: &[String],
+    columns: &[String],
+) -> Result<Option<Borrowing<'a>>> {
+    let (catalog, who) = (session.catalog(), session.identity());
+    let Some(table) = session.relation_named(name).filter(|one| catalog.has_restrictions(one.id))
+    else {
+        return Ok(None);
+    };
+    session
+        .check(Need::Columns(Object::table(table.database, table.id), meta::Privileges::INSERT))?;
+    let all: Vec<String> = catalog.column_names(table.id).into_iter().map(str::to_owned).collect();
+    let columns = if columns.is_empty() { &all[..] } else { columns };
+    check_columns(&catalog, who, table.id, meta::Privileges::INSERT, columns)?;
+    if policies_apply(&catalog, who, table.id) {
+        return Err(Error::unsupported("COPY FROM with row-level security").hint("use INSERT"));
+    }
+    Ok(Some(session.open_table(table.id)))
 }
 
 /// Refuses WHERE for a plain series table, whose rows are checked while they are read.

@@ -90,10 +90,10 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
             define_user(session, &Def::DropUser { name, if_exists }).await
         }
         Def::CreateExternal(new) => external::create_external(session, new).await,
-        Def::CreateView { name, columns, replace, dialect, owner, query } => {
+        Def::CreateView { name, columns, replace, dialect, owner, security, query } => {
             let _owner = restore::NotedOwner::begin(session, owner.as_deref())?;
             let _imposed = dialect.map(|dialect| session.impose(dialect));
-            views::create_view(session, (name, columns), *replace, query).await
+            views::create_view(session, (name, columns), *replace, *security, query).await
         }
         Def::DropView { names, if_exists, cascade } => {
             views::drop_views(session, names, (*if_exists, *cascade)).await

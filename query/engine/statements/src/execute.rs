@@ -115,6 +115,7 @@ async fn write_rows(
     }
     if let (Ok(table), Statement::Delete(_)) = (&table, statement)
         && table.is_series()
+        && session.restricted_write(table.id).is_none()
         && let Some(pruned) = Box::pin(prune(session, table, statement, params)).await?
     {
         session.system.count_rows(table.object_id(), Activity::Deleted, pruned.count);
@@ -300,11 +301,23 @@ pub(crate) async fn run(
     })
 }
 
+/// Whether an owner's statement works on all rows, although row-level security is forced.
+fn is_maintenance(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Definition(_)
+            | Statement::Timescale(_)
+            | Statement::Truncate(_)
+            | Statement::Maintain(..)
+    )
+}
+
 async fn run_by_kind(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
+    let _all_rows = is_maintenance(statement).then(|| session.begin_maintenance());
     match statement {
         Statement::Query(_) => {
             session.check(Need::See)?;

@@ -61,7 +61,7 @@ fn check_privileges(session: &Session, name: &[String], mode: TableLockMode) -> 
         _ => &[Privileges::UPDATE, Privileges::DELETE, Privileges::TRUNCATE],
     };
     let object = relation_object(session, name)?;
-    let checked = privileges.iter().map(|one| session.check(Need::Hold(object, *one)));
+    let checked = privileges.iter().map(|one| session.check(Need::Filtered(object, *one)));
     checked.reduce(Result::or).unwrap_or(Ok(()))
 }
 
@@ -126,7 +126,9 @@ pub(super) fn maintain(
 }
 
 fn check_readable(session: &Session, names: &[Vec<String>]) -> Result<()> {
-    names.iter().try_for_each(|name| session.check(Need::Read(relation_object(session, name)?)))
+    names.iter().try_for_each(|name| {
+        session.check(Need::Filtered(relation_object(session, name)?, Privileges::SELECT))
+    })
 }
 
 /// Finds a table, a view or an external table, as privileges name it.

@@ -4,6 +4,7 @@
 //! |-------------|---------------------------------------------------|
 //! | `roles`     | CREATE, ALTER and DROP ROLE, and grants of roles  |
 //! | `grants`    | GRANT, REVOKE and ALTER DEFAULT PRIVILEGES        |
+//! | `policies`  | row-level security, and the options of views      |
 //! | `owners`    | OWNER TO, REASSIGN OWNED and DROP OWNED           |
 //! | `databases` | databases, their settings, and schemas            |
 //! | `templates` | a database that is the copy of another            |
@@ -11,6 +12,7 @@
 mod databases;
 mod grants;
 mod owners;
+mod policies;
 mod roles;
 mod templates;
 
@@ -32,6 +34,7 @@ use values::error::{Error, Result};
 
 use crate::output::Output;
 pub(crate) use databases::{change_member, create_tenant};
+pub(crate) use policies::{options_of_view, restore_policies};
 
 pub(crate) fn define<'a>(
     session: &'a Arc<Session>,
@@ -87,11 +90,12 @@ pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement)
             names.iter().try_for_each(|name| draft.drop_role(name, *if_exists))?
         }
         Sql::Partition(own) => return crate::ddl::partitions::run(session, own).await,
+        Sql::Protect(own) => Box::pin(draft.protect(own, policies::Origin::User)).await?,
         Sql::GrantRole(grant) => draft.grant_roles(grant)?,
         Sql::Setting { role, database, change } => {
             draft.store_setting(role.as_ref(), database.as_deref(), change)?
         }
-        Sql::Grant(objects, grant) => draft.grant(objects, grant)?,
+        Sql::Grant(objects, grant) => Box::pin(draft.grant(objects, grant)).await?,
         Sql::DefaultPrivileges { roles, schemas, grant } => {
             draft.grant_by_default(roles, schemas, grant)?
         }

@@ -23,7 +23,7 @@ use values::types::NUMERIC;
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows::complete;
-use crate::parameters::declared::{cast_beside_citext, with_declared_types};
+use crate::parameters::declared::{cast_beside_citext, remove_void_arguments, with_declared_types};
 use crate::parameters::places::find_demands;
 use crate::supervision::Preparation;
 use crate::transaction;
@@ -129,6 +129,7 @@ async fn prepare_text(
         return Ok(Prepared::default());
     };
     transaction::check_not_failed(session, &statement)?;
+    remove_void_arguments(&mut statement, oids);
     cast_beside_citext(session, &mut statement, oids).await?;
     let typed = with_declared_types(session, &statement, oids);
     if let Statement::Query(query) = &mut statement {
@@ -185,8 +186,11 @@ async fn prepare_statement_with(
     demands: &[Option<Demand>],
 ) -> Result<Prepared> {
     let of_table = crate::views::write_of_table(session, &statement)?;
-    let _permit =
-        write::privileges::permit(session, &statement, of_table.as_ref().unwrap_or(&statement))?;
+    let _permit = write::privileges::permit_description(
+        session,
+        &statement,
+        of_table.as_ref().unwrap_or(&statement),
+    )?;
     if let Some(of_table) = of_table {
         let prepared = Box::pin(prepare_statement(session, of_table, declared)).await?;
         return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });

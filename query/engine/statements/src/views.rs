@@ -6,6 +6,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use cluster::census::Activity;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
@@ -244,7 +245,12 @@ pub(crate) async fn run_insert(session: &Arc<Session>, statement: &Statement) ->
             Output::Affected(_, count) => count,
             _ => return Err(Error::internal("an INSERT tells its count")),
         },
-        _ => session::write::run(session, statement, &[]).await?.count,
+        _ => {
+            let table = session::write::table_of(session, statement)?;
+            let count = session::write::run(session, statement, &[]).await?.count;
+            session.system.count_rows(table.object_id(), Activity::Inserted, count);
+            count
+        }
     };
     Ok(Output::Affected("SELECT", count))
 }
@@ -280,6 +286,7 @@ pub(crate) async fn create_view(
     session: &Arc<Session>,
     (name, columns): (&[String], &[String]),
     replace: bool,
+    security: meta::ViewSecurity,
     query: &ast::Query,
 ) -> Result<Output> {
     let mut name = name.to_vec();
@@ -293,7 +300,10 @@ pub(crate) async fn create_view(
     if session.dialect() == model::Dialect::Postgresql && early_views::selects_all(&query.body) {
         Box::pin(decide_tables(session, query)).await?;
     }
-    let commands = &view_commands(session, (name, columns), replace, query).await?;
+    let mut commands = view_commands(session, (name, columns), replace, query).await?;
+    let options = Box::pin(crate::postgres::options_of_view(session, &commands, security)).await?;
+    commands.extend(options);
+    let commands = &commands;
     match session.view_named(name).filter(|old| replace && Followers::exist(session, old.id)) {
         None => submit_view(session, commands.clone()).await?,
         Some(old) => {

@@ -10,11 +10,13 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+use expressions::barrier::Barrier;
 use expressions::gap_fill::GapFill;
 use timelines::node::Spread;
 
 use crate::apply::{self, Apply};
 use crate::asof_join::{self, AsOfJoin};
+use crate::barrier::BarrierExec;
 use crate::first_rows::{self, FirstRows};
 use crate::gap_fill;
 use crate::lazy_conditions::lazy_plan;
@@ -83,6 +85,9 @@ impl ExtensionPlanner for Nodes {
         }
         if let (Some(node), [input]) = (node.as_any().downcast_ref::<Spread>(), inputs) {
             return spread::plan(node, Arc::clone(input), session, context).map(Some);
+        }
+        if let (true, [input]) = (node.as_any().is::<Barrier>(), inputs) {
+            return Ok(Some(Arc::new(BarrierExec(Arc::clone(input)))));
         }
         match node.as_any().downcast_ref::<AsOfJoin>() {
             Some(node) => asof_join::plan(node, inputs, session).map(Some),

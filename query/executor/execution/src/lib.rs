@@ -19,6 +19,7 @@
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
 //! | `widening`             | the first rows by time, from as few times as possible         |
 //! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
+//! | `barrier`              | what keeps filters from the rows that a policy hides          |
 //! | `opaque_terms`         | terms of filters that the physical planner must not look into |
 //! | `unordered_frames`     | the order of rows for a ROWS frame that names none            |
 //! | `extension_planner`    | physical nodes of our own logical ones                        |
@@ -35,6 +36,7 @@ mod append;
 pub mod apply;
 pub mod asof_join;
 mod async_methods;
+pub mod barrier;
 pub mod cancellation;
 pub mod coalesce;
 pub mod extension_planner;

@@ -108,6 +108,7 @@ impl<'a> OnConflict<'a> {
         params: &[ScalarValue],
     ) -> Result<Unwritten<'a>> {
         let table = self.table;
+        ctx.check_rules(table, |rules| &rules.inserted, proposed).await?;
         ctx.check_rows(table, proposed).await?;
         let keys = self.keys(ctx, proposed).await?;
         let (count, noted_count) = (proposed.num_rows(), ctx.row_numbers.rows_count());
@@ -133,6 +134,8 @@ impl<'a> OnConflict<'a> {
             if existing.ids.iter().any(|id| ctx.is_written(table, *id)) {
                 return Err(affected_twice());
             }
+            // Before WHERE, which must not see a hidden row.
+            ctx.check_rules(table, |rules| &rules.overwritten, &existing.rows).await?;
             let relations = |own: &Found, rows: &[usize]| {
                 let excluded = take_rows(proposed, rows.iter().copied())?;
                 Ok::<_, Error>([own.rows.clone(), excluded])

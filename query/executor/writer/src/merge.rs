@@ -112,8 +112,12 @@ impl<'a> MergeRun<'a> {
             let old = relations[0].clone();
             match &clause.action {
                 MergeAction::Nothing => {}
-                MergeAction::Delete => replaced.push(Replacement { stored, old, new: None }),
+                MergeAction::Delete => {
+                    ctx.check_rules(table, |rules| &rules.deleted, &old).await?;
+                    replaced.push(Replacement { stored, old, new: None });
+                }
                 MergeAction::Update(all) => {
+                    ctx.check_rules(table, |rules| &rules.overwritten, &old).await?;
                     let new = Some((ctx.updated(table, all, &relations, &[], params).await?, all));
                     replaced.push(Replacement { stored, old, new });
                 }

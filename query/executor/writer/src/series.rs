@@ -303,6 +303,9 @@ impl Writer<'_> {
         self.ctx.check_rows(table, rows).await?;
         self.ctx.check_parents(table, rows, &|_| true).await?;
         let is_blind = self.arbiters.is_empty() && table.upserts();
+        if is_blind || (self.arbiters.is_empty() && table.schema.is_plain_series()) {
+            Box::pin(self.ctx.check_overwritten(table, rows)).await?;
+        }
         let key =
             |index: &Index| Key { was_free: self.arbiters.contains(&index.id), ..table.key(index) };
         let keys = table.unique_indexes().filter(|_| !is_blind).map(key).collect();
@@ -326,7 +329,7 @@ impl Writer<'_> {
             let mode = if keeps_keys { RowLockMode::NoKeyUpdate } else { RowLockMode::Update };
             ctx.lock_series(table, mode, old).await?;
         }
-        let is_blind = self.moves_as_new && table.upserts();
+        let is_blind = self.moves_as_new && table.upserts() && table.rules.is_none();
         let is_moved = |index: &&Index| {
             !is_blind && table.key_columns(index).iter().any(|at| written.contains(at))
         };

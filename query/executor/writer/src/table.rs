@@ -15,6 +15,7 @@ use model::{Column, ColumnId, ColumnKind, TableSchema, ValueType};
 use values::column_types;
 use values::error::{Error, Result, nearest};
 
+use crate::row_rules::RowRules;
 use crate::series::is_key;
 use crate::{SERIES_HINT, batch_of};
 
@@ -30,6 +31,7 @@ pub struct BoundTable {
     schema: Arc<TableSchema>,
     fires_triggers: bool,
     may_orphan: bool,
+    rules: Option<Box<RowRules>>,
     /// The definition, if it differs from the stored one, and the schema of the rows.
     derived: OnceLock<(Option<OrdinaryTable>, SchemaRef)>,
 }
@@ -42,6 +44,8 @@ pub struct Table<'a> {
     pub columns: LazySchema<'a>,
     /// Whether it is a hypertable whose statement may remove keys that foreign keys refer to.
     pub may_orphan: bool,
+    /// Present for the target of a statement that policies or views restrict.
+    pub rules: Option<&'a RowRules>,
 }
 
 /// An Arrow schema that is made when it is first used. Foreign keys need none of their other tables.
@@ -89,12 +93,18 @@ impl BoundTable {
     /// Makes the target of a write that fires triggers, and looks for the children of removed keys.
     pub fn with_triggers(schema: Arc<TableSchema>, catalog: &meta::Catalog) -> Self {
         let may_orphan = schema.is_series() && catalog.is_referenced_hypertable(&schema);
-        Self { schema, fires_triggers: true, may_orphan, derived: OnceLock::new() }
+        Self { schema, fires_triggers: true, may_orphan, rules: None, derived: OnceLock::new() }
     }
 
     /// Makes the target of a write that fires no triggers.
     pub fn without_triggers(schema: Arc<TableSchema>) -> Self {
-        Self { schema, fires_triggers: false, may_orphan: false, derived: OnceLock::new() }
+        Self {
+            schema,
+            fires_triggers: false,
+            may_orphan: false,
+            rules: None,
+            derived: OnceLock::new(),
+        }
     }
 
     /// Returns it with a definition of only some columns.
@@ -102,6 +112,17 @@ impl BoundTable {
     pub fn narrowed(self, definition: OrdinaryTable) -> Self {
         let columns = column_types::schema(&definition);
         Self { derived: OnceLock::from((Some(definition), columns)), ..self }
+    }
+
+    /// Returns it with the conditions that its rows must meet, if there are any.
+    #[must_use]
+    pub fn with_rules(self, rules: Option<RowRules>) -> Self {
+        Self { rules: rules.map(Box::new), ..self }
+    }
+
+    /// Returns whether it has such conditions.
+    pub fn has_rules(&self) -> bool {
+        self.rules.is_some()
     }
 
     /// Returns the table as the catalog had it.
@@ -127,7 +148,13 @@ impl BoundTable {
         let definition =
             derived.as_ref().or(schema.definition()).ok_or_else(|| is_sequence(schema))?;
         let columns = LazySchema(definition, OnceLock::from(Arc::clone(columns)));
-        Ok(Table { schema, definition, columns, may_orphan: self.may_orphan })
+        Ok(Table {
+            schema,
+            definition,
+            columns,
+            may_orphan: self.may_orphan,
+            rules: self.rules.as_deref(),
+        })
     }
 
     fn derive(&self) -> Result<(Option<OrdinaryTable>, SchemaRef)> {
@@ -176,6 +203,7 @@ impl<'a> Table<'a> {
             definition,
             columns: LazySchema(definition, OnceLock::new()),
             may_orphan: false,
+            rules: None,
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! | module       | holds                                                                      |
 //! |--------------|----------------------------------------------------------------------------|
+//! | `barrier`    | the node that keeps conditions from the rows which a policy hides           |
 //! | `functions`  | what every session can call                                                |
 //! | `gap_fill`   | the logical node of gap filling, its windows and its bounds                |
 //! | `numeric`    | functions of numerics with any number of digits                            |
@@ -14,6 +15,7 @@
 //!
 //! Nothing here knows tables, sessions or storage. Types, texts of values and errors are in the crate `values`.
 
+pub mod barrier;
 pub mod functions;
 pub mod gap_fill;
 pub mod numeric;

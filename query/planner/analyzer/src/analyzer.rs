@@ -81,6 +81,8 @@ pub(crate) struct Context {
     pub(crate) order_rule: OrderRule,
     /// Whose rights tables are read with, if not those of the session.
     pub(crate) reader: Option<model::UserId>,
+    /// Whether a locking clause applies to the view, and so to the tables in its FROM.
+    pub(crate) is_locked: bool,
     /// The functions that the view is bound to.
     pub(crate) routines: Vec<model::routine::Routine>,
 }
@@ -141,6 +143,7 @@ pub(crate) struct Analyzer<'a> {
     /// The plans of the views that it has read so far.
     pub(crate) view_plans: Vec<datafusion::logical_expr::LogicalPlan>,
     pub(crate) warning: Option<String>,
+    pub(crate) restrictions: crate::from::restricted::Restrictions,
     names: UniqueNames,
     depths: [usize; 4],
     /// How many nodes the plan has so far, with views and WITH queries written out.
@@ -239,6 +242,7 @@ impl<'a> Analyzer<'a> {
             drops_chunks: false,
             view_plans: Vec::new(),
             warning: None,
+            restrictions: Default::default(),
             names: UniqueNames::default(),
             depths: [0; 4],
             nodes: 0,
@@ -269,6 +273,7 @@ impl<'a> Analyzer<'a> {
 
     /// Reports a column, and returns it.
     pub(crate) fn mention<'n>(&self, named: &'n Named, mention: Mention) -> &'n Named {
+        self.restrictions.note_use(&named.column);
         self.report(&Resolved::Column { column: &named.column, name: &named.name, mention });
         named
     }
@@ -285,7 +290,9 @@ impl<'a> Analyzer<'a> {
         match oid {
             values::pg_type::NUMERIC if self.is_postgresql() => Some(free()),
             values::pg_type::NUMERIC_ARRAY if self.is_postgresql() => Some(free().array()),
-            values::pg_type::XID8 => Some(SqlType::new(oid, values::pg_type::arrow_type(oid))),
+            values::pg_type::XID8 | values::pg_type::REFCURSOR => {
+                Some(SqlType::new(oid, values::pg_type::arrow_type(oid)))
+            }
             _ => SqlType::of_oid(oid, self.zone.arrow()),
         }
     }

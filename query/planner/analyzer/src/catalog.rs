@@ -10,6 +10,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
 use model::user_type::UserType;
 use model::{TableId, UserId};
+use sql::access_marks::AccessMark;
 use typing::Dialect;
 use values::error::{Error, Result};
 
@@ -23,6 +24,15 @@ pub trait Catalog {
     /// # Errors
     /// It does not exist, or the session may not read it.
     fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation>;
+
+    /// Finds a relation of which its reader gets only some rows or columns. For such a one,
+    /// [`Self::relation`] fails. Returns `None` for any other name.
+    ///
+    /// # Errors
+    /// The reader may use no part of it.
+    fn restricted(&self, _name: &[ast::Ident], _usage: Usage) -> Result<Option<Restricted>> {
+        Ok(None)
+    }
 
     /// Finds an enum, a domain or a composite type.
     fn user_type(&self, name: &[String]) -> Option<UserType>;
@@ -131,6 +141,8 @@ pub trait Catalog {
 pub enum Resolved<'a> {
     /// A table, whose columns have this qualifier in the plan.
     Table { path: &'a [String], qualifier: &'a str },
+    /// A view, whose columns have this qualifier.
+    View { qualifier: &'a str },
     /// A column of the plan, with its name in the query.
     Column { column: &'a Column, name: &'a str, mention: Mention },
     /// A column without a qualifier, and the name of the item of FROM that has it.
@@ -202,6 +214,41 @@ pub struct View {
     pub routines: Vec<model::routine::Routine>,
     /// Its id, if it is materialized.
     pub materialized: Option<TableId>,
+    /// Whether it has the option `security_barrier`.
+    pub is_barrier: bool,
+}
+
+/// How a query uses a relation.
+#[derive(Clone, Copy, Default)]
+pub struct Usage {
+    /// Whose privileges it is read with, if not those of the session.
+    pub reader: Option<UserId>,
+    pub mark: Option<AccessMark>,
+    /// Whether a materialized view reads it, which stores the same rows for all its readers.
+    pub is_materialized: bool,
+}
+
+/// A relation with all its rows, and what its reader gets of them.
+pub struct Restricted {
+    pub relation: Relation,
+    pub id: TableId,
+    /// Its name in errors, such as `table readings`.
+    pub description: String,
+    /// The lowest first. No condition of one sees the rows that an earlier one hides.
+    pub filters: Vec<RowFilter>,
+    /// The columns that may be read; `None` for all.
+    pub columns: Option<Vec<String>>,
+}
+
+/// The conditions that the visible rows of a relation meet.
+pub struct RowFilter {
+    /// What they call the relation.
+    pub path: Vec<String>,
+    pub conditions: Vec<ast::Expr>,
+    /// Whose privileges their subqueries read with.
+    pub reader: UserId,
+    /// Whether they are policies, which must not come back to their own relation.
+    pub are_policies: bool,
 }
 
 /// A materialized view whose query is analyzed.

@@ -4,6 +4,7 @@ mod computed_rows;
 mod crosstab;
 mod functions;
 mod joins;
+pub(crate) mod restricted;
 mod samples;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::{INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN};
+use sql::access_marks::AccessMark;
 use sql::early_views::selects_all;
 use sql::parser::{PG_CATALOG, fold};
 use sql::relations::{RELATIONS_MAX, too_many_relations};
@@ -21,7 +23,7 @@ use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 
 use crate::analyzer::{Analyzer, Context, Nested, OrderRule};
-use crate::catalog::{Mention, PlannedView, Relation, Resolved, View};
+use crate::catalog::{Mention, PlannedView, Relation, Resolved, Usage, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
 use crate::query::{Rows, extended, project};
@@ -98,7 +100,7 @@ impl Analyzer<'_> {
                 name,
                 alias,
                 args,
-                with_hints: _change_no_rows,
+                with_hints,
                 version,
                 with_ordinality,
                 partitions,
@@ -117,7 +119,7 @@ impl Analyzer<'_> {
                 ])?;
                 match args {
                     None => self
-                        .named(&idents(name)?, alias.as_ref())
+                        .named(&idents(name)?, alias.as_ref(), AccessMark::of(with_hints))
                         .and_then(|table| self.sampled(table, sample.as_ref())),
                     Some(ast::TableFunctionArgs { args, settings: _refused }) => {
                         let naming = (alias.as_ref(), *with_ordinality);
@@ -241,7 +243,12 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a WITH query, a table or a view by its name.
-    fn named(&mut self, name: &[ast::Ident], alias: Option<&ast::TableAlias>) -> Result<Source> {
+    fn named(
+        &mut self,
+        name: &[ast::Ident],
+        alias: Option<&ast::TableAlias>,
+        mark: Option<AccessMark>,
+    ) -> Result<Source> {
         if let [bare] = name
             && let Some(rows) = self.named_query(bare)?
         {
@@ -252,11 +259,40 @@ impl Analyzer<'_> {
                 alias,
             );
         }
-        match self.catalog.relation(name, self.context.reader)? {
+        let is_in_locked_view = self.context.is_locked && self.context.levels.is_empty();
+        let mark = mark.or(is_in_locked_view.then_some(AccessMark::Locked));
+        let reader = match mark {
+            Some(AccessMark::ReadBy(user)) => Some(user),
+            _ => self.context.reader,
+        };
+        let usage = Usage { reader, mark, is_materialized: self.context.is_materialized };
+        let is_locked = mark == Some(AccessMark::Locked);
+        match self.catalog.restricted(name, usage)? {
+            Some(restricted) => self.restricted(restricted, alias, is_locked),
+            None => self.source(self.catalog.relation(name, reader)?, alias, is_locked),
+        }
+    }
+
+    /// Analyzes all rows of a table or a view.
+    fn source(
+        &mut self,
+        relation: Relation,
+        alias: Option<&ast::TableAlias>,
+        is_locked: bool,
+    ) -> Result<Source> {
+        match relation {
             Relation::View(view) => {
+                let is_barrier = view.is_barrier;
                 let entry = Entry { path: view.path.clone(), is_view: true, ..Entry::default() };
-                let rows = self.nested(Nested::Views, |own| own.view(view))?;
-                self.relation_of(rows, entry, alias)
+                let rows = self.nested(Nested::Views, |own| own.view(view, is_locked))?;
+                let source = self.relation_of(rows, entry, alias)?;
+                if let LogicalPlan::SubqueryAlias(named) = &source.plan {
+                    self.report(&Resolved::View { qualifier: named.alias.table() });
+                    if is_barrier {
+                        self.restrictions.add_view(named.alias.table());
+                    }
+                }
+                Ok(source)
             }
             Relation::Table { name, path, rows, key, ignores_case, is_hypertable } => {
                 self.reads_hypertable |= is_hypertable;
@@ -328,8 +364,17 @@ impl Analyzer<'_> {
     }
 
     /// Analyzes a view in its own dialect.
-    fn view(&mut self, view: View) -> Result<Rows> {
-        let View { path: _, query, columns, dialect, reader, routines, materialized } = view;
+    fn view(&mut self, view: View, is_locked: bool) -> Result<Rows> {
+        let View {
+            path: _,
+            query,
+            columns,
+            dialect,
+            reader,
+            routines,
+            materialized,
+            is_barrier: _,
+        } = view;
         let is_nested = self.context.is_materialized;
         let has_early_wildcards = selects_all(&query.body);
         let context = |order_rule| Context {
@@ -337,6 +382,7 @@ impl Analyzer<'_> {
             is_materialized: is_nested || materialized.is_some(),
             has_early_wildcards,
             order_rule,
+            is_locked,
             reader,
             routines: routines.clone(),
             ..Context::default()

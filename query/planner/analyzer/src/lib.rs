@@ -9,7 +9,7 @@
 //! | `parameters` | `$1`: its value, or the type that its place gives it                         |
 //! | `expr`       | literals, columns, casts, operators, arrays, rows, subqueries                |
 //! | `calls`      | functions, aggregates and window functions                                   |
-//! | `from`       | tables, views, functions in FROM, joins                                      |
+//! | `from`       | tables, views, their policies, functions in FROM, joins                      |
 //! | `query`      | SELECT and its clauses, VALUES, WITH, set operations                         |
 //! | `output`     | the columns of the answer; EXPLAIN                                           |
 //! | `templates`  | expressions and queries that are defined in SQL                              |
@@ -36,7 +36,8 @@ pub use calls::geography::{extension_functions, has_function as is_extension_fun
 pub use calls::routines::yields_to_users;
 pub use calls::sets::returns_set;
 pub use catalog::{
-    Callable, Catalog, Mention, PivotValues, PlannedView, Relation, Resolved, TimeSteps, View,
+    Callable, Catalog, Mention, PivotValues, PlannedView, Relation, Resolved, Restricted,
+    RowFilter, TimeSteps, Usage, View,
 };
 pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
 pub use parameters::casts::{cast_parameters, cast_selected, with_types, without_decimals};

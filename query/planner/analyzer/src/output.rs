@@ -130,7 +130,9 @@ impl Analyzer<'_> {
         let ast::Statement::Query(query) = query else {
             return Err(Error::unsupported("EXPLAIN of a statement that is no query"));
         };
-        let rows = self.query(query)?;
+        let rows = self.query(query);
+        self.restrictions.check_uses()?;
+        let rows = rows?;
         let mut rows = self.spread_assigned_rows(rows)?;
         // Released versions tell only of stored types in VALUES and in a query within parentheses.
         if !begins_with_select(&query.body) {
@@ -159,7 +161,8 @@ impl Analyzer<'_> {
                 with_field_types(self.with_row_type(field(&column.name, &column.ty), ty), ty)
             })
         });
-        Ok((plan, Arc::new(Schema::new(Vec::from_iter(fields)))))
+        let columns = Arc::new(Schema::new(Vec::from_iter(fields)));
+        Ok((self.restrictions.with_barriers(plan)?, columns))
     }
 
     /// A summary of the Toolkit keeps its type, because a table may be made of the answer.
@@ -211,7 +214,6 @@ fn explain(
         (verbose && format.is_some(), "EXPLAIN VERBOSE with FORMAT"),
         (!analyze && analyze_level.is_some(), "EXPLAIN LEVEL without ANALYZE"),
         (!analyze && analyze_categories.is_some(), "EXPLAIN METRICS without ANALYZE"),
-        (analyze && show_statistics.is_some(), "EXPLAIN COSTS with ANALYZE"),
         (analyze && is_drawn, "EXPLAIN ANALYZE in this format"),
     ])?;
     let (plan, schema) = (Arc::new(plan), LogicalPlan::explain_schema().to_dfschema_ref()?);

@@ -22,6 +22,8 @@
 //! | `object_names` | the functions, types and sequences that a query names                     |
 //! | `stored_expressions` | the checks, defaults and index keys within DDL                      |
 //! | `simple_view`  | writes to a view as writes to its table                                   |
+//! | `policy_queries` | the stored conditions of policies, and their renames                    |
+//! | `access_marks` | how a query uses an item of FROM, which decides on its policies           |
 //! | `partitions`   | reads and writes of a partition as those of its table                     |
 //! | `only`         | a statement without the rows of the tables that it names after ONLY       |
 //! | `timescale_functions` | the arguments and results of TimescaleDB's management functions    |
@@ -32,6 +34,7 @@
 //!
 //! Nothing here knows sessions or storage, and nothing waits.
 
+pub mod access_marks;
 pub mod assignments;
 pub mod ast;
 pub mod column_names;
@@ -48,6 +51,7 @@ pub mod object_names;
 pub mod only;
 pub mod parser;
 pub mod partitions;
+pub mod policy_queries;
 pub mod position;
 pub mod relations;
 pub mod shape;

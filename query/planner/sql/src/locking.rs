@@ -6,12 +6,13 @@ pub(crate) mod tokens;
 use std::ops::ControlFlow;
 
 use datafusion::sql::parser::Statement as DfStatement;
-use datafusion::sql::sqlparser::ast::{self, Visitor};
+use datafusion::sql::sqlparser::ast::{self, Visitor, VisitorMut};
 
+use crate::access_marks::AccessMark;
 use crate::ast::{of_query, parts};
 use crate::parser::fold;
 use crate::statement::Statement;
-use crate::visit::visit;
+use crate::visit::{visit, visit_mut};
 
 /// What a query does about rows that others have locked. Of several, the last in this list counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,14 +82,28 @@ pub fn locks_rows(query: &Statement) -> bool {
 
 /// Returns the names of the relations that the locking clauses of a query and its subqueries apply to.
 pub fn locked_relations(query: &Statement) -> Vec<Vec<String>> {
+    struct Names(Vec<Vec<String>>);
+    let find = || {
+        let Some(query) = tree(query) else { return Names(Vec::new()) };
+        let LockedRelations { mut names, with_names } = mark_locked(&mut query.clone());
+        names.retain(|name| !matches!(name.as_slice(), [bare] if with_names.contains(bare)));
+        Names(names)
+    };
+    if locks_rows(query) { query.derived(find).0.clone() } else { Vec::new() }
+}
+
+/// Returns a query in which those relations have the mark [`AccessMark::Locked`].
+pub fn with_locked_marks(query: &Statement) -> Option<Statement> {
+    let mut query = tree(query)?.clone();
+    mark_locked(&mut query);
+    Some(of_query(Box::new(query)))
+}
+
+fn mark_locked(query: &mut ast::Query) -> LockedRelations {
     let mut found = LockedRelations::default();
-    if let Some(query) = tree(query).filter(|_| locks_rows(query)) {
-        let walked = visit(query, &mut found);
-        debug_assert!(walked.is_continue(), "nothing stops the walk");
-    }
-    let LockedRelations { mut names, with_names } = found;
-    names.retain(|name| !matches!(name.as_slice(), [bare] if with_names.contains(bare)));
-    names
+    let walked = visit_mut(query, &mut found);
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+    found
 }
 
 /// Returns the query for all columns of the rows that a query locks, if it selects only some.
@@ -163,43 +178,50 @@ struct LockedRelations {
 
 impl LockedRelations {
     /// Adds what a query reads in FROM: all of it, or the item that OF names.
-    fn add_body(&mut self, body: &ast::SetExpr, of: Option<&str>) {
+    fn add_body(&mut self, body: &mut ast::SetExpr, of: Option<&str>) {
         match body {
             ast::SetExpr::Select(select) => {
-                select.from.iter().for_each(|from| self.add_joins(from, of))
+                select.from.iter_mut().for_each(|from| self.add_joins(from, of))
             }
-            ast::SetExpr::Query(query) => self.add_body(&query.body, of),
+            ast::SetExpr::Query(query) => self.add_body(&mut query.body, of),
             _ => {}
         }
     }
 
-    fn add_joins(&mut self, from: &ast::TableWithJoins, of: Option<&str>) {
-        self.add_item(&from.relation, of);
-        from.joins.iter().for_each(|join| self.add_item(&join.relation, of));
+    fn add_joins(&mut self, from: &mut ast::TableWithJoins, of: Option<&str>) {
+        self.add_item(&mut from.relation, of);
+        from.joins.iter_mut().for_each(|join| self.add_item(&mut join.relation, of));
     }
 
-    fn add_item(&mut self, item: &ast::TableFactor, of: Option<&str>) {
+    fn add_item(&mut self, item: &mut ast::TableFactor, of: Option<&str>) {
         use ast::TableFactor::{Derived, NestedJoin, Pivot, Table, Unpivot};
+        let is_other =
+            of.is_some() && of != crate::ast::name_of(item).as_ref().map(fold).as_deref();
         match item {
             NestedJoin { table_with_joins, .. } => self.add_joins(table_with_joins, of),
-            _ if of.is_some() && of != crate::ast::name_of(item).as_ref().map(fold).as_deref() => {}
-            Table { name, args: None, .. } => self.names.push(parts(name).unwrap_or_default()),
-            Derived { subquery, .. } => self.add_body(&subquery.body, None),
+            _ if is_other => {}
+            Table { name, args: None, with_hints, .. } => {
+                self.names.push(parts(name).unwrap_or_default());
+                if AccessMark::of(with_hints).is_none() {
+                    AccessMark::Locked.put(item);
+                }
+            }
+            Derived { subquery, .. } => self.add_body(&mut subquery.body, None),
             Pivot { table, .. } | Unpivot { table, .. } => self.add_item(table, None),
             _ => {}
         }
     }
 }
 
-impl Visitor for LockedRelations {
+impl VisitorMut for LockedRelations {
     type Break = ();
 
-    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
         let with = query.with.iter().flat_map(|with| &with.cte_tables);
         self.with_names.extend(with.map(|one| fold(&one.alias.name)));
         for lock in &query.locks {
             let of = lock.of.as_ref().and_then(|name| parts(name).ok()?.pop());
-            self.add_body(&query.body, of.as_deref());
+            self.add_body(&mut query.body, of.as_deref());
         }
         ControlFlow::Continue(())
     }

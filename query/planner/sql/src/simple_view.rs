@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor};
 use meta::{Catalog, View};
-use model::{Dialect, TableSchema, TenantId};
+use model::{Dialect, TableId, TableSchema, TenantId};
 
 use crate::ast::{makes_rows, name_of, parts, quoted, template};
 use crate::column_names::column_name;
@@ -23,7 +23,7 @@ use crate::{dialect_marks, view_sources};
 use references::References;
 
 /// What the expressions of a view call its table.
-const TABLE: &str = "?table?";
+pub const TABLE: &str = "?table?";
 /// The most queries between a view and its table.
 const DEPTH_MAX: usize = 16;
 
@@ -34,6 +34,40 @@ pub struct SimpleView {
     table_columns: Vec<String>,
     columns: Vec<(String, Expr)>,
     condition: Option<Expr>,
+    /// The views on the way to the table, the lowest first.
+    layers: Vec<Layer>,
+    /// The conditions above the last of these.
+    pending: Option<Expr>,
+}
+
+/// One of the views between a write and its table.
+#[derive(Debug)]
+pub struct Layer {
+    pub view: TableId,
+    /// Its own condition, over the relation [`TABLE`].
+    pub condition: Option<Expr>,
+    /// Its columns, over the same relation.
+    columns: Vec<(String, Expr)>,
+}
+
+impl Layer {
+    /// Returns the columns of the table that it reads.
+    pub fn table_columns(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        for value in self.columns.iter().map(|(_, value)| value).chain(&self.condition) {
+            let walked = visit_expressions(value, |part| {
+                if let Expr::CompoundIdentifier(names) = part
+                    && let [table, column] = names.as_slice()
+                    && table.value == TABLE
+                {
+                    found.push(column.value.clone());
+                }
+                ControlFlow::<()>::Continue(())
+            });
+            debug_assert!(walked.is_continue(), "nothing stops the walk");
+        }
+        found
+    }
 }
 
 impl SimpleView {
@@ -41,6 +75,11 @@ impl SimpleView {
     pub fn of(catalog: &Catalog, view: &View, returns_set: fn(&str) -> bool) -> Option<Self> {
         let tenant = catalog.database_by_id(view.database)?.tenant;
         Reduction { catalog, tenant, returns_set, depth: 0 }.view(view)
+    }
+
+    /// Returns the view and those below it, the lowest first.
+    pub fn layers(&self) -> &[Layer] {
+        &self.layers
     }
 
     /// Returns the column of the table that a column shows, unless it is computed.
@@ -61,7 +100,14 @@ impl SimpleView {
         };
         let columns =
             table_columns.iter().map(|name| (name.clone(), column_of(TABLE, name))).collect();
-        Self { table: name.clone(), table_columns, columns, condition: None }
+        Self {
+            table: name.clone(),
+            table_columns,
+            columns,
+            condition: None,
+            layers: Vec::new(),
+            pending: None,
+        }
     }
 
     fn renamed(mut self, names: impl Iterator<Item = String>) -> Self {
@@ -86,7 +132,11 @@ impl Reduction<'_> {
             return None;
         }
         let query = parse_one(&view_sources::definition(self.catalog, view)).ok()??;
-        Some(self.query(tree(&query)?)?.renamed(view.columns.iter().map(|(name, _)| name.clone())))
+        let names = view.columns.iter().map(|(name, _)| name.clone());
+        let mut simple = self.query(tree(&query)?)?.renamed(names);
+        let (condition, columns) = (simple.pending.take(), simple.columns.clone());
+        simple.layers.push(Layer { view: view.id, condition, columns });
+        Some(simple)
     }
 
     fn query(&mut self, query: &ast::Query) -> Option<SimpleView> {
@@ -117,7 +167,9 @@ impl Reduction<'_> {
         }
         let mut condition = select.selection.clone();
         references.replace(&mut condition).ok()?;
-        let view = SimpleView { columns, condition: both(source.condition, condition), ..source };
+        let pending = both(source.pending, condition.clone());
+        let view =
+            SimpleView { columns, condition: both(source.condition, condition), pending, ..source };
         // Without GROUP BY, a plain column also proves that there is no aggregate.
         let has_plain = view.columns.iter().any(|(name, _)| view.table_column(name).is_some());
         has_plain.then_some(view)

@@ -5,6 +5,7 @@ pub mod definition;
 pub mod feeds;
 pub mod ordinary;
 pub mod partitions;
+pub mod policies;
 pub mod postgres;
 pub mod routines;
 pub mod sources;
@@ -575,10 +576,19 @@ pub const ISOLATION: &str = "transaction_isolation";
 /// The setting with the isolation level of later transactions.
 pub const ISOLATION_DEFAULT: &str = "default_transaction_isolation";
 
-/// `EXPLAIN (options)` of anything but a query.
+/// `EXPLAIN (options)` that DataFusion does not plan.
 #[derive(Clone, Debug)]
 pub struct Explain {
     pub options: ExplainStatementOptions,
-    /// An EXECUTE or a write.
+    pub notation: Notation,
+    /// An EXECUTE, a write, or a query whose plan is not written in JSON.
     pub statement: Statement,
+}
+
+/// How EXPLAIN writes a plan that it has as a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notation {
+    Json,
+    Yaml,
+    Xml,
 }

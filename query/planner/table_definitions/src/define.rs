@@ -96,8 +96,8 @@ pub struct Scope<'a> {
     pub prefers_routine: &'a dyn Fn(&[String]) -> bool,
     /// Refuses a change of a relation, or a new one in a database.
     pub allow: &'a dyn Fn(DatabaseId, Option<TableId>) -> Result<()>,
-    /// Refuses a table that the user's foreign keys may not refer to.
-    pub allow_reference: &'a dyn Fn(DatabaseId, TableId) -> Result<()>,
+    /// Refuses a table that the user's foreign keys may not refer to, or one of some of its columns.
+    pub allow_reference: &'a AllowReference<'a>,
 }
 
 /// What a statement does.
@@ -333,3 +333,6 @@ fn rank_in_series(table: &TableSchema, all: &[TableAction], action: &TableAction
 
 /// See [`Scope::resolve_type`].
 pub type ResolveType<'a> = dyn Fn(&[String]) -> Result<Option<DatabaseId>> + 'a;
+
+/// See [`Scope::allow_reference`].
+pub type AllowReference<'a> = dyn Fn(DatabaseId, TableId, &[String]) -> Result<()> + 'a;

@@ -2,6 +2,7 @@
 
 use meta::{Privileges, Securable, SecurableKind};
 use runtime::access::postgres::Actor;
+use runtime::access::row_security::policies_apply;
 use values::error::{Error, Result};
 use values::named::ObjectNames;
 use values::pg_type::{ACLITEM_ARRAY, BOOL, TEXT_ARRAY};
@@ -15,8 +16,9 @@ use runtime::access::{Identity, Need, Object, check};
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_table_privilege", (2, 3), BOOL, |call| of_relation(call, 1)),
-    Lookup::new("has_any_column_privilege", (2, 3), BOOL, |call| of_relation(call, 1)),
-    Lookup::new("has_column_privilege", (3, 4), BOOL, |call| of_relation(call, 2)),
+    Lookup::new("has_any_column_privilege", (2, 3), BOOL, |call| of_columns(call, 1)),
+    Lookup::new("has_column_privilege", (3, 4), BOOL, |call| of_columns(call, 2)),
+    Lookup::new("row_security_active", (1, 1), BOOL, has_row_security),
     Lookup::new("has_schema_privilege", (2, 3), BOOL, of_schema),
     Lookup::new("has_database_privilege", (2, 3), BOOL, of_database),
     Lookup::new("has_function_privilege", (2, 3), BOOL, of_function),
@@ -108,6 +110,48 @@ fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
         "REFERENCES" | "TRIGGER" => Some(found.object.map_or(Need::See, Need::Define)),
         _ => None,
     })
+}
+
+/// Answers for the column that follows the relation, or else for any column.
+fn of_columns(call: &Call<'_>, rest: usize) -> Answer {
+    let ((who, at), system) = (who(call, rest)?, &call.session.names.system);
+    let (catalog, objects) = (system.catalog(), system.objects());
+    let Some((instance, found)) =
+        catalog.instance(who.tenant).zip(objects.by_oid(call.relation(at)?))
+    else {
+        return of_relation(call, rest);
+    };
+    let mut columns: Vec<&str> = found.columns.iter().map(|one| one.name.as_str()).collect();
+    if rest == 2 && call.is_text(at + 1) {
+        let name = call.text(at + 1);
+        columns.retain(|own| *own == name);
+        if columns.is_empty() {
+            let message =
+                format!("column \"{name}\" of relation \"{}\" does not exist", found.name);
+            return Err(Error::new(model::sqlstate::UNDEFINED_COLUMN, message));
+        }
+    } else if rest == 2 {
+        let place = call.number(at + 1).and_then(|place| i16::try_from(place).ok());
+        let Some(column) = place.and_then(|place| found.column(place)) else { return Ok(None) };
+        columns = vec![column.name.as_str()];
+    }
+    let (actor, object) = (Actor::of(instance, who.user), found.securable());
+    let acl = catalog.acl(object);
+    any_named(call, |name, with_option| {
+        let wanted = Privileges::named(name).filter(|one| Privileges::OF_COLUMNS.contains(*one))?;
+        let of_column = |column: &&str| match with_option {
+            true => actor.grantable_on_column(&acl, column),
+            false => actor.held_on_column(&acl, column),
+        };
+        let whole = if with_option { actor.grantable(object) } else { actor.held(object) };
+        Some((whole | columns.iter().map(of_column).collect()).contains(wanted))
+    })
+}
+
+fn has_row_security(call: &Call<'_>) -> Answer {
+    let (system, oid) = (&call.session.names.system, call.relation(0)?);
+    let id = system.objects().by_oid(oid).and_then(|one| one.object?.table);
+    Ok(Some(truth(id.is_some_and(|id| policies_apply(&system.catalog(), system.acting(), id)))))
 }
 
 fn of_sequence(call: &Call<'_>) -> Answer {

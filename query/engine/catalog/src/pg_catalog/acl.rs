@@ -2,7 +2,7 @@
 //!
 //! Owners of the tenant see all roles, other members their own.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use meta::{Acl, Catalog, CustomRole, GrantObject, Level, PredefinedRole, Securable};
 
@@ -29,13 +29,19 @@ impl Ownership {
     /// Outside of PostgreSQL mode, all objects belong to the first user and have no list of their own.
     pub(crate) fn of(catalog: &Catalog, object: Securable) -> Self {
         let acl = runtime::access::postgres::effective_acl(catalog, object);
-        let is_usual = *acl == Acl::new(catalog.kind_of(object), acl.owner);
+        let is_usual = acl.items == Acl::new(catalog.kind_of(object), acl.owner).items;
         Self {
             oid: user_oid(acl.owner),
             name: catalog.role_name(acl.owner).unwrap_or(OWNER).to_owned(),
             acl: (!is_usual).then(|| items_of(catalog, &acl)),
         }
     }
+}
+
+/// Returns `attacl` for each column that has grants.
+pub(super) fn of_columns(catalog: &Catalog, object: Securable) -> HashMap<String, Vec<String>> {
+    let acl = catalog.acl(object);
+    acl.columns.keys().map(|name| (name.clone(), items_of(catalog, &acl.of_column(name)))).collect()
 }
 
 /// Writes the items of a list.

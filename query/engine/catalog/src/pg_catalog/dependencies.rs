@@ -137,7 +137,7 @@ fn address(
         Part::Check(name) => {
             (PG_CONSTRAINT, one.parts.constraints.iter().find(|it| it.name == *name)?.oid)
         }
-        Part::Option(_) => (PG_CLASS, one.oid),
+        Part::Option(_) | Part::Policy(_) => (PG_CLASS, one.oid),
         Part::Index(name) => (PG_CLASS, objects.oid_of(&one.schema_name, name)?),
         Part::Trigger(name) => {
             let mut own = objects.triggers.iter().filter(|it| it.table == one.oid);

@@ -25,11 +25,12 @@ pub(super) fn add(
     match name {
         "pg_tables" => {
             for one in tables() {
-                let has = [!one.parts.indexes.is_empty(), one.parts.has_references];
+                let has_security = one.row_security(catalog).is_some_and(|own| own.is_enabled);
+                let has = [!one.parts.indexes.is_empty(), one.parts.has_references, has_security];
                 table(rows, [&one.schema_name, &one.name, &one.ownership(catalog).name], has);
             }
             for one in exported.relations().iter().filter(|one| one.kind == "r") {
-                table(rows, [schema_of(one), &one.name, OWNER], [one.has_index, false]);
+                table(rows, [schema_of(one), &one.name, OWNER], [one.has_index, false, false]);
             }
         }
         "pg_views" => {
@@ -54,6 +55,7 @@ pub(super) fn add(
                 ]);
             }
         }
+        "pg_policies" => super::policies::add_listed(rows, objects, catalog, texts),
         "pg_indexes" => {
             for one in &objects.relations {
                 for index in &one.parts.indexes {
@@ -79,10 +81,10 @@ pub(crate) fn schema_of(one: &RelationRow) -> &'static str {
 fn table(
     rows: &mut Rows<'_>,
     [schema, name, owner]: [&str; 3],
-    [has_index, has_triggers]: [bool; 2],
+    [has_index, has_triggers, has_security]: [bool; 3],
 ) {
     let names = [("schemaname", schema.into()), ("tablename", name.into())];
-    let flags = ["hasrules", "rowsecurity"].map(|flag| (flag, false.into()));
+    let flags = [("hasrules", false.into()), ("rowsecurity", has_security.into())];
     let rest = [
         ("tableowner", owner.into()),
         ("hasindexes", has_index.into()),

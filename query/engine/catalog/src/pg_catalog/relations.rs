@@ -13,7 +13,7 @@ use crate::pg_catalog::objects::{
 };
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
-use crate::pg_catalog::{acl, constraints, enums, partitions, sequences};
+use crate::pg_catalog::{acl, constraints, enums, partitions, policies, sequences};
 use meta::Catalog;
 use runtime::access::has_lost_owner;
 
@@ -71,10 +71,11 @@ pub(super) fn add(
                     &one.parts.indexes,
                     &layouts,
                     dumped.as_deref(),
+                    &acl::of_columns(catalog, one.securable()),
                 )
             });
             for one in objects.enums.iter().filter(|one| one.is_composite()) {
-                attributes(rows, one.oid, &one.columns, &[], &layouts, None);
+                attributes(rows, one.oid, &one.columns, &[], &layouts, None, &HashMap::new());
             }
         }
         "pg_type" => {
@@ -86,6 +87,7 @@ pub(super) fn add(
         "pg_trigger" => super::routines::add_triggers(rows, objects),
         "pg_inherits" => partitions::add_inherits(rows, objects),
         "pg_partitioned_table" => partitions::add_keys(rows, objects, catalog),
+        "pg_policy" => policies::add(rows, objects, catalog),
         "pg_enum" => enums::labels(rows, &objects.enums),
         "pg_attrdef" => objects.relations.iter().for_each(|one| defaults(rows, one)),
         "pg_index" => constraints::indexes(rows, &objects.relations, exported, is_dump),
@@ -152,21 +154,8 @@ fn classes(
     let acl = one.object.filter(|_| (is_table || is_view) && !is_orphan);
     let acl =
         acl.and_then(|table| acl::of_table(&objects.roles, table, !is_table)).or(ownership.acl);
-    let has_time = parts.is_ordinary
-        && !objects.is_postgres_mode
-        && one.columns.iter().any(|column| column.name == "time");
+    let security = one.row_security(catalog);
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
-    let options = match one.kind {
-        // PostgreSQL would refuse those of a hypertable, so a dump has them in a note.
-        kind if kind != RelationKind::MaterializedView && !parts.options.is_empty() && is_dump => {
-            Cell::NULL
-        }
-        _ if !parts.options.is_empty() => {
-            Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
-        }
-        _ if has_time && !is_view => Cell::array([ORDINARY_OPTION]),
-        _ => Cell::NULL,
-    };
     let own = [
         ("relacl", Cell::texts(acl.as_deref())),
         ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
@@ -178,7 +167,9 @@ fn classes(
         ("relhasrules", is_view.into()),
         ("relhastriggers", parts.has_references.into()),
         ("relreplident", if ["r", "m"].contains(&one.letter()) { "d" } else { "n" }.into()),
-        ("reloptions", options),
+        ("reloptions", options(one, objects, catalog, is_dump)),
+        ("relrowsecurity", security.is_some_and(|own| own.is_enabled).into()),
+        ("relforcerowsecurity", security.is_some_and(|own| own.is_forced).into()),
     ];
     rows.add(common(one.oid, (&one.name).into()).chain(own));
     for index in &parts.indexes {
@@ -189,6 +180,28 @@ fn classes(
             ("relreplident", "n".into()),
         ];
         rows.add(common(index.oid, (&index.name).into()).chain(own));
+    }
+}
+
+/// Returns `reloptions`.
+fn options(one: &Relation, objects: &Objects, catalog: &Catalog, is_dump: bool) -> Cell<'static> {
+    let (parts, of_view) = (&one.parts, one.row_security(catalog).map(|own| own.view.listed()));
+    let has_time = parts.is_ordinary
+        && !objects.is_postgres_mode
+        && one.columns.iter().any(|column| column.name == "time");
+    match one.kind {
+        RelationKind::View if let Some(all) = of_view.filter(|all| !all.is_empty()) => {
+            Cell::array(all)
+        }
+        // PostgreSQL would refuse those of a hypertable, so a dump has them in a note.
+        kind if kind != RelationKind::MaterializedView && !parts.options.is_empty() && is_dump => {
+            Cell::NULL
+        }
+        _ if !parts.options.is_empty() => {
+            Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
+        }
+        _ if has_time && one.definition.is_none() => Cell::array([ORDINARY_OPTION]),
+        _ => Cell::NULL,
     }
 }
 
@@ -212,6 +225,7 @@ fn attributes(
     indexes: &[super::parts::Index],
     layouts: &Layouts,
     dumped: Option<&DumpedTypes>,
+    grants: &HashMap<String, Vec<String>>,
 ) {
     let mut add = |oid: i32, at: usize, column: &Attribute| {
         let (is_own, (type_oid, modifier)) = (oid == own_oid, column.listed_type());
@@ -243,6 +257,7 @@ fn attributes(
             ("attidentity", identity.unwrap_or_default().into()),
             ("attgenerated", if column.is_generated && is_own { "s" } else { "" }.into()),
             ("attislocal", true.into()),
+            ("attacl", Cell::texts(grants.get(&column.name).filter(|_| is_own).map(Vec::as_slice))),
             ("attcollation", collation(column.type_oid).into()),
         ]);
     };

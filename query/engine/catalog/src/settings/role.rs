@@ -9,12 +9,14 @@ use model::{TableId, UserId};
 use runtime::access::Identity;
 use runtime::access::assumed_role::{RoleKey, acts_as_superuser, check_may_assume};
 use runtime::access::postgres::{Actor, denied};
+use sql::access_marks::RestrictedWrite;
 use values::error::{Error, Result};
 
 use super::{SESSION_USER, Settings};
 use crate::SystemCatalog;
 
 pub(super) const ROLE: &str = "role";
+const ROW_SECURITY: &str = "row_security";
 pub(super) const IS_SUPERUSER: &str = "is_superuser";
 
 /// Whose privileges a session has now, if not those of its login.
@@ -40,6 +42,10 @@ pub struct Loan {
     pub view: Option<TableId>,
     /// The partition that a write of a partitioned table is confined to.
     pub partition: Option<TableId>,
+    /// The write whose privileges were checked, and whose binding must apply its restrictions.
+    pub restricted: Option<RestrictedWrite>,
+    /// See [`Identity::is_maintaining`].
+    pub is_maintaining: bool,
 }
 
 impl Loan {
@@ -54,7 +60,8 @@ impl CurrentRole {
         let user = self.loan.user().or(self.user).unwrap_or(login.user);
         let is_client = login.is_client && user == login.user;
         let is_confined = self.loan.is_in_routine || user != login.user;
-        Identity { user, role: self.key, target: self.loan.target, is_client, is_confined, ..login }
+        let Loan { target, is_maintaining, .. } = self.loan;
+        Identity { user, role: self.key, target, is_client, is_confined, is_maintaining, ..login }
     }
 }
 
@@ -62,6 +69,12 @@ impl Settings {
     /// Lets SET ROLE change the privileges of the session that a catalog belongs to.
     pub fn belong_to(&mut self, system: &Arc<SystemCatalog>) {
         self.system = Arc::downgrade(system);
+    }
+
+    /// Returns whether policies filter rows. With `row_security = off` they are an error instead.
+    pub fn applies_policies(&self) -> bool {
+        !self.changed.contains_key(ROW_SECURITY)
+            || self.get(ROW_SECURITY).is_ok_and(|value| value == "on")
     }
 
     /// Returns what `session_user` does.

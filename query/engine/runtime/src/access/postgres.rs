@@ -22,7 +22,7 @@ pub struct Actor<'a> {
     /// Whether it may do everything within the instance.
     pub is_superuser: bool,
     /// Itself first.
-    roles: Vec<UserId>,
+    pub(super) roles: Vec<UserId>,
 }
 
 /// Returns the error 42501.
@@ -74,8 +74,11 @@ impl<'a> Actor<'a> {
             {
                 Ok(())
             }
-            Some(id) => enter(object.database)
-                .and_then(|()| self.check_holds(Securable::Relation(id), wanted)),
+            Some(id) => enter(object.database).and_then(|()| match need {
+                Need::Columns(..) => self.check_any_column(id, wanted),
+                Need::Filtered(..) => self.check_holds(Securable::Relation(id), wanted),
+                _ => self.check_all_rows(who, id, wanted),
+            }),
             // The rows are about to create their table.
             None => self.check_holds(
                 Securable::Schema(object.database),
@@ -96,14 +99,15 @@ impl<'a> Actor<'a> {
             }
             Need::Define(Object { database, table: None }) => {
                 self.check_owns(Securable::Schema(database))?;
-                self.check_all_tables(database, Privileges::SELECT | Privileges::WRITE)
+                self.check_all_tables(who, database, Privileges::SELECT | Privileges::WRITE)
             }
-            Need::Read(Object { database, table: None }) => {
-                enter(database).and_then(|()| self.check_all_tables(database, Privileges::SELECT))
-            }
+            Need::Read(Object { database, table: None }) => enter(database)
+                .and_then(|()| self.check_all_tables(who, database, Privileges::SELECT)),
             Need::Read(object) => on_table(object, Privileges::SELECT),
             Need::Write(object) => on_table(object, Privileges::WRITE),
-            Need::Hold(object, wanted) => on_table(object, wanted),
+            Need::Hold(object, wanted)
+            | Need::Filtered(object, wanted)
+            | Need::Columns(object, wanted) => on_table(object, wanted),
             Need::Use(object, any_of) if self.held(object).intersects(any_of) => Ok(()),
             Need::Use(object, any_of) => Err(self.lacks(object, any_of, " or ")),
         }
@@ -256,13 +260,18 @@ impl<'a> Actor<'a> {
                 && self.instance.catalog.user_by_id(role).is_none_or(|user| is_plain(user)))
     }
 
-    fn check_all_tables(&self, schema: DatabaseId, wanted: Privileges) -> Result<()> {
+    fn check_all_tables(
+        &self,
+        who: Identity,
+        schema: DatabaseId,
+        wanted: Privileges,
+    ) -> Result<()> {
         let mut tables =
             self.instance.catalog.relations(schema).filter(|one| one.sequence().is_none());
-        tables.try_for_each(|table| self.check_holds(Securable::Relation(table.id), wanted))
+        tables.try_for_each(|table| self.check_all_rows(who, table.id, wanted))
     }
 
-    fn lacks(&self, object: Securable, wanted: Privileges, between: &str) -> Error {
+    pub(super) fn lacks(&self, object: Securable, wanted: Privileges, between: &str) -> Error {
         let names: Vec<_> = wanted.each().map(|(.., name)| name).collect();
         denied(format_args!("for {}", self.instance.catalog.describe_securable(object)))
             .hint(format!("this takes {} on it", names.join(between)))

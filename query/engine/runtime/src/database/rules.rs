@@ -177,6 +177,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("top_rows_first", own::top_rows_first::sort_before_computing)),
         needed(physical::ensure_coop::EnsureCooperative::new()),
         faster(Only::new(FilterPushdown::new_post_optimization(), guarded::can_filter_files)),
+        // After the last rule that pushes filters or projections down.
+        needed(Physical("security_barriers", execution::barrier::remove_barriers)),
         needed(own::requirements::RestoreRequirements::default()),
         // The rest matches the final sorts, limits and partial aggregates.
         needed(Physical("generated_order", own::generated_order::keep_order)),

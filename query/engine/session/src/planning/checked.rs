@@ -73,7 +73,7 @@ fn locker_of(session: &Session, query: &Statement) -> Option<Locker> {
 
 /// Returns whether a user's locks on the rows of a table may hold up its writers.
 pub(super) fn may_hold_rows(catalog: &Catalog, who: Identity, table: &TableSchema) -> bool {
-    check(catalog, who, Need::Hold(Object::table(table.database, table.id), Privileges::UPDATE))
+    check(catalog, who, Need::Columns(Object::table(table.database, table.id), Privileges::UPDATE))
         .is_ok()
 }
 
@@ -87,7 +87,7 @@ pub(super) fn check_may_lock(session: &Session, query: &Statement) -> Result<()>
         let view = session.view_named(&name).map(|view| Object::table(view.database, view.id));
         let table = || session.relation_named(&name).map(|one| Object::table(one.database, one.id));
         view.or_else(table)
-            .map_or(Ok(()), |object| session.check(Need::Hold(object, Privileges::UPDATE)))?;
+            .map_or(Ok(()), |object| session.check(Need::Columns(object, Privileges::UPDATE)))?;
     }
     Ok(())
 }
@@ -153,8 +153,12 @@ fn locked_and_noted<'a>(
         };
         // A lock protects all columns: the client may read the others with its next query.
         if let Some(whole) = whole_rows(query) {
-            let mut whole = noted(session, (&whole, params), is_strict).await?;
-            while whole.try_next().await?.is_some() {}
+            match noted(session, (&whole, params), is_strict).await {
+                Ok(mut whole) => while whole.try_next().await?.is_some() {},
+                // It has grants on only some columns, and can read no others later.
+                Err(error) if error.sqlstate == sqlstate::INSUFFICIENT_PRIVILEGE => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(rows)
     })

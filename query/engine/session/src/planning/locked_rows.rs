@@ -40,6 +40,8 @@ pub(super) fn query<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
     Box::pin(async move {
+        let marked = planning::restrictions::with_marks_of_locks(session, statement);
+        let statement = marked.as_ref().unwrap_or(statement);
         let query = tree(statement).ok_or_else(|| Error::internal("a query was expected"))?;
         let _rows = StatementRows::begin(session);
         if session.is_in_block() {

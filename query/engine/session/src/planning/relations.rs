@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use analyzer::{
     Analyzed, Callable, Catalog, Dialect, Parameters, PivotValues, PlannedView, Relation, Resolved,
-    TimeSteps,
+    Restricted, TimeSteps, Usage,
 };
 use catalog::routines::Callee;
 use datafusion::catalog::{CatalogProviderList, SchemaProvider, TableProvider};
@@ -32,6 +32,7 @@ use values::error::{Error, Result};
 use crate::partitions;
 use crate::planning::files::FILES;
 use crate::planning::pivots::{self, PivotQueries};
+use crate::planning::restrictions::{self, Restriction, restriction_of};
 use crate::planning::uses::Report;
 use crate::planning::views;
 use crate::state::Session;
@@ -76,6 +77,14 @@ fn rights_passed_on(
         _ => lender,
     };
     check(catalog, who, Need::Define(Object::database(view.database))).is_err().then_some(user)
+}
+
+/// Returns a name with only its ASCII letters folded, and with all.
+fn spellings(name: &[ast::Ident]) -> (Vec<String>, Vec<String>) {
+    let in_ascii = |part: &ast::Ident| {
+        part.quote_style.map_or_else(|| part.value.to_ascii_lowercase(), |_| part.value.clone())
+    };
+    name.iter().map(|part| (in_ascii(part), fold(part))).unzip()
 }
 
 fn missing(name: &[String]) -> Error {
@@ -175,7 +184,11 @@ impl<'a> Relations<'a> {
             if self.report.is_none() {
                 check(&catalog, asking, Need::Read(Object::table(view.database, view.id)))?;
             }
-            return Ok(Some(owner));
+            return Ok(Some(if catalog.view_security(view.id).is_invoker() {
+                own.user
+            } else {
+                owner
+            }));
         }
         let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, view));
         Ok(owner_reading_for(&catalog, asking, view).or_else(lent))
@@ -273,11 +286,7 @@ impl<'a> Relations<'a> {
 impl Catalog for Relations<'_> {
     /// Line protocol makes tables whose names keep capital letters beyond ASCII, which our DDL folds.
     fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation> {
-        let in_ascii = |part: &ast::Ident| {
-            part.quote_style.map_or_else(|| part.value.to_ascii_lowercase(), |_| part.value.clone())
-        };
-        let (exact, folded): (Vec<_>, Vec<_>) =
-            name.iter().map(|part| (in_ascii(part), fold(part))).unzip();
+        let (exact, folded) = spellings(name);
         if name.first().is_some_and(sql::partitions::follows_only) {
             partitions::refuse_only(self.session, &folded)?;
         }
@@ -285,6 +294,27 @@ impl Catalog for Relations<'_> {
             Err(error) if error.names_unknown() && exact != folded => self.named(&folded, reader),
             other => other,
         }
+    }
+
+    fn restricted(&self, name: &[ast::Ident], usage: Usage) -> Result<Option<Restricted>> {
+        let session = self.session;
+        if self.report.is_some() || !session.is_postgres_mode() {
+            return Ok(None);
+        }
+        let (exact, folded) = spellings(name);
+        let is_exact =
+            exact == folded || super::view_owners::relation_id(session, &exact).is_some();
+        let written = if is_exact { &exact } else { &folded };
+        let Some(Restriction { id, filters, columns }) = restriction_of(session, written, usage)?
+        else {
+            return Ok(None);
+        };
+        if name.first().is_some_and(sql::partitions::follows_only) {
+            partitions::refuse_only(session, &folded)?;
+        }
+        let relation = self.named(written, Some(meta::FIRST_USER_ID))?;
+        let description = restrictions::describe(session, id);
+        Ok(Some(Restricted { relation, id, description, filters, columns }))
     }
 
     fn report(&self, resolved: &Resolved<'_>) {

@@ -36,6 +36,10 @@ pub(super) struct Report {
     names: HashSet<String>,
     calls: Vec<(Routine, CallCasts)>,
     qualifiers: Qualifiers,
+    /// The qualifiers of tables and views, in the order of their analysis.
+    relations: Vec<String>,
+    /// The name of each mentioned column, after the qualifier of its relation.
+    mentioned: HashSet<(String, String)>,
 }
 
 impl Report {
@@ -43,9 +47,14 @@ impl Report {
         match *resolved {
             Resolved::Table { path, qualifier } => {
                 self.tables.insert(qualifier.to_owned(), path.to_vec());
+                self.relations.push(qualifier.to_owned());
             }
+            Resolved::View { qualifier } => self.relations.push(qualifier.to_owned()),
             Resolved::Column { column, name, mention } => {
                 self.names.extend((mention == Mention::Name).then(|| name.to_owned()));
+                self.mentioned.extend(
+                    column.relation.as_ref().map(|of| (of.table().to_owned(), name.to_owned())),
+                );
                 let table = column.relation.as_ref().and_then(|of| self.tables.get(of.table()));
                 if let Some(table) = table.filter(|_| !is_hidden(name)) {
                     // A renamed column is still the view's.
@@ -70,11 +79,31 @@ impl Report {
 /// # Errors
 /// What is wrong with the query.
 pub fn find_qualifiers(session: &Session, query: &Statement) -> Result<Qualifiers> {
+    Ok(report_of(session, query)?.qualifiers)
+}
+
+/// Returns the columns that a query names of the first so many items of its FROM.
+pub(crate) fn columns_named(
+    session: &Session,
+    query: &Statement,
+    items_count: usize,
+) -> Result<Vec<String>> {
+    let Report { relations, mentioned, .. } = report_of(session, query)?;
+    let is_first =
+        |qualifier: &String| relations.iter().take(items_count).any(|own| own == qualifier);
+    Ok(mentioned
+        .into_iter()
+        .filter(|(qualifier, _)| is_first(qualifier))
+        .map(|(_, name)| name)
+        .collect())
+}
+
+fn report_of(session: &Session, query: &Statement) -> Result<Report> {
     let state = Box::new(session.state()?);
     let mut relations = Relations::new(session, state.catalog_list().as_ref());
     relations.report = Some(Mutex::default());
     analyzer::analyze(query, (&state, &relations), session.dialect(), Parameters::Types(&[]))?;
-    Ok(relations.report.unwrap_or_default().into_inner().qualifiers)
+    Ok(relations.report.unwrap_or_default().into_inner())
 }
 
 /// Returns whether all nodes read records of uses. A single server turns them on here.
@@ -124,6 +153,7 @@ pub async fn bind(session: &Session, catalog: &Catalog, dependent: Dependent) ->
 /// Returns the command that records what an unbound definition of `catalog` uses, if it can have a record.
 pub async fn record(session: &Session, catalog: &Catalog, dependent: Dependent) -> Option<Command> {
     let is_due = !dependent.is_temporary()
+        && !matches!(dependent, Dependent::Policies(_))
         && catalog.uses(dependent).is_none()
         && !catalog.texts(dependent).is_empty()
         && has_records(session).await;

@@ -15,7 +15,8 @@ pub(crate) fn lent_relations(
 ) -> Vec<(TableId, UserId)> {
     let mut lent = Vec::new();
     for upper in read_through(catalog, view) {
-        if upper != table.id && read_through(catalog, upper).contains(&table.id) {
+        let lends = upper != table.id && !catalog.view_security(upper).is_invoker();
+        if lends && read_through(catalog, upper).contains(&table.id) {
             let owner = catalog.acl(Securable::Relation(upper)).owner;
             let others = read_by(catalog, upper).into_iter().filter(|id| *id != table.id);
             lent.extend(others.map(|id| (id, owner)));
@@ -24,12 +25,21 @@ pub(crate) fn lent_relations(
     lent
 }
 
+/// Returns the user with whose privileges a view reads its relations.
+pub(crate) fn reader_of(catalog: &Catalog, current: Identity, view: TableId) -> UserId {
+    match catalog.view_security(view).is_invoker() {
+        true => current.user,
+        false => catalog.acl(Securable::Relation(view)).owner,
+    }
+}
+
 /// During a write through a view, returns the owner with whose privileges a relation is read.
 pub(super) fn lender_of(session: &Session, name: &[String]) -> Option<UserId> {
     let loan = session.system.loan();
     let (view, id, catalog) = (loan.view?, relation_id(session, name)?, session.catalog());
     let need = Need::Read(Object::table(catalog.relation_name(id)?.0, id));
-    let lent = lent_relations(&catalog, view, catalog.table_by_id(loan.target?)?);
+    let target = loan.restricted.map(|write| write.table).or(loan.target)?;
+    let lent = lent_relations(&catalog, view, catalog.table_by_id(target)?);
     let owners = lent.into_iter().filter(|(lent, _)| *lent == id).map(|(_, owner)| owner);
     // Each of several owners needs the privilege, so one who lacks it decides.
     owners.min_by_key(|owner| {

@@ -49,7 +49,8 @@ pub(super) fn analyzed(
         });
     let (routines, materialized) =
         (routines.collect(), view.materialized.as_ref().map(|_| view.id));
-    Ok(analyzer::View { path, query, columns, dialect, reader, routines, materialized })
+    let is_barrier = catalog.view_security(view.id).is_barrier();
+    Ok(analyzer::View { path, query, columns, dialect, reader, routines, materialized, is_barrier })
 }
 
 impl Session {

@@ -2,6 +2,7 @@
 
 use catalog::settings::role::Loan;
 use model::TableId;
+use sql::access_marks::RestrictedWrite;
 
 use crate::state::Session;
 
@@ -40,12 +41,34 @@ impl Session {
     pub fn open_as_owner(&self, table: TableId) -> Borrowing<'_> {
         let loan = self.system.loan();
         let table_owner = self.owner_of(table).or(loan.table_owner);
-        self.borrow_privileges(Loan { target: Some(table), table_owner, view: None, ..loan })
+        self.borrow_privileges(Loan {
+            target: Some(table),
+            table_owner,
+            view: None,
+            restricted: None,
+            ..loan
+        })
     }
 
     /// Does [`Self::open_table`] for a write through a view, and opens what the view's subqueries read.
     pub(crate) fn open_through_view(&self, table: TableId, view: TableId) -> Borrowing<'_> {
         self.borrow_privileges(Loan { target: Some(table), view: Some(view), ..self.system.loan() })
+    }
+
+    /// Lets the session see all rows of its own tables, also under FORCE ROW LEVEL SECURITY. Without
+    /// that, a change of a table would copy, check or expire only some rows.
+    pub fn begin_maintenance(&self) -> Borrowing<'_> {
+        self.borrow_privileges(Loan { is_maintaining: true, ..self.system.loan() })
+    }
+
+    /// Undoes [`Self::begin_maintenance`] for a query that its user has written.
+    pub(crate) fn pause_maintenance(&self) -> Borrowing<'_> {
+        self.borrow_privileges(Loan { is_maintaining: false, ..self.system.loan() })
+    }
+
+    /// Returns the restrictions of the running write, if that changes a table.
+    pub fn restricted_write(&self, table: TableId) -> Option<RestrictedWrite> {
+        self.system.loan().restricted.filter(|write| write.table == table)
     }
 
     /// Lets the session read and write a table. No expression of the user may then see its rows.

@@ -124,7 +124,7 @@ impl Session {
         let (catalog, who) = (self.catalog(), self.identity());
         [Privileges::INSERT, Privileges::UPDATE, Privileges::DELETE]
             .into_iter()
-            .any(|privilege| check(&catalog, who, Need::Hold(relation, privilege)).is_ok())
+            .any(|privilege| check(&catalog, who, Need::Columns(relation, privilege)).is_ok())
     }
 
     /// Notes that a statement of the transaction stores the result of a query.

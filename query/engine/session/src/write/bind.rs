@@ -19,6 +19,7 @@ mod lenient;
 mod merge;
 mod projection;
 mod returning;
+mod row_rules;
 mod sequence_order;
 mod subplans;
 
@@ -41,6 +42,7 @@ use writer::bound::{BoundWrite, Projection, Subplan};
 
 pub(super) use self::assignments::with_rounded_half;
 pub(super) use self::change::SeriesQueries;
+use self::row_rules::RuleBinder;
 use crate::state::Session;
 use crate::state::context::ContextCell;
 use crate::write::privileges;
@@ -117,15 +119,19 @@ pub(super) async fn bind_checked(
         Statement::Delete(tree) => tree.derived(|_| WriteCache::default()),
         _ => return Err(Error::internal("a write was expected")),
     };
-    let object = Object::table(table.database, table.id);
+    // A restricted write was checked with its columns, and its binding applies the policies.
+    let check = |verbs| match session.restricted_write(table.id) {
+        Some(_) => Ok(()),
+        None => session.check(Need::Hold(Object::table(table.database, table.id), verbs)),
+    };
     let context = cache.has_run.swap(true, Ordering::Relaxed).then(|| session.statement_context());
     let cached = context.as_ref().and_then(|context| cache.entry.get(context));
     if let Some(cached) = cached.filter(|cached| cached.fits(session, table, triggers, params)) {
-        session.check(Need::Hold(object, cached.bound.write.privileges))?;
+        check(cached.bound.write.privileges)?;
         return Ok(Arc::clone(&cached.bound));
     }
     // First, so that no error tells a user without privileges about the table.
-    session.check(Need::Hold(object, privileges::of_statement(statement)))?;
+    check(privileges::of_statement(statement))?;
     let memory = context
         .as_ref()
         .and_then(|_| session.system.memory.lease_spare(estimate_bytes(table, statement)));
@@ -151,7 +157,7 @@ pub fn bind_merge<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<BoundStatement>> {
     Box::pin(async move {
-        session.check(Need::Hold(
+        session.check(Need::Filtered(
             Object::table(table.database, table.id),
             privileges::of_merge(statement)?,
         ))?;
@@ -188,6 +194,12 @@ impl<'a> Binder<'a> {
                 }
                 Triggers::Skip => BoundTable::without_triggers(Arc::clone(table)),
             };
+            let rules = match self.session.restricted_write(table.id) {
+                Some(write) => RuleBinder::new(self.session, &target.table()?, write)
+                    .bind_write(privileges::of_statement(statement))?,
+                None => None,
+            };
+            let target = target.with_rules(rules);
             let cast = lenient::with_casts(table, statement);
             match cast.as_deref().unwrap_or(statement) {
                 Statement::Insert(insert) => {

@@ -75,10 +75,13 @@ pub(super) async fn insert(
     let action = action_of(bound, &target)?;
     let is_unchecked = target.table.checks().is_empty();
     let is_whole = target.table.keyless || target.stored().count() == target.table.columns.len();
-    let is_blind = action == ConflictAction::None && (is_whole || is_unchecked);
+    // Policies must see the stored row that a new one replaces.
+    let has_rules = bound.write.target.has_rules();
+    let is_blind = action == ConflictAction::None
+        && if has_rules { target.table.keyless } else { is_whole || is_unchecked };
     let mut rows = session.new_rows(bound, insert, &target, params).await?;
     if rows.rest.is_some() {
-        if insert.returning.is_none() && is_blind && can_load(session).await {
+        if insert.returning.is_none() && is_blind && !has_rules && can_load(session).await {
             return Box::pin(load(session, target, rows)).await;
         }
         rows.gather(&target, session.now_ns(), GATHERED_BYTES_MAX).await?;
@@ -108,12 +111,16 @@ pub(super) async fn insert(
         };
         let is_ready = is_unchecked && proposal.is_plain();
         if target.intake.holder.is_none()
+            && !has_rules
             && action != ConflictAction::Move
             && let Some(rows) = grouped::insert(session, &proposal, is_ready).await?
         {
             return Ok(rows);
         }
         return proposal.insert(session).await;
+    }
+    if has_rules {
+        Box::pin(check_rules(session, bound, &points)).await?;
     }
     check_points(session, &target.table, &points).await?;
     let mut returned = None;
@@ -128,6 +135,16 @@ pub(super) async fn insert(
     values::token::check()?;
     store(session.database(), &target, points).await?;
     Ok(ChangedRows { count, returned })
+}
+
+async fn check_rules(
+    session: &Arc<Session>,
+    bound: &BoundStatement,
+    points: &[model::Points],
+) -> Result<()> {
+    let (writing, series) = (Writing::of(session), InTransaction(session));
+    let rows = rows_of(bound.write.target.schema(), points)?;
+    writer::row_rules::check_appended(&writing.context_over(&series), &bound.write, &rows).await
 }
 
 async fn can_load(session: &Session) -> bool {
@@ -259,7 +276,9 @@ pub(super) async fn writable_target(session: &Session, insert: &ast::Insert) -> 
         return whole_target(session, &table);
     }
     let target = target(session, insert)?;
-    session.check(Need::insert(target.object()))?;
+    if session.restricted_write(target.table.id).is_none() {
+        session.check(Need::insert(target.object()))?;
+    }
     let defaults = Defaults::of(session, &target.database, &target.table).await?;
     target.with_defaults(defaults)
 }

@@ -3,6 +3,8 @@
 //! A change reads its table with a query, but takes SELECT only if its own clauses read columns. A
 //! change of a view takes the user's privileges on the view, and its owner's on what it selects from.
 
+mod restricted;
+
 use catalog::uses::{read_by, read_through};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -23,6 +25,8 @@ use crate::state::loans::Borrowing;
 /// A change whose privileges were checked. It must live as long as that runs.
 #[derive(Default)]
 pub struct Permit<'a> {
+    /// It is borrowed last, and so must be returned first.
+    _described: Option<Borrowing<'a>>,
     _open: Option<Borrowing<'a>>,
     /// Whether errors must not show rows of the table.
     pub hides_rows: bool,
@@ -69,8 +73,14 @@ pub fn permit<'a>(
     };
     let (name, object) = (name_of(written)?, Object::table(table.database, table.id));
     let view = session.relation_named(&name).is_none().then(|| session.view_named(&name)).flatten();
-    let (reading, mut wanted) = (session.check(Need::Read(object)), of_statement(written));
     let partition = session.relation_named(&name).filter(|one| one.is_partition());
+    if partition.is_none()
+        && let Some(permit) =
+            restricted::permit(session, written, of_table, &table, view.as_deref())?
+    {
+        return Ok(permit);
+    }
+    let (reading, mut wanted) = (session.check(Need::Read(object)), of_statement(written));
     if reading.is_ok() && view.is_none() && partition.is_none() {
         return session.check(Need::Hold(object, wanted)).map(|()| Permit::default());
     }
@@ -93,10 +103,8 @@ pub fn permit<'a>(
         if hides_rows && mentions_count(session, written, table.id)? > 0 {
             reading?;
         }
-        return Ok(Permit {
-            _open: Some(session.open_partition(table.id, partition.id)),
-            hides_rows,
-        });
+        let open = session.open_partition(table.id, partition.id);
+        return Ok(Permit { _described: None, _open: Some(open), hides_rows });
     }
     match &view {
         Some(view) => {
@@ -106,30 +114,51 @@ pub fn permit<'a>(
         None => session.check(Need::Hold(object, wanted))?,
     }
     if view.is_none() && matches!(written, Statement::Insert(_)) {
-        return Ok(Permit { _open: None, hides_rows });
+        return Ok(Permit { hides_rows, ..Permit::default() });
     }
     if hides_rows && mentions_count(session, written, table.id)? > usize::from(view.is_none()) {
         reading?;
     }
     let open = match view {
-        Some(view) => open_view(session, written, view.id, &table)?,
-        None => session.open_table(table.id),
+        Some(view) if check_mentions_of_lent(session, written, view.id, &table)? => {
+            session.open_through_view(table.id, view.id)
+        }
+        _ => session.open_table(table.id),
     };
-    Ok(Permit { _open: Some(open), hides_rows })
+    Ok(Permit { _described: None, _open: Some(open), hides_rows })
 }
 
-/// Opens the table of a view and the relations of its subqueries. These become a part of the
-/// statement, so the user must be allowed to read those that its own clauses name too.
-fn open_view<'a>(
+/// Does [`permit`] for a statement that is only described. The queries that describe it select
+/// whole rows, but do not run.
+pub fn permit_description<'a>(
     session: &'a Session,
+    written: &Statement,
+    of_table: &Statement,
+) -> Result<Permit<'a>> {
+    let mut permit = permit(session, written, of_table)?;
+    if let Some(write) = session.system.loan().restricted {
+        // A PIVOT in a subquery does read rows.
+        let own_count =
+            usize::from(write.view.is_none() && !matches!(written, Statement::Insert(_)));
+        if mentions_count(session, written, write.table)? <= own_count {
+            permit._described = Some(session.open_table(write.table));
+        }
+    }
+    Ok(permit)
+}
+
+/// Returns whether the subqueries of a view read other relations than its table. These become a
+/// part of the statement, so the user must be allowed to read those that its own clauses name too.
+fn check_mentions_of_lent(
+    session: &Session,
     written: &Statement,
     view: TableId,
     table: &TableSchema,
-) -> Result<Borrowing<'a>> {
+) -> Result<bool> {
     let catalog = session.catalog();
     let lent = lent_relations(&catalog, view, table);
     if lent.is_empty() {
-        return Ok(session.open_table(table.id));
+        return Ok(false);
     }
     each_mention(written, |name, _| {
         // The analyzer tries two spellings of a name beyond ASCII.
@@ -144,7 +173,7 @@ fn open_view<'a>(
         }
         Ok(())
     })?;
-    Ok(session.open_through_view(table.id, view))
+    Ok(true)
 }
 
 /// Refuses the numbers of a `serial` column's sequence to who may not use it. Those of an identity column are free.

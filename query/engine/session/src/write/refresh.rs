@@ -107,6 +107,7 @@ pub fn store<'a>(
             Some((Reader { session: reader, borrowed }, query)) => {
                 let source: &RowSource<'_> = &move || {
                     Box::pin(async move {
+                        let _limited = reader.pause_maintenance();
                         let rows = planning::query(reader, query, &[]).await?;
                         Ok(warning_of_nanoseconds(session, &table.name, rows))
                     })

@@ -225,6 +225,11 @@ impl Cascade {
                 return Err(has_dependents(&object, &option).hint("set another function first"));
             }
             (Dependent::Relation(view), Part::Whole) => Command::DropView { view },
+            (Dependent::Policies(id), Part::Policy(policy)) => {
+                let name =
+                    catalog.name_of(meta::Securable::Relation(id)).ok_or_else(writer::stale)?;
+                Command::Acl(name, meta::AclCommand::DropPolicy(policy))
+            }
             (Dependent::Functions(database), Part::Function(number)) => {
                 session.check_drop(
                     Need::Own(database, meta::Securable::Function(database, number)),
@@ -269,7 +274,11 @@ impl Link {
     /// Returns whether the dependent is among the dropped objects itself.
     fn goes_with(&self, catalog: &Catalog, dropped: &[Used]) -> bool {
         match (self.dependent, &self.part) {
-            (Dependent::Relation(id), _) if dropped.contains(&Used::Rows(id)) => true,
+            (Dependent::Relation(id) | Dependent::Policies(id), _)
+                if dropped.contains(&Used::Rows(id)) =>
+            {
+                true
+            }
             (Dependent::Relation(id), Part::Default(name)) => {
                 let column = catalog.table_by_id(id).and_then(|table| Used::column(table, name));
                 column.is_some_and(|column| dropped.contains(&column))
@@ -293,6 +302,7 @@ impl Link {
                 false
             }
             _ if matches!(self.part, Part::Option(_)) => true,
+            _ if matches!(self.part, Part::Policy(_)) => !is_restoring(session),
             _ if catalog.view_of(self.dependent).is_some_and(|view| view.snapshot.is_some()) => {
                 true
             }
@@ -328,7 +338,7 @@ fn drop_of_part(catalog: &Catalog, dependent: Dependent, part: Part) -> Option<D
             let names = vec![vec![database, name]];
             return Some(Ddl::Drop { kind: ObjectKind::Index, names, if_exists, cascade });
         }
-        Part::Whole | Part::Function(_) | Part::Option(_) => return None,
+        Part::Whole | Part::Function(_) | Part::Option(_) | Part::Policy(_) => return None,
     };
     Some(Ddl::AlterTable { name: vec![database, catalog.table_by_id(table)?.name.clone()], action })
 }

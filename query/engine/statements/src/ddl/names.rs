@@ -160,6 +160,7 @@ impl Followers {
         let tenant = catalog.tenant_by_id(session.identity().tenant);
         let successor = |old| match (old, tenant) {
             (Dependent::Relation(id), Some(tenant)) => Dependent::Relation(tenant.successor(id)),
+            (Dependent::Policies(id), Some(tenant)) => Dependent::Policies(tenant.successor(id)),
             _ => old,
         };
         for old in self.bindings.keys().copied() {

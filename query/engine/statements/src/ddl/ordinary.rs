@@ -442,9 +442,11 @@ fn plan_ddl(
         }
         (_, need) => session.check(need),
     };
-    let allow_reference = |database, table| match catalog.table_by_id(table) {
+    let allow_reference = |database, table, columns: &[String]| match catalog.table_by_id(table) {
         Some(_) => {
-            session.check(Need::Hold(Object::table(database, table), Privileges::REFERENCES))
+            let (who, wanted) = (session.identity(), Privileges::REFERENCES);
+            session.check(Need::Columns(Object::table(database, table), wanted))?;
+            runtime::access::row_security::check_columns(catalog, who, table, wanted, columns)
         }
         // A new table refers to itself.
         None => Ok(()),

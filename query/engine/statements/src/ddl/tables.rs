@@ -131,7 +131,8 @@ pub(super) async fn create_table_like(
             Some(table) => table,
             None => session.user_table(&like.table)?.1,
         };
-    session.check(Need::Read(Object::table(table.database, table.id)))?;
+    session
+        .check(Need::Filtered(Object::table(table.database, table.id), meta::Privileges::SELECT))?;
     let (database, new) = session.split_table(name.0)?;
     let full = &[database.clone(), new.to_owned()];
     let name = (&full[..], name.1);

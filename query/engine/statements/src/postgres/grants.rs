@@ -16,10 +16,19 @@ use values::error::{Error, Result};
 use super::Draft;
 
 impl Draft<'_> {
-    pub(super) fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
+    pub(super) async fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
+        if !grant.columns.is_empty() && !grant.revoke {
+            let feature = "a privilege on columns";
+            crate::nodes::require_formats(self.session, meta::Formats::ROW_SECURITY, feature)
+                .await?;
+        }
         let (objects, grantees) = (self.objects(objects, grant)?, self.grantees(grant)?);
         for object in objects {
             let wanted = privileges_for(grant, self.catalog.kind_of(object))?;
+            if wanted.is_empty() && !grant.columns.is_empty() {
+                self.grant_columns(object, grant, &grantees, wanted)?;
+                continue;
+            }
             let (grantor, able) = self.actor.grantor(object, wanted)?;
             // REVOKE goes on, because a stored grant would keep its role from being dropped.
             if let (Securable::Relation(id), false) = (object, grant.revoke)
@@ -31,10 +40,7 @@ impl Draft<'_> {
                 continue;
             }
             // PostgreSQL revokes these from each column too, which takes one of them.
-            let of_columns = Privileges::SELECT
-                | Privileges::INSERT
-                | Privileges::UPDATE
-                | Privileges::REFERENCES;
+            let of_columns = Privileges::OF_COLUMNS;
             let own = self.actor.held(object) | self.actor.grantable(object);
             if grant.revoke && wanted.intersects(of_columns) && !own.intersects(of_columns) {
                 return Err(denied(format_args!(
@@ -55,7 +61,82 @@ impl Draft<'_> {
             }
             let changes = grantees.iter().map(|grantee| change_of(grant, grantor, *grantee, able));
             self.change_acl(object, changes.collect::<Result<_>>()?)?;
+            self.grant_columns(object, grant, &grantees, wanted)?;
         }
+        Ok(())
+    }
+
+    /// Runs the part of a statement that names columns. What it revokes on the `whole` relation, it
+    /// revokes on each column too.
+    fn grant_columns(
+        &mut self,
+        object: Securable,
+        grant: &Grant,
+        grantees: &[UserId],
+        whole: Privileges,
+    ) -> Result<()> {
+        let (Securable::Relation(id), SecurableKind::Table) =
+            (object, self.catalog.kind_of(object))
+        else {
+            let error = || {
+                Error::new(
+                    INVALID_GRANT_OPERATION,
+                    "column privileges are only valid for relations",
+                )
+            };
+            return grant.columns.is_empty().then_some(()).ok_or_else(error);
+        };
+        let (names, acl, mut changes) =
+            (self.catalog.column_names(id), self.catalog.acl(object), Vec::new());
+        let table = self.catalog.relation_name(id).map_or("", |(_, name)| name);
+        let listed = grant
+            .columns
+            .iter()
+            .flat_map(|(wanted, names)| names.iter().map(|name| (name, *wanted, true)));
+        let implied = whole & Privileges::OF_COLUMNS;
+        let others = acl.columns.keys().filter(|_| grant.revoke && !implied.is_empty());
+        for (column, wanted, is_listed) in listed.chain(others.map(|name| (name, implied, false))) {
+            if let Some((.., name)) = (wanted - Privileges::OF_COLUMNS).each().next() {
+                return Err(Error::new(
+                    INVALID_GRANT_OPERATION,
+                    format!("invalid privilege type {name} for column"),
+                ));
+            }
+            if is_listed && !names.contains(&column.as_str()) {
+                let message = format!("column \"{column}\" of relation \"{table}\" does not exist");
+                return Err(Error::new(model::sqlstate::UNDEFINED_COLUMN, message));
+            }
+            let (grantor, able) = self.actor.column_grantor(id, column, wanted)?;
+            if is_listed && able != wanted {
+                let done = if grant.revoke { "could be revoked" } else { "were granted" };
+                let message = format!(
+                    "not all privileges {done} for column \"{column}\" of relation \"{table}\""
+                );
+                self.session.notice(Notice::warning(WARNING, message));
+            }
+            for grantee in grantees {
+                changes.push((column.clone(), change_of(grant, grantor, *grantee, able)?));
+            }
+        }
+        self.change_columns(object, changes)
+    }
+
+    /// Does [`Self::change_acl`] for columns.
+    pub(super) fn change_columns(
+        &mut self,
+        object: Securable,
+        changes: Vec<(String, AclChange)>,
+    ) -> Result<()> {
+        let old = self.catalog.acl(object);
+        let mut new = Acl::clone(&old);
+        for (column, change) in &changes {
+            new.change_column(column, *change, &|role| self.actor.instance.inherited(role))
+                .map_err(refused)?;
+        }
+        let name = self.catalog.name_of(object).filter(|_| new != *old);
+        self.commands.extend(
+            name.map(|name| Command::Acl(name, AclCommand::ChangeColumns(old.owner, changes))),
+        );
         Ok(())
     }
 
@@ -65,6 +146,12 @@ impl Draft<'_> {
         schemas: &[String],
         grant: &Grant,
     ) -> Result<()> {
+        if !grant.columns.is_empty() {
+            return Err(Error::new(
+                INVALID_GRANT_OPERATION,
+                "default privileges cannot be set for columns",
+            ));
+        }
         if grant.kind == SecurableKind::Schema && !schemas.is_empty() {
             return Err(Error::new(
                 INVALID_GRANT_OPERATION,
@@ -99,17 +186,7 @@ impl Draft<'_> {
         let old = self.catalog.acl(object);
         let mut new = Acl::clone(&old);
         for change in &changes {
-            new.change(*change, &|role| self.actor.instance.inherited(role)).map_err(
-                |refusal| match refusal {
-                    AclRefusal::Dependents => {
-                        Error::new(DEPENDENT_OBJECTS_STILL_EXIST, refusal.to_string())
-                            .hint("use CASCADE to revoke them too")
-                    }
-                    AclRefusal::Circle => Error::new(INVALID_GRANT_OPERATION, refusal.to_string()),
-                    AclRefusal::Full => Error::new(PROGRAM_LIMIT_EXCEEDED, refusal.to_string())
-                        .hint("grant to a role with members"),
-                },
-            )?;
+            new.change(*change, &|role| self.actor.instance.inherited(role)).map_err(refused)?;
         }
         let name = self.catalog.name_of(object).filter(|_| new != *old);
         self.commands
@@ -176,6 +253,16 @@ impl Draft<'_> {
             .hint("a SECURITY DEFINER function can read it for others"));
         }
         Ok(is_system)
+    }
+}
+
+fn refused(refusal: AclRefusal) -> Error {
+    match refusal {
+        AclRefusal::Dependents => Error::new(DEPENDENT_OBJECTS_STILL_EXIST, refusal.to_string())
+            .hint("use CASCADE to revoke them too"),
+        AclRefusal::Circle => Error::new(INVALID_GRANT_OPERATION, refusal.to_string()),
+        AclRefusal::Full => Error::new(PROGRAM_LIMIT_EXCEEDED, refusal.to_string())
+            .hint("grant to a role with members"),
     }
 }
 

@@ -55,6 +55,14 @@ impl Draft<'_> {
                 .iter()
                 .filter(|item| roles.contains(&item.grantee) && item.grantee != acl.owner);
             self.change_acl(object, given.copied().map(AclChange::RevokeCascade).collect())?;
+            let of_columns = acl.columns.iter().flat_map(|(column, items)| {
+                let given = items.iter().filter(|item| roles.contains(&item.grantee));
+                given.map(|item| (column.clone(), AclChange::RevokeCascade(*item)))
+            });
+            self.change_columns(object, of_columns.collect())?;
+            if let (Securable::Relation(id), false) = (object, roles.contains(&acl.owner)) {
+                self.leave_policies(id, &roles);
+            }
         }
         for role in &roles {
             self.commands.push(Command::Instance(InstanceCommand::Alter(

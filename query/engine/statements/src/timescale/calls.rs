@@ -50,8 +50,13 @@ pub(crate) async fn answer(
 ) -> Result<Answer> {
     let declared = Declared::numbered(callee.routine.number);
     let declared = declared.ok_or_else(|| Error::internal("a planned function exists"))?;
-    let _own =
-        session.borrow_privileges(Loan { target: None, partition: None, ..session.system.loan() });
+    let _own = session.borrow_privileges(Loan {
+        target: None,
+        partition: None,
+        restricted: None,
+        is_maintaining: true,
+        ..session.system.loan()
+    });
     session.check(Need::See)?;
     let memory =
         MemoryConsumer::new("results of a function").register(&session.runtime().memory_pool);

@@ -283,7 +283,7 @@ pub(super) async fn refresh(session: &Arc<Session>, name: Vec<String>) -> Result
 
 /// Runs a policy once.
 pub(super) async fn run(session: &Arc<Session>, job: &ScheduledJob) -> Result<()> {
-    let catalog = session.catalog();
+    let (catalog, _all_rows) = (session.catalog(), session.begin_maintenance());
     match job.work {
         JobWork::Policy(JobPolicy::Retention, id) => {
             let found = catalog.table_by_id(id).and_then(|table| {

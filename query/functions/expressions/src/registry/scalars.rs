@@ -27,6 +27,8 @@ pub struct ScalarProperties {
     pub role: Option<Role>,
     /// Whether nodes of 0.3.0 lack it, although they can answer the queries that call it.
     pub needs_newer_nodes: bool,
+    /// Whether it never fails, not even by an overflow, so that it may see the rows which a policy hides.
+    pub is_leakproof: bool,
 }
 
 /// When a function raises an error.
@@ -143,8 +145,10 @@ const UNKNOWN: ScalarProperties = ScalarProperties {
     settings: Settings::MayBeRead,
     role: None,
     needs_newer_nodes: false,
+    is_leakproof: false,
 };
 const SAFE: ScalarProperties = ScalarProperties { failure: Failure::Never, ..UNKNOWN };
+const LEAKPROOF: ScalarProperties = ScalarProperties { is_leakproof: true, ..SAFE };
 const PARTIAL: ScalarProperties = ScalarProperties { failure: Failure::OutsideDomain, ..UNKNOWN };
 const DIVISION: ScalarProperties = ScalarProperties { failure: Failure::ZeroDivisor, ..UNKNOWN };
 
@@ -165,13 +169,13 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     ("log", PARTIAL),
     ("log10", PARTIAL),
     ("sqrt", PARTIAL),
-    ("unsigned_zero", SAFE),
+    ("unsigned_zero", LEAKPROOF),
     // Numerics
     ("divide_numeric", DIVISION),
     ("__numeric_/", DIVISION.with_role(Role::NumericQuotient)),
     ("__numeric_cast", UNKNOWN.with_role(Role::NumericCast)),
     ("__numeric_tobytes", UNKNOWN.with_role(Role::NumericBytes)),
-    (KEY_FUNCTION, SAFE),
+    (KEY_FUNCTION, LEAKPROOF),
     ("__numeric_ln", PARTIAL),
     ("__numeric_log", PARTIAL),
     ("__numeric_log10", PARTIAL),
@@ -187,12 +191,12 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     // Its last argument names the zone of the session if it asks for that.
     (BUCKET_OF_TIME, ScalarProperties { settings: Settings::ReadWithArgument(5), needs_newer_nodes: true, ..UNKNOWN }),
     // Strings and JSON
-    ("btrim", SAFE),
+    ("btrim", LEAKPROOF),
     ("character_length", SAFE),
     ("checked_pattern", SAFE),
-    ("lower", SAFE),
-    ("starts_with", SAFE),
-    ("upper", SAFE),
+    ("lower", LEAKPROOF),
+    ("starts_with", LEAKPROOF),
+    ("upper", LEAKPROOF),
     ("value_of_text", PARTIAL),
     (GET, SAFE.with_role(Role::JsonMember)),
     (GET_TEXT, SAFE.with_role(Role::JsonMember)),
@@ -202,7 +206,7 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     ("coalesce", UNKNOWN.with_role(Role::Coalesce).ignoring_settings()),
     ("nvl", UNKNOWN.with_role(Role::Coalesce)),
     ("nullif", SAFE),
-    ("maybe_null", SAFE),
+    ("maybe_null", LEAKPROOF),
     (ARRAY_OF, UNKNOWN.with_role(Role::ArraySubquery)),
     (MATCH_FUNCTION, UNKNOWN.with_role(Role::AsofMatch)),
 ];

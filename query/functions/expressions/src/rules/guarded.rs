@@ -12,6 +12,7 @@ use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
+use crate::barrier::Barrier;
 use crate::gap_fill::GapFill;
 use crate::rules::levels::{LEVELS_MAX, levels};
 use crate::walk::Walk;
@@ -43,6 +44,10 @@ impl OptimizerRule for PushFiltersDown {
     ) -> Result<Transformed<LogicalPlan>> {
         put_literals_last(&mut plan);
         let (terms, input) = filtered(&plan);
+        if let Some(barrier) = Barrier::of(input) {
+            let passed = barrier.filtered(terms)?;
+            return Ok(passed.map_or_else(|| Transformed::no(plan), Transformed::yes));
+        }
         if filters_a_total(input) {
             return Ok(Transformed::no(plan));
         }

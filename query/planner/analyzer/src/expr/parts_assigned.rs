@@ -30,7 +30,7 @@ impl Analyzer<'_> {
             && let Expr::Cast { data_type: DataType::Custom(table, _), .. } = super::bare(root)
             && let [AccessExpr::Dot(Expr::Identifier(column))] = access_chain.as_slice()
             && let Relation::Table { rows, .. } =
-                self.catalog.relation(&super::rows::idents(table)?, self.context.reader)?
+                self.relation_for_types(&super::rows::idents(table)?)?
             && let Some(own) =
                 composite_of(rows.schema().field_with_name(&sql::parser::fold(column))?)
         {

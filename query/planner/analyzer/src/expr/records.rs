@@ -49,9 +49,7 @@ impl Analyzer<'_> {
     /// Returns the type of the rows of a table, if the session may read one of that name.
     pub(super) fn row_type(&mut self, path: &[String]) -> Option<SqlType> {
         let name: Vec<_> = path.iter().map(|part| sql::ast::quoted(part)).collect();
-        let Relation::Table { rows, path, .. } =
-            self.catalog.relation(&name, self.context.reader).ok()?
-        else {
+        let Relation::Table { rows, path, .. } = self.relation_for_types(&name).ok()? else {
             return None;
         };
         self.is_specific = true;

@@ -109,6 +109,7 @@ impl Catalog for Tables {
                 reader,
                 routines: Vec::new(),
                 materialized: None,
+                is_barrier: false,
             }));
         }
         let missing = || Error::new(sqlstate::UNDEFINED_TABLE, format!("no table {name}"));

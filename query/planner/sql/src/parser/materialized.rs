@@ -153,6 +153,7 @@ fn options(p: &mut Parser<'_>, verb: &str) -> Parsed<ViewOptions> {
             ["late_rows"] if verb == "RESET" => options.late_rows = Some(None),
             ["late_rows"] => options.late_rows = Some(Some(string_value(p)?)),
             ["keep_pruned"] => options.keep_pruned = Some(verb != "RESET" && switch_value(p)?),
+            ["policies"] if verb == "WITH" => options.policies = Some(string_value(p)?),
             ["timezone"] => options.zone = Some(string_value(p)?),
             ["refresh"] if verb == "RESET" => options.refresh = Some(Span::Infinite),
             ["refresh"] => options.refresh = Some(refresh_interval(&string_value(p)?)?),

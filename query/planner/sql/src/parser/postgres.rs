@@ -3,6 +3,7 @@
 mod databases;
 mod grants;
 mod partitions;
+pub(super) mod policies;
 mod roles;
 
 use datafusion::sql::sqlparser::parser::Parser;
@@ -44,6 +45,14 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Option<Statement>> {
         {
             (*tag, owner)
         }
+        ("CREATE", "POLICY") => ("CREATE POLICY", policies::policy),
+        ("ALTER", "POLICY") => ("ALTER POLICY", policies::policy),
+        ("DROP", "POLICY") => ("DROP POLICY", policies::policy),
+        ("ALTER", "TABLE") if policies::is_switch(p) => ("ALTER TABLE", policies::alter),
+        ("ALTER", "MATERIALIZED") if policies::is_switch(p) => {
+            ("ALTER MATERIALIZED VIEW", policies::alter)
+        }
+        ("ALTER", "VIEW") if policies::has_options(p) => ("ALTER VIEW", policies::alter),
         ("CREATE", "TABLE" | "UNLOGGED") if partitions::is_next(p) => {
             ("CREATE TABLE", partitions::statement)
         }

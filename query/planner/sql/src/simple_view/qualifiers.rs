@@ -25,15 +25,18 @@ impl Qualifiers {
         entry.or_insert_with(|| Some(relation.to_owned())).take_if(|earlier| earlier != relation);
     }
 
+    /// Puts its relation before an expression that is a bare column.
+    pub fn qualify(&self, expression: &mut Expr) {
+        if let Expr::Identifier(column) = expression
+            && let Some(Some(relation)) = self.0.get(&(column.span.start, column.value.clone()))
+        {
+            *expression = Expr::CompoundIdentifier(vec![quoted(relation), column.clone()]);
+        }
+    }
+
     /// Puts the relations before the columns of a write.
     pub fn apply(&self, write: &mut Statement) {
-        let mut qualify = |expression: &mut Expr| {
-            if let Expr::Identifier(column) = expression
-                && let Some(Some(relation)) = self.0.get(&(column.span.start, column.value.clone()))
-            {
-                *expression = Expr::CompoundIdentifier(vec![quoted(relation), column.clone()]);
-            }
-        };
+        let mut qualify = |expression: &mut Expr| self.qualify(expression);
         match write {
             Statement::Insert(insert) => change_expressions(insert, &mut qualify),
             Statement::Update(update) => change_expressions(update, &mut qualify),

@@ -29,6 +29,7 @@ pub enum PostgresStatement {
         if_exists: bool,
     },
     GrantRole(RoleGrant),
+    Protect(super::policies::ProtectRelation),
     Partition(Box<super::partitions::PartitionStatement>),
     /// A stored setting of a role, of a database, or of a role in a database.
     Setting {
@@ -125,6 +126,8 @@ pub struct Grant {
     pub kind: SecurableKind,
     /// `None` is ALL.
     pub privileges: Option<Privileges>,
+    /// Those that are written with a list of columns.
+    pub columns: Vec<(Privileges, Vec<String>)>,
     pub grantees: Vec<RoleName>,
     pub revoke: bool,
     /// `WITH GRANT OPTION`, or `GRANT OPTION FOR`.

@@ -246,6 +246,9 @@ impl Draft<'_> {
         }
         let own = column_ids(&table, &reference.columns)?;
         let (index, referenced) = referenced_key(&parent, &reference.parent_columns)?;
+        let columns = parent.definition.columns.iter().filter(|one| referenced.contains(&one.id));
+        let names: Vec<_> = columns.map(|one| one.name.clone()).collect();
+        (self.scope.allow_reference)(parent.database, parent.id, &names)?;
         if own.len() != referenced.len() {
             let message = "number of referencing and referenced columns for foreign key disagree";
             return Err(Error::new("42830", message));

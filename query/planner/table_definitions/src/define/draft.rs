@@ -175,7 +175,7 @@ impl<'a> Draft<'a> {
     /// Finds one that the user's foreign keys may refer to.
     pub(super) fn referenced_table(&self, name: &[String]) -> Result<TableId> {
         let found = self.find(ObjectKind::Table, name)?;
-        (self.scope.allow_reference)(found.database, found.id)?;
+        (self.scope.allow_reference)(found.database, found.id, &[])?;
         Self::id_if_defined(found)
     }
 
@@ -229,6 +229,9 @@ impl<'a> Draft<'a> {
             let is_elsewhere = all.any(|other| other.enums.iter().any(|one| one.name == name));
             if is_elsewhere && self.scope.dialect == model::Dialect::Postgresql {
                 return enum_of_other_schema(&name);
+            }
+            if name == "xml" {
+                return unknown_type(&name).hint("keep XML as text, or use jsonb");
             }
             let hint = unknown_type(&name).hint.unwrap_or_default();
             Error::new("42704", format!("type \"{name}\" does not exist")).hint(hint)

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use model::ordinary::OrdinaryTable;
 use ordinary_tables::STORED_SCHEMA;
+use sql::access_marks::AccessMark;
 use sql::ast::{STORED, deleted_from, quoted, select_from_all, table_as};
 use sql::parser::fold;
 use sql::statement::Statement;
@@ -49,6 +50,8 @@ pub(super) struct Change<'a> {
     pub(super) returning: Option<&'a [SelectItem]>,
     /// Whether `table` has only the key and the assigned fields of a series table.
     is_narrow: bool,
+    /// Tells the analyzer that its queries find the rows of a restricted write.
+    mark: Option<AccessMark>,
 }
 
 impl Binder<'_> {
@@ -58,14 +61,18 @@ impl Binder<'_> {
         statement: &Statement,
     ) -> Result<BoundStatement> {
         let (mut series_queries, mut is_narrow) = (None, false);
+        let is_delete = matches!(statement, Statement::Delete(_));
+        let write = self.session.restricted_write(target.schema().id);
+        let mark = write.map(|write| AccessMark::Changed { write, is_delete });
         if target.schema().is_series() {
             let table = target.table()?;
-            let change = Change::of(&table, statement)?;
+            let change = Change { mark, ..Change::of(&table, statement)? };
             series_queries = Some(Arc::new(change.series_queries()?));
             // A value that reads a sequence is computed after the source, and may read any column.
             let values: Vec<_> = change.assigned().iter().map(|(_, value)| value).collect();
-            let needs_rows =
-                target.fires_triggers() || self.find_sequence_use(&values).reads_current;
+            let needs_rows = target.fires_triggers()
+                || target.has_rules()
+                || self.find_sequence_use(&values).reads_current;
             if let Some(definition) = change.narrow_definition().filter(|_| !needs_rows) {
                 drop(change);
                 drop(table);
@@ -74,7 +81,7 @@ impl Binder<'_> {
         }
         let (bound, source, returning) = {
             let table = target.table()?;
-            let change = Change { is_narrow, ..Change::of(&table, statement)? };
+            let change = Change { is_narrow, mark, ..Change::of(&table, statement)? };
             let (bound, source) = self.bind_rows(&change)?;
             let rows = (change.alias.clone(), Arc::clone(&table.columns));
             let returning = match change.returning {
@@ -151,7 +158,7 @@ impl Binder<'_> {
             assignments,
             source: self.source_query(query.clone()),
             source_values_count: computed.len(),
-            key: if is_ordinary && !is_joined && !writes_row_by_row {
+            key: if is_ordinary && !is_joined && !writes_row_by_row && change.mark.is_none() {
                 self.bind_key(change)
             } else {
                 None
@@ -239,7 +246,17 @@ impl<'a> Change<'a> {
         let (others, selection, returning) =
             (others.unwrap_or_default(), selection.as_ref(), returning.as_deref());
         let (relation, is_narrow) = (&target[0], false);
-        Ok(Self { table, relation, alias, others, selection, assignments, returning, is_narrow })
+        Ok(Self {
+            table,
+            relation,
+            alias,
+            others,
+            selection,
+            assignments,
+            returning,
+            is_narrow,
+            mark: None,
+        })
     }
 
     pub(super) fn assigned(&self) -> &[(usize, Expr)] {
@@ -258,7 +275,8 @@ impl<'a> Change<'a> {
         ])));
         items.extend(carried_items(carried));
         let name = vec![quoted(STORED_SCHEMA), quoted(&self.table.schema.id.0.to_string())];
-        let relation = table_as(name.into(), self.alias.clone());
+        let mut relation = table_as(name.into(), self.alias.clone());
+        self.mark.iter().for_each(|mark| mark.put(&mut relation));
         let mut from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
         from.extend_from_slice(self.others);
         let mut query = select_from_all(from, self.selection.cloned(), items);
@@ -332,7 +350,8 @@ impl<'a> Change<'a> {
         let columns: Vec<_> = columns.iter().map(column).collect();
         let mut items = numbered_items(computed.iter().copied().chain(&columns));
         items.extend(carried_items(carried));
-        let from = [std::slice::from_ref(self.relation), self.others].concat();
+        let mut from = [std::slice::from_ref(self.relation), self.others].concat();
+        self.mark.iter().for_each(|mark| mark.put(&mut from[0].relation));
         select_from_all(from, self.selection.cloned(), items)
     }
 }

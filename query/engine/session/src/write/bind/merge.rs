@@ -9,6 +9,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor};
 use model::TableSchema;
 use ordinary_tables::read::Selection;
+use sql::access_marks::RestrictedWrite;
 use sql::assignments::is_default;
 use sql::ast::{STORED, alias_of, quoted, select_from, table_as};
 use sql::dialect_marks::read_marked;
@@ -22,6 +23,7 @@ use super::assignments::{Assignments, column_value};
 use super::insert::bind_overriding;
 use super::projection::{NamedSchema, numbered_items};
 use super::returning::{add_names, carried_items};
+use super::row_rules::RuleBinder;
 use super::{Binder, BoundStatement, with_casts};
 use crate::write::privileges;
 
@@ -66,7 +68,11 @@ impl Binder<'_> {
         table: Arc<TableSchema>,
         statement: &ast::Merge,
     ) -> Result<BoundStatement> {
-        let target = BoundTable::with_triggers(table, &self.session.catalog());
+        let (catalog, user) = (self.session.catalog(), self.session.identity().user);
+        let write = RestrictedWrite { table: table.id, user, view: None, reads_rows: true };
+        let target = BoundTable::with_triggers(table, &catalog);
+        let rules = RuleBinder::new(self.session, &target.table()?, write).bind_merge()?;
+        let target = target.with_rules(rules);
         let (bound, query) = {
             let table = target.table()?;
             let merge = Box::new(Merge::of(&table, statement)?);

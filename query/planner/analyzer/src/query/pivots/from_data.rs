@@ -53,6 +53,8 @@ impl Analyzer<'_> {
         }
         check_independent(&query)?;
         self.is_specific = true;
+        self.restrictions.check_uses()?;
+        let query = self.restrictions.with_barriers(query)?;
         let place = keys.first().map(Spanned::span);
         let mut values = self.catalog.pivot_values(format!("{place:?} {pivot}"), query)?;
         if values.len() > VALUES_MAX {

@@ -6,7 +6,7 @@ use meta::{Privileges, SecurableKind};
 use values::error::Error;
 
 use super::{head, role_name};
-use crate::parser::definition::cascade;
+use crate::parser::definition::{cascade, names};
 use crate::parser::routines::{list, signature};
 use crate::parser::{Parsed, expect, name, take, take_all, word};
 use crate::statement::postgres::{Grant, Granted, PostgresStatement};
@@ -82,21 +82,28 @@ fn before_objects(p: &mut Parser<'_>) -> Parsed<Grant> {
     }
     let is_of_option = revoke && take_all(p, &["GRANT", "OPTION", "FOR"]);
     let is_all = take_all(p, &["ALL", "PRIVILEGES"]) || take(p, "ALL");
-    let privileges = if is_all { None } else { Some(list(p, privilege)?.into_iter().collect()) };
-    if p.peek_token_ref().token == Token::LParen {
-        return Err(Error::unsupported("a privilege on columns")
-            .hint("grant a view of those columns")
-            .into());
-    }
+    let listed = match is_all {
+        true => vec![(Privileges::OF_COLUMNS, column_list(p)?)],
+        false => list(p, |p| Ok((privilege(p)?, column_list(p)?)))?,
+    };
+    let (whole, columns): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|(_, names)| names.is_empty());
+    let privileges = whole.into_iter().map(|(privilege, _)| privilege).collect();
+    let privileges = (!is_all || !columns.is_empty()).then_some(privileges);
     expect(p, "ON")?;
     Ok(Grant {
         kind: SecurableKind::Table,
         privileges,
+        columns,
         grantees: Vec::new(),
         revoke,
         is_of_option,
         cascade: false,
     })
+}
+
+fn column_list(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
+    if p.peek_token_ref().token == Token::LParen { names(p) } else { Ok(Vec::new()) }
 }
 
 fn privilege(p: &mut Parser<'_>) -> Parsed<Privileges> {

@@ -1,0 +1,225 @@
+//! The privileges of a write that policies, grants on columns or the options of views restrict.
+//!
+//! Such a write does not get its table opened. It gets a [`RestrictedWrite`], by which its binding
+//! marks the table in its source query and gives the writer the rules for new rows.
+
+use std::sync::Arc;
+
+use catalog::settings::role::Loan;
+use datafusion::sql::sqlparser::ast;
+use meta::{Catalog, Privileges, View};
+use model::{TableId, TableSchema};
+use runtime::access::row_security::{check_columns, policies_apply};
+use runtime::access::{Identity, Need, Object, check};
+use sql::access_marks::RestrictedWrite;
+use sql::parser::fold;
+use sql::simple_view::qualifiers::scope_queries;
+use sql::statement::Statement;
+use values::error::{Error, Result};
+
+use super::{Permit, check_mentions_of_lent, may_read_columns, of_statement};
+use crate::planning::restrictions::writer_of;
+use crate::planning::uses::columns_named;
+use crate::planning::view_owners::reader_of;
+use crate::state::Session;
+use crate::state::context::ContextCell;
+
+/// The columns of its target that a write reads; `None` if it needs no SELECT.
+type ColumnsRead = Option<Arc<Vec<String>>>;
+
+/// Checks a write, unless nothing restricts it.
+pub(super) fn permit<'a>(
+    session: &'a Session,
+    written: &Statement,
+    of_table: &Statement,
+    table: &TableSchema,
+    view: Option<&View>,
+) -> Result<Option<Permit<'a>>> {
+    let (catalog, own, verbs) = (session.catalog(), session.identity(), of_statement(written));
+    let is_restricted = |id: &TableId| catalog.has_restrictions(*id);
+    let is_needed = match view {
+        Some(view) => catalog::uses::read_through(&catalog, view.id).iter().any(is_restricted),
+        None => {
+            let all =
+                Need::Hold(Object::table(table.database, table.id), verbs | Privileges::SELECT);
+            is_restricted(&table.id) && check(&catalog, own, all).is_err()
+        }
+    };
+    if !is_needed || catalog.owned_with(table.id).is_some() {
+        return Ok(None);
+    }
+    // A write of a view is described as that of its table.
+    if view.is_none()
+        && session.restricted_write(table.id).is_some_and(|write| write.view.is_some())
+    {
+        return Ok(Some(Permit::default()));
+    }
+    let named = view.map_or(table.id, |view| view.id);
+    session.check(Need::Columns(object_of(&catalog, named)?, verbs))?;
+    let read = columns_read(session, written, named);
+    check_write(&catalog, own, named, written, read.as_deref())?;
+    let mut user = own.user;
+    if let Some(view) = view {
+        user = check_below(session, view, table, of_table, read.is_some())?;
+        check_mentions_of_lent(session, written, view.id, table)?;
+    }
+    let view = view.map(|view| view.id);
+    let write = RestrictedWrite { table: table.id, user, view, reads_rows: read.is_some() };
+    let hides_rows = policies_apply(&catalog, writer_of(session, user, view), table.id)
+        || check(&catalog, own, Need::Read(object_of(&catalog, table.id)?)).is_err();
+    let loan = Loan { restricted: Some(write), view, ..session.system.loan() };
+    Ok(Some(Permit { _described: None, _open: Some(session.borrow_privileges(loan)), hides_rows }))
+}
+
+/// Checks the privileges of each view on the relation below it. Returns who writes the table.
+fn check_below(
+    session: &Session,
+    view: &View,
+    table: &TableSchema,
+    of_table: &Statement,
+    reads_rows: bool,
+) -> Result<model::UserId> {
+    let (catalog, own) = (session.catalog(), session.identity());
+    let simple = catalog::views::simple(&catalog, view);
+    let layers = simple.as_ref().map_or(&[][..], |simple| simple.layers());
+    let reader = |view| Identity::of_view(reader_of(&catalog, own, view), own.tenant);
+    let wanted =
+        of_statement(of_table) | if reads_rows { Privileges::SELECT } else { Privileges::NONE };
+    for pair in layers.windows(2) {
+        check(
+            &catalog,
+            reader(pair[1].view),
+            Need::Filtered(object_of(&catalog, pair[0].view)?, wanted),
+        )?;
+    }
+    let lowest =
+        layers.first().ok_or_else(|| Error::internal("a view that takes writes has a table"))?;
+    let (writer, read) = (reader(lowest.view), reads_rows.then(|| lowest.table_columns()));
+    check_write(&catalog, writer, table.id, of_table, read.as_ref())?;
+    Ok(writer.user)
+}
+
+fn check_write(
+    catalog: &Catalog,
+    who: Identity,
+    relation: TableId,
+    write: &Statement,
+    read: Option<&Vec<String>>,
+) -> Result<()> {
+    let wanted = of_statement(write) | read.map_or(Privileges::NONE, |_| Privileges::SELECT);
+    check(catalog, who, Need::Columns(object_of(catalog, relation)?, wanted))?;
+    let check_all =
+        |privilege, columns: &[String]| check_columns(catalog, who, relation, privilege, columns);
+    read.map_or(Ok(()), |columns| check_all(Privileges::SELECT, columns))?;
+    check_all(Privileges::UPDATE, &assigned_columns(catalog, relation, write))?;
+    match write {
+        Statement::Insert(insert) => {
+            check_all(Privileges::INSERT, &inserted_columns(catalog, relation, insert))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn object_of(catalog: &Catalog, relation: TableId) -> Result<Object> {
+    let (schema, _) = catalog.relation_name(relation).ok_or_else(writer::stale)?;
+    Ok(Object::table(schema, relation))
+}
+
+/// Returns the columns that a target may mean. The first part of a dotted one is a column of a
+/// composite type, or in a series table a qualifier that is ignored.
+fn columns_of(catalog: &Catalog, relation: TableId, target: &ast::ObjectName) -> Vec<String> {
+    let parts: Vec<String> = target.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
+    let names = catalog.column_names(relation);
+    let known: Vec<String> =
+        parts.iter().filter(|part| names.contains(&part.as_str())).cloned().collect();
+    if known.is_empty() || names.contains(&parts.join(".").as_str()) {
+        [parts.join(".")].into_iter().chain(known).collect()
+    } else {
+        known
+    }
+}
+
+fn inserted_columns(catalog: &Catalog, relation: TableId, insert: &ast::Insert) -> Vec<String> {
+    if !insert.columns.is_empty() {
+        return insert
+            .columns
+            .iter()
+            .flat_map(|name| columns_of(catalog, relation, name))
+            .collect();
+    }
+    let count = insert.source.as_ref().map_or(Some(0), |source| match source.body.as_ref() {
+        ast::SetExpr::Values(values) => values.rows.first().map(|row| row.content.len()),
+        other => sql::column_names::names(other).map(|names| names.len()),
+    });
+    catalog
+        .column_names(relation)
+        .into_iter()
+        .take(count.unwrap_or(usize::MAX))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn on_conflict(write: &Statement) -> Option<&ast::OnConflict> {
+    match write {
+        Statement::Insert(insert) if let Some(ast::OnInsert::OnConflict(on)) = &insert.on => {
+            Some(on)
+        }
+        _ => None,
+    }
+}
+
+fn assigned_columns(catalog: &Catalog, relation: TableId, write: &Statement) -> Vec<String> {
+    let assignments = match (write, on_conflict(write).map(|on| &on.action)) {
+        (Statement::Update(update), _) => update.assignments.as_slice(),
+        (_, Some(ast::OnConflictAction::DoUpdate(update))) => update.assignments.as_slice(),
+        _ => &[],
+    };
+    let targets = assignments.iter().flat_map(|one| match &one.target {
+        ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
+        ast::AssignmentTarget::Tuple(names) => names.as_slice(),
+    });
+    targets.flat_map(|name| columns_of(catalog, relation, name)).collect()
+}
+
+fn columns_read(session: &Session, write: &Statement, target: TableId) -> ColumnsRead {
+    if matches!(write, Statement::Insert(insert) if insert.on.is_none() && insert.returning.is_none())
+    {
+        return None;
+    }
+    let (cell, context) =
+        (write.derived(ContextCell::<ColumnsRead>::default), session.statement_context());
+    cell.get(&context).unwrap_or_else(|| {
+        let read = find_columns_read(session, write, target).map(Arc::new);
+        cell.set(&context, read.clone());
+        read
+    })
+}
+
+fn find_columns_read(session: &Session, write: &Statement, target: TableId) -> Option<Vec<String>> {
+    let analyzed = scope_queries(write).and_then(|queries| {
+        // The second query, that of ON CONFLICT, has the target twice.
+        let of_query = |(at, query): (usize, &Statement)| match query {
+            Statement::Query(query) => columns_named(session, query, at + 1).ok(),
+            _ => None,
+        };
+        queries.iter().enumerate().map(of_query).collect::<Option<Vec<_>>>()
+    });
+    let Some(mut read) = analyzed.map(|all| all.concat()) else {
+        let catalog = session.catalog();
+        let mut names = catalog.column_names(target);
+        let all = names.iter().map(|name| (*name).to_owned()).collect();
+        names.extend(
+            catalog
+                .relation_name(target)
+                .map(|(_, name)| name)
+                .into_iter()
+                .chain(["ctid", sql::ast::STORED]),
+        );
+        return may_read_columns(write, &names).then_some(all);
+    };
+    let arbiter = on_conflict(write).and_then(|on| on.conflict_target.as_ref());
+    if let Some(ast::ConflictTarget::Columns(names)) = arbiter {
+        read.extend(names.iter().map(fold));
+    }
+    (arbiter.is_some() || !read.is_empty()).then_some(read)
+}
