@@ -11,3 +11,8 @@ fn roles_views_dumps_and_row_locks_keep_their_guards() {
 fn programs_of_an_earlier_release_go_on_with_its_views_and_indexes() {
     unittest("privileges/earlier_programs.py", &[]);
 }
+
+#[test]
+fn policies_columns_and_views_hide_what_postgresql_hides() {
+    unittest("privileges/row_security.py", &[]);
+}
