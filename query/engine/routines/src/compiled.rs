@@ -55,7 +55,9 @@ impl Body {
             Language::Sql => session
                 .parse(&routine.body)
                 .map(|statements| Self::Sql(statements.into_iter().map(Tree::from).collect())),
-            Language::Plpgsql => parser::parse(session, &routine.body).map(Self::Plpgsql),
+            Language::Plpgsql => {
+                parser::parse(session, &routine.body, Some(routine)).map(Self::Plpgsql)
+            }
         }
         .map_err(without_place)
     }

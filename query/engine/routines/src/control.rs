@@ -118,9 +118,9 @@ impl Frame<'_> {
             }
             Declared::Type(ty) => Content::Scalar(self.null_of(ty)?),
             Declared::Alias(of) => return self.variables.add_alias(&declaration.name, of),
-            Declared::Cursor(number) => {
-                self.declare_cursor(*number);
-                return Ok(());
+            Declared::Cursor { number, is_bound } => {
+                let name = is_bound.then_some(declaration.name.as_str());
+                Content::Scalar(self.declare_cursor(*number, name))
             }
             Declared::Record => record(Vec::new()),
             Declared::RowOf(table) => record(self.row_type(table).await?),
@@ -280,9 +280,7 @@ impl Frame<'_> {
                     )
                 }));
             }
-            Step::Cursor(number, name, action) => {
-                Box::pin(self.use_cursor(*number, name, action)).await?
-            }
+            Step::Cursor(variable, action) => Box::pin(self.use_cursor(variable, action)).await?,
             Step::Run(source, destination) => Box::pin(self.run_into(source, destination)).await?,
         }
         Ok(Flow::Next)

@@ -159,7 +159,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Runs a statement whose variables are bound, and keeps about its first `rows_max` rows.
-    async fn run_bound(
+    pub(crate) async fn run_bound(
         &self,
         statement: &Statement,
         params: &[ScalarValue],

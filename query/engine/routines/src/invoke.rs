@@ -54,7 +54,7 @@ pub(crate) fn without_place(mut error: Error) -> Error {
 
 /// Returns whether the body of DO has COMMIT, ROLLBACK or the CALL of a procedure.
 pub fn may_end_transaction(session: &Session, body: &str) -> bool {
-    parser::parse(session, body).is_ok_and(|block| block.may_end_transaction)
+    parser::parse(session, body, None).is_ok_and(|block| block.may_end_transaction)
 }
 
 /// Runs the body of DO in the open transaction.
@@ -64,7 +64,7 @@ pub fn run_block<'a>(
     body: &'a str,
 ) -> BoxFuture<'a, Result<()>> {
     with_stack(Box::pin(async move {
-        let block = parser::parse(session, body).map_err(without_place)?;
+        let block = parser::parse(session, body, None).map_err(without_place)?;
         Frame::new(session, execute, None).block(&block).await.map(drop).map_err(without_place)
     }))
 }

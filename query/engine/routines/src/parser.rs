@@ -6,6 +6,7 @@ mod unsupported;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use model::routine::Routine;
 use model::sqlstate;
 use session::Session;
 use sql::ast::quoted;
@@ -33,23 +34,27 @@ struct Reader {
     /// The blocks and loops around the present place, and whether each is a loop.
     labels: Vec<(Label, bool)>,
     cursors: Vec<cursors::Known>,
-    /// The names of the other declarations so far, which may hide a cursor.
-    variables: Vec<String>,
+    /// Whether the function takes or returns a cursor.
+    shares_cursors: bool,
     grammar: Grammar,
     may_end_transaction: bool,
 }
 
-pub(crate) fn parse(session: &Session, body: &str) -> Result<Block> {
+/// Reads the body of a function, or else of DO.
+pub(crate) fn parse(session: &Session, body: &str, routine: Option<&Routine>) -> Result<Block> {
     let tokens = session.tokens(body)?.into_iter().map(|one| one.token).collect();
     let mut reader = Reader {
         p: Parser::new(&Postgres).with_tokens(with_ranges(tokens)),
         depth: 0,
         labels: Vec::new(),
         cursors: Vec::new(),
-        variables: Vec::new(),
+        shares_cursors: false,
         grammar: session.grammar(),
         may_end_transaction: false,
     };
+    if let Some(routine) = routine {
+        reader.note_cursor_arguments(routine);
+    }
     reader.compiler_options()?;
     let label = reader.label()?;
     let block = reader.block(label)?;
@@ -337,7 +342,9 @@ impl Reader {
             Declared::Type(self.p.parse_data_type().map_err(failed)?)
         };
         self.refuse_rest_of_declaration()?;
-        self.variables.extend((!matches!(declared, Declared::Cursor(_))).then(|| name.clone()));
+        if let Declared::Alias(of) = &declared {
+            self.note_alias(&name, of);
+        }
         let not_null = self.take("not") && self.take("null");
         let has_default = self.take(":=") || self.take("=") || self.take("default");
         let default = has_default.then(|| self.expression(&[])).transpose()?;
@@ -392,8 +399,7 @@ impl Reader {
         if [":=", "="].contains(&self.after_name().as_str()) {
             let target = self.target()?;
             self.assignment()?;
-            let value = self.expression(&[])?;
-            return Ok(self.assignment_to_cursor(&target).unwrap_or(Step::Assign(target, value)));
+            return Ok(Step::Assign(target, self.expression(&[])?));
         }
         let first = self.peek(0);
         self.p.advance_token();
@@ -412,7 +418,7 @@ impl Reader {
                 self.end_label();
                 Ok(loop_of(label, repetition, body))
             }
-            "open" | "fetch" | "close" if !self.cursors.is_empty() => self.cursor_step(&first),
+            "open" | "fetch" | "close" => self.cursor_step(&first),
             "exit" | "continue" => self.leave(&first),
             "return" if self.take("query") => self.source().map(Step::ReturnQuery),
             "return" => {

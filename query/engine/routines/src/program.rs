@@ -37,8 +37,11 @@ pub(crate) enum Declared {
     TypeOf(Vec<String>),
     /// `ALIAS FOR`, with a name or `$1`.
     Alias(String),
-    /// A cursor, by its number in the body.
-    Cursor(usize),
+    /// A cursor, by its number in the body. One that is bound to a query has its variable's name.
+    Cursor {
+        number: usize,
+        is_bound: bool,
+    },
 }
 
 pub(crate) enum Step {
@@ -64,8 +67,16 @@ pub(crate) enum Step {
     /// RAISE alone, in a handler.
     RaiseAgain,
     Run(Source, Destination),
-    /// With the number and the name of the cursor.
-    Cursor(usize, String, CursorAction),
+    Cursor(CursorVariable, CursorAction),
+}
+
+/// A variable of type `refcursor`, whose value names a cursor.
+#[derive(Clone)]
+pub(crate) struct CursorVariable {
+    /// Its name, or `$1`.
+    pub name: String,
+    /// The number of its declaration; `None` if its cursors may leave the function.
+    pub number: Option<usize>,
 }
 
 pub(crate) enum CursorAction {

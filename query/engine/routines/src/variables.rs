@@ -22,6 +22,8 @@ use values::error::{Error, Result};
 use values::named::{is_named, reads_otherwise};
 use values::pg_type::type_oid;
 
+use crate::cursors::is_cursor_type;
+
 /// The most levels of a record within a variable, and the most fields of all levels.
 const RECORD_DEPTH_MAX: usize = 128;
 const RECORD_FIELDS_MAX: usize = 16_384;
@@ -446,10 +448,12 @@ impl Binding<'_> {
             }
             (Content::Record { .. }, None) => return Ok(None),
         };
+        // In released versions a cursor is no variable, so a column may have its name.
+        let yields = variables.prefers_columns || value.ty.as_ref().is_some_and(is_cursor_type);
         let value = self.read(ValuePosition { variable: at, field }, value);
         let may_be_column = self.tables.contains(&true)
             && name.first().is_some_and(|first| first != "new" && first != "old");
-        let marker = if variables.prefers_columns { UNLESS_COLUMN } else { VARIABLE };
+        let marker = if yields { UNLESS_COLUMN } else { VARIABLE };
         Ok(Some(if may_be_column { call(marker, vec![expression.clone(), value]) } else { value }))
     }
 

@@ -7,20 +7,18 @@ use std::sync::Arc;
 use catalog::pg_catalog::prepared::CursorText;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use model::Dialect;
 use model::points::batch_bytes;
 use model::sqlstate;
-use session::state::cursor::{CursorRows, Remaining, Scrolling};
-use session::state::prepared::{CURSORS_MAX, Cursor, Validity};
+use session::state::cursor::{Remaining, Scrolling};
+use session::state::prepared::{Cursor, Validity};
 use session::{Session, planning};
 use sql::ast::parts;
 use sql::locking::{locks_rows, tree};
 use sql::statement::{CursorOptions, FetchCount, Statement};
-use tokio::sync::Mutex;
 use values::error::{Error, Result};
 
 use crate::functions::compute_calls;
@@ -77,18 +75,7 @@ async fn declare(
         return Err(Error::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message)
             .hint("BEGIN first, or declare it WITH HOLD"));
     }
-    if session.kept.cursors.lock().contains_key(name) {
-        return Err(Error::new(
-            sqlstate::DUPLICATE_CURSOR,
-            format!("cursor \"{name}\" already exists"),
-        ));
-    }
-    if session.kept.cursors.lock().len() >= CURSORS_MAX {
-        return Err(Error::new(
-            sqlstate::CONFIGURATION_LIMIT_EXCEEDED,
-            format!("more than {CURSORS_MAX} open cursors"),
-        ));
-    }
+    session.kept.check_new_cursor(name)?;
     let scrolling = match (scrolls, locks_rows(query)) {
         (Some(true), true) => return Err(Error::unsupported("a SCROLL cursor that locks rows")),
         (Some(true), false) => Scrolling::Always,
@@ -100,18 +87,14 @@ async fn declare(
     let mut stream = planning::answer(session, query, params).await?;
     compute_calls(session, &mut stream).await?;
     let stream = counted(session, stream)?;
-    let (schema, validity) = (stream.schema(), validity(session, query)?);
-    let memory = MemoryConsumer::new("cursor").register(&session.runtime().memory_pool);
-    let rows = Arc::new(Mutex::new(CursorRows::new(stream, scrolling, memory)));
-    let listed = Arc::new(CursorText {
+    let listed = CursorText {
         name: name.to_owned(),
         text: Arc::clone(text),
         is_held,
         is_scrollable: scrolling != Scrolling::Never,
         declared_ns: session.now_ns(),
-    });
-    session.system.prepared.list_cursor(&listed);
-    session.kept.cursors.lock().insert(name.to_owned(), Cursor { schema, listed, rows, validity });
+    };
+    session.keep_cursor(listed, stream, scrolling, validity(session, query)?)?;
     Ok(Output::Done("DECLARE CURSOR"))
 }
 

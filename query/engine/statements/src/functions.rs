@@ -141,7 +141,9 @@ pub(crate) fn run_nested<'a>(
         }
         audit::audit(session, statement, &output);
         Ok(match output? {
-            Output::Rows(rows) | Output::Returned(_, rows) => Executed::Rows(rows),
+            Output::Rows(rows) | Output::Fetched(rows) | Output::Returned(_, rows) => {
+                Executed::Rows(rows)
+            }
             Output::Affected(_, count) => Executed::Changed(count),
             _ => Executed::Done,
         })
@@ -230,7 +232,7 @@ fn admit_nested(
         ))
         && !transaction::commits_by_itself(session, statement);
     match statement {
-        Sql::Query(_) | Sql::Show(_) => Ok(()),
+        Sql::Query(_) | Sql::Show(_) | Sql::Fetch(..) | Sql::Close(Some(_)) => Ok(()),
         _ if session.routines.nesting().is_job && is_barred_in_job(session, statement) => {
             Err(Error::unsupported("a lasting definition in a scheduled job")
                 .hint("jobs can define objects in PostgreSQL mode, where procedures have owners"))

@@ -1,12 +1,16 @@
-//! Reads cursors. They are no values, so each name is resolved here.
+//! Reads the declarations of cursors, and OPEN, FETCH and CLOSE.
 
+use datafusion::sql::sqlparser::tokenizer::Token;
+use model::routine::Routine;
 use model::sqlstate::INVALID_CURSOR_NAME;
 use sql::statement::Statement;
+use sql::statement::routines::read_type;
 use sql::tree::Tree;
 use values::error::{Error, Result};
 
 use super::{Reader, statement};
-use crate::program::{CursorAction, Declared, Destination, Source, Step};
+use crate::cursors::is_cursor_type;
+use crate::program::{CursorAction, CursorVariable, Declared, Source, Step};
 
 /// The directions of FETCH but NEXT.
 const DIRECTIONS: [&str; 7] =
@@ -21,6 +25,24 @@ pub(super) struct Known {
 }
 
 impl Reader {
+    /// Notes the arguments of type `refcursor`, by their names and by their numbers.
+    pub(super) fn note_cursor_arguments(&mut self, routine: &Routine) {
+        let is_cursor = |name: &str| read_type(name).is_ok_and(|ty| is_cursor_type(&ty));
+        for (argument, number) in routine.arguments.iter().zip(1_usize..) {
+            if is_cursor(&argument.type_name) {
+                let names = [argument.name.clone(), format!("${number}")];
+                self.cursors.extend(names.map(|name| Known { name, number, query: None }));
+            }
+        }
+        self.shares_cursors = !self.cursors.is_empty() || is_cursor(&routine.returns);
+    }
+
+    /// Notes another name for a variable, if that is a cursor's.
+    pub(super) fn note_alias(&mut self, name: &str, of: &str) {
+        let known = self.cursors.iter().rfind(|one| one.name == of).cloned();
+        self.cursors.extend(known.map(|known| Known { name: name.to_owned(), ..known }));
+    }
+
     /// Reads what follows the name in a declaration, if that is a cursor's.
     pub(super) fn cursor_declaration(&mut self, name: &str) -> Result<Option<Declared>> {
         if ["scroll", "cursor"].contains(&self.peek(1).as_str()) {
@@ -36,9 +58,9 @@ impl Reader {
         } else {
             return Ok(None);
         };
-        let number = self.p.index();
+        let (number, is_bound) = (self.p.index(), query.is_some());
         self.cursors.push(Known { name: name.to_owned(), number, query });
-        Ok(Some(Declared::Cursor(number)))
+        Ok(Some(Declared::Cursor { number, is_bound }))
     }
 
     /// Reads what follows OPEN, FETCH or CLOSE.
@@ -68,17 +90,8 @@ impl Reader {
             ),
             _ => CursorAction::Close,
         };
-        Ok(Step::Cursor(number, name, action))
-    }
-
-    /// Returns a step that fails when it is reached, if the target of an assignment is a cursor.
-    pub(super) fn assignment_to_cursor(&self, target: &[String]) -> Option<Step> {
-        let [name] = target else { return None };
-        let is_cursor = self.cursors.iter().any(|one| one.name == *name);
-        (is_cursor && !self.variables.contains(name)).then(|| {
-            let error = Error::unsupported("a cursor as a value").hint("use its declared name");
-            Step::Run(Source::Written(Err(error)), Destination::Missing)
-        })
+        let number = (!self.shares_cursors).then_some(number);
+        Ok(Step::Cursor(CursorVariable { name, number }, action))
     }
 
     /// Reads the cursor of a FOR.
@@ -98,7 +111,10 @@ impl Reader {
     }
 
     fn cursor(&mut self) -> Result<Known> {
-        let name = self.name()?;
+        let name = match self.p.peek_token_ref().token {
+            Token::Placeholder(_) => self.p.next_token().to_string(),
+            _ => self.name()?,
+        };
         if self.peek(0) == "." {
             return Err(
                 Error::unsupported("a qualified name of a cursor").hint("leave the label out")

@@ -1,11 +1,14 @@
 //! What a session keeps by name: prepared statements and cursors.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use catalog::pg_catalog::prepared::{CursorText, PreparedText};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
-use model::TableId;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::MemoryConsumer;
+use model::{TableId, sqlstate};
 use parking_lot::Mutex as SyncMutex;
 use runtime::database::session_memory::Lease;
 use sql::statement::Statement;
@@ -14,7 +17,7 @@ use values::error::{Error, Result};
 use values::wire_type::WireType;
 
 use crate::state::Session;
-use crate::state::cursor::CursorRows;
+use crate::state::cursor::{CursorRows, Scrolling};
 use crate::state::recent_statements::RecentStatements;
 
 /// The most statements a session keeps.
@@ -23,7 +26,7 @@ const PREPARED_MAX: usize = 10_000;
 const ENTRY_BYTES: usize = 768;
 const PARAMETER_BYTES: usize = 112;
 /// The most cursors a session keeps open; each pins files and memory.
-pub const CURSORS_MAX: usize = 64;
+const CURSORS_MAX: usize = 64;
 
 /// What a session keeps by name.
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub struct PreparedStatements {
     pub prepared: SyncMutex<HashMap<String, (Arc<Prepared>, Lease)>>,
     pub cursors: SyncMutex<HashMap<String, Cursor>>,
     pub recent: RecentStatements,
+    /// How many cursors have got their names from the session.
+    unnamed_count: AtomicU64,
 }
 
 #[derive(Clone)]
@@ -106,6 +111,28 @@ impl PreparedStatements {
     pub fn cursor(&self, name: &str) -> Result<Cursor> {
         let found = self.cursors.lock().get(name).cloned();
         found.ok_or_else(|| Error::new("34000", format!("cursor \"{name}\" does not exist")))
+    }
+
+    /// Returns a name for a cursor that a function opens without one.
+    pub fn new_cursor_name(&self) -> String {
+        format!("<unnamed portal {}>", self.unnamed_count.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    /// Checks that a cursor can be opened.
+    ///
+    /// # Errors
+    /// 42P03 for a name that another one has, 53400 for too many cursors.
+    pub fn check_new_cursor(&self, name: &str) -> Result<()> {
+        let cursors = self.cursors.lock();
+        if cursors.contains_key(name) {
+            let message = format!("cursor \"{name}\" already exists");
+            return Err(Error::new(sqlstate::DUPLICATE_CURSOR, message));
+        }
+        if cursors.len() >= CURSORS_MAX {
+            let message = format!("more than {CURSORS_MAX} open cursors");
+            return Err(Error::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message));
+        }
+        Ok(())
     }
 
     /// Closes a cursor, or all.
@@ -205,6 +232,27 @@ impl Session {
         self.system.prepared.remove(Some(name));
     }
 
+    /// Opens a cursor over some rows.
+    ///
+    /// # Errors
+    /// Those of [`PreparedStatements::check_new_cursor`].
+    pub fn keep_cursor(
+        &self,
+        listed: CursorText,
+        rows: SendableRecordBatchStream,
+        scrolling: Scrolling,
+        validity: Validity,
+    ) -> Result<()> {
+        self.kept.check_new_cursor(&listed.name)?;
+        let (schema, listed) = (rows.schema(), Arc::new(listed));
+        let memory = MemoryConsumer::new("cursor").register(&self.runtime().memory_pool);
+        let rows = Arc::new(Mutex::new(CursorRows::new(rows, scrolling, memory)));
+        self.system.prepared.list_cursor(&listed);
+        let name = listed.name.clone();
+        self.kept.cursors.lock().insert(name, Cursor { schema, listed, rows, validity });
+        Ok(())
+    }
+
     /// Closes a cursor, if it is there.
     pub fn close_cursor(&self, name: &str) {
         self.kept.cursors.lock().remove(name);
@@ -214,8 +262,7 @@ impl Session {
 /// Makes the error of a name that no prepared statement has.
 pub fn missing_statement(name: &str) -> Error {
     let message = format!("prepared statement \"{name}\" does not exist");
-    Error::new(model::sqlstate::INVALID_SQL_STATEMENT_NAME, message)
-        .in_routine("FetchPreparedStatement")
+    Error::new(sqlstate::INVALID_SQL_STATEMENT_NAME, message).in_routine("FetchPreparedStatement")
 }
 
 /// Makes the error of a name that another prepared statement has.

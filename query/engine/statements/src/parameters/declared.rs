@@ -25,6 +25,9 @@ use values::wire_type::WireType;
 
 use super::places::survey;
 
+/// The OID of the type `void`.
+const VOID: u32 = 2278;
+
 /// Casts the declared strings that are compared with a `citext`, so that their case counts. In
 /// other places a write reads a string as the type of its place, on which released programs rely.
 pub(crate) async fn cast_beside_citext(
@@ -50,6 +53,48 @@ pub(crate) async fn cast_beside_citext(
         }
     });
     Ok(())
+}
+
+/// Removes the parameters of type `void` from the arguments of calls, as PostgreSQL does. JDBC
+/// sends one for the result and for each OUT argument: `{? = call f(?)}` becomes `f($1, $2)`.
+pub(crate) fn remove_void_arguments(statement: &mut Statement, oids: &[u32]) {
+    if oids.contains(&VOID) {
+        let walked = visit_mut(statement, &mut VoidArguments(oids));
+        debug_assert!(walked.is_continue());
+    }
+}
+
+struct VoidArguments<'a>(&'a [u32]);
+
+impl VoidArguments<'_> {
+    fn remove_from(&self, arguments: &mut Vec<ast::FunctionArg>) -> ControlFlow<()> {
+        arguments.retain(|argument| {
+            let Some(Expr::Value(value)) = sql::ast::plain(argument) else { return true };
+            let ast::Value::Placeholder(name) = &value.value else { return true };
+            placeholder(name).and_then(|number| self.0.get(number - 1)) != Some(&VOID)
+        });
+        ControlFlow::Continue(())
+    }
+}
+
+impl VisitorMut for VoidArguments<'_> {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+        match factor {
+            ast::TableFactor::Table { args: Some(list), .. } => self.remove_from(&mut list.args),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) => {
+                self.remove_from(&mut list.args)
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
 }
 
 /// Spares most statements the analysis. A query casts its scalar strings anyway.

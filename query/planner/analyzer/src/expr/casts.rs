@@ -27,7 +27,7 @@ fn reach(ty: &SqlType) -> Reach {
     match ty.oid() {
         pg::INT4 | pg::JSON | pg::JSONB => Reach::Written,
         pg::UUID => Reach::Outermost,
-        pg::TID => Reach::Stored,
+        pg::TID | pg::REFCURSOR => Reach::Stored,
         _ if ty.is_object() || ty.fields.is_some() => Reach::Stored,
         _ => Reach::Nowhere,
     }
