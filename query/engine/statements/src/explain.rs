@@ -1,6 +1,9 @@
-//! EXPLAIN in PostgreSQL's one column: of a prepared statement, by which sqlx checks a query, and of any query in
-//! PostgreSQL mode, where postgres_fdw reads the estimate. `writes` explains the statements that change rows.
+//! EXPLAIN in PostgreSQL's one column: of a prepared statement, by which sqlx checks a query, of any query in
+//! PostgreSQL mode, where postgres_fdw reads the estimate, and in YAML or XML. `writes` explains the
+//! statements that change rows.
 
+mod estimates;
+mod notation;
 pub(crate) mod writes;
 
 use std::sync::Arc;
@@ -9,30 +12,26 @@ use datafusion::arrow::array::{ArrayRef, AsArray, StringArray};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::common::format::ExplainFormat;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::common::format::{ExplainFormat, ExplainStatementOptions};
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
-use execution::plan_nodes::statistics;
 use futures::TryStreamExt;
-use sql::statement::{Explain, Statement};
-use values::error::Result;
+use model::sqlstate::STATEMENT_TOO_COMPLEX;
+use serde_json::{Value, json};
+use sql::statement::{Explain, Notation, Statement};
+use tokio::time::Instant;
+use values::error::{Error, Result};
 use values::pg_type::{JSON, TEXT, pg_field};
 
-use crate::output::Output;
+use crate::explain::estimates::{Estimate, add_estimates, complete_measures, milliseconds};
+use crate::output::{self, Output};
 use crate::prepared::to_execute;
 use runtime::access::Need;
 use session::Session;
 use session::planning;
 
-/// What is assumed where a plan has no estimate: PostgreSQL's rows of a function, and its width of a text.
-const ROWS_UNKNOWN: usize = 1_000;
-const WIDTH_UNKNOWN: usize = 32;
-/// PostgreSQL's `cpu_tuple_cost`.
-const ROW_COST: f64 = 0.01;
-
 pub(super) fn schema(explain: &Explain) -> SchemaRef {
-    column(is_json(explain))
+    column(is_document(explain) && explain.notation == Notation::Json)
 }
 
 fn column(is_json: bool) -> SchemaRef {
@@ -56,49 +55,76 @@ pub(super) async fn lines(
     (asked, schema): (&ExplainStatement, SchemaRef),
     params: &[ScalarValue],
 ) -> Result<Output> {
-    let (mut asked, mut lines) = (asked.clone(), Vec::new());
-    let is_json = asked.options.format == Some(ExplainFormat::PostgresJSON);
-    // It would add the plan after each rule.
-    asked.options.verbose = false;
-    let query = Statement::Query(asked.statement.as_ref().clone().into());
+    let ExplainStatement { options, statement } = asked;
+    if options.format == Some(ExplainFormat::PostgresJSON) {
+        let plan = document(session, options, statement, Notation::Json, params).await?;
+        return column_of(schema, vec![plan]);
+    }
+    let plan = last_plan(session, options, statement, params).await?;
+    let mut lines = vec!["Result".to_owned()];
+    if options.show_statistics != Some(false) {
+        let query = Statement::Query(statement.as_ref().clone().into());
+        let planned = planning::physical_plan(session, &query, params.to_vec()).await?;
+        let Estimate { rows, width, cost } = Estimate::new(&planned);
+        lines[0] = format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})");
+    }
+    lines.extend(plan.lines().map(|line| format!("  {line}")));
+    column_of(schema, lines)
+}
+
+fn column_of(schema: SchemaRef, lines: Vec<String>) -> Result<Output> {
+    Ok(output::rows(RecordBatch::try_new(schema, vec![Arc::new(StringArray::from(lines))])?))
+}
+
+/// Returns the last of the plans that DataFusion shows for a query.
+async fn last_plan(
+    session: &Arc<Session>,
+    options: &ExplainStatementOptions,
+    query: &DfStatement,
+    params: &[ScalarValue],
+) -> Result<String> {
+    // VERBOSE would add the plan after each rule.
+    let options = ExplainStatementOptions { verbose: false, ..options.clone() };
+    let asked = ExplainStatement { options, statement: Box::new(query.clone()) };
     let explain = Statement::Query(DfStatement::Explain(asked).into());
     let plans: Vec<_> = planning::query(session, &explain, params).await?.try_collect().await?;
     let last = plans.iter().flat_map(|batch| batch.column(1).as_string::<i32>()).flatten().last();
-    let last = last.unwrap_or_default();
-    if is_json {
-        lines.push(last.to_owned());
-    } else {
-        lines.push(estimate(&planning::physical_plan(session, &query, params.to_vec()).await?));
-        lines.extend(last.lines().map(|line| format!("  {line}")));
-    }
-    let batch =
-        RecordBatch::try_new(Arc::clone(&schema), vec![Arc::new(StringArray::from(lines))])?;
-    Ok(Output::Rows(Box::pin(MemoryStream::try_new(vec![batch], schema, None)?)))
+    Ok(last.unwrap_or_default().to_owned())
 }
 
-/// Writes the first line of a plan. Its cost counts the rows that are read and those that are returned.
-fn estimate(plan: &Arc<dyn ExecutionPlan>) -> String {
-    let rows_of = |plan| {
-        statistics(plan)
-            .and_then(|known| known.num_rows.get_value().copied())
-            .unwrap_or(ROWS_UNKNOWN)
+/// Returns the plan of a query as a document with PostgreSQL's keys.
+async fn document(
+    session: &Arc<Session>,
+    options: &ExplainStatementOptions,
+    query: &DfStatement,
+    notation: Notation,
+    params: &[ScalarValue],
+) -> Result<String> {
+    let (statement, started) = (Statement::Query(query.clone().into()), Instant::now());
+    let planned = planning::physical_plan(session, &statement, params.to_vec()).await?;
+    let planning_ms = started.elapsed().as_secs_f64() * 1e3;
+    let started = Instant::now();
+    let text = last_plan(session, options, query, params).await?;
+    let execution_ms = started.elapsed().as_secs_f64() * 1e3;
+    let parsed = serde_json::from_str::<Value>(&text).ok();
+    let Some(mut plan) = parsed.and_then(|mut all| all.pointer_mut("/0/Plan").map(Value::take))
+    else {
+        // The reader of JSON follows only 128 levels.
+        let error = Error::new(STATEMENT_TOO_COMPLEX, "the plan is too deep for this format");
+        return if notation == Notation::Json { Ok(text) } else { Err(error.hint("use JSON")) };
     };
-    let (rows, mut read, mut waiting) = (rows_of(plan).max(1), 0.0, vec![plan]);
-    while let Some(node) = waiting.pop() {
-        let children = node.children();
-        if children.is_empty() {
-            read += rows_of(node) as f64;
-        }
-        waiting.extend(children);
+    if options.show_statistics != Some(false) {
+        add_estimates(&mut plan, &planned);
     }
-    let schema = plan.schema();
-    let width: usize = schema
-        .fields()
-        .iter()
-        .map(|field| field.data_type().primitive_width().unwrap_or(WIDTH_UNKNOWN))
-        .sum();
-    let cost = (read + rows as f64) * ROW_COST;
-    format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})")
+    let mut root = json!({});
+    if options.analyze {
+        complete_measures(&mut plan, Some(&planned));
+        root["Planning Time"] = milliseconds(planning_ms);
+        root["Execution Time"] = milliseconds(execution_ms);
+        root["Triggers"] = json!([]);
+    }
+    root["Plan"] = plan;
+    Ok(notation::write(&json!([root]), notation))
 }
 
 pub(super) async fn explain(
@@ -107,14 +133,19 @@ pub(super) async fn explain(
     params: &[ScalarValue],
 ) -> Result<Output> {
     session.check(Need::See)?;
-    let Statement::Execute(name, arguments) = &explain.statement else {
-        return writes::explain(session, explain, &explain.statement, params).await;
+    let Explain { options, notation, statement } = explain;
+    let (statement, params) = match statement {
+        Statement::Execute(name, arguments) => to_execute(session, name, arguments).await?,
+        Statement::Query(_) => (Arc::new(statement.clone()), params.to_vec()),
+        write => return writes::explain(session, explain, write, params).await,
     };
-    let (statement, params) = to_execute(session, name, arguments).await?;
     let plans: Vec<ArrayRef> = match statement.as_ref() {
+        Statement::Query(query) if *notation != Notation::Json => {
+            let plan = document(session, options, query, *notation, &params).await?;
+            return column_of(schema(explain), vec![plan]);
+        }
         Statement::Query(query) => {
-            let mut options = explain.options.clone();
-            // A plan in JSON always has its details.
+            let mut options = options.clone();
             options.verbose &= options.format.is_none();
             let query = DfStatement::Explain(ExplainStatement {
                 options,
@@ -128,7 +159,7 @@ pub(super) async fn explain(
         | Statement::Update(_)
         | Statement::Compound(_)
         | Statement::Delete(_)
-            if is_json(explain) && !explain.options.analyze =>
+            if is_document(explain) && *notation == Notation::Json && !options.analyze =>
         {
             vec![Arc::new(StringArray::from(vec![r#"[{"Plan": {"Node Type": "ModifyTable"}}]"#]))]
         }
@@ -144,6 +175,6 @@ pub(super) async fn explain(
     )?)))
 }
 
-fn is_json(explain: &Explain) -> bool {
+fn is_document(explain: &Explain) -> bool {
     explain.options.format == Some(ExplainFormat::PostgresJSON)
 }

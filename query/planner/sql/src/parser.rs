@@ -9,8 +9,10 @@ mod copy;
 mod definition;
 pub mod elements;
 mod enums;
+mod explain;
 pub mod external;
 mod feeds;
+mod fetch_first;
 mod files;
 pub mod from_items;
 mod habits;
@@ -349,15 +351,8 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("EXECUTE", _) => prepared::execute(p),
         ("DECLARE", _) => prepared::declare(p),
         ("FETCH" | "MOVE", _) => prepared::fetch(p, first == "MOVE"),
-        ("CLOSE", _) => {
-            p.advance_token();
-            Ok(Statement::Close(prepared::name_or_all(p)?))
-        }
-        ("DEALLOCATE", _) => {
-            p.advance_token();
-            take(p, "PREPARE");
-            Ok(Statement::Deallocate(prepared::name_or_all(p)?))
-        }
+        ("CLOSE", _) => prepared::close(p),
+        ("DEALLOCATE", _) => prepared::deallocate(p),
         ("RESET", _) => settings::reset(p),
         ("SET", "SCHEMA") if word(p, 2).is_empty() => settings::schema(p),
         ("SET", "CONSTRAINTS") => set_constraints(p),
@@ -365,7 +360,8 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("ABORT", _) => Ok(transactions::abort(p)),
         ("BEGIN" | "START", _) => transactions::begin(p),
         ("SET", _) if transactions::is_set(p) => transactions::set(p),
-        ("SELECT" | "VALUES" | "WITH" | "EXPLAIN" | "", _) => query(parser.parse_statement()?),
+        ("EXPLAIN", _) => explain::statement(parser),
+        ("SELECT" | "VALUES" | "WITH" | "", _) => query(parser.parse_statement()?),
         _ => standard(p.parse_statement()?),
     }
 }

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::StringArray;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -23,7 +22,7 @@ use values::error::{Error, Result};
 use writer::Explanation;
 
 use crate::ddl::undecided::preview_decision;
-use crate::output::{self, Output};
+use crate::output::Output;
 use crate::prepare::prepare_statement;
 use crate::{compound, execute, views};
 
@@ -82,15 +81,12 @@ pub(super) fn explain<'a>(
             true => Some(measure(session, statement, params).await?),
             false => None,
         };
-        let lines = if super::is_json(explain) {
-            vec![as_json(nodes, measured)]
+        let lines = if super::is_document(explain) {
+            vec![super::notation::write(&as_document(nodes, measured), explain.notation)]
         } else {
             as_lines(nodes, measured)
         };
-        Ok(output::rows(RecordBatch::try_new(
-            super::schema(explain),
-            vec![Arc::new(StringArray::from(lines))],
-        )?))
+        super::column_of(super::schema(explain), lines)
     })
 }
 
@@ -223,7 +219,7 @@ fn as_lines(nodes: Vec<PlanNode>, measured: Option<Measurement>) -> Vec<String> 
 }
 
 /// The part that runs last is the root, and the others are its `Plans`.
-fn as_json(nodes: Vec<PlanNode>, measured: Option<Measurement>) -> String {
+fn as_document(nodes: Vec<PlanNode>, measured: Option<Measurement>) -> Value {
     let mut nodes: Vec<Value> = nodes.into_iter().map(PlanNode::into_json).collect();
     let mut root = json!({ "Plan": nodes.pop() });
     if !nodes.is_empty() {
@@ -231,7 +227,9 @@ fn as_json(nodes: Vec<PlanNode>, measured: Option<Measurement>) -> String {
     }
     if let Some(Measurement { rows_count, elapsed_ms }) = measured {
         root["Plan"]["Actual Rows"] = rows_count.into();
+        root["Plan"]["Actual Total Time"] = elapsed_ms.into();
+        root["Plan"]["Actual Loops"] = 1.into();
         root["Execution Time"] = elapsed_ms.into();
     }
-    json!([root]).to_string()
+    json!([root])
 }

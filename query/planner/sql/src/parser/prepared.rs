@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
 use crate::parser::{Parsed, expect, fold, name, standard, take, take_all, word};
-use crate::statement::{CursorOptions, Explain, FetchCount, Statement};
+use crate::statement::{CursorOptions, Explain, FetchCount, Notation, Statement};
 
 pub(super) fn prepared(statement: ast::Statement) -> Parsed<Statement> {
     use ast::Statement as Sql;
@@ -60,11 +60,28 @@ pub(super) fn explained(statement: &DfStatement) -> Parsed<Option<Explain>> {
         write @ (Insert(_) | Update(_) | Delete(_) | Merge(_)) => Some(standard(write.clone())?),
         _ => None,
     };
-    Ok(statement.map(|statement| Explain { options: explain.options.clone(), statement }))
+    Ok(statement.map(|statement| Explain {
+        options: explain.options.clone(),
+        notation: Notation::Json,
+        statement,
+    }))
+}
+
+/// Reads `CLOSE name | ALL`.
+pub(super) fn close(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    Ok(Statement::Close(name_or_all(p)?))
+}
+
+/// Reads `DEALLOCATE [PREPARE] name | ALL`.
+pub(super) fn deallocate(p: &mut Parser<'_>) -> Parsed<Statement> {
+    p.advance_token();
+    take(p, "PREPARE");
+    Ok(Statement::Deallocate(name_or_all(p)?))
 }
 
 /// Reads `ALL` or a name.
-pub(super) fn name_or_all(p: &mut Parser<'_>) -> Parsed<Option<String>> {
+fn name_or_all(p: &mut Parser<'_>) -> Parsed<Option<String>> {
     Ok(if take(p, "ALL") { None } else { Some(name(p)?) })
 }
 

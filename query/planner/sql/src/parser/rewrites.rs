@@ -1,13 +1,13 @@
 //! The passes over the tokens of a text before it is parsed, in their order, and those too short for a module.
 
 use datafusion::sql::sqlparser::parser::ParserError;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace, Word};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use values::error::{Error, Result};
 use values::quoting;
 
 use super::{
-    Grammar, elements, from_items, insert, inserted_parts, latest_on, limits, merge, qualified,
-    spellings, tolerance, traversals,
+    Grammar, elements, fetch_first, from_items, insert, inserted_parts, latest_on, limits, merge,
+    qualified, spellings, tolerance, traversals,
 };
 
 pub(super) fn rewritten(
@@ -28,8 +28,7 @@ pub(super) fn rewritten(
     inserted_parts::mark(&mut tokens, grammar);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     values::token::check()?;
-    let mut tokens = names_alone(qualified::without_schema(tokens));
-    plan_format(&mut tokens);
+    let tokens = fetch_first::rewrite(names_alone(qualified::without_schema(tokens)));
     let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
     values::token::check()?;
     let tokens = insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(tokens))));
@@ -122,36 +121,6 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
     }
     apart
-}
-
-/// Gives the format of `EXPLAIN (FORMAT JSON)` the planner's name for it.
-fn plan_format(tokens: &mut [TokenWithSpan]) {
-    let is_statement = |token: &TokenWithSpan| token.token != Token::SemiColon;
-    for statement in tokens.chunk_by_mut(|one, _| is_statement(one)) {
-        let words = statement.iter_mut().filter_map(|token| match &mut token.token {
-            Token::Word(word) => Some(word),
-            _ => None,
-        });
-        let mut words = words.peekable();
-        if !words.next().is_some_and(|word| word.value.eq_ignore_ascii_case("explain")) {
-            continue;
-        }
-        let begins = ["SELECT", "WITH", "VALUES", "TABLE"];
-        let is_option =
-            |word: &&mut Word| !begins.contains(&word.value.to_ascii_uppercase().as_str());
-        while let Some(word) = words.next_if(is_option) {
-            if word.value.eq_ignore_ascii_case("format")
-                && let Some(format) = words.next()
-            {
-                match format.value.to_ascii_uppercase().as_str() {
-                    "JSON" => "pgjson".clone_into(&mut format.value),
-                    "TEXT" => "indent".clone_into(&mut format.value),
-                    _ => {}
-                }
-                break;
-            }
-        }
-    }
 }
 
 /// Takes the parentheses away behind names that PostgreSQL writes without any: `current_user()`.
