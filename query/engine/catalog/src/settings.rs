@@ -9,6 +9,7 @@ pub mod stored;
 mod stored_with_indexes;
 pub mod texts;
 mod timescale;
+mod trigrams;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -292,6 +293,11 @@ impl Settings {
         {
             return Ok(Some(zone.posix_name()));
         }
+        // JDBC knows a zone such as `gmt-3` only in upper case, in which PostgreSQL reports it.
+        let has_offset = value.contains(|c: char| c.is_ascii_digit()) && !value.contains('/');
+        if known.name == TIME_ZONE && self.is_postgresql() && has_offset {
+            return checked(known, &value.to_ascii_uppercase()).map(Some);
+        }
 
         checked(known, value).map(Some)
     }
@@ -487,10 +493,12 @@ impl Settings {
         match Definition::find(name) {
             Some(known) => Ok(shown(&known, &self.written(&known))),
             // RESET leaves an empty text.
-            None => match (self.own(name), self.timescale_default(name)) {
-                (Some(own), default) if !own.is_empty() || default.is_none() => Ok(own),
-                (_, default) => default.map(str::to_owned).ok_or_else(|| unrecognized(name)),
-            },
+            None => {
+                match (self.own(name), self.timescale_default(name).or(trigrams::default(name))) {
+                    (Some(own), default) if !own.is_empty() || default.is_none() => Ok(own),
+                    (_, default) => default.map(str::to_owned).ok_or_else(|| unrecognized(name)),
+                }
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float64Array, Int32Array, ListBuilder,
-    StringArray, StringBuilder,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float32Array, Float64Array, Int32Array,
+    ListBuilder, StringArray, StringBuilder,
 };
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion::logical_expr::{
@@ -45,6 +45,7 @@ type Code<T> = fn(&Row<'_>) -> Result<Option<T>>;
 pub enum Make {
     Bool(Code<bool>),
     Integer(Code<i32>),
+    Real(Code<f32>),
     Double(Code<f64>),
     Bytes(Code<Vec<u8>>),
     /// The string of the type with this OID.
@@ -81,6 +82,7 @@ impl Function {
         match self.make {
             Make::Bool(_) => pg::BOOL,
             Make::Integer(_) => pg::INT4,
+            Make::Real(_) => pg::FLOAT4,
             Make::Double(_) => pg::FLOAT8,
             Make::Bytes(_) => pg::BYTEA,
             Make::Text(oid, _) => oid,
@@ -237,6 +239,7 @@ impl ScalarUDFImpl for Implementation {
         let made: ArrayRef = match self.function.make {
             Make::Bool(code) => Arc::new(BooleanArray::from(each(&arrays, code)?)),
             Make::Integer(code) => Arc::new(Int32Array::from(each(&arrays, code)?)),
+            Make::Real(code) => Arc::new(Float32Array::from(each(&arrays, code)?)),
             Make::Double(code) => Arc::new(Float64Array::from(each(&arrays, code)?)),
             Make::Bytes(code) => Arc::new(BinaryArray::from_iter(each_sized(&arrays, code)?)),
             Make::Text(_, code) => Arc::new(StringArray::from(each_sized(&arrays, code)?)),

@@ -9,6 +9,7 @@
 //! | `matching`      | whether a query matches                             |
 //! | `rank`          | `ts_rank` and `ts_rank_cd`                          |
 //! | `headline`      | `ts_headline`                                       |
+//! | `trigrams`      | `pg_trgm`, which finds similar strings              |
 //!
 //! The crate `values` has the two types and their text.
 
@@ -19,6 +20,7 @@ mod headline;
 mod matching;
 mod rank;
 mod tokens;
+mod trigrams;
 
 use expressions::overloads::Function;
 
@@ -26,5 +28,5 @@ pub use functions::check_configuration;
 
 /// Returns all signatures, the preferred ones first.
 pub fn functions() -> impl Iterator<Item = &'static Function> {
-    functions::ALL.iter()
+    functions::ALL.iter().chain(trigrams::ALL)
 }

@@ -29,6 +29,7 @@ pub(crate) mod repeating;
 pub(crate) mod rows;
 pub(crate) mod subqueries;
 mod time_tz;
+mod trigrams;
 mod type_names;
 mod user_types;
 mod vectors;

@@ -38,6 +38,9 @@ impl Settings {
 
     /// Checks the value of a setting with a dot, and returns it as SHOW writes it.
     pub(super) fn checked_own(&self, key: &str, value: &str) -> Result<String> {
+        if super::trigrams::default(key).is_some() {
+            return super::trigrams::checked(key, value);
+        }
         let invalid = |kind: &str| {
             Error::new(
                 INVALID_PARAMETER_VALUE,

@@ -13,11 +13,12 @@ use super::implementations::unfit;
 use crate::analyzer::Analyzer;
 use crate::typed::Typed;
 
-/// The functions of TimescaleDB, pgcrypto and uuid-ossp that exist here.
+/// The functions of TimescaleDB, pgcrypto, pg_trgm and uuid-ossp that exist here.
 const FUNCTIONS: &str = "first histogram hypertable_size interpolate last locf time_bucket time_bucket_gapfill \
     generate_uuidv7 to_uuidv7 to_uuidv7_boundary uuid_timestamp uuid_timestamp_micros uuid_version \
     digest gen_random_uuid hmac uuid_generate_v3 uuid_generate_v4 uuid_generate_v5 \
-    crypt gen_random_bytes gen_salt uuid_generate_v1 uuid_generate_v1mc skeys svals each";
+    crypt gen_random_bytes gen_salt uuid_generate_v1 uuid_generate_v1mc skeys svals each \
+    set_limit show_limit";
 
 const CONSTANTS: [(&str, &str); 5] = [
     ("uuid_nil", "00000000-0000-0000-0000-000000000000"),
@@ -37,7 +38,7 @@ pub(super) fn has_function(name: &str) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// Computes a function of pgcrypto or uuid-ossp, or one of UUIDs of version 7; `None` for any other.
+    /// Computes a function of pgcrypto, pg_trgm or uuid-ossp, or one of UUIDs of version 7; `None` for any other.
     pub(super) fn of_extension(
         &mut self,
         name: &str,
@@ -77,6 +78,13 @@ impl Analyzer<'_> {
                 let bytes = self.expand(QUALIFIED_NAME, arguments.to_vec())?;
                 self.expand("__uuid_of_hash(__sha1($1), 5)::uuid", vec![bytes])?
             }
+            ("show_limit", []) => {
+                self.expand("current_setting('pg_trgm.similarity_threshold')::real", Vec::new())?
+            }
+            ("set_limit", [_]) => self.expand(
+                "set_config('pg_trgm.similarity_threshold', $1::real::text, false)::real",
+                arguments.to_vec(),
+            )?,
             ("generate_uuidv7", []) => self.expand("to_uuidv7(clock_timestamp())", Vec::new())?,
             ("to_uuidv7", [time]) => self.uuid_of_time(name, time, "gen_random_uuid()")?,
             ("to_uuidv7_boundary", [time]) => self.uuid_of_time(name, time, "uuid_nil()")?,

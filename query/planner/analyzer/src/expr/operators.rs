@@ -162,6 +162,9 @@ impl Analyzer<'_> {
         if let Some(value) = self.extension_operator(&left, symbol, &right)? {
             return Ok(value);
         }
+        if let Some(value) = self.trigram_operator(&left, symbol, &right)? {
+            return Ok(value);
+        }
         if let Some(pattern) = pattern_operator(symbol) {
             return self.matches(left, pattern, right);
         }

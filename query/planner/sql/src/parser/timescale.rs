@@ -33,9 +33,31 @@ pub(super) fn drop_extension(p: &mut Parser<'_>) -> Parsed<Statement> {
 fn extension(p: &mut Parser<'_>) -> Parsed<()> {
     match name(p)?.as_str() {
         "timescaledb" => Ok(()),
-        other => Err(Error::unsupported(format!("the extension \"{other}\""))
-            .hint("pg_available_extensions lists those beside timescaledb")
-            .into()),
+        other => {
+            Err(Error::unsupported(format!("the extension \"{other}\"")).hint(remedy(other)).into())
+        }
+    }
+}
+
+/// Says what to use instead of an extension that PostgreSQL ships.
+fn remedy(extension: &str) -> &'static str {
+    match extension {
+        "autoinc" => "use an identity column",
+        "dblink" | "postgres_fdw" => "copy or follow the other database with COPY INTO DATABASE",
+        "file_fdw" => "use CREATE EXTERNAL TABLE",
+        "fuzzystrmatch" => "levenshtein is built in, and pg_trgm finds similar strings",
+        "insert_username" | "moddatetime" => "assign the column in a trigger function of PL/pgSQL",
+        "intagg" | "intarray" => "array_agg, unnest, @>, <@ and && are built in for all arrays",
+        "isn" => "use a domain over text",
+        "lo" => "use columns of text or bytea instead of large objects",
+        "pgrowlocks" => "read pg_locks",
+        "refint" => "use a foreign key",
+        "seg" => "use numrange",
+        "tcn" => "call pg_notify in a trigger function",
+        "tsm_system_rows" | "tsm_system_time" => "use TABLESAMPLE with LIMIT",
+        "unaccent" => "use translate",
+        "xml2" => "keep XML as text, or use jsonb",
+        _ => "pg_available_extensions lists those beside timescaledb",
     }
 }
 

@@ -22,8 +22,10 @@ pub const CALLED: &str = "?call";
 /// The types that follow those of a call's arguments, each with that of its arrays.
 pub const POLYMORPHIC: [(&str, &str); 2] =
     [("anyelement", "anyarray"), ("anycompatible", "anycompatiblearray")];
+/// The types that stand for `anyelement`, and take only some of its types.
+pub const NARROWER_ELEMENTS: [&str; 2] = ["anyenum", "anynonarray"];
 /// The extensions whose functions are built in, with the versions of their interfaces.
-pub const EXTENSIONS: [(&str, &str); 13] = [
+pub const EXTENSIONS: [(&str, &str); 14] = [
     ("plpgsql", "1.0"),
     ("citext", "1.6"),
     ("cube", "1.5"),
@@ -31,6 +33,7 @@ pub const EXTENSIONS: [(&str, &str); 13] = [
     ("hstore", "1.8"),
     ("ltree", "1.2"),
     ("pg_stat_statements", "1.10"),
+    ("pg_trgm", "1.6"),
     ("pgcrypto", "1.0"),
     ("postgis", "3.3.2"),
     ("postgis_topology", "3.3.2"),
@@ -114,9 +117,10 @@ impl RoutineOption {
     }
 }
 
-/// Returns whether a stored name of a type is among [`POLYMORPHIC`].
+/// Returns whether a stored name of a type is among [`POLYMORPHIC`] or [`NARROWER_ELEMENTS`].
 pub fn is_polymorphic(name: &str) -> bool {
     POLYMORPHIC.iter().any(|(element, array)| name == *element || name == *array)
+        || NARROWER_ELEMENTS.contains(&name)
 }
 
 /// A function, as DROP names it.
