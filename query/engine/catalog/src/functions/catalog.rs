@@ -33,6 +33,7 @@ const DOMAIN_CHECKS: [[&str; 3]; 2] = [
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup { takes_null: true, ..Lookup::new("format_type", (2, 2), TEXT, format_type) },
+    Lookup::new("__type_names", (1, 1), TEXT, type_names),
     Lookup::new("pg_get_userbyid", (1, 1), NAME, user_by_id),
     Lookup::new("pg_table_is_visible", (1, 1), BOOL, |call| {
         let oid = call.number(0).unwrap_or_default();
@@ -177,6 +178,18 @@ fn format_type(call: &Call<'_>) -> Answer {
     }
     let name = names.type_name(oid, modifier);
     Ok(Some(name.unwrap_or_else(|| "???".to_owned())))
+}
+
+/// Answers `oidvectortypes` for OIDs with blanks between them.
+fn type_names(call: &Call<'_>) -> Answer {
+    let name = |oid: &str| match oid.parse::<i32>() {
+        Ok(0) => "-".to_owned(),
+        oid => oid
+            .ok()
+            .and_then(|oid| call.session.names.type_name(oid, None))
+            .unwrap_or_else(|| "???".to_owned()),
+    };
+    Ok(Some(call.text(0).split_whitespace().map(name).collect::<Vec<_>>().join(", ")))
 }
 
 fn user_by_id(call: &Call<'_>) -> Answer {

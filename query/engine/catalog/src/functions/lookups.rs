@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder, new_empty_array};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Int64Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::{
@@ -176,6 +176,10 @@ impl ScalarUDFImpl for Function {
                 format!("a read-only or isolated request cannot call {}", self.lookup.name);
             let error = Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message);
             return Err(error.hint("run it as a query of your own").into());
+        }
+        // Constant arguments must not fail a query that selects no row.
+        if args.number_rows == 0 {
+            return Ok(ColumnarValue::Array(new_empty_array(args.return_type())));
         }
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         let count = arrays.first().map_or(1, |array| array.len());

@@ -145,6 +145,18 @@ impl Function {
         self.qualified = (own != self.defined).then_some(own);
     }
 
+    /// Returns the OID of a user's type or of a table's rows, as its signature names them.
+    fn users_type(&self, objects: &Objects, written: &str) -> Option<i32> {
+        let element = written.trim_end_matches("[]");
+        let name = element.strip_prefix('"')?.strip_suffix('"')?.replace("\"\"", "\"");
+        if let Some(table) = objects.relation(&self.schema_name, &name) {
+            return (element == written).then(|| table.row_type());
+        }
+        let named = objects.enums.iter().filter(|one| one.defined.name == name);
+        let found = named.min_by_key(|one| (one.schema != self.schema, one.oid))?;
+        Some(found.oid + if element == written { 0 } else { super::enums::ARRAY_OFFSET })
+    }
+
     /// Writes its arguments, each with the default that a function gives.
     pub(crate) fn arguments(&self, default: impl Fn(&Argument) -> Option<String>) -> String {
         let own = self.qualified.as_ref().unwrap_or(&self.defined);
@@ -228,12 +240,13 @@ pub(super) fn add_functions(
     exported: &Exported,
     catalog: &meta::Catalog,
 ) {
-    let type_oid = |name: &str| {
-        types::find(exported, name)
-            .or_else(|| super::extensions::find_type(name))
-            .unwrap_or(values::pg_type::TEXT)
-    };
     for one in &objects.functions {
+        let type_oid = |name: &str| {
+            types::find(exported, name)
+                .or_else(|| one.users_type(objects, name))
+                .or_else(|| super::extensions::find_type(name))
+                .unwrap_or(values::pg_type::TEXT)
+        };
         let (defined, language) = (
             &one.defined,
             exported.fields("pg_language", [0, 1]).find(|[_, name]| name == one.language()),

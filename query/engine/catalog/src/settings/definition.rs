@@ -23,6 +23,9 @@ const REPORTED: [&str; 13] = [
     "TimeZone",
 ];
 
+/// Settings that PostgreSQL takes but does not list. Old versions of `pg_dump` write them.
+const UNLISTED: [&str; 1] = ["default_with_oids|bool||user||||off|"];
+
 /// A setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Definition {
@@ -68,8 +71,8 @@ impl Definition {
     /// Finds a setting by its name in any case.
     pub fn find(name: &str) -> Option<Self> {
         let of_row = |row: &str| lower(row).take_while(|byte| *byte != b'|').cmp(lower(name));
-        let at = ROWS.binary_search_by(|row| of_row(row)).ok()?;
-        Some(Self::of(ROWS[at]))
+        let listed = ROWS.binary_search_by(|row| of_row(row)).ok().map(|at| ROWS[at]);
+        listed.or_else(|| UNLISTED.into_iter().find(|row| of_row(row).is_eq())).map(Self::of)
     }
 
     /// Returns all settings in the order of their names.
@@ -97,6 +100,12 @@ impl Definition {
 
 /// Makes the error of a name that no setting has.
 pub(crate) fn unrecognized(name: &str) -> Error {
+    // Tools such as pg_activity go on after this refusal, which PostgreSQL gives most users.
+    if name.eq_ignore_ascii_case("data_directory") {
+        let message = "permission denied to examine \"data_directory\"";
+        return Error::new(model::sqlstate::INSUFFICIENT_PRIVILEGE, message)
+            .hint("each node has its own, which clients are not told");
+    }
     let error = Error::new("42704", format!("unrecognized configuration parameter \"{name}\""));
     match nearest(&name.to_ascii_lowercase(), Definition::all().map(|known| known.name)) {
         Some(near) => error.hint(format!("perhaps you meant \"{near}\"")),

@@ -40,6 +40,9 @@ pub fn checked(known: &Definition, value: &str) -> Result<String> {
             let hint = "name a zone as in Europe/Berlin, or hours ahead of UTC";
             zone.ok_or_else(|| invalid(known, value).hint(hint))
         }
+        "default_with_oids" if switch(value) == Some("on") => {
+            Err(Error::unsupported("a table WITH OIDS").hint("use an identity column"))
+        }
         "standard_conforming_strings" if switch(value) == Some("off") => {
             Err(invalid(known, value).hint("a backslash in '…' is itself: write E'…' for escapes"))
         }

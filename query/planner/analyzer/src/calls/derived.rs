@@ -66,6 +66,7 @@ impl Analyzer<'_> {
             ("timezone", [pg::INTERVAL, pg::TIMESTAMPTZ]) => "timezone('UTC', $2) + $1",
             ("timezone", [pg::INTERVAL, pg::TIMESTAMP]) => "timezone('UTC', $2 - $1)",
             ("timezone", [_, _]) => return self.at_abbreviation(&arguments[0], &arguments[1]),
+            ("oidvectortypes", [pg::OIDVECTOR]) => "__type_names(array_to_string($1, ' '))",
             ("numeric_inc", [pg::NUMERIC]) => "$1::cnosdb_numeric + 1",
             ("booland_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer = 2",
             ("boolor_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer > 0",

@@ -40,6 +40,10 @@ impl Analyzer<'_> {
             ("pg_lsn", [number]) if number.ty.is_number() => {
                 return self.expand("__lsn_of(round($1::cnosdb_numeric)::text)::pg_lsn", arguments);
             }
+            ("xmlconcat" | "xmlforest", _) => {
+                let error = Error::unsupported(name.to_uppercase());
+                return Err(error.hint("keep XML as text, or use jsonb"));
+            }
             _ => {}
         }
         self.need_options(name, &arguments);

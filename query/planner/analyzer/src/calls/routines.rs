@@ -9,7 +9,8 @@ use model::sqlstate::{
 };
 use sql::ast::parts;
 use sql::statement::routines::{
-    CALLED, NAMED_ROW, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, check_default, read_type,
+    CALLED, NAMED_ROW, NARROWER_ELEMENTS, POLYMORPHIC, UNLESS_COLUMN, VARIABLE, check_default,
+    read_type,
 };
 use sql::timescale_functions::{Declared, PROVIDED};
 use sql::written::read_expression;
@@ -513,11 +514,32 @@ fn rows_of_texts(call: Expr) -> Typed {
     Typed::of_form(call, DataType::new_list(DataType::new_list(DataType::Utf8, true), true))
 }
 
+/// Replaces `anynonarray` and `anyenum` by `anyelement`; `None` if an argument does not fit them.
+fn with_any_elements(routine: &Routine, given: &[Given]) -> Option<Routine> {
+    for (at, input) in routine.inputs().enumerate() {
+        let ty = given_for(given, at, &input.name).map(|value| &value.ty);
+        let Some(ty) = ty.filter(|ty| !ty.is_unknown()) else { continue };
+        match input.type_name.as_str() {
+            "anynonarray" if ty.is_array() => return None,
+            "anyenum" if !ty.is(typing::ENUM) => return None,
+            _ => {}
+        }
+    }
+    let mut general = routine.clone();
+    let arguments = general.arguments.iter_mut().map(|one| &mut one.type_name);
+    for name in arguments.chain([&mut general.returns]) {
+        if NARROWER_ELEMENTS.contains(&name.as_str()) {
+            "anyelement".clone_into(name);
+        }
+    }
+    Some(general)
+}
+
 /// Replaces the polymorphic types of a function by those of its arguments; `None` if they tell none.
 fn with_types(routine: &Routine, given: &[Given]) -> Option<Routine> {
-    let mut typed = routine.clone();
+    let mut typed = with_any_elements(routine, given)?;
     for (element, array) in POLYMORPHIC {
-        let told = routine.inputs().enumerate().filter_map(|(at, input)| {
+        let told = typed.inputs().enumerate().filter_map(|(at, input)| {
             let ty = &given_for(given, at, &input.name).filter(|value| !value.ty.is_unknown())?.ty;
             if input.type_name == array && ty.is_array() {
                 Some(ty.element())

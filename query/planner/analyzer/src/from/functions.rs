@@ -32,7 +32,7 @@ use crate::scope::{Clause, Entry, Level};
 use crate::typed::Typed;
 
 /// A function with so many arguments, as a query of them (`templates`).
-const QUERIES: [(&str, usize, &str); 16] = [
+const QUERIES: [(&str, usize, &str); 18] = [
     ("_pg_expandarray", 1, "SELECT e.x, e.n FROM (SELECT _pg_expandarray($1) AS e) AS elements"),
     ("aclexplode", 1, "SELECT e.grantor::oid, e.grantee::oid, e.privilege_type, e.is_grantable FROM (SELECT aclexplode($1) AS e) AS privileges"),
     ("pg_available_extension_versions", 0, "SELECT * FROM pg_catalog.pg_available_extension_versions"),
@@ -45,6 +45,9 @@ const QUERIES: [(&str, usize, &str); 16] = [
         JOIN pg_catalog.pg_publication p ON p.pubname = t.pubname
         LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE t.pubname = $1"),
     ("pg_lock_status", 0, "SELECT * FROM pg_catalog.pg_locks"),
+    // Spill files belong to a node, and lie in no tablespace.
+    ("pg_ls_tmpdir", 0, NO_FILES),
+    ("pg_ls_tmpdir", 1, NO_FILES),
     ("pg_options_to_table", 1, "SELECT split_part(o, '=', 1) AS option_name,
         CASE WHEN strpos(o, '=') > 0 THEN substr(o, strpos(o, '=') + 1) END AS option_value FROM (SELECT unnest($1) AS o) AS options"),
     ("pg_partition_tree", 1, "SELECT c.oid::regclass AS relid, i.inhparent::regclass AS parentrelid, c.relispartition AS isleaf,
@@ -69,6 +72,8 @@ const QUERIES: [(&str, usize, &str); 16] = [
         (20, 'float', 'Decimal notation'), (21, 'int', 'Signed integer'), (22, 'uint', 'Unsigned integer'),
         (23, 'entity', 'XML entity')) AS tokens (tokid, alias, description) WHERE $1 = 3722"),
 ];
+
+const NO_FILES: &str = "SELECT NULL::text AS name, NULL::bigint AS size, NULL::timestamptz AS modification WHERE false";
 
 /// A function whose columns its alias defines, and the function that gives its documents.
 const RECORDS: [(&str, &str); 4] = [

@@ -1,4 +1,4 @@
-//! Hints for syntax errors that come from the habits of other time-series databases.
+//! Explains syntax errors that come from the habits of other time-series databases, or from SQL/XML.
 
 use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
@@ -18,12 +18,32 @@ const UNITS: [(&str, &str); 8] = [
 pub(super) const RETENTION: &str = "write ALTER TABLE name SET (ttl = '7d'), which is the same as \
     add_retention_policy, or set the TTL of the database by ALTER DATABASE name SET TTL '7d'";
 
-/// Says what to write instead, if a syntax error lies in a duration such as `1h`.
+/// The functions of SQL/XML whose arguments have a syntax of their own.
+const XML_FORMS: [&str; 7] =
+    ["xmlelement", "xmlexists", "xmlforest", "xmlparse", "xmlpi", "xmlroot", "xmlserialize"];
+
+/// Says what to write instead, if a syntax error lies in a duration such as `1h`, or in SQL/XML.
 pub(super) fn explained(error: Error, text: &str) -> Error {
+    if let Some(form) = xml_form(text) {
+        return Error::unsupported(form).hint("keep XML as text, or use jsonb");
+    }
     match error.position.and_then(|position| hint(text, position)) {
         Some(hint) => error.hint(hint),
         None => error,
     }
+}
+
+fn xml_form(text: &str) -> Option<String> {
+    let mut tokens = super::tokens(text).ok()?;
+    tokens.retain(|one| !matches!(one.token, Token::Whitespace(_)));
+    let is = |token: &Token, name: &str| matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(name));
+    tokens.array_windows().find_map(|[first, second]| {
+        if is(&first.token, "is") && is(&second.token, "document") {
+            return Some("IS DOCUMENT".to_owned());
+        }
+        let form = XML_FORMS.iter().find(|form| is(&first.token, form))?;
+        (second.token == Token::LParen).then(|| form.to_uppercase())
+    })
 }
 
 fn hint(text: &str, position: usize) -> Option<String> {

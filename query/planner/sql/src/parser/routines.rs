@@ -223,20 +223,29 @@ fn type_name(written: &DataType) -> Parsed<String> {
     Ok(bare(converted(written)?).sql())
 }
 
+fn mode(p: &mut Parser<'_>) -> Option<Mode> {
+    if take_all(p, &["IN", "OUT"]) {
+        return Some(Mode::InOut);
+    }
+    let modes =
+        [("IN", Mode::In), ("VARIADIC", Mode::In), ("OUT", Mode::Out), ("INOUT", Mode::InOut)];
+    modes.into_iter().find(|(word, _)| take(p, word)).map(|(_, mode)| mode)
+}
+
+/// Reads `[mode] [name] type [DEFAULT value]`. The mode may also follow the name.
 fn argument(p: &mut Parser<'_>) -> Parsed<Argument> {
-    take(p, "VARIADIC");
-    let modes = [("IN", Mode::In), ("OUT", Mode::Out), ("INOUT", Mode::InOut)];
-    let mode = modes.into_iter().find(|(word, _)| take(p, word)).map_or(Mode::In, |(_, mode)| mode);
+    let leading = mode(p);
     let unnamed = p.maybe_parse(|p| {
         let written = p.parse_data_type()?;
         let ends = matches!(p.peek_token_ref().token, Token::Comma | Token::RParen | Token::Eq)
             || word(p, 0) == "DEFAULT";
         if ends { Ok(written) } else { p.expected("the end of an argument", p.peek_token()) }
     })?;
-    let (name, written) = match unnamed {
-        Some(written) => (String::new(), written),
-        None => (name(p)?, p.parse_data_type()?),
+    let (name, mode, written) = match unnamed {
+        Some(written) => (String::new(), leading, written),
+        None => (name(p)?, leading.or_else(|| mode(p)), p.parse_data_type()?),
     };
+    let mode = mode.unwrap_or(Mode::In);
     let has_default = take(p, "DEFAULT") || p.consume_token(&Token::Eq);
     let default = if has_default { Some(written_expression(&p.parse_expr()?)?) } else { None };
     Ok(Argument { name, mode, type_name: type_name(&written)?, default })
@@ -281,7 +290,8 @@ fn option(p: &mut Parser<'_>) -> Parsed<Option<RoutineOption>> {
 
 /// Reads the arguments of a new function, and whether its last input is VARIADIC.
 fn arguments(p: &mut Parser<'_>) -> Parsed<(Vec<Argument>, bool)> {
-    let all = in_parentheses(p, |p| Ok((word(p, 0) == "VARIADIC", argument(p)?)))?;
+    let all =
+        in_parentheses(p, |p| Ok(((0..2).any(|at| word(p, at) == "VARIADIC"), argument(p)?)))?;
     let variadic = all.iter().position(|(is_variadic, _)| *is_variadic);
     let all: Vec<_> = all.into_iter().map(|(_, one)| one).collect();
     if variadic.is_some_and(|at| {

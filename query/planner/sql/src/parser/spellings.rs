@@ -15,6 +15,7 @@
 //! | `t.*::text`                        | `coalesce(t.*)::text`              |
 //! | `x LIKE SOME (a)`                  | `x LIKE ANY (a)`                   |
 //! | `x LIKE ALL (a)`                   | `x ~~ ALL (a)`                     |
+//! | `$1.*`                             | `"$1".*`                           |
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
@@ -33,7 +34,8 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let has_fields = tokens.windows(2).any(|pair| {
         matches!(
             (&pair[0].token, &pair[1].token),
-            (Token::RParen, Token::Period) | (Token::Mul, Token::DoubleColon)
+            (Token::RParen | Token::Placeholder(_), Token::Period)
+                | (Token::Mul, Token::DoubleColon)
         )
     });
     if !has_fields
@@ -152,6 +154,9 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
             if last.value.eq_ignore_ascii_case("others") =>
         {
             (3, Vec::new())
+        }
+        (_, [Token::Placeholder(name), Token::Period, Token::Mul, _]) => {
+            (1, vec![Token::make_word(name, Some('"'))])
         }
         _ => return quantified_like(next),
     })

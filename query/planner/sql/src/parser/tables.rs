@@ -77,6 +77,7 @@ pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<Create
             hypertable = (is_hypertable == Some(true)).then_some(options);
         }
     }
+    storage::tablespace(p)?;
     Ok(CreateTable { table, kind, is_auto, hypertable, has_stray_options, retention })
 }
 
@@ -86,19 +87,24 @@ pub(super) fn refuse_clauses(p: &Parser<'_>) -> Parsed<()> {
         "PARTITION" => {
             Err(refused("CREATE TABLE … PARTITION", "leave it out, or use PostgreSQL mode"))
         }
-        what @ ("INHERITS" | "TABLESPACE" | "WITH") => {
+        "INHERITS" => Err(refused(
+            "CREATE TABLE … INHERITS",
+            "use one hypertable, or PARTITION OF in PostgreSQL mode; LIKE copies columns",
+        )),
+        what @ ("TABLESPACE" | "WITH") => {
             Err(refused(format!("CREATE TABLE … {what}"), "leave it out"))
         }
         _ => Ok(()),
     }
 }
 
-/// Reads `[USING heap | series | auto] [WITH (parameter, …)]`. `fillfactor` only says that the table is ordinary:
-/// pg_dump writes no USING.
+/// Reads `[USING heap | series | auto] [WITH (parameter, …)] [TABLESPACE …]`. `fillfactor` only says that
+/// the table is ordinary: pg_dump writes no USING.
 pub(super) fn using(p: &mut Parser<'_>) -> Parsed<Option<TableKind>> {
     let kind = access_method(p)?;
     let is_ordinary = storage::parameters(p, "WITH")?.iter().any(|name| name == "fillfactor");
     take_all(p, &["WITHOUT", "OIDS"]);
+    storage::tablespace(p)?;
     Ok(kind.or(is_ordinary.then_some(TableKind::Ordinary)))
 }
 

@@ -174,6 +174,11 @@ fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
                 format!("operator class \"{class}\" does not exist for access method \"btree\"");
             return Err(Error::new("42704", message).into());
         }
+        // Such as the `(siglen = 32)` of `gist_trgm_ops`.
+        if p.consume_token(&Token::LParen) {
+            p.parse_comma_separated(Parser::parse_sql_option)?;
+            p.expect_token(&Token::RParen)?;
+        }
     }
     let is_descending = !take(p, "ASC") && take(p, "DESC");
     let has_nulls_first =
@@ -198,10 +203,10 @@ pub(super) fn included(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
 /// Takes the advice for PostgreSQL's storage that may follow the columns of an index.
 pub(super) fn storage_options(p: &mut Parser<'_>) -> Parsed<()> {
     storage::parameters(p, "WITH")?;
-    if word(p, 0) == "TABLESPACE" {
-        return Err(refused("TABLESPACE of an index", "leave it out"));
+    if word(p, 2) == "TABLESPACE" {
+        take_all(p, &["USING", "INDEX"]);
     }
-    Ok(())
+    storage::tablespace(p)
 }
 
 /// Reads what follows ALTER INDEX.

@@ -51,9 +51,23 @@ pub(in crate::parser) fn parameters(p: &mut Parser<'_>, verb: &str) -> Parsed<Ve
     Ok(names)
 }
 
+/// Reads `TABLESPACE pg_default`, if it comes next. There is no other tablespace.
+pub(in crate::parser) fn tablespace(p: &mut Parser<'_>) -> Parsed<()> {
+    if !take(p, "TABLESPACE") {
+        return Ok(());
+    }
+    match name(p)?.as_str() {
+        "pg_default" => Ok(()),
+        other => Err(Error::unsupported(format!("the tablespace \"{other}\""))
+            .hint("use pg_default, or leave it out")
+            .into()),
+    }
+}
+
 /// Takes such an action of ALTER TABLE, if one comes next.
 pub(in crate::parser) fn action(p: &mut Parser<'_>) -> Parsed<bool> {
-    const PLAIN: [&[&str]; 4] = [
+    const PLAIN: [&[&str]; 5] = [
+        &["SET", "TABLESPACE", "PG_DEFAULT"],
         &["SET", "LOGGED"],
         &["SET", "UNLOGGED"],
         &["SET", "WITHOUT", "CLUSTER"],
