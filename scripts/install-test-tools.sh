@@ -9,9 +9,15 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/packages.sh
 . scripts/test-env.sh
+. scripts/libraries.sh
 servers=$HOME/.cache/cnosdb/servers
 clients=$HOME/.cache/cnosdb/clients
 requirements=tests/clients/requirements.txt
+# Maven's libraries go into a directory of $CNOSDB_JARS for each of these.
+declare -A poms=(
+  [drivers]=tests/drivers/java/pom.xml
+  [kafka]=tests/brokers/kafka.pom.xml
+)
 
 has_postgresql() {
   compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
@@ -62,6 +68,7 @@ has openssl || to_install+=(openssl)
 has curl || to_install+=(curl)
 has pgrep || to_install+=(procps)
 has java javac || to_install+=(default-jdk-headless)
+has mvn || to_install+=(maven)
 [ -f /usr/share/java/postgresql.jar ] || to_install+=(libpostgresql-jdbc-java)
 [ -d /usr/share/zoneinfo ] || to_install+=(tzdata)
 python3 -c 'import ensurepip' 2>/dev/null || to_install+=(python3-venv)
@@ -78,6 +85,7 @@ has influxd || to_unpack+=(influxdb)
 has influx || to_unpack+=(influxdb-client)
 if [ "${1:-}" = --applications ]; then
   has zabbix_server || to_unpack+=(zabbix-server-pgsql)
+  poms[pulsar]=tests/brokers/pulsar.pom.xml
   has pgbouncer || to_unpack+=(pgbouncer)
   has prometheus-postgres-exporter || to_unpack+=(prometheus-postgres-exporter)
 fi
@@ -85,8 +93,19 @@ fi
 to_pip_install=()
 cmp -s $requirements "$clients/installed.txt" || mapfile -t to_pip_install < <(sed '/^#/d; /^$/Q' $requirements)
 
+to_download=()
+for name in "${!poms[@]}"; do has_jars "$name" "${poms[$name]}" || to_download+=("$name"); done
+
+to_compile=()
+has_drivers java || to_compile+=(java)
+if has_go; then
+  has_drivers go || to_compile+=(go)
+elif [ "${1:-}" != --asked ]; then
+  echo "The test of pgx and GORM will fail, because it needs Go 1.25 or newer: see https://go.dev/doc/install" >&2
+fi
+
 list_missing() {
-  if ((${#to_install[@]} + ${#to_unpack[@]} + ${#to_pip_install[@]} == 0)); then
+  if ((${#to_install[@]} + ${#to_unpack[@]} + ${#to_pip_install[@]} + ${#to_download[@]} + ${#to_compile[@]} == 0)); then
     echo "The clients and servers that the tests need are there; nothing will be installed."
     return
   fi
@@ -104,6 +123,14 @@ list_missing() {
   if ((${#to_pip_install[@]})); then
     echo "  Into the virtual environment $clients, by pip:"
     echo "    ${to_pip_install[*]%%[[=]*}"
+  fi
+  if ((${#to_download[@]})); then
+    echo "  Into $CNOSDB_JARS, by Maven, the libraries for:"
+    echo "    ${to_download[*]}"
+  fi
+  if ((${#to_compile[@]})); then
+    echo "  Compiled into $CNOSDB_DRIVERS, with the Go modules that they need, the programs in tests/drivers:"
+    echo "    ${to_compile[*]}"
   fi
 }
 
@@ -139,3 +166,11 @@ if ((${#to_pip_install[@]})); then
   "$clients/bin/pip" install --quiet --no-deps --disable-pip-version-check --requirement $requirements
   cp $requirements "$clients/installed.txt"
 fi
+for name in "${to_download[@]}"; do
+  echo "Downloading the Java libraries for $name…"
+  install_jars "$name" "${poms[$name]}"
+done
+for language in "${to_compile[@]}"; do
+  echo "Compiling tests/drivers/$language…"
+  "build_${language}_drivers"
+done

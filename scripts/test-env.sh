@@ -6,3 +6,5 @@ export PATH=$PATH:$HOME/.cache/cnosdb/servers/usr/bin:$HOME/.cache/cnosdb/server
 # The scripts of all directories of `tests` share the harness: servers.py, node.py and clusters.py.
 PYTHONPATH=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../tests/clients")${PYTHONPATH:+:$PYTHONPATH}
 export PYTHONPATH
+# Maven's libraries, in a directory for each POM, and the compiled programs of tests/drivers.
+export CNOSDB_JARS=$HOME/.cache/cnosdb/jars CNOSDB_DRIVERS=$HOME/.cache/cnosdb/drivers

@@ -40,6 +40,11 @@ jobs:
           export RUSTUP_TOOLCHAIN="$RUST_VERSION"
           echo "RUSTUP_TOOLCHAIN=$RUSTUP_TOOLCHAIN" >> "$GITHUB_ENV"
           rustup component add clippy rustfmt
+      # Debian 12's Go is too old for pgx.
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/drivers/go/go.mod
+          cache-dependency-path: tests/drivers/go/go.sum
       - name: Cache RocksDB
         uses: actions/cache@v4
         with:

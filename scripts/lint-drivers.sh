@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Lints the programs of tests/drivers: javac with all warnings as errors, gofmt and go vet.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/test-env.sh
+. scripts/libraries.sh
+
+build_java_drivers
+cd tests/drivers/go
+unformatted=$(gofmt -d . || true)
+if [ -n "$unformatted" ]; then
+  echo "$unformatted" >&2
+  exit 1
+fi
+CGO_ENABLED=0 go vet .
