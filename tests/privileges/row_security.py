@@ -276,7 +276,7 @@ class OwnFeatures(unittest.TestCase):
         across = "SELECT time_avg(time, v) FROM t GROUP BY time_bucket('1 day', time), k"
         self.assertEqual(outcome(customer, across), "0A000")
         run(owner, "REVOKE UPDATE, INSERT ON t FROM PUBLIC", "GRANT UPDATE (s), INSERT (time, k, s) ON t TO PUBLIC")
-        for statement in "UPDATE t SET s.v = 1", "INSERT INTO t (time, k, s.v) VALUES (now(), current_user, 1)":
+        for statement in "UPDATE t SET s.v = 1", "INSERT INTO t (time, k, t.v) VALUES (now(), current_user, 1)":
             self.assertEqual(outcome(customer, statement), "42501", statement)
 
     def test_a_policy_on_a_tag_reaches_the_scan(self):
@@ -284,7 +284,7 @@ class OwnFeatures(unittest.TestCase):
         for query in "SELECT max(v) FROM t WHERE {} time > '2019-01-01Z'", "SELECT v FROM t WHERE {} s::int > 0 AND time > '2019-01-01Z'":
             plans = [
                 [row[-1] for row in one.execute(f"EXPLAIN {query.format(own)}")]
-                for one, own in ((customer, ""), (db, f"k = '{self.customer}' AND"))
+                for one, own in ((customer, ""), (NODES[0].connect(dbname=db.info.dbname), f"k = '{self.customer}' AND"))
             ]
             scans = [[line.strip() for line in "\n".join(plan).splitlines() if "TskvScanExec" in line] for plan in plans]
             self.assertTrue(scans[0])
