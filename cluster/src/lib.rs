@@ -9,7 +9,6 @@
 //! | `health`       | the disks and links of all nodes; leads leave a sick node    |
 //! | `maintenance`  | flushes, compactions, expiry, disk space                     |
 //! | `census`       | the sizes of tables and of data directories                  |
-//! | `quotas`       | a tenant's limits on disk, buckets and series, before writes |
 //! | `rpc`          | the framing and routing of all subsystems' requests          |
 //! | `coordination` | locks of tables and keys, and messages between sessions      |
 //! | `change_log`   | cuts of what was applied, and their readers                  |
@@ -24,7 +23,6 @@ mod coordination;
 mod error;
 mod health;
 mod maintenance;
-pub mod quotas;
 mod read;
 mod replicas;
 mod rpc;
@@ -128,6 +126,7 @@ pub use tskv::{
 pub use write::Consistency;
 use write::hand_off::HandOff;
 pub use write::messages::HandedOff;
+pub use write::quotas;
 use write::series_limit::KnownSeries;
 pub use write::stamps::{PUT_BACK, add_stamp};
 

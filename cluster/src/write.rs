@@ -3,6 +3,7 @@
 //! - `router`: which bucket and shard each row of a batch belongs to
 //! - `messages`, `host`: the requests to a leader, and what the leader does with them
 //! - `hand_off`: writes that no majority could take
+//! - `quotas`: a tenant's limits on disk, buckets and series, before anything is created
 //! - `series_limit`: how many series a tenant may have
 //! - `schema_check`: rows checked against a definition that became stricter
 //! - `stamps`: rows checked against a drop that would hide them
@@ -10,6 +11,7 @@
 pub(crate) mod hand_off;
 mod host;
 pub(crate) mod messages;
+pub mod quotas;
 pub(crate) mod router;
 pub(crate) mod schema_check;
 pub(crate) mod series_limit;
@@ -114,7 +116,7 @@ impl Cluster {
             let replaceable =
                 batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
             let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
-            crate::quotas::check_new_buckets(self, database, &batches).await?;
+            quotas::check_new_buckets(self, database, &batches).await?;
             let parts = self.place_all(database, batches, &made_for).await?;
             let count = parts.len();
             // Other nodes must know the buckets and columns of rows that are acknowledged.
@@ -139,7 +141,7 @@ impl Cluster {
     /// # Errors
     /// Buckets that cannot be made.
     pub async fn settle_buckets(&self, database: DatabaseId, rows: &[Points]) -> Result<()> {
-        crate::quotas::check_new_buckets(self, database, rows).await?;
+        quotas::check_new_buckets(self, database, rows).await?;
         for points in rows {
             let times = points.time_range();
             loop {
@@ -283,7 +285,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Option<Duration>>> {
         Box::pin(async move {
             if missing_bucket(&self.meta.catalog(), database, times).is_some() {
-                crate::quotas::check_buckets(self, database, &[times]).await?;
+                quotas::check_buckets(self, database, &[times]).await?;
             }
             loop {
                 let (catalog, now) = (self.meta.catalog(), self.clock.now_ns());
