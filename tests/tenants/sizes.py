@@ -22,7 +22,7 @@ import requests
 from pods import main
 
 MIB = 1 << 20
-SIZE_MIB = int(os.environ.get("CNOSDB_SIZE_MIB", "5"))
+LONG_SIZE_MIB = int(os.environ.get("CNOSDB_SIZE_MIB", "0"))
 #: No compression makes a row smaller.
 ROW_BYTES = 3000
 #: 2024-01-01. All rows lie in one bucket of the default length.
@@ -95,7 +95,7 @@ class Sizes:
         db.execute("CREATE TABLE d.m (v BIGINT, s STRING, TAGS(k))")
 
     def test_a_database_takes_many_times_its_size_and_its_daily_views_stay_whole(self):
-        self.create(f"MAX_SIZE '{SIZE_MIB}MiB'")
+        self.create(f"MAX_SIZE '{self.size_mib}MiB'")
         # Window states serve the first view. The second seals its rows, because it tests a field.
         self.db.execute(f"CREATE MATERIALIZED VIEW d.daily WITH (ttl = 'INF') AS {DAILY} GROUP BY 1, 2")
         self.db.execute(f"CREATE MATERIALIZED VIEW d.sealed WITH (ttl = 'INF') AS {DAILY} WHERE v >= 0 GROUP BY 1, 2")
@@ -103,22 +103,22 @@ class Sizes:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             highest = pool.submit(highest_bytes, self.servers, stop)
             try:
-                expected = load(self.servers[-1], SIZE_MIB * MIB, self.times)
+                expected = load(self.servers[-1], self.size_mib * MIB, self.times)
             finally:
                 stop.set()
-        print(f"at most {highest.result() / (SIZE_MIB * MIB):.2f} times the size", file=sys.stderr)
-        self.assertLessEqual(highest.result(), 1.3 * SIZE_MIB * MIB)
+        print(f"at most {highest.result() / (self.size_mib * MIB):.2f} times the size", file=sys.stderr)
+        self.assertLessEqual(highest.result(), 1.3 * self.size_mib * MIB)
         for view in "d.daily", "d.sealed":
             self.assertEqual(windows(self.db, view), expected, view)
         kept = [number for (number,) in self.db.execute("SELECT v FROM d.m ORDER BY v")]
         rows_count = sum(count for count, _ in expected.values())
         self.assertEqual(kept, list(range(rows_count - len(kept), rows_count)), "the newest rows stay, without a gap")
-        self.assertGreater(len(kept) * ROW_BYTES, 0.15 * SIZE_MIB * MIB)
+        self.assertGreater(len(kept) * ROW_BYTES, 0.15 * self.size_mib * MIB)
         self.assertIn("MAX_SIZE", write(self.servers[0], [f"m,k=k0 v=1i {FIRST_SECOND}"]).text)
 
 
 class OneNode(Sizes, unittest.TestCase):
-    times = 10
+    size_mib, times = LONG_SIZE_MIB or 5, 10
 
     @classmethod
     def setUpClass(cls):
@@ -190,7 +190,7 @@ class OneNode(Sizes, unittest.TestCase):
 
 
 class ThreeNodes(Sizes, unittest.TestCase):
-    times = 10 if "CNOSDB_SIZE_MIB" in os.environ else 2
+    size_mib, times = (LONG_SIZE_MIB, 10) if LONG_SIZE_MIB else (2, 2)
 
     @classmethod
     def setUpClass(cls):
