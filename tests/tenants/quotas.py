@@ -225,7 +225,7 @@ class Stored(unittest.TestCase):
             options = json.loads(value(root, "SELECT tenant_options FROM cluster_schema.tenants WHERE tenant_name = 'shop'"))
         self.assertEqual({name: options["object_config"][name] for name in LIMITS}, LIMITS)
         with connect(server, "shop") as db:
-            self.assertEqual(db.execute("DESCRIBE DATABASE d").fetchone()[-2:], ("64 MiB", "1h"))
+            self.assertEqual(db.execute("SELECT max_size, max_future FROM information_schema.databases WHERE database_name = 'd'").fetchone(), ("64 MiB", "1h"))
 
     def test_limits_options_and_the_bill_survive_a_restart_a_dump_and_a_backup(self):
         with node.started(sys.argv[1]) as server, node.started(sys.argv[1]) as dumped, node.started(sys.argv[1]) as restored:

@@ -28,6 +28,9 @@ use session::Session;
 use session::state::notice::Notice;
 use table_definitions::written::series::constraints;
 
+/// Programs read the row of DESCRIBE DATABASE by position, so it keeps its released columns.
+const DESCRIBED_OPTIONS: usize = 13;
+
 /// Returns the columns of what is shown.
 pub(crate) fn schema(shown: &Show) -> SchemaRef {
     let names: &[&str] = match shown {
@@ -37,7 +40,7 @@ pub(crate) fn schema(shown: &Show) -> SchemaRef {
         Show::FullTables(_) => &["table_name", "table_kind"],
         Show::Tenants => &["tenant_name", "comment"],
         Show::Users => &["user_name", "is_admin", "comment"],
-        Show::Database(_) => &OPTIONS,
+        Show::Database(_) => &OPTIONS[..DESCRIBED_OPTIONS],
         Show::Table(_) => &["column_name", "data_type", "column_type", "compression_codec"],
         Show::Compactions => &[
             "vnode_id",
@@ -213,10 +216,10 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         Show::Users => user_lines(session)?,
         Show::Database(name) => {
             session.check(Need::See)?;
-            vec![options_in_words(
-                &session.user_database(name)?.options,
-                session.is_postgres_mode(),
-            )]
+            let mut options =
+                options_in_words(&session.user_database(name)?.options, session.is_postgres_mode());
+            options.truncate(DESCRIBED_OPTIONS);
+            vec![options]
         }
         Show::Table(name) => {
             session.check(Need::See)?;
