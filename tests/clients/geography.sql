@@ -92,12 +92,12 @@ SELECT ST_AsEWKT(ST_Transform(g, 3857), 3), ST_AsEWKT(ST_Transform(ST_Transform(
 22023 SELECT ST_Transform(ST_Point(13, 95, 4326), 3857)
 SELECT k, ST_GeometryType(b), round(ST_Area(b)::numeric, 1), ST_Covers(b, g), round(ST_Area(ST_Buffer(g, -0.2))::numeric, 1) FROM (SELECT k, g, ST_Buffer(g, 0.5) AS b FROM shapes WHERE k < 8) s ORDER BY k
 SELECT ST_NPoints(ST_Buffer(ST_Point(1, 2), 10)), ST_Area(ST_Buffer(ST_Point(1, 2), 10)), ST_Area(ST_Buffer(ST_Point(1, 2), 10, 2)), ST_Area(ST_Buffer('LINESTRING(1 1,1 1)'::geometry, 1)), ST_AsEWKT(ST_Buffer(ST_Point(1, 2, 3857), 0))
-SELECT round(ST_Area(b)::numeric / 1e5), ST_Covers(b, g), ST_SRID(b) FROM (SELECT k, g, ST_Buffer(g, 1000) AS b FROM (VALUES (1, 'POINT(13.4 52.5)'::geography), (2, 'POINT(179.999 -20)'), (3, 'LINESTRING(13.4 52.5,13.5 52.51)')) v (k, g)) s ORDER BY k
+SELECT round(ST_Area(b) / 1e5)::int, ST_Covers(b, g), ST_SRID(b) FROM (SELECT k, g, ST_Buffer(g, 1000) AS b FROM (VALUES (1, 'POINT(13.4 52.5)'::geography), (2, 'POINT(179.999 -20)'), (3, 'LINESTRING(13.4 52.5,13.5 52.51)')) v (k, g)) s ORDER BY k
 SELECT k, ST_AsEWKT(ST_Simplify(g, 0.8)), ST_AsEWKT(ST_Simplify(g, 9)), ST_AsEWKT(ST_Simplify(g, 9, true)) FROM shapes ORDER BY k
 SELECT ST_AsText(ST_Simplify(ST_MakeLine(ST_MakePoint(n, round(10 * sin(n / 7.0)), n) ORDER BY n), 1.3)), ST_AsText(ST_Simplify('LINESTRING(0 0,0.1 0.1,0 0)'::geometry, 1)) FROM generate_series(0, 99) n
 SELECT k, ST_AsEWKT(ST_ConvexHull(g)) FROM (SELECT k, g FROM shapes UNION ALL VALUES (20, 'LINESTRING(0 0,1 1,2 2)'::geometry), (21, 'LINESTRING(1 1,1 1)'), (22, 'MULTIPOINT(0 0,1 1,2 2,3 3,1 1)')) s ORDER BY k
 SELECT ST_Extent(g)::text, ST_XMax(ST_Extent(g)), ST_AsText(ST_Extent(g)), ST_Area(ST_Extent(g)), ST_AsText((ST_Extent(g) FILTER (WHERE k = 1))::geometry), ST_AsGeoJSON(ST_SetSRID(ST_Extent(g), 4326)), (ST_Extent(g) FILTER (WHERE k < 0))::text FROM shapes WHERE k < 10
-SELECT ST_AsGeoJSON(s)::jsonb::text, ST_AsGeoJSON(s, 'g', 1)::jsonb::text FROM (SELECT k, g, 'a "b"' AS note FROM shapes WHERE k IN (2, 11)) s ORDER BY k
+SELECT ST_AsGeoJSON(s, 'g')::jsonb::text, ST_AsGeoJSON(s, 'g', 1)::jsonb::text FROM (SELECT k, g, 'a "b"' AS note FROM shapes WHERE k IN (2, 11)) s ORDER BY k
 22023 SELECT ST_AsGeoJSON(s) FROM (SELECT 1 AS k) s
 SELECT string_agg((a && b)::int::text, '' ORDER BY k) FROM (VALUES ('POLYGON((179 0,-179 0,-179 2,179 2,179 0))'::geography)) z (a), (VALUES (1, 'POINT(180 1)'::geography), (2, 'POINT(0 1)'), (3, 'POINT(179.5 3)'), (4, 'LINESTRING(170 1,-170 1)'), (5, 'POINT EMPTY')) v (k, b)
 SELECT 'LINESTRING(-60 50,60 50)'::geography && 'POINT(0 66)'::geography, 'LINESTRING(-60 50,60 50)'::geography && 'POINT(0 70)'::geography, 'POLYGON((0 80,120 80,-120 80,0 80))'::geography && 'POINT(0 90)'::geography

@@ -13,6 +13,7 @@ pub mod functions;
 pub mod held_rows;
 mod information_schema;
 pub mod pg_catalog;
+mod postgis;
 pub mod routines;
 pub mod search_path;
 pub mod settings;

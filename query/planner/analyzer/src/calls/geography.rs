@@ -3,8 +3,9 @@
 //! Some of these names are released functions of well-known texts. The types of the arguments tell
 //! which is meant. Only where they cannot does the extension `postgis` decide.
 
+use datafusion::logical_expr::Expr;
 use expressions::overloads::Function;
-use model::sqlstate::{UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE};
+use model::sqlstate::{INVALID_PARAMETER_VALUE, UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE};
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type::{self as pg, GEOGRAPHY, GEOMETRY, GEOMETRY_ARRAY};
@@ -15,11 +16,17 @@ use crate::typed::Typed;
 
 const COLLECT_TWO: &str = "coalesce(geometry_collect($1, $2), geometry($1), geometry($2))";
 
+/// Of a row, the name of its shape, and the decimals.
+const FEATURE: &str = r#"'{"type": "Feature", "geometry": '
+    || coalesce(st_asgeojson(geometry(to_jsonb($1) ->> $2::text), $3), '{"type": null}')
+    || ', "properties": ' || (to_jsonb($1) - $2::text)::text || '}'"#;
+const FEATURE_DECIMALS: i64 = 9;
+
 const ONE_PAIR: &str =
     "CASE WHEN $1::text IS NOT NULL THEN hstore(ARRAY[coalesce($1::text, ''), $2::text]) END";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
-    matches!(name, "st_makeline" | "st_collect")
+    matches!(name, "st_makeline" | "st_collect" | "st_extent")
 }
 
 /// Returns the functions that are declared with PostgreSQL's types, the preferred ones first.
@@ -61,6 +68,11 @@ fn choose(name: &str, arguments: &[Typed]) -> Option<&'static Function> {
         Some((each.sum::<Option<usize>>()?, one))
     });
     fits.min_by_key(|(distance, _)| *distance).map(|(_, function)| function)
+}
+
+/// Returns whether a string is the box of `ST_Extent`, which is no well-known text.
+fn is_extent(value: &Typed) -> bool {
+    matches!(&value.expr, Expr::ScalarFunction(call) if call.name().starts_with("__st_extent"))
 }
 
 fn no_function(name: &str, arguments: &[Typed]) -> Error {
@@ -109,6 +121,14 @@ impl Analyzer<'_> {
             [key, value] if name == "hstore" && !key.ty.is_array() && !value.ty.is_array() => {
                 return self.expand(ONE_PAIR, arguments).map(Some);
             }
+            [row, rest @ ..]
+                if name == "st_asgeojson"
+                    && rest.len() <= 2
+                    && given.named.is_empty()
+                    && row.ty.record_fields().is_some() =>
+            {
+                return self.feature(row, rest).map(Some);
+            }
             [_, _] if name == "st_collect" && are_shapes => {
                 return self.expand(COLLECT_TWO, arguments).map(Some);
             }
@@ -122,6 +142,25 @@ impl Analyzer<'_> {
         let function = choose(name, &arguments).filter(has_names);
         self.typed_call(function.ok_or_else(|| no_function(name, &arguments))?, &arguments)
             .map(Some)
+    }
+
+    /// Analyzes `ST_AsGeoJSON(row [, column [, decimals]])`.
+    fn feature(&mut self, row: &Typed, options: &[Typed]) -> Result<Typed> {
+        let wanted = options.first().map_or(Some(""), Typed::text);
+        let column = row.ty.record_fields().into_iter().flatten().find(|(name, ty)| match wanted {
+            Some("") => ty.is(GEOMETRY) || ty.is(GEOGRAPHY),
+            // In the dialect `cnosdb`, the shapes of a row are strings.
+            _ => wanted == Some(name.as_str()) && ty.form.is_string(),
+        });
+        let (column, _) = column.ok_or_else(|| {
+            Error::new(
+                INVALID_PARAMETER_VALUE,
+                "the row of ST_AsGeoJSON has no known column of shapes",
+            )
+            .hint("name it by a constant, as in ST_AsGeoJSON(t, 'place')")
+        })?;
+        let decimals = options.get(1).cloned().unwrap_or_else(|| Typed::literal(FEATURE_DECIMALS));
+        self.expand(FEATURE, vec![row.clone(), Typed::quoted(&column), decimals])
     }
 
     /// Analyzes an operator or a cast by its name; `None` if it has no such signature.
@@ -148,7 +187,7 @@ impl Analyzer<'_> {
         let is_new = !self.state.scalar_functions().contains_key(name)
             || !named.is_empty()
             || (is_constructor && values.len() > 1)
-            || values.iter().any(|value| value.ty.extension_type().is_some());
+            || values.iter().any(|value| value.ty.extension_type().is_some() || is_extent(value));
         // A column of texts keeps its results, so that older views and indexes do.
         let reads_texts = !is_constructor
             && values.iter().any(|value| value.ty.form.is_string() && value.expr.any_column_refs());
