@@ -3,6 +3,7 @@
 CNOSDB_KAFKA_KILLS sets how often `Kills` kills a broker and a node.
 """
 
+import contextlib
 import itertools
 import json
 import os
@@ -16,7 +17,7 @@ import confluent_kafka
 import sources
 from brokers import connection, results
 from clusters import until
-from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition, admin
+from confluent_kafka import TopicPartition, admin
 from pods import main
 from sources import KEYLESS, MECHANISMS, PASSWORD, numbered
 
@@ -52,9 +53,14 @@ class Servers(sources.Sources):
 
         return read
 
-    def reported(self, group):
-        (found,) = results(self.kafka.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))
-        return {one.partition: one.offset for one in found.topic_partitions}
+    def reported(self, topic):
+        """Returns the offsets of the group that has the topic's name."""
+        settings = self.kafka.settings | {"group.id": topic, "enable.auto.commit": False}
+        with contextlib.closing(confluent_kafka.Consumer(settings)) as consumer, contextlib.suppress(confluent_kafka.KafkaException):
+            found = consumer.committed([TopicPartition(topic, one.id) for one in self.kafka.partitions(topic)], 60)
+            return {one.partition: one.offset for one in found if one.offset >= 0}
+        # The coordinator is still loading.
+        return {None: 0}
 
 
 class OneBroker(Servers):
@@ -129,16 +135,16 @@ class OneBroker(Servers):
         self.kafka.create("lagging", 2)
         for partition in 0, 1:
             self.kafka.send("lagging", numbered(range(partition + 2)), partition=partition)
-        self.follow("lagging", ", report_offsets = true, client_id = lag, on_error = stop")
-        until(lambda: self.reported("lag") == {0: 2, 1: 3})
+        self.follow("lagging", ", report_offsets = true, client_id = lagging, on_error = stop")
+        until(lambda: self.reported("lagging") == {0: 2, 1: 3})
         self.kafka.send("lagging", ["bad"], partition=0)
         self.wait(error="message 0:2")
-        self.assertEqual(self.reported("lag"), {0: 2, 1: 3})
+        self.assertEqual(self.reported("lagging"), {0: 2, 1: 3})
         self.db.execute("ALTER SOURCE s SET (on_error = reject)")
-        until(lambda: self.reported("lag") == {0: 3, 1: 3})
+        until(lambda: self.reported("lagging") == {0: 3, 1: 3})
         self.wait(state="running")
         self.db.execute("DROP SOURCE s")
-        until(lambda: self.reported("lag") == {})
+        until(lambda: self.reported("lagging") == {})
 
 
 class ThreeBrokers(Servers):
@@ -188,7 +194,7 @@ class Kills(ThreeBrokers):
     def test_each_message_is_stored_once_and_each_change_is_delivered(self):
         for topic in "incoming", "outgoing":
             self.kafka.create(topic, 3, settings={"min.insync.replicas": 2})
-        self.follow("incoming", ", report_offsets = true, client_id = kills")
+        self.follow("incoming", ", report_offsets = true, client_id = incoming")
         self.subscribe("outgoing")
         done, count, written = threading.Event(), 0, []
 
@@ -217,7 +223,7 @@ class Kills(ThreeBrokers):
         self.assertEqual(self.numbers(), list(range(count)))
         read = self.reader("outgoing")
         until(lambda: {n for _, n in read()} == set(written), 120)
-        until(lambda: sum(self.reported("kills").values()) == count, 120)
+        until(lambda: sum(self.reported("incoming").values()) == count, 120)
         print(f"{count} messages, {len(written)} changes, {len(read()) - len(written)} delivered twice")
 
 

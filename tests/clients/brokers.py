@@ -144,7 +144,9 @@ class Kafka:
 
     def send(self, topic, messages, compression="none", **options):
         settings = {"compression.type": compression, "queue.buffering.max.messages": 0, "sticky.partitioning.linger.ms": 0, "linger.ms": 1000}
-        producer, failures = confluent_kafka.Producer(self.settings | settings | {"enable.idempotence": len(self.brokers) > 1}), []
+        # A repeated batch must keep its place. A single broker refuses one only while it creates the partition.
+        in_order = {"enable.idempotence": True} if len(self.brokers) > 1 else {"max.in.flight": 1}
+        producer, failures = confluent_kafka.Producer(self.settings | settings | in_order), []
         for count, message in enumerate(messages, 1):
             producer.produce(topic, message, on_delivery=lambda error, _: error and failures.append(error), **options)
             if count % 500_000 == 0:

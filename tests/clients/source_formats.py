@@ -226,11 +226,9 @@ class Formats(sources.Sources):
         for schema, *names in [unit], [pump, "Unit"], [alarm, "Unit"]:
             register(f"/subjects/of%20{schema['name']}/versions/1", schema, *names)
         register("/schemas/ids/9", ["plant.Pump", "plant.Alarm"], "Pump", "Alarm")
-        known = {}
-        for schema in unit, pump, alarm:
-            fastavro.parse_schema(schema, known)
+        inlined = [{**pump, "fields": [{"name": "unit", "type": unit}]}, alarm]
         for name, value in ("plant.Pump", {"unit": "psi"}), ("plant.Alarm", {"code": 7, "unit": "bar"}):
-            message = avro(fastavro.parse_schema(["plant.Pump", "plant.Alarm"], known), (name, value), 9)
+            message = avro(inlined, (name, value), 9)
             self.assertEqual(self.decoded(message, "format = avro, schema_registry = registry"), [value])
         self.assertIn("Bearer key", self.registry.requests[-1])
         for schema, value in ("double", 1.5), (["null", "string"], "a"), ({"type": "array", "items": "int"}, [1, 2]):
