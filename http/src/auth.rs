@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header::AUTHORIZATION};
 use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use model::sqlstate;
 use protocols::lines::Precision;
 use query::{
     CertifiedName, LoginMethod, LoginScope, PublicKey, QueryRuntime, Remembered, Session, quoting,
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 use crate::failure::Failure;
 use crate::login::{LoginTokens, TOKEN_PREFIX};
 use crate::origin::OwnNames;
+use crate::write;
 
 /// Base64 with or without padding, which the Flight clients in Go leave out.
 pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -35,6 +37,10 @@ const PRIVATE_KEY: &str = "x-cnosdb-privatekey";
 const REMEMBERED: Duration = Duration::from_secs(300);
 /// How many are. Each device of a fleet may have its own user.
 const REMEMBERED_MAX: usize = 50_000;
+
+/// Why a write may not create its database.
+const CREATION_REFUSALS: [&str; 2] =
+    [sqlstate::INSUFFICIENT_PRIVILEGE, sqlstate::INVALID_PARAMETER_VALUE];
 
 /// What a request says beside its body: where it goes, who it is from, how it is to be taken.
 #[derive(Debug, Default, Deserialize)]
@@ -131,15 +137,27 @@ impl Authenticator {
     ) -> Result<Arc<Session>, Failure> {
         let user = self.user(head, parameters, peer).await?;
         let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
-        let session = Session::connect(&self.database, &user, tenant, None)?;
+        let session = Arc::new(Session::connect(&self.database, &user, tenant, None)?);
         if let Some(database) = parameters.database() {
-            use_database(&session, database)?;
+            let is_missing = use_database(&session, database).is_err()
+                || session.user_database(&session.database_name()).is_err();
+            // If it is refused, the write says that the database is missing.
+            if is_missing
+                && head.uri.path() == write::INFLUX3_PATH
+                && let Err(error) = write::create_database(&session, database).await
+                && !CREATION_REFUSALS.contains(&error.sqlstate)
+            {
+                return Err(error.into());
+            }
+            if is_missing {
+                use_database(&session, database)?;
+            }
         }
         if let Some(consistency) = parameters.consistency.as_deref().filter(|name| !name.is_empty())
         {
             session.set_initial("consistency", consistency)?;
         }
-        Ok(Arc::new(session))
+        Ok(session)
     }
 
     /// Returns who asks, proved.

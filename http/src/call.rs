@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) described: Described,
     pub(crate) backslashes: Backslashes,
     pub(crate) strict_types: bool,
+    pub(crate) separate_types: bool,
+    pub(crate) influxdb3_users: Vec<String>,
     /// Logs the first write that is not UTF-8.
     pub(crate) utf8_warning: std::sync::Once,
     pub(crate) console: ConsoleConfig,

@@ -76,7 +76,7 @@ pub(crate) async fn get_flight_info(mut call: GrpcCall) -> Result<Response, Fail
             let schema = if is_adbc {
                 None
             } else {
-                handle.bind(&call.session, &call.shared.bodies).await?.query_columns()
+                handle.bind(&call.session, &call.shared).await?.query_columns()
             };
             let ticket = TicketStatementQuery { statement_handle: handle.encode_to_vec().into() };
             (ticket.as_any().encode_to_vec().into(), schema)
@@ -94,7 +94,7 @@ pub(crate) async fn get_schema(mut call: GrpcCall) -> Result<Response, Failure> 
     let command = command_of(&call.request::<FlightDescriptor>().await?.cmd)?;
     let schema: SchemaRef = match Handle::of(&command, &call.session)? {
         None => metadata::schema(command)?,
-        Some(handle) => handle.bind(&call.session, &call.shared.bodies).await?.columns(),
+        Some(handle) => handle.bind(&call.session, &call.shared).await?.columns(),
     };
     Ok(grpc::reply(&[SchemaResult { schema: schema_bytes(&schema)? }]))
 }
@@ -114,7 +114,7 @@ pub(crate) async fn do_get(mut call: GrpcCall) -> Result<Response, Failure> {
         match Handle::of(&command, &call.session)? {
             None => ResultRows::of_batch(Box::pin(metadata::rows(&call.session, command)).await?),
             Some(handle) => {
-                handle.bind(&call.session, &call.shared.bodies).await?.query(&call.session).await?
+                handle.bind(&call.session, &call.shared).await?.query(&call.session).await?
             }
         }
     };
@@ -163,7 +163,7 @@ pub(crate) async fn do_action(mut call: GrpcCall) -> Result<Response, Failure> {
                 grpc::decode(grpc::decode::<Any>(action.body)?.value)?;
             refuse_transaction(request.transaction_id.as_ref())?;
             let handle = Handle::new(&request.query, &call.session);
-            Some(handle.describe(&call.session).await?.as_any().encode_to_vec())
+            Some(handle.describe(&call.session, &call.shared).await?.as_any().encode_to_vec())
         }
         CLOSE_STATEMENT => None,
         CLOSE_SESSION => Some(SESSION_CLOSED.to_vec()),

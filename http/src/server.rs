@@ -66,6 +66,10 @@ pub struct HttpConfig {
     pub keep_backslashes: bool,
     /// Whether a strict write also stores nothing if a value has the wrong type.
     pub strict_types: bool,
+    /// Whether a value of another type than its field gets a field of its own.
+    pub separate_types: bool,
+    /// Who gets InfluxDB 3's types and casts over Flight.
+    pub influxdb3_users: Vec<String>,
     /// What `aud` of signed tokens must name; `None` if it is not read.
     pub token_audience: Option<String>,
     /// The web console and its logins.
@@ -85,7 +89,7 @@ fn routes() -> Vec<RouteEntry> {
         ("/api/v1/write", Write, Own, post(write::own)),
         ("/write", Write, Influx1, post(write::influx)),
         ("/api/v2/write", Write, Influx2, post(write::influx)),
-        ("/api/v3/write_lp", Write, Influx2, post(write::influx3)),
+        (write::INFLUX3_PATH, Write, Influx2, post(write::influx3)),
         ("/api/v3/query_sql", Query, Flux, get(influx3::query).post(influx3::query)),
         ("/api/v3/query_influxql", Query, Flux, get(influx3::query).post(influx3::query)),
         (influxql::PATH, Query, Influx1, post(influxql::query).get(influxql::query)),
@@ -220,6 +224,8 @@ impl HttpServer {
             backslashes,
             utf8_warning: Once::new(),
             strict_types: config.strict_types,
+            separate_types: config.separate_types,
+            influxdb3_users: config.influxdb3_users.clone(),
             console,
         });
         config.metrics.attach(&shared);

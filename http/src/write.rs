@@ -1,11 +1,14 @@
 //! The write routes: line protocol to a session, line by line in the answer where something is wrong.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::time::DAY_NS;
 use model::{RowBatch, sqlstate};
 use protocols::lines::{BadLine, Parsed, Precision, parse};
-use query::Written;
+use query::influxql::{Defaults, Statement};
+use query::{Session, Written};
 use serde_json::json;
 
 use crate::call::AuthenticatedRequest;
@@ -19,6 +22,15 @@ const THREADS_MAX: usize = 8;
 const REPORTED_MAX: usize = 100;
 /// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
 const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * DAY_NS;
+
+/// InfluxDB 3's path, on which the first write creates its database.
+pub(crate) const INFLUX3_PATH: &str = "/api/v3/write_lp";
+
+/// Creates the database of a write, if the user may.
+pub(crate) async fn create_database(session: &Arc<Session>, name: &str) -> query::Result<()> {
+    let statement = Statement::CreateDatabase { name: name.to_owned(), policy: None };
+    query::influxql::execute(session, &statement, &Defaults::default()).await.map(drop)
+}
 
 /// Takes lines as InfluxDB 1 and 2 do.
 pub(crate) async fn influx(mut call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
@@ -66,8 +78,11 @@ async fn write(
     if call.parameters.is_strict() && bad_count > 0 {
         return Err(partial_write(bad, bad_count, 0).with_influx_cause(unreadable));
     }
-    let (batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
+    let (mut batches, lines): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
     let database = query::influxql::write_target(&call.session, call.parameters.policy()).await?;
+    if call.shared.separate_types {
+        call.session.separate_types(&database, &mut batches);
+    }
     if call.parameters.is_strict()
         && call.shared.strict_types
         && let Some((batch, error)) = call.session.first_type_conflict(&database, &batches)

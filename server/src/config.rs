@@ -134,6 +134,8 @@ pub(crate) struct Http {
     pub(crate) cors_origins: Vec<String>,
     pub(crate) keep_backslashes: bool,
     pub(crate) strict_types: bool,
+    pub(crate) separate_types: bool,
+    pub(crate) influxdb3_users: Vec<String>,
     pub(crate) token_audience: String,
     pub(crate) console: String,
 }

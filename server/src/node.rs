@@ -268,6 +268,8 @@ impl FrontEnds {
             console: crate::console::config(config, addr.port()),
             keep_backslashes: config.http.keep_backslashes,
             strict_types: config.http.strict_types,
+            separate_types: config.http.separate_types,
+            influxdb3_users: config.http.influxdb3_users.clone(),
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),
         };
         let http = Some(HttpServer::start(http_listener, Arc::clone(&database), http));

@@ -16,8 +16,10 @@ import unittest
 import clusters
 import node
 import psycopg
+import pyarrow as pa
 import remote
 import requests
+from adbc_driver_flightsql import dbapi
 from clusters import until
 from pods import main
 
@@ -146,6 +148,64 @@ class Agents(unittest.TestCase):
         self.node.post(204, "/api/put", b'{"metric": "o", "timestamp": 1700000000, "value": 1, "tags": {"site": "\xe4"}}')
         self.node.post(400, "/api/v1/prom/write", remote.write([({"__name__": "p", "site": it}, [(1, 1.0)]) for it in (b"\xe4", "a")]))
         self.assertEqual(self.query("SELECT o.site, p.site FROM o, p"), [("\ufffd", "a")])
+
+    def test_a_value_of_another_type_can_get_a_field_of_its_own(self):
+        self.start("[http]\nseparate_types = true\n")
+        self.node.post(204, "/write?db=public", 'm n=1i,other=1 1\nm n=1.5,other=2 2')
+        self.node.post(204, "/write?db=public", 'm n="high",other=3i 3\nm n=4i,other=4 4')
+        self.node.post(400, "/write?db=public", "m n=5.5,n_float=6 5")
+        expected = [(1, None, None, 1), (None, 1.5, None, 2), (None, None, "high", 3), (4, None, None, 4)]
+        self.assertEqual(self.query("SELECT n, n_float, n_string, other FROM m ORDER BY time"), expected)
+
+    def test_a_write_of_influxdb_3_creates_its_database_if_its_user_may(self):
+        self.start()
+        self.db.execute("CREATE USER agent PASSWORD 'p'; GRANT member TO agent")
+        self.node.post(404, "/api/v3/write_lp?db=new", "m n=1", auth=("agent", "p"))
+        self.node.post(404, "/api/v2/write?bucket=new", "m n=1")
+        self.node.post(204, "/api/v3/write_lp?db=new", "m n=2")
+        self.assertEqual(self.query("SELECT n FROM new.m"), [(2,)])
+
+    def test_copy_can_leave_out_the_rows_that_have_expired(self):
+        self.start()
+        self.db.execute("CREATE DATABASE d WITH TTL '1d'; CREATE TABLE d.m (time timestamp, host text, n bigint)")
+        (now,) = self.query("SELECT localtimestamp")[0]
+
+        def load(db, *years):
+            with (cursor := db.cursor()).copy("COPY d.m FROM STDIN BINARY") as copy:
+                copy.set_types(["timestamp", "text", "int8"])
+                for n, year in enumerate(years):
+                    copy.write_row([now if year is None else now.replace(year, 1, 1), str(n), n])
+            return cursor.rowcount
+
+        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, load, self.db, None, 2000)
+        lenient, warnings = self.enterContext(self.node.connect(options="-c cnosdb.skip_expired=on")), []
+        lenient.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        self.assertEqual((load(lenient, None, 2000, None), load(lenient, 2000)), (2, 0))
+        self.assertEqual(self.query("SELECT host, n FROM d.m ORDER BY n"), [("0", 0), ("2", 2)])
+        self.assertEqual(sum("older than the TTL" in warning for warning in warnings), 2)
+
+    def test_the_tags_of_a_panel_are_listed_despite_its_conditions_on_fields(self):
+        self.start()
+        self.node.post(204, "/write?db=public", 'cpu,host=a,site=x state="on" 1\ncpu,host=b,site=y state="off" 1')
+        condition = """WHERE "state"::field = 'on' AND "site"::tag = 'y'"""
+        self.assertEqual(self.node.influxql(f"SHOW TAG VALUES FROM cpu WITH KEY = host {condition}")[0]["values"], [["host", "b"]])
+        self.assertEqual(self.node.influxql(f"SHOW TAG KEYS FROM cpu {condition}")[0]["values"], [["host"], ["site"]])
+
+    def test_only_a_listed_user_gets_the_types_and_casts_of_influxdb_3(self):
+        self.start('[http]\ninfluxdb3_users = ["grafana"]\n')
+        self.db.execute("CREATE USER grafana PASSWORD 'p'; GRANT owner TO grafana")
+        self.node.post(204, "/write?db=public&precision=s", "m,host=a n=2u,v=1.5 1772325000\nm,host=a n=3u 1772328600")
+        total = "SELECT sum(n) FROM m WHERE time >= cast('2026-03-01T01:30:00+01:00' as timestamp)"
+        columns = "SELECT column_name, data_type FROM information_schema.columns WHERE table_schema = 'iox' AND table_name = 'm' ORDER BY column_name"
+
+        def ask(user, password, sql):
+            login = {"username": user, "password": password, "adbc.flight.sql.rpc.call_header.database": "public"}
+            with dbapi.connect(self.node.http.replace("http", "grpc"), db_kwargs=login, autocommit=True) as db, db.cursor() as cursor:
+                return cursor.execute(sql).fetch_arrow_table().columns[-1]
+
+        self.assertEqual(ask("grafana", "p", total), pa.chunked_array([[5.0]]))
+        self.assertEqual(ask("root", "", total), pa.chunked_array([[3]], pa.decimal128(38, 0)))
+        self.assertEqual(ask("grafana", "p", columns).to_pylist(), ["Utf8", "UInt64", "Timestamp(Nanosecond, None)", "Float64"])
 
     def test_a_variable_of_grafana_lists_thousands_of_hosts(self):
         self.start()

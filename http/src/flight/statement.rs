@@ -13,10 +13,10 @@ use query::{ChannelAction, Error, Output, Prepared, ScalarValue, Session, Statem
 
 use super::decode::BatchDecoder;
 use super::encode::schema_bytes;
-use super::types::{conform_all, plain_schema};
+use super::types::{conform_all, plain_schema, without_numerics};
 use super::{parameters, refuse_transaction};
 use crate::auth::use_database;
-use crate::body::Bodies;
+use crate::call::Shared;
 use crate::failure::Failure;
 use crate::grpc::{self, GrpcCall};
 use crate::sql::ResultRows;
@@ -46,6 +46,8 @@ pub(super) struct Handle {
 pub(super) struct BoundStatement {
     prepared: Prepared,
     values: Vec<ArrayRef>,
+    /// Chooses the types in which its result is sent.
+    sent_schema: fn(&SchemaRef) -> SchemaRef,
 }
 
 impl Handle {
@@ -77,13 +79,23 @@ impl Handle {
         Ok(Some(handle))
     }
 
+    /// Returns the text and the types that are meant for a user.
+    fn meaning(&self, session: &Session, shared: &Shared) -> (String, fn(&SchemaRef) -> SchemaRef) {
+        match shared.influxdb3_users.iter().any(|user| user == session.user_name()) {
+            true => (query::with_influxdb3_types(&self.sql), without_numerics),
+            false => (self.sql.clone(), plain_schema),
+        }
+    }
+
     /// Prepares the statement, and returns its columns and the types of its parameters.
     pub(super) async fn describe(
         &self,
         session: &Arc<Session>,
+        shared: &Shared,
     ) -> Result<ActionCreatePreparedStatementResult, Failure> {
         let prepared_statement_handle = self.encode_to_vec().into();
-        let bound = match query::prepare(session, &self.sql, &[], &[]).await {
+        let (sql, sent_schema) = self.meaning(session, shared);
+        let bound = match query::prepare(session, &sql, &[], &[]).await {
             // `now() - $1` has a type only once its value is bound.
             Err(error) if TYPE_ERRORS.contains(&error.sqlstate) && self.sql.contains("$1") => {
                 let undescribed = ActionCreatePreparedStatementResult::default();
@@ -92,7 +104,7 @@ impl Handle {
                     ..undescribed
                 });
             }
-            prepared => BoundStatement { prepared: prepared?, values: Vec::new() },
+            prepared => BoundStatement { prepared: prepared?, values: Vec::new(), sent_schema },
         };
         let field = |(wanted, number): (&DataType, usize)| {
             Field::new(format!("${number}"), wanted.clone(), true)
@@ -128,14 +140,14 @@ impl Handle {
     pub(super) async fn bind(
         &self,
         session: &Arc<Session>,
-        bodies: &Bodies,
+        shared: &Shared,
     ) -> Result<BoundStatement, Failure> {
         let (mut decoder, mut rest, mut values) =
             (BatchDecoder::new(), self.parameters.clone(), Vec::new());
         while !rest.is_empty() {
             let data = FlightData::decode_length_delimited(&mut rest);
             let data = data.map_err(|error| Failure::bad_request(error.to_string()))?;
-            match decoder.decode(&data, bodies)?.filter(|rows| rows.num_rows() > 0) {
+            match decoder.decode(&data, &shared.bodies)?.filter(|rows| rows.num_rows() > 0) {
                 None => {}
                 Some(row) if row.num_rows() == 1 && values.is_empty() => {
                     values = row.columns().to_vec();
@@ -146,8 +158,9 @@ impl Handle {
                 }
             }
         }
-        let prepared = parameters::prepare(session, &self.sql, &values).await?;
-        Ok(BoundStatement { prepared, values })
+        let (sql, sent_schema) = self.meaning(session, shared);
+        let prepared = parameters::prepare(session, &sql, &values).await?;
+        Ok(BoundStatement { prepared, values, sent_schema })
     }
 
     /// Runs the statements of the text in one transaction. Returns how many rows they changed.
@@ -196,7 +209,7 @@ impl Handle {
 impl BoundStatement {
     /// Returns the columns of the result, which are none for a statement without rows.
     pub(super) fn columns(&self) -> SchemaRef {
-        self.prepared.columns.as_ref().map_or_else(|| Arc::new(Schema::empty()), plain_schema)
+        self.prepared.columns.as_ref().map_or_else(|| Arc::new(Schema::empty()), self.sent_schema)
     }
 
     /// Returns the columns, unless the statement changes something: its client must wait for it.
@@ -214,7 +227,7 @@ impl BoundStatement {
         let values = parameters::bind(session, &self.prepared, &self.values, 0)?;
         let rows = ResultRows::of_output(query::execute(session, statement, &values).await?);
         query::commit_implicit(session).await?;
-        Ok(conform_all(plain_schema(&rows.schema), rows))
+        Ok(conform_all((self.sent_schema)(&rows.schema), rows))
     }
 }
 

@@ -20,6 +20,20 @@ pub(crate) fn plain_schema(schema: &SchemaRef) -> SchemaRef {
     Arc::new(Schema::new(schema.fields().iter().map(plain_field).collect::<Vec<_>>()))
 }
 
+/// Returns the plain schema with doubles for exact numbers, which Grafana cannot read.
+pub(super) fn without_numerics(schema: &SchemaRef) -> SchemaRef {
+    let plain = plain_schema(schema);
+    let fields =
+        schema.fields().iter().zip(plain.fields()).map(|(own, plain)| {
+            match query::type_oid(own) == query::pg_type::NUMERIC && !plain.data_type().is_integer()
+            {
+                true => Arc::new(Field::new(plain.name(), DataType::Float64, true)),
+                false => Arc::clone(plain),
+            }
+        });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}
+
 /// Casts each batch of a result, as [`conform`] does.
 pub(crate) fn conform_all(schema: SchemaRef, rows: ResultRows) -> ResultRows {
     let own = Arc::clone(&schema);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use influxql::{Expr, Operator, Series, Show, Value};
+use influxql::{Condition, DataType, Expr, Operator, Series, Show, Value};
 use model::ValueType;
 use session::Session;
 use values::error::Result;
@@ -87,13 +87,30 @@ pub(super) async fn series(
     Ok(page(show, "", &["key"], rows).into_iter().collect())
 }
 
+/// Takes each comparison of a `::field` for true, as InfluxDB does. Grafana's builder passes all
+/// conditions of a panel on.
+fn tag_condition(session: &Session, show: &Show) -> Result<Condition> {
+    let mut clause = show.condition.clone();
+    if let Some(clause) = &mut clause {
+        clause.walk_mut(&mut |expr| {
+            if let Expr::Binary(left, operator, _) = expr
+                && !matches!(operator, Operator::And | Operator::Or)
+                && matches!(&**left, Expr::Variable(one) if !matches!(one.data_type, DataType::Tag | DataType::Unknown))
+            {
+                *expr = Expr::Boolean(true);
+            }
+        });
+    }
+    condition(session, clause.as_ref())
+}
+
 pub(super) async fn tag_keys(
     session: &Arc<Session>,
     show: &Show,
     defaults: &Defaults,
 ) -> Result<Vec<Series>> {
     let mut found = shown(session, show, defaults, Policies::All)?;
-    let condition = condition(session, show.condition.as_ref())?;
+    let condition = tag_condition(session, show)?;
     if show.condition.is_some() {
         found = readable(session, found)?;
     }
@@ -124,7 +141,7 @@ pub(super) async fn tag_values(
     defaults: &Defaults,
 ) -> Result<Vec<Series>> {
     let found = readable(session, shown(session, show, defaults, Policies::All)?)?;
-    let condition = condition(session, show.condition.as_ref())?;
+    let condition = tag_condition(session, show)?;
     let is_wanted = |key: &str| show.keys.as_ref().is_none_or(|keys| keys.matches(key));
     let (mut series, mut budget) = (Vec::new(), Budget::default());
     for (name, tables) in &found {
@@ -177,7 +194,7 @@ async fn values_of(
     session: &Arc<Session>,
     tables: &[Table],
     is_wanted: &(dyn Fn(&str) -> bool + Sync),
-    condition: &influxql::Condition,
+    condition: &Condition,
     budget: &mut Budget,
 ) -> Result<TagValues> {
     let mut found = TagValues::new();

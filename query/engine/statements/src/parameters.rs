@@ -1,4 +1,4 @@
-//! Parameters as front ends get them: values that are texts, placeholders that have names, and the schema `iox`.
+//! Parameters as front ends get them: values that are texts, placeholders that have names, and InfluxDB 3's SQL.
 
 pub(crate) mod declared;
 pub mod input;
@@ -14,6 +14,11 @@ use values::quoting;
 /// The longest query whose placeholders are numbered.
 const QUERY_BYTES_MAX: usize = 1 << 20;
 const IOX: &str = "iox";
+
+/// A column's type by Arrow's name. Only unsigned fields are `numeric` in tables of line protocol.
+const ARROW_TYPE: &str = "CASE data_type WHEN 'double precision' THEN 'Float64' WHEN 'bigint' THEN 'Int64' \
+    WHEN 'numeric' THEN 'UInt64' WHEN 'boolean' THEN 'Boolean' WHEN 'text' THEN 'Utf8' \
+    WHEN 'timestamp with time zone' THEN 'Timestamp(Nanosecond, None)' ELSE data_type END AS data_type";
 
 /// Replaces placeholders such as `$host` by `$1`, `$2` and so on. Returns the new text, and the name
 /// for each number.
@@ -69,6 +74,35 @@ pub fn without_iox(session: &Session, text: &str) -> String {
         }
     }
     with_edits(text, edits.into_iter())
+}
+
+/// Gives two forms of Grafana's queries their meaning in InfluxDB 3: a string that is cast to
+/// `timestamp` keeps its offset, and `information_schema.columns` lists Arrow's types.
+pub fn with_influxdb3_types(text: &str) -> String {
+    if text.len() > QUERY_BYTES_MAX {
+        return text.to_owned();
+    }
+    let mut tokens = Tokenizer::new(&Postgres, text).tokenize_with_location().unwrap_or_default();
+    tokens.retain(|one| !matches!(one.token, Token::Whitespace(_)));
+    let is = |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
+    let edits = tokens.array_windows().filter_map(|[first, second, third, fourth]| {
+        match (&first.token, &second.token, &third.token, &fourth.token) {
+            (Token::SingleQuotedString(_), cast, name, Token::RParen)
+                if is(cast, "as") && is(name, "timestamp") =>
+            {
+                Some((third.span, "timestamptz".to_owned()))
+            }
+            (Token::Comma, column, from, schema)
+                if is(column, "data_type")
+                    && is(from, "from")
+                    && is(schema, "information_schema") =>
+            {
+                Some((second.span, ARROW_TYPE.to_owned()))
+            }
+            _ => None,
+        }
+    });
+    with_edits(text, edits)
 }
 
 /// Replaces some spans of a text, which are in order.

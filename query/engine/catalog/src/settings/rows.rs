@@ -5,7 +5,7 @@
 //! and its category, as the columns of `pg_settings`.
 //! Invariant: rows are in the order of their names in lower case.
 
-pub(super) const ROWS: [&str; 362] = [
+pub(super) const ROWS: [&str; 363] = [
     "allow_in_place_tablespaces|bool||superuser||||off|Developer Options",
     "allow_system_table_mods|bool||superuser||||off|Developer Options",
     "application_name|string||user|||||Reporting and Logging / What to Log",
@@ -53,6 +53,7 @@ pub(super) const ROWS: [&str; 362] = [
     "cluster_name|string||postmaster|||||Reporting and Logging / Process Title",
     "cnosdb.dialect|enum||user|||cnosdb,postgresql|cnosdb|CnosDB",
     "cnosdb.optimizer|bool||user||||on|CnosDB",
+    "cnosdb.skip_expired|bool||user||||off|CnosDB",
     "cnosdb.strict_transactions|bool||user||||off|CnosDB",
     "commit_delay|integer||superuser|0|100000||0|Write-Ahead Log / Settings",
     "commit_siblings|integer||user|0|1000||5|Write-Ahead Log / Settings",

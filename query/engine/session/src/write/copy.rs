@@ -257,6 +257,11 @@ impl SeriesCopy {
         self.remarks = Some(remarks);
     }
 
+    /// Leaves out the rows that are older than the TTL, instead of failing.
+    pub fn skip_expired(&mut self) {
+        self.builder.skipped = Some(0);
+    }
+
     /// Counts the rows as they are read.
     pub fn count_in(&mut self, progress: Arc<CopyProgress>) {
         self.progress = Some(progress);
@@ -299,7 +304,14 @@ impl SeriesCopy {
         self.settle().await?;
         let mut report = self.decoder.report();
         report.notices.extend(self.builder.cells().clock_notice());
-        Ok((self.rows, report))
+        let skipped = self.builder.skipped.unwrap_or(0);
+        if skipped > 0 {
+            let database = &self.builder.target().database.name;
+            report.warnings.push(format!(
+                "{skipped} rows are older than the TTL of database \"{database}\" and are left out"
+            ));
+        }
+        Ok((self.rows - skipped, report))
     }
 
     async fn drain(&mut self, fed: intake::Result<()>) -> Result<()> {
@@ -325,6 +337,9 @@ impl SeriesCopy {
             return Ok(());
         }
         let points = self.builder.finish(self.session.database().now_ns());
+        if points.as_ref().is_ok_and(Vec::is_empty) {
+            return Ok(());
+        }
         points.iter().flatten().for_each(|points| self.replaced.lock().add(points));
         if let Err(error) = async { self.begin_storing(points?).await }.await {
             return Err(self.refused(error).await);
