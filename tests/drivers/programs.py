@@ -92,7 +92,7 @@ class Java(Program, unittest.TestCase):
         return ["java", *cheap, *quiet, "-Duser.timezone=UTC", "-cp", libraries, program]
 
     def test_the_application_of_the_manual_runs(self):
-        page = (pathlib.Path(__file__).parents[2] / "docs/load/clients.md").read_text()
+        page = (pathlib.Path(__file__).resolve().parents[2] / "docs/load/clients.md").read_text()
         code = re.search(r"## Connect a Java application.*?```java\n(.*?)```", page, re.DOTALL)[1]
         with node.started(sys.argv[1]) as own, own.connect() as db:
             db.execute("CREATE TABLE air (temperature DOUBLE, TAGS(station)); INSERT INTO air VALUES (now(), 'a', 1)")
