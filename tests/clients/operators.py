@@ -130,7 +130,7 @@ class Statements(OneNode):
     def test_lines_that_a_rate_refuses_are_not_counted(self):
         self.db.execute("CREATE TENANT small WITH coord_data_in remote_max = 1 remote_refill = 1 remote_interval = 3600000")
         small = self.connect(dbname="small")
-        small.execute("CREATE DATABASE d")
+        small.execute("CREATE DATABASE d; CREATE TABLE d.m (v DOUBLE, TAGS(k))")
         stored = sum(requests.post(f"{self.node.http}/api/v1/write?tenant=small&db=d", "m v=1 1").ok for _ in range(3))
         self.assertLess(stored, 3)
         self.assertEqual(one(small, "SELECT n_tup_ins FROM pg_stat_user_tables"), stored)
