@@ -15,6 +15,7 @@ use cluster::{
 };
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
+use meta::Formats;
 use model::{TenantId, sqlstate};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -194,6 +195,14 @@ impl RowOwner {
     pub async fn confirm(&self) -> Result<Option<u64>> {
         let (mut locks, mut patience) = (Vec::new(), Some(Duration::ZERO));
         for HeldLock { grant, options, .. } in &self.state.lock().held {
+            if matches!(grant, Grant::Hashed(..))
+                && options.at_commit != AtCommit::Ignore
+                && self.cluster.table_locks().are_enabled()
+            {
+                let message = "the transaction has lost its row locks, because the upgrade of the cluster has ended";
+                return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message)
+                    .hint("run the transaction again"));
+            }
             if let Grant::Exact(lock) | Grant::Wide(lock) = grant
                 && options.at_commit != AtCommit::Ignore
             {
@@ -286,6 +295,11 @@ impl RowOwner {
         options: RowLockOptions,
         before_wait: &BeforeWait<'_>,
     ) -> Result<bool> {
+        // A new cluster turns the keeper's locks on only after a moment, and these would not meet them.
+        let enabled = async { Ok(self.cluster.enable_formats(Formats::TABLE_LOCKS).await) };
+        if within_patience(options.patience, enabled).await? {
+            return self.lock_keys(keys, options, before_wait).await;
+        }
         let mode =
             if options.mode > RowLockMode::Share { LockMode::Exclusive } else { LockMode::Shared };
         let hash = |key: &Bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(&key[..]);
