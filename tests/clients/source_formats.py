@@ -238,6 +238,7 @@ class Formats(sources.Sources):
         def state():
             return json.loads(subscribe.simple("spBv1.0/STATE/historian", hostname="127.0.0.1", port=self.mqtt.port).payload)
 
+        self.addCleanup(self.mqtt.send, "spBv1.0/STATE/historian", [""], retain=True)
         self.db.execute("CREATE TABLE t (metric text, is_historical bool) USING heap")
         query = "AS SELECT payload->>'metric' AS metric, payload->>'is_historical' AS is_historical FROM message WHERE payload->'is_transient' = 'false'"
         metrics = [{"name": name, "datatype": 4, "long_value": 1, name: True} for name in ("is_transient", "is_historical")]
