@@ -269,9 +269,6 @@ class ApachePulsar(PulsarLite):
 
         until(has_namespace, 120)
 
-    def nudge(self, topic):
-        pass
-
 
 Pulsar = ApachePulsar if os.environ.get("CNOSDB_PULSAR") == "apache" else PulsarLite
 
