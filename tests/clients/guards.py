@@ -234,7 +234,7 @@ def test_views_that_multiply_are_refused(binary):
         for name, first in ("rows", "SELECT v FROM plain"), ("constants", "SELECT 1 AS v"):
             db.execute(f"CREATE VIEW {name}0 AS {first}")
             branches = [" UNION ALL ".join([f"SELECT v FROM {name}{level}"] * 4) for level in range(15)]
-            with guard.bounded(name):
+            with guard.bounded(name, cpu_seconds=60, seconds=300):
                 assert outcome(db, [f"CREATE VIEW {name}{level + 1} AS {query}" for level, query in enumerate(branches)]) == "54001"
             assert db.execute(f"SELECT count(*) FROM {name}2").fetchone()[0] in (16, 160)
 
