@@ -192,10 +192,7 @@ impl ChangeLog {
             if !catalog.has_readers() {
                 return Ok(self.readers().await?.last_cut);
             }
-            let sets = sets_of(&catalog, |id| catalog.is_recorded(id) && is_meant(&catalog, id));
-            let probes = rounds::probe_all(&self.cluster, &sets, u64::MAX).await?;
-            let spared = databases_of(&catalog).filter(|id| !is_meant(&catalog, *id)).collect();
-            Round { spared, ..round }.covering(&self.cluster, &probes).await
+            cover(&self.cluster, &catalog, |id| is_meant(&catalog, id), round).await
         })
     }
 
@@ -211,6 +208,21 @@ impl ChangeLog {
 /// Refuses a change of rows in a cluster that is no primary.
 pub(crate) fn check_writable(catalog: &Catalog) -> Result<()> {
     if catalog.is_read_only() { Err(Error::ReadOnly) } else { Ok(()) }
+}
+
+/// Returns a cut that has all that the replica sets of some databases have acknowledged.
+fn cover<'a>(
+    cluster: &'a Cluster,
+    catalog: &Catalog,
+    is_meant: impl Fn(DatabaseId) -> bool,
+    round: Round,
+) -> BoxFuture<'a, Result<u64>> {
+    let sets = sets_of(catalog, |id| catalog.is_recorded(id) && is_meant(id));
+    let spared = databases_of(catalog).filter(|id| !is_meant(*id)).collect();
+    Box::pin(async move {
+        let probes = rounds::probe_all(cluster, &sets, u64::MAX).await?;
+        Round { spared, ..round }.covering(cluster, &probes).await
+    })
 }
 
 fn sets_of(catalog: &Catalog, is_meant: impl Fn(DatabaseId) -> bool) -> BTreeSet<ReplicaSetId> {

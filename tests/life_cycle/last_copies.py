@@ -120,7 +120,9 @@ class Switches(OwnSites):
                 "archive": lambda: archive(edge.db),
                 "follow": lambda: run(standby.db, "RESTORE ALL FROM 'archive' FOLLOW"),
                 "subscribe": lambda: (run(edge.db, SUBSCRIPTION), wait_for(lambda: rows(edge.db, "SHOW SUBSCRIPTIONS ON d")[0]["state"], "running")),
-                "outage": lambda: (outage.enter_context(link.offline()), run(edge.db, fill("b"))),
+                "outage": lambda: outage.enter_context(link.offline()),
+                "restart": lambda: (edge.pods[0].stop(), edge.pods[0].start(), edge.connect()),
+                "write": lambda: run(edge.db, fill("b")),
                 "expire": lambda: run(edge.db, drop()),
             }
             for step in steps.split():
@@ -130,10 +132,13 @@ class Switches(OwnSites):
         wait_for(lambda: count(cloud.db), 40)
 
     def test_unsent_rows_pass_to_a_standby_that_has_just_begun(self):
-        self.switch_while_cloud_is_away("subscribe archive follow outage expire")
+        self.switch_while_cloud_is_away("subscribe archive follow outage write expire")
 
     def test_unsent_rows_pass_to_a_standby_whose_archive_began_during_the_outage(self):
-        self.switch_while_cloud_is_away("subscribe outage archive follow expire")
+        self.switch_while_cloud_is_away("subscribe outage write archive follow expire")
+
+    def test_rows_that_expire_as_they_arrive_pass_to_a_standby_whose_archive_began_while_nothing_was_unsent(self):
+        self.switch_while_cloud_is_away("subscribe outage restart archive follow write expire")
 
 
 if __name__ == "__main__":

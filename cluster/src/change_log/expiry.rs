@@ -8,7 +8,8 @@ use meta::{
 };
 use model::{DatabaseId, TableId, TableSchema};
 
-use super::{ChangeLog, submit};
+use super::rounds::Round;
+use super::{ChangeLog, cover, submit};
 use crate::Cluster;
 use crate::error::Result;
 
@@ -26,19 +27,7 @@ impl ChangeLog {
     /// Returns the subscriptions whose unread records begin before the first backup of an archive.
     /// No standby has those, so after a switch they copy the stored rows instead.
     pub fn behind_standbys(reports: &[ReaderReport]) -> impl Iterator<Item = &Reader> {
-        let readers = reports.iter().map(|report| &report.reader);
-        let archives =
-            readers.filter(|one| one.name.kind == ReaderKind::Archive && one.databases.is_none());
-        let first_cuts: Vec<_> = archives.map(backup_cut).collect();
-        let unread =
-            reports.iter().filter(|one| one.oldest_unread_ns.is_some()).map(|one| &one.reader);
-        unread.filter(move |reader| {
-            // One that works passes a backup that is still to come.
-            let precedes = |cut: &Option<u64>| {
-                cut.map_or(reader.last_error.is_some(), |cut| reader.position < cut)
-            };
-            reader.name.kind == ReaderKind::Subscription && first_cuts.iter().any(precedes)
-        })
+        before_backups(reports).filter(|one| one.oldest_unread_ns.is_some()).map(|one| &one.reader)
     }
 
     /// Returns whether the disk of this node is so full that expiry waits for nothing.
@@ -74,6 +63,18 @@ pub(crate) async fn admit(
     }
     // Asked afterwards: a reader that has just passed such a change reports its copy by now.
     let mut reports = cluster.meta.readers().await?.readers;
+    let seem_idle: Vec<_> = before_backups(&reports)
+        .filter(|one| one.oldest_unread_ns.is_none() && one.reader.feeds(catalog, rows.database))
+        .map(|one| one.reader.id)
+        .collect();
+    // The newest records are reported only once they are in a cut.
+    if !seem_idle.is_empty() && !needs_space {
+        let (known, database) = (cluster.catalog(), rows.database);
+        match cover(cluster, &known, move |id| id == database, Round::default()).await {
+            Ok(_) => reports = cluster.meta.readers().await?.readers,
+            Err(_) => copying.extend(seem_idle),
+        }
+    }
     copying.extend(ChangeLog::behind_standbys(&reports).map(|reader| reader.id));
     reports.retain(|one| one.reader.feeds(&cluster.catalog(), rows.database));
     for report in &reports {
@@ -119,6 +120,22 @@ async fn readers_of(cluster: &Cluster, database: DatabaseId) -> Result<Vec<Reade
     let mut reports = cluster.meta.readers().await?.readers;
     reports.retain(|one| one.reader.feeds(&cluster.catalog(), database));
     Ok(reports)
+}
+
+/// Returns the subscriptions that have not reached the first backup of an archive of the whole cluster.
+fn before_backups(reports: &[ReaderReport]) -> impl Iterator<Item = &ReaderReport> {
+    let readers = reports.iter().map(|report| &report.reader);
+    let archives =
+        readers.filter(|one| one.name.kind == ReaderKind::Archive && one.databases.is_none());
+    let first_cuts: Vec<_> = archives.map(backup_cut).collect();
+    reports.iter().filter(move |report| {
+        let reader = &report.reader;
+        // One that works passes a backup that is still to come.
+        let precedes = |cut: &Option<u64>| {
+            cut.map_or(reader.last_error.is_some(), |cut| reader.position < cut)
+        };
+        reader.name.kind == ReaderKind::Subscription && first_cuts.iter().any(precedes)
+    })
 }
 
 /// Returns the cut of the first backup since an archive's last gap, if it has one.

@@ -53,9 +53,10 @@ pub(super) async fn of_readers(job: &Job, object: &LogObject) -> Option<Box<Mirr
 pub(super) async fn backlog_start(range: &RestoreRange) -> Result<Option<u64>> {
     let (start, last) = (range.backups[0].0, &range.last);
     let readers = last.journal.iter().flat_map(|journal| &journal.readers);
+    // The primary lets rows expire once a reader has passed the first backup, so it counts from there.
     let positions: BTreeSet<_> =
-        readers.filter(|one| !one.is_lost()).map(|one| one.position).collect();
-    for position in positions.into_iter().filter(|cut| (start.cut..last.last_cut).contains(cut)) {
+        readers.filter(|one| !one.is_lost()).map(|one| one.position.max(start.cut)).collect();
+    for position in positions.into_iter().filter(|cut| *cut < last.last_cut) {
         let first = (start.object + 1).max(last.number.saturating_sub(BACKLOG_OBJECTS_MAX));
         let (mut left, mut found) = (first..last.number, None);
         while !left.is_empty() {
