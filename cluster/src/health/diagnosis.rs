@@ -193,9 +193,11 @@ impl Diagnosis {
     }
 
     pub(super) fn is_out_of_service(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| {
-            !peer.is_reached() || peer.report.ailments.contains(&Ailment::DiskStalled)
-        })
+        let is_stalled = |report: &Report| report.ailments.contains(&Ailment::DiskStalled);
+        match self.peers.get(&node) {
+            Some(peer) => !peer.is_reached() || is_stalled(&peer.report),
+            None => node == self.node && is_stalled(&self.report),
+        }
     }
 
     fn reached(&self) -> impl Iterator<Item = (NodeId, &Peer)> {

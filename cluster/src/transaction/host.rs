@@ -22,7 +22,10 @@ impl Handler for TransactionRequest {
                 return Ok((cluster.find_write_here(vnode, id).await?, Bytes::new()));
             }
             Self::Committing { transaction } => {
-                if cluster.is_committing(transaction) {
+                // Behind a stalled disk it would not end, and the asker can settle it.
+                if cluster.is_committing(transaction)
+                    && !cluster.health.is_out_of_service(cluster.node())
+                {
                     return Ok((Response::Busy, Bytes::new()));
                 }
             }

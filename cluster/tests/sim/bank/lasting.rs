@@ -194,6 +194,11 @@ fn slow_disks_stop_all_nodes_under_fixed_deadlines() {
 }
 
 #[test]
+fn a_coordinator_whose_disk_stalls_gives_up_its_locks_and_commits() {
+    assert!(serves(15, &[]).is_some());
+}
+
+#[test]
 fn two_healthy_nodes_serve_while_the_third_stays_sick() {
     on_all_cores(crate::number("CNOSDB_LASTING_SEEDS", FAULTS.len() as u64), 1, |seeds| {
         serves(seeds.start, &[]).expect("the healthy nodes serve")
