@@ -33,7 +33,6 @@ from table_locks import (
     STRICT,
     SWAP,
     insert,
-    takes_table_locks,
 )
 
 WRITERS = 4
@@ -136,7 +135,6 @@ class CutOffWriter(unittest.TestCase):
         keeper, holder, lonely = cluster.add("meta"), cluster.add("data,query"), cluster.add("query")
         db, writer = holder.connect(options=STRICT), lonely.connect()
         tables = {"ordinary": ORDINARY, "series": SERIES}
-        until(lambda: takes_table_locks(db) and takes_table_locks(writer))
         for table, kind in tables.items():
             db.execute(f"CREATE TABLE {table} {kind}")
             writer.execute(insert(1, table))
@@ -153,6 +151,20 @@ class CutOffWriter(unittest.TestCase):
         self.assertEqual(outcome(writer, insert(4, "series")), "55006")
         for table in tables:
             self.assertEqual(outcome(db, f"SELECT v FROM {table} ORDER BY v"), [(1,), (2,), (3,)])
+
+    def test_a_leader_without_the_keeper_refuses_its_own_rows_after_a_migration(self):
+        cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))
+        keeper, holder, lonely = cluster.add("meta"), cluster.add("query"), cluster.add("data,query")
+        db, writer = holder.connect(options=STRICT), lonely.connect()
+        db.execute(f"CREATE TABLE t {SERIES}")
+        writer.execute(insert(1))
+        keeper.link.is_lost = functools.cache(lambda port: not holder.has_socket(port))
+        until(lambda: writer.execute("SELECT 1") and writer.warnings)
+        writer.execute(insert(2))
+        db.execute("; ".join(MOVE))
+        refusal = outcome(writer, insert(3))
+        db.execute(insert(4))
+        self.assertEqual((refusal, outcome(db, "SELECT v FROM t ORDER BY v")), ("57P03", [(1,), (2,), (4,)]))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ use tskv::{CommitStep, commit_step, rows_written};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::Response;
 
 /// How long a writer whose catalog is too old waits for the newest.
@@ -111,7 +112,15 @@ impl Cluster {
 
     /// Refuses rows of a table that was dropped after their writer's catalog, of version `checked`.
     /// A writer that cannot get the catalog has no table lock, so its columns are checked too.
-    pub(crate) fn refuse_dropped_tables(&self, command: &[u8], checked: Option<u64>) -> Result<()> {
+    pub(crate) async fn refuse_dropped_tables(
+        &self,
+        hosted: &HostedVnode,
+        command: &[u8],
+        checked: Option<u64>,
+    ) -> Result<()> {
+        if checked == Some(STALE_CATALOG) {
+            Box::pin(self.require_catalog_of(hosted)).await?;
+        }
         let catalog = self.meta.catalog();
         // A prepared transaction may create its tables.
         if checked.is_none_or(|checked| (catalog.version()..STALE_CATALOG).contains(&checked))
@@ -136,6 +145,22 @@ impl Cluster {
                 format!("table {} was dropped meanwhile: send the rows again", rows.table),
             )),
         }
+    }
+
+    /// Fails if a vnode has applied a transaction whose catalog this node cannot get: it may have
+    /// been a migration.
+    async fn require_catalog_of(&self, hosted: &HostedVnode) -> Result<()> {
+        let is_recent = self.meta.catalog().version() >= hosted.replica.vnode.catalog_version();
+        if is_recent
+            || tokio::time::timeout(CATALOG_TIMEOUT, self.meta.catch_up()).await.unwrap_or(false)
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "node {} has missed a change of the catalog and reaches no leader of it: send the rows to another node",
+            self.config.node
+        );
+        Err(Error::of_kind(ErrorKind::Unavailable, message))
     }
 
     /// Fails a write that is applied if one of its replaceable tables is gone: the copy may lack its rows.

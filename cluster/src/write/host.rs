@@ -141,7 +141,7 @@ impl Cluster {
         if self.is_outdated(hosted, checked) {
             return Ok((OUTDATED, 0));
         }
-        self.refuse_dropped_tables(&command, checked)?;
+        self.refuse_dropped_tables(hosted, &command, checked).await?;
         let bounds = Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() };
         let proposed =
             self.propose_bounded(hosted, (bucket, only_durable), bounds, command.clone()).await?;
@@ -172,6 +172,7 @@ impl Cluster {
         if self.is_outdated(hosted, checked) {
             return Ok((OUTDATED, 0));
         }
+        self.refuse_dropped_tables(hosted, &command, checked).await?;
         let bounds =
             Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
