@@ -26,8 +26,6 @@ use crate::coordination::stamp::Stamp;
 pub(super) const WRITER_LEASE: Duration = Duration::from_secs(2);
 /// How long the keeper honours that. The difference allows for clocks that run at different rates.
 const WRITER_LEASE_KEPT: Duration = Duration::from_millis(2_200);
-/// A waiter looks for a deadlock after so long, as PostgreSQL's does.
-const DEADLOCK_AFTER: Duration = Duration::from_secs(1);
 
 /// A table as locks name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +47,8 @@ pub struct TableRequest {
     pub owner: LockOwner,
     /// After so long it passes waiters, and holders that are not firm. `None`: it passes nobody.
     pub patience: Option<Duration>,
+    /// After so long it fails if it is part of a deadlock.
+    pub deadlock_timeout: Duration,
     /// Whether no request may pass it once it is granted.
     pub is_firm: bool,
     /// Whether its owner may store rows at any time, rather than hold them until a commit.
@@ -193,6 +193,22 @@ impl Queue {
             .map(|claim| claim.request.owner)
     }
 
+    /// Returns whether a waiter and an earlier one are each blocked by the other's lock of this
+    /// table. As in PostgreSQL, the later one then fails at once.
+    fn closes_cycle(&self, waiter: &Entry) -> bool {
+        let is_blocked_by = |request: &TableRequest, owner: LockOwner| {
+            let mut holders = self.holders_against(request).map(|held| &held.claim.request);
+            !request.is_nowait && holders.any(|held| held.owner == owner && !request.may_pass(held))
+        };
+        let own = &waiter.claim.request;
+        self.waiting.iter().any(|other| {
+            other.since < waiter.since
+                && other.claim.status == Status::Blocked
+                && is_blocked_by(own, other.claim.request.owner)
+                && is_blocked_by(&other.claim.request, own.owner)
+        })
+    }
+
     fn claims(&self) -> impl Iterator<Item = &TableClaim> {
         self.held.iter().chain(&self.waiting).map(|entry| &entry.claim)
     }
@@ -296,8 +312,11 @@ impl TableQueues {
         if has_changed {
             self.retain(|claim| !silent.contains(&claim.request.owner.node));
         }
-        let awaited = self.queues.iter().filter(|(_, queue)| !queue.waiting.is_empty());
-        for table in awaited.map(|(table, _)| *table).collect::<Vec<_>>() {
+        // In a cycle through the order of queues, the earlier request then goes first.
+        let newest = |queue: &Queue| queue.waiting.iter().map(|entry| entry.since).max();
+        let awaited =
+            self.queues.iter().filter_map(|(table, queue)| Some((newest(queue)?, *table)));
+        for (_, table) in awaited.collect::<BTreeSet<_>>() {
             has_changed |= self.advance_queue(table, now, other_waits);
         }
         has_changed
@@ -349,7 +368,9 @@ impl TableQueues {
         let firm = holders.filter(|held| !request.may_pass(held));
         let firm: Vec<LockOwner> = firm.map(|held| held.owner).collect();
         if !firm.is_empty() {
-            let is_victim = *since + DEADLOCK_AFTER <= now && waits_for_own(firm, Waits::Unbounded);
+            let is_due = *since + request.deadlock_timeout <= now;
+            let is_victim = queue.closes_cycle(&queue.waiting[position])
+                || (is_due && waits_for_own(firm, Waits::Unbounded));
             return if is_victim { Status::Deadlock } else { Status::Blocked };
         }
         // Patience counts from the first request that met a holder, so that a forgotten transaction

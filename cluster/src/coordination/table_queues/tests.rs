@@ -9,6 +9,7 @@ use crate::coordination::node_claims::NodeClaims;
 
 const NODES_COUNT: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(2);
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const CLAIMS_KEPT: Duration = Duration::from_secs(7);
 const MODES: [TableLockMode; 8] = [
     TableLockMode::AccessShare,
@@ -42,6 +43,7 @@ fn strict(session: usize, table: u32, mode: TableLockMode) -> TableRequest {
         mode,
         owner: LockOwner { node, id: Stamp::default(), pid: session as i32 },
         patience: None,
+        deadlock_timeout: DEADLOCK_TIMEOUT,
         is_firm: true,
         is_storing: false,
         is_nowait: false,
@@ -226,6 +228,30 @@ fn a_cycle_has_one_victim_unless_its_sessions_may_pass_each_other() {
 }
 
 #[test]
+fn the_session_with_the_shorter_deadlock_timeout_is_the_victim() {
+    let mut world = World::new();
+    world.request(strict(0, 1, AccessExclusive));
+    world.request(strict(1, 2, AccessExclusive));
+    let patient = TableRequest { deadlock_timeout: CLAIMS_KEPT, ..strict(1, 1, Share) };
+    let waits = [patient, strict(0, 2, Share)].map(|it| world.request(it));
+    world.pass(DEADLOCK_TIMEOUT);
+    assert_eq!(waits.map(|it| world.status(it)), [Status::Blocked, Status::Deadlock]);
+}
+
+#[test]
+fn in_a_cycle_through_the_order_of_queues_the_earlier_request_goes_first() {
+    let mut world = World::new();
+    for table in [1, 2] {
+        world.request(strict(table as usize, table, Share));
+        world.request(strict(table as usize + 2, table, AccessExclusive));
+    }
+    let earlier = world.request(strict(1, 2, Share));
+    world.pass(DEADLOCK_TIMEOUT);
+    let later = world.request(strict(2, 1, Share));
+    assert_eq!([earlier, later].map(|it| world.status(it)), [Status::Granted, Status::Blocked]);
+}
+
+#[test]
 fn a_cycle_through_a_row_is_a_deadlock() {
     let mut world = World::new();
     let (holder, waiter) = (strict(0, 1, RowExclusive), strict(1, 1, Share));
@@ -233,7 +259,7 @@ fn a_cycle_through_a_row_is_a_deadlock() {
     let ddl = world.request(waiter);
     let row_waits =
         |owner: LockOwner| Vec::from_iter((owner == holder.owner).then_some(waiter.owner));
-    world.keeper.advance(world.now + DEADLOCK_AFTER, &row_waits);
+    world.keeper.advance(world.now + DEADLOCK_TIMEOUT, &row_waits);
     world.exchange(ddl.node);
     assert_eq!(world.status(ddl), Status::Deadlock);
 }

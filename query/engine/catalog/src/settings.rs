@@ -60,6 +60,7 @@ const SEARCH_PATH: &str = "search_path";
 const SESSION_USER: &str = "session_authorization";
 /// How long a statement may take where nothing is set.
 const STATEMENT_TIMEOUT_MS: u64 = 3_600_000;
+const DEADLOCK_TIMEOUT_MS: u64 = 1_000;
 /// The most settings of an application's own.
 const OWN_MAX: usize = 256;
 
@@ -634,6 +635,11 @@ impl Settings {
     /// Returns how long a statement may wait for a lock; `None` is for ever.
     pub fn lock_timeout(&self) -> Option<Duration> {
         self.limit("lock_timeout", 0)
+    }
+
+    /// Returns how long a statement waits for a table before it may be the victim of a deadlock.
+    pub fn deadlock_timeout(&self) -> Duration {
+        self.millis("deadlock_timeout", DEADLOCK_TIMEOUT_MS)
     }
 
     /// Returns how long a client may be silent, within a block of statements or outside; `None` is for ever.

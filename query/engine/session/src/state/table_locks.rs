@@ -285,9 +285,13 @@ impl Session {
         purpose: LockPurpose,
         is_in_block: bool,
     ) -> TableRequest {
-        let (is_set, limit) = {
+        let (is_set, limit, deadlock_timeout) = {
             let settings = self.settings.lock();
-            (settings.has_strict_transactions(), settings.lock_timeout())
+            (
+                settings.has_strict_transactions(),
+                settings.lock_timeout(),
+                settings.deadlock_timeout(),
+            )
         };
         let is_strict = self.is_strict();
         let patience = limit.map_or(PATIENCE, |limit| limit.min(PATIENCE));
@@ -302,6 +306,7 @@ impl Session {
             mode,
             owner: self.actor.owner.id(),
             patience: (!is_strict).then_some(patience),
+            deadlock_timeout,
             is_firm,
             is_storing: purpose == LockPurpose::Write && !is_in_block,
             is_nowait: matches!(purpose, LockPurpose::Explicit { is_nowait: true, .. }),
