@@ -303,7 +303,7 @@ class AllOnThreeNodes(Schedules, NodesTest, RowTest):
 
 
 class LostNodes(NodesTest, RowTest):
-    kinds = (SERIES,)
+    kinds, settings = (SERIES,), ""
 
     def test_a_transaction_whose_row_lock_has_ended_with_its_lease_or_the_leader_does_not_commit(self):
         def lock_and_wait():
@@ -315,7 +315,7 @@ class LostNodes(NodesTest, RowTest):
         with self.nodes[1].paused():
             self.assertEqual(locked.result(), [(1,)])
         self.assertEqual(outcome(self.two, "COMMIT"), "40001")
-        # The first node has begun the catalog, so it leads.
+        self.put_leader_first()
         locked = lock_and_wait()
         self.nodes[0].stop()
         self.assertEqual((locked.result(), outcome(self.two, "COMMIT"), self.values()), ([(1,)], "40001", [1]))

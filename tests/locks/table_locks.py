@@ -6,6 +6,7 @@ CNOSDB_LOCK_STEPS is the length of a random schedule. `Upgrade` needs 0.4.0 as C
 import itertools
 import os
 import random
+import re
 import sys
 import threading
 import unittest
@@ -47,6 +48,9 @@ class LockTest(unittest.TestCase):
     def setUp(self):
         # The connections close first, so that no thread waits for their locks.
         self.threads = self.enterContext(ThreadPoolExecutor(4))
+        self.open_connections()
+
+    def open_connections(self):
         self.one, self.two, self.db = (self.enterContext(self.connect(at)) for at in range(3))
         for db in self.one, self.two:
             self.addCleanup(db.close)
@@ -165,6 +169,13 @@ class Schedules:
 
             results = self.threads.map(finish, [self.one, self.two], [held, "TRUNCATE t"])
             self.assertEqual(list(results).count("40P01"), 1, held)
+
+    def test_of_two_holders_that_strengthen_their_locks_of_a_table_the_later_fails(self):
+        next(self.each_kind())
+        for db in self.one, self.two:
+            db.execute("BEGIN; LOCK t IN SHARE MODE")
+        first = self.blocked(self.one, "LOCK t")
+        self.assertEqual((outcome(self.two, "LOCK t"), first.result()), ("40P01", None))
 
     def test_a_cascade_waits_for_the_lock_of_its_child(self):
         self.db.execute("DROP TABLE IF EXISTS child, parent")
@@ -334,17 +345,42 @@ def takes_table_locks(db):
     return outcome(db, "SELECT pg_blocking_pids(1)") != "0A000"
 
 
+class NewCluster(unittest.TestCase):
+    def test_the_first_statements_of_a_cluster_lock_tables_and_rows(self):
+        founder = self.enterContext(Cluster(sys.argv[1])).add()
+        one, two = founder.connect(options=STRICT), founder.connect(options=f"{STRICT} -c lock_timeout=50")
+        self.assertTrue(takes_table_locks(one))
+        one.execute(f"CREATE TABLE t {SERIES}")
+        one.execute(insert(1))
+        for held, refused in ("SELECT * FROM t FOR UPDATE",) * 2, ("ALTER TABLE t RENAME TO old", insert(2)):
+            one.execute(f"BEGIN; {held}")
+            self.assertEqual(outcome(two, refused), "55P03", held)
+            one.execute("ROLLBACK")
+
+
+def leads_catalog(member):
+    metrics = requests.get(f"{member.http}/metrics", auth=("root", "")).text
+    return bool(re.search(r"(?m)^cnosdb_meta_leads\S* 1", metrics))
+
+
 class NodesTest(LockTest):
+    #: An election ends all locks. With a long round trip, the stalls of a busy machine cause none.
+    settings = "round_trip_ms = 300"
+
     @classmethod
     def setUpClass(cls):
         cluster = cls.enterClassContext(Cluster(sys.argv[1]))
-        cls.nodes = [cluster.add() for _ in range(3)]
-        for db in [member.connect() for member in cls.nodes]:
-            until(lambda db=db: takes_table_locks(db))
-        db.execute("CREATE DATABASE d WITH REPLICA 3")
+        cls.nodes = [cluster.add(settings=cls.settings) for _ in range(3)]
+        cls.nodes[0].connect().execute("CREATE DATABASE d WITH REPLICA 3")
 
     def connect(self, at):
         return self.nodes[at].connect(options=f"{STRICT} -c search_path=d")
+
+    def put_leader_first(self):
+        """Makes the leader of the catalog the first node, and connects anew."""
+        until(lambda: sum(map(leads_catalog, self.nodes)) == 1)
+        self.nodes.sort(key=leads_catalog, reverse=True)
+        self.open_connections()
 
 
 class ThreeNodes(Schedules, NodesTest):
@@ -352,10 +388,11 @@ class ThreeNodes(Schedules, NodesTest):
 
 
 class LostNodes(NodesTest):
-    kinds = (SERIES,)
+    kinds, settings = (SERIES,), ""
 
     def test_a_migration_whose_lock_has_ended_with_the_leader_or_its_lease_does_not_commit(self):
-        # The first node has begun the catalog, so it leads at first. The second holds the lock.
+        self.put_leader_first()
+        # The second node holds the lock.
         for lost in self.nodes[:2]:
             next(self.each_kind())
             self.two.execute(f"BEGIN; {MOVE[0]}")

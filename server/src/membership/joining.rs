@@ -179,7 +179,8 @@ impl Joiner<'_> {
             sleep(PAUSE).await;
         }
         if client.catalog().nodes().next().is_none() {
-            submit(client, Command::EnableFormats(Formats::NODE_TLS)).await?;
+            // Before the first statement, because locks exclude only with these formats.
+            submit(client, Command::EnableFormats(Formats::OWN.catalog)).await?;
             let replicas = self.config.cluster.default_replicas;
             submit(client, Command::SetDefaultReplicas(replicas)).await?;
         }

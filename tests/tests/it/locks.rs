@@ -14,7 +14,7 @@ fn without_the_setting_no_forgotten_transaction_stops_others_and_no_row_is_lost(
 
 #[test]
 fn table_locks_hold_across_nodes_and_a_holder_that_has_lost_one_does_not_commit() {
-    unittest("locks/table_locks.py", &["ThreeNodes", "LostNodes"]);
+    unittest("locks/table_locks.py", &["NewCluster", "ThreeNodes", "LostNodes"]);
 }
 
 #[test]

@@ -15,7 +15,6 @@ use cluster::{
 };
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::Formats;
 use model::{TenantId, sqlstate};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -295,11 +294,6 @@ impl RowOwner {
         options: RowLockOptions,
         before_wait: &BeforeWait<'_>,
     ) -> Result<bool> {
-        // A new cluster turns the keeper's locks on only after a moment, and these would not meet them.
-        let enabled = async { Ok(self.cluster.enable_formats(Formats::TABLE_LOCKS).await) };
-        if within_patience(options.patience, enabled).await? {
-            return self.lock_keys(keys, options, before_wait).await;
-        }
         let mode =
             if options.mode > RowLockMode::Share { LockMode::Exclusive } else { LockMode::Shared };
         let hash = |key: &Bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(&key[..]);
