@@ -235,6 +235,8 @@ def no_part_of_a_time_is_dropped_in_silence():
         ("date,time", ",15:00:00 UTC+2"),
         ("date,time", ",08:00 GMT-05:00"),
         ("time", " 15:00:00GMT+02:00"),
+        ("date,timezone", ",UTC-13:00"),
+        ("date", " GMT-13"),
         ("Time (UTC\N{EN DASH}5)", " 08:00"),
         ("Time (Etc/GMT+5)", " 08:00"),
         ("Time (+02:00)", " 15:00"),

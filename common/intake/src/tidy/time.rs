@@ -181,7 +181,9 @@ fn split_named_offset(text: &str) -> Option<(&str, &str)> {
     let (named, offset) = text.split_at(text.rfind(['+', '-'])?);
     let time = named.trim_end_matches(|sign: char| sign.is_ascii_uppercase());
     let is_named = named.len() >= time.len() + "UTC".len() && !time.ends_with(['/', '-']);
-    (is_named && time.contains(':') && !offset.contains(' ')).then_some((time.trim_end(), offset))
+    // After a date alone, other letters may be a month, as in `14 MAR-2024`.
+    let is_zone = time.contains(':') || named.ends_with(" UTC") || named.ends_with(" GMT");
+    (is_named && is_zone && !offset.contains(' ')).then_some((time.trim_end(), offset))
 }
 
 fn with_plain_offset(text: String) -> String {
