@@ -70,6 +70,7 @@ class Dialect:
         for values, released, event in [
             ([40480, 40481, 0, 40483, 40484], 40485, ("skipped", 40481, 0, 0)),
             ([35548, 35549, 355500, 35551, 35552], 355504, ("skipped", 35549, 355500, 0)),
+            ([40480, 40481, 60000, 40483, 40484], 60004, ("skipped", 40481, 60000, 0)),
             ([8000, 8001, 7500, 7501, 7502, 7503], 1, ("exchange", 8001, 7500, 0)),
         ]:
             self.replace(values)
@@ -80,6 +81,11 @@ class Dialect:
     def test_two_different_bad_readings_warn_too(self):
         load(self.db, [40480, 40481, 0, -1, 40484])
         self.check(TOTAL.format(""), [(40486,)], "max_rate")
+
+    def test_a_full_register_warns_also_where_the_counter_stands_at_zero(self):
+        load(self.db, [0, 0, 65535, 0])
+        self.check(TOTAL.format(""), [(65535,)], "max_rate")
+        self.check(TOTAL.format(", max_rate => 50"), [(0,)])
 
     def test_resets_jitter_and_daily_counters_get_no_warning_and_keep_their_totals(self):
         for values, total in ([100, 136, 160, 9, 27, 39], 99), ([100, 97, 98, 104], 4), ([0, 1, 3, 7, 8] * 3, 24):
@@ -174,6 +180,12 @@ class Dialect:
         self.check(query.format(""), [(22, 11, 5)], "by_step")
         self.check(query.format(", by_step => false"), [(22, 11, 5)])
         self.check(query.format(", by_step => true"), [(20, 2, 5)])
+
+    def test_a_state_in_where_warns_unless_the_call_says_that_it_chooses_readings(self):
+        load(self.db, TURNS)
+        self.check(TOTAL.format("") + " WHERE state = 'run'", [(22,)], "WHERE chooses readings")
+        self.check(TOTAL.format(", by_step => false") + " WHERE state = 'run'", [(22,)])
+        self.check(TOTAL.format("") + " WHERE kwh > 0 AND meter = 'a' AND state IS NOT NULL", [(12,)])
 
     def test_shifts_may_be_ranges(self):
         load(self.db, TURNS)

@@ -11,6 +11,8 @@ use crate::run::{Quantity, Rule};
 const DETOUR_FACTOR: f64 = 10.0;
 /// How many times as fast as the readings beside it a jump must be.
 const JUMP_FACTOR: f64 = 200.0;
+/// What full registers of 16 and 32 bits hold. Devices send these when they have no reading.
+const FULL_REGISTERS: [f64; 3] = [65_535.0, 2_147_483_647.0, 4_294_967_295.0];
 /// The most series that may be parts of one counter.
 const TURNS_MAX: usize = 8;
 /// How many times as fast as these series a step from one to another may be.
@@ -69,9 +71,13 @@ pub fn has_bad_reading(runs: &[GroupRun], rule: &Rule) -> bool {
 fn is_detour(stretches: &[Stretch], tolerance: f64) -> bool {
     let [before, middle, after] = stretches else { return false };
     let (left, progress) = (before.last.value, after.first.value - before.last.value);
-    left > 0.0
+    // A counter at 0 has no course, so only the value itself shows that `0, 65535, 0` is wrong.
+    let is_full =
+        FULL_REGISTERS.contains(&middle.first.value) && after.first.value < middle.first.value;
+    let is_far = left > 0.0
         && progress >= 0.0
-        && (middle.first.value - left).abs() > (DETOUR_FACTOR * progress).max(tolerance * left)
+        && (middle.first.value - left).abs() > (DETOUR_FACTOR * progress).max(tolerance * left);
+    (is_full || is_far)
         && (middle.gain() == 0.0 || middle.first.value.max(middle.last.value) <= 0.0)
         && !(before.ends_outside && middle.begins_outside && after.begins_outside)
 }
@@ -79,7 +85,13 @@ fn is_detour(stretches: &[Stretch], tolerance: f64) -> bool {
 /// Returns whether a break counts, or loses, far more than the readings beside it explain. A
 /// counter that is mostly idle leaps too, but by less than its `total`.
 fn is_jump(before: &Stretch, after: &Stretch, total: f64, rule: &Rule) -> bool {
-    let (from, to, rate) = (before.last, after.first, before.rate().max(after.rate()));
+    let (from, to) = (before.last, after.first);
+    // A spike that is too small for a break ends its stretch, and spoils the rate of that.
+    let is_back = rule.quantity.is_reset(from, to) && to.value >= before.first.value;
+    let rate = match is_back && after.rate() > 0.0 {
+        true => after.rate(),
+        false => before.rate().max(after.rate()),
+    };
     let size = rule.gain(from, to).abs();
     rate > 0.0
         && size > JUMP_FACTOR * rate * from.distance(to.time)

@@ -35,6 +35,9 @@ use crate::analyzer::Analyzer;
 
 const CHOOSES_READINGS: &str = "FILTER chooses readings, so a step runs from one chosen reading to the \
     next, across all others: for the steps that begin in a state add by_step => true, or else by_step => false";
+const WHERE_CHOOSES_READINGS: &str = "WHERE chooses readings, so a step runs from one chosen reading to \
+    the next, across all others: for the steps that begin in a state move the condition into a FILTER and \
+    add by_step => true, or else add by_step => false";
 
 /// Returns whether an aggregation has such a call.
 pub(super) fn has_timelines(node: &Aggregate) -> bool {
@@ -121,6 +124,7 @@ struct Planner<'r, 'a> {
 impl Planner<'_, '_> {
     fn pieces(&mut self) -> Result<Pieces> {
         self.warn_of_mixed_series()?;
+        self.warn_of_chosen_states();
         let mut joins_pieces = self.conditions.has_optional_readings;
         for expr in self.outputs.iter().flat_map(Output::of_pieces) {
             let usage = self.readings.usage(expr)?;
@@ -174,6 +178,26 @@ impl Planner<'_, '_> {
             ));
         }
         Ok(())
+    }
+
+    /// Warns if WHERE reads a column that may be a state. Beside the argument `series`, such a
+    /// column more often chooses the device.
+    fn warn_of_chosen_states(&mut self) {
+        let (readings, mut measured, mut is_meant) = (self.readings, Vec::new(), false);
+        for marker in markers(&mut self.outputs) {
+            measured.extend(readings.usage(&marker.measure.value).unwrap_or_default().fields);
+            is_meant |= marker.by_step == Some(false);
+        }
+        let reads_state = self.conditions.terms.iter().any(|term| {
+            term.is_filter
+                && !term.usage.has_partners
+                && !matches!(term.expr, Some(Expr::IsNotNull(_)))
+                && term.usage.fields.iter().any(|field| !measured.contains(field))
+        });
+        let has_series = readings.naming != Naming::Given && !readings.series.is_empty();
+        if reads_state && has_series && !is_meant {
+            self.roundings.analyzer.warning = Some(WHERE_CHOOSES_READINGS.to_owned());
+        }
     }
 
     /// Returns the distinct measures. The terms of a FILTER that choose readings become part of a value.
