@@ -23,6 +23,11 @@ SPAN_ROWS = """INSERT INTO spans SELECT i, nullif(i % 6, 3), nullif('n' || i % 3
     CASE i % 97 WHEN 0 THEN NULL WHEN 5 THEN 'infinity' ELSE to_timestamp(1774600000 + (i * 7 % 450 + i % 9 - 2) * 3600) END,
     nullif(i % 190, 9), CASE i % 61 WHEN 0 THEN NULL WHEN 1 THEN 9223372036854775807 - i % 5 ELSE i % 190 + i % 7 - 1 END
     FROM generate_series(1, 300) i"""
+PERIOD_ROWS = """INSERT INTO periods SELECT id, k, name, CASE WHEN id % 9 > 0 THEN tstzrange(t0, t1, ends) END,
+    daterange(t0::date, t1::date, ends), int8range(n0, n1)
+    FROM (SELECT *, CASE id % 4 WHEN 0 THEN '[]' WHEN 2 THEN '()' ELSE '[)' END AS ends FROM spans) s
+    WHERE (t0 > t1 OR n0 > n1) IS NOT TRUE AND (id < 80 OR id % 97 < 6)"""
+RANGE_CONDITIONS = ["times @> ts", "ts::date <@ days", "numbers @> n", "times && tstzrange(ts, ts + interval '2 hours')"]
 BOUNDS = [
     "ts >{} t0 AND ts <{} t1",
     "t0 <{} ts AND (t1 >{} ts OR t1 IS NULL)",
@@ -71,6 +76,18 @@ class Ranges(Beside):
             self.searched(random_join(rng, "points"))
         cached = f"{PAIRS} points p FULL JOIN spans s ON p.k = s.k AND ts BETWEEN t0 AND t1"
         self.both(cached, cached, cached, "DELETE FROM spans WHERE id % 2 = 0", cached, "DELETE FROM spans", cached)
+
+    def test_the_operators_of_range_types_search_too(self):
+        self.create("points", POINTS, segment_by="k")
+        self.both(POINT_ROWS.format("points"), f"CREATE TABLE spans ({SPANS})", SPAN_ROWS)
+        self.both("CREATE TABLE periods (id int, k int, name text, times tstzrange, days daterange, numbers int8range)", PERIOD_ROWS)
+        for condition in RANGE_CONDITIONS:
+            self.searched(f"{PAIRS} points p, periods s WHERE {condition}")
+            self.searched(f"{PAIRS} points p FULL JOIN periods s ON p.k = s.k AND {condition}")
+        for operator in "&&", "@>", "<@", "-|-":
+            for column in "times", "numbers":
+                self.searched(f"{PAIRS} periods p LEFT JOIN periods s ON p.{column} {operator} s.{column}")
+        self.searched(f"{PAIRS} spans p JOIN periods s ON t0 <@ times")
 
     def test_a_bound_fails_only_for_rows_that_have_a_partner(self):
         self.both("CREATE TABLE parts AS SELECT i FROM generate_series(0, 20) i")

@@ -131,6 +131,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "stored_views",
             "heap",
             "connectors",
+            "containers",
             "cold",
             "alerts",
             "analyzer",

@@ -7,9 +7,10 @@
 //! | `ltree`  | `ltree`  |
 //!
 //! The analyzer chooses among the signatures. A new function is a row in one of these modules, and
-//! a line in the manual.
+//! a line in the manual. [`join_bounds`] is the optimizer rule for joins on ranges.
 
 mod hstore;
+pub mod join_bounds;
 mod ltree;
 mod ranges;
 

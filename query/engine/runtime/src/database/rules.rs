@@ -84,6 +84,8 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         faster(logical::eliminate_outer_join::EliminateOuterJoin::new()),
         faster(logical::push_down_limit::PushDownLimit::new()),
         faster(OnTheirOwnSide(Arc::new(PushFiltersDown::default()))),
+        // After the terms of WHERE have moved into their joins.
+        faster(Logical("bounds_of_ranges", Some(BottomUp), containers::join_bounds::add_bounds)),
         faster(SingleDistinct::default()),
         faster(logical::eliminate_group_by_constant::EliminateGroupByConstant::new()),
         faster(Logical(
