@@ -102,6 +102,15 @@ class Cloud(LifeTest):
         run(self.db, TABLE, fill(v="6"))
         wait_for(lambda: alert_state(self.db), "firing")
 
+    def test_a_rename_warns_of_the_jobs_and_rules_that_cannot_follow(self):
+        run(self.db, "CREATE PROCEDURE p(id int, config jsonb) LANGUAGE plpgsql AS $$ BEGIN PERFORM max(v) FROM d.t; END $$")
+        job = one(self.db, "SELECT add_job('p', '1 day', scheduled => false)")
+        run(self.db, "CREATE RULE r EVERY '1d' AS PROMQL 'sum(t_w)'")
+        for rename, readers in ("k TO c", []), ("v TO x", [f"job job_{job}"]), ("TO u", [f"job job_{job}", "rule r"]):
+            self.db.warnings.clear()
+            run(self.db, f"ALTER TABLE t RENAME {rename}")
+            self.assertEqual(sorted(text.split(" keeps the old name")[0] for text in self.db.warnings), readers)
+
 
 class WithSubscriber(LifeTest):
     database = "cnosdb"

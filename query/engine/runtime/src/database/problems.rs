@@ -240,9 +240,11 @@ async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
                 (State::Rejecting, detail.to_owned())
             });
         let left_out = note["position"]["keyless_table"].as_str().map(|table| {
-    let detail = format!("it does not send \"{table}\", which has no primary key: add one, or set the option row_ids");
-    (State::Rejecting, detail)
-});
+            let remedy = "add one, or set the option row_ids";
+            let detail =
+                format!("it does not send \"{table}\", which has no primary key: {remedy}");
+            (State::Rejecting, detail)
+        });
         let database =
             reader.databases.filter(|ids| ids.len() == 1).and_then(|mut ids| ids.pop_first());
         for (state, detail) in trouble.into_iter().chain(rejects).chain(left_out) {

@@ -1,4 +1,4 @@
-//! What a rename means for the alerts, sources, subscriptions and rules that name a relation.
+//! What a rename means for the alerts, sources, subscriptions, rules and jobs that name a relation.
 //!
 //! An alert in SQL gets the notes of a view, and a source the former names of its columns. Both prefer
 //! whatever takes an old name, because programs swap tables and columns. The others cause a warning.
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meta::{
-    Catalog, Command, Database, Dependent, Formats, Part, Schedule, ScheduleDefinition,
+    Catalog, Command, Database, Dependent, Formats, JobWork, Part, Schedule, ScheduleDefinition,
     ScheduleKind, View,
 };
-use model::TableId;
+use model::{DatabaseId, TableId};
 use serde_json::{Value, json};
 use sql::dialect_marks::{marked, unmarked};
 use sql::view_sources::{definition, reading};
@@ -65,10 +65,16 @@ impl Consequences {
                 if !view.renamed.is_empty() || text.get(NOTES).is_some() {
                     text[NOTES] = json!(view.renamed);
                 }
-            } else if schedule.definition.database == Some(database.id) {
+            } else {
+                let is_beside = schedule.definition.database == Some(database.id);
                 for rename in &renames {
-                    if let Some(to) = follow_by_name(&schedule.definition, &mut text, name, *rename)
-                    {
+                    let missed = match schedule.definition.kind {
+                        ScheduleKind::Source | ScheduleKind::Subscription if is_beside => {
+                            follow_by_name(schedule.definition.kind, &mut text, name, *rename)
+                        }
+                        _ => missed_name(catalog, schedule, relation, *rename),
+                    };
+                    if let Some(to) = missed {
                         let schedule = describe(catalog, schedule);
                         self.warnings.push(format!(
                             "{schedule} keeps the old name, and does not follow to \"{to}\""
@@ -137,25 +143,19 @@ fn as_view(schedule: &ScheduleDefinition, text: &Value) -> Option<View> {
     })
 }
 
-/// Adapts the text of any other schedule of a table's database. Returns the new name if the
-/// schedule has the old one, and cannot follow.
+/// Adapts the text of a source or a subscription of a table's database. Returns the new name if
+/// it has the old one, and cannot follow.
 fn follow_by_name<'a>(
-    schedule: &ScheduleDefinition,
+    kind: ScheduleKind,
     text: &mut Value,
     table: &str,
     rename: SourceChange<'a>,
 ) -> Option<&'a str> {
-    use ScheduleKind::{Alert, ContinuousQuery, Rule, Source, Subscription};
-    let has_table = match schedule.kind {
-        Source | Subscription => text["table"] == table,
-        // No record has what PromQL and InfluxQL use, and a needless warning does no harm.
-        Alert | ContinuousQuery | Rule => mentions(&schedule.text, table),
-        _ => false,
-    };
+    let has_table = text["table"] == table;
     match rename {
         _ if !has_table => None,
         SourceChange::Rename(to) => Some(to),
-        SourceChange::RenameColumn(from, to) if schedule.kind == Source => {
+        SourceChange::RenameColumn(from, to) if kind == ScheduleKind::Source => {
             let option = &mut text["options"][FORMER_NAMES];
             let mut names: BTreeMap<String, String> = option
                 .as_str()
@@ -167,12 +167,53 @@ fn follow_by_name<'a>(
             *option = json!(names).to_string().into();
             None
         }
-        SourceChange::RenameColumn(from, to) if schedule.kind == Subscription => {
+        SourceChange::RenameColumn(from, to) => {
             mentions(&json!([text["columns"], text["filter"]]).to_string(), from).then_some(to)
         }
-        SourceChange::RenameColumn(from, to) => mentions(&schedule.text, from).then_some(to),
         SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => None,
     }
+}
+
+/// Returns the new name if a schedule in PromQL or InfluxQL, or the routine of a job, seems to have
+/// the old one. No record has what these use, and a needless warning does no harm.
+fn missed_name<'a>(
+    catalog: &Catalog,
+    schedule: &Schedule,
+    relation: TableId,
+    rename: SourceChange<'a>,
+) -> Option<&'a str> {
+    use ScheduleKind::{Alert, ContinuousQuery, Job, Rule};
+    let (column, to) = match rename {
+        SourceChange::Rename(to) => (None, to),
+        SourceChange::RenameColumn(from, to) => (Some(from), to),
+        SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => return None,
+    };
+    let (database, table) = catalog.relation_name(relation)?;
+    let (home, text) = (schedule.definition.database?, &schedule.definition.text);
+    let has_column = |text: &str| column.is_none_or(|column| mentions(text, column));
+    let has_metric = |field: &str| mentions(text, &format!("{table}_{field}"));
+    let is_missed = match schedule.definition.kind {
+        Alert | ContinuousQuery | Rule if home == database => {
+            let mut fields = catalog.table_by_id(relation).into_iter().flat_map(|one| one.fields());
+            let has_table = mentions(text, table)
+                || (text.contains(table) && fields.any(|(one, _)| has_metric(&one.name)));
+            (has_table && has_column(text)) || column.is_some_and(has_metric)
+        }
+        Job => routine_bodies(catalog, schedule, home)
+            .into_iter()
+            .any(|body| mentions(body, table) && has_column(body)),
+        _ => false,
+    };
+    is_missed.then_some(to)
+}
+
+/// Returns the bodies of the routines that have the name which a job calls.
+fn routine_bodies<'a>(catalog: &'a Catalog, job: &Schedule, home: DatabaseId) -> Vec<&'a str> {
+    let Some(JobWork::Routine(name)) = job.job.as_ref().map(|job| &job.work) else {
+        return Vec::new();
+    };
+    let routines = catalog.database_by_id(home).into_iter().flat_map(|one| &one.routines);
+    routines.filter(|one| one.name == *name).map(|one| one.body.as_str()).collect()
 }
 
 fn describe(catalog: &Catalog, schedule: &Schedule) -> String {
