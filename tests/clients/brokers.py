@@ -132,14 +132,24 @@ class Kafka:
         placing = {"replica_assignment": replicas} if replicas else {"replication_factor": len(self.brokers)}
         results(self.admin.create_topics([admin.NewTopic(topic, partitions, config=settings or {}, **placing)], operation_timeout=60))
         until(lambda: [one.leader > 0 for one in self.partitions(topic)] == [True] * partitions)
+        # A broker names itself the leader before it serves the partition. A sender that is refused would repeat the others.
+        with contextlib.closing(confluent_kafka.Consumer(self.settings | {"group.id": "unused"})) as consumer:
+
+            def are_served():
+                with contextlib.suppress(confluent_kafka.KafkaException):
+                    return all(consumer.get_watermark_offsets(confluent_kafka.TopicPartition(topic, at), 10) for at in range(partitions))
+
+            until(are_served)
 
     def delete(self, topic):
         results(self.admin.delete_topics([topic], operation_timeout=60))
         until(lambda: not self.partitions(topic))
 
     def partitions(self, topic):
+        """Among several brokers the question may go to a dead one. Then the list is soon returned empty."""
+        seconds = 3 if len(self.brokers) > 1 else 120
         with contextlib.suppress(confluent_kafka.KafkaException):
-            return sorted(self.admin.list_topics(topic, timeout=3).topics[topic].partitions.values(), key=lambda one: one.id)
+            return sorted(self.admin.list_topics(topic, timeout=seconds).topics[topic].partitions.values(), key=lambda one: one.id)
         return []
 
     def send(self, topic, messages, compression="none", **options):

@@ -1,5 +1,6 @@
 """A tenant pays nothing for the objects of others, by the counts of metrics and EXPLAIN: flat_costs.py CNOSDB_BINARY"""
 
+import os
 import re
 import sys
 
@@ -86,7 +87,8 @@ class FlatCosts(Neighbours):
 
     def test_a_dropped_tenant_leaves_no_directory_metric_or_cache(self):
         def directories():
-            return {path for path in (self.server.folder / "data").rglob("*") if path.is_dir() and path.name.isdigit()}
+            """Unlike `rglob`, `walk` bears directories that vanish under it."""
+            return {(parent, name) for parent, names, _ in os.walk(self.server.folder / "data") for name in names if name.isdigit()}
 
         def cached():
             return self.metric("memory_bytes", "system_tables"), self.metric("cache_keys", "plans")

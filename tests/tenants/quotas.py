@@ -139,6 +139,11 @@ class Quotas:
         db.execute("SELECT drop_chunks('events', older_than => to_timestamp(1e6))")
         self.assertEqual((value(db, "SELECT count(*) FROM events"), value(db, "SELECT sum(n) FROM days")), (1, 2))
         db.execute("DELETE FROM m WHERE time >= to_timestamp(64)")
+        # COMPACT does not wait for a replica that lags, but a read of that replica does.
+        for server in self.servers:
+            with connect(server, "filled") as own:
+                own.execute("SET read_from = 'any'")
+                self.assertEqual(value(own, "SELECT count(*) FROM m"), 64)
         db.execute("COMPACT DATABASE public")
         clusters.until(lambda: write(self.server, "filled", ["m,k=a s=\"\" 0"]).ok)
         self.assertGreater(fill("second"), 8)
