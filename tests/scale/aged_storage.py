@@ -1,10 +1,16 @@
-"""Late rows, old buckets and dead series cost a query little, by the counts of EXPLAIN: aged_storage.py CNOSDB_BINARY"""
+"""Late rows, old buckets and dead series cost a query little, by the counts of EXPLAIN: aged_storage.py CNOSDB_BINARY
 
+CNOSDB_AGED_SEEDS sets how many random histories are compared with a list of rows.
+"""
+
+import os
 import pathlib
+import random
 import re
 import shutil
 import sys
 import unittest
+from datetime import UTC, datetime
 
 import clusters
 import node
@@ -111,6 +117,73 @@ class ThreeNodes(OneNode):
 
     def test_replicated_databases_always_sync(self):
         self.assertEqual(node.refusal(self.db, "CREATE DATABASE d WITH REPLICA 2 WAL_SYNC 'false'"), "22023")
+
+
+class History:
+    """The rows of a table whose pods come and go, by (second, pod)."""
+
+    def __init__(self, db, table, seed):
+        self.db, self.table, self.dice, self.rows = db, table, random.Random(seed), {}
+
+    def live_a_day(self, day):
+        """Writes new pods, one that never goes, and late rows of gone ones. Then it corrects some rows."""
+        dice, now = self.dice, day * DAY
+        keys = {(now + dice.randrange(DAY), f"p{day}-{n}") for n in range(dice.choice([20, 300]))} | {(now, "node")}
+        for _, pod in dice.sample(list(self.rows), min(len(self.rows), 3)):
+            keys.add((dice.randrange(now + DAY), pod))
+        fresh = {key: dice.randrange(1000) for key in sorted(keys - self.rows.keys())}
+        with self.db.cursor().copy(f"COPY {self.table} (time, k, v) FROM STDIN") as copy:
+            for (second, pod), value in fresh.items():
+                copy.write_row((datetime.fromtimestamp(second, UTC), pod, value))
+        self.rows |= fresh
+        second, pod = dice.choice(list(self.rows))
+        self.db.execute(f"UPDATE {self.table} SET v = -1 WHERE k = '{pod}' AND time = to_timestamp({second})")
+        self.rows[second, pod] = -1
+        first = dice.choice([now, dice.randrange(now + DAY)])
+        gone = range(first, first + dice.choice([600, DAY]))
+        self.db.execute(f"DELETE FROM {self.table} WHERE time >= to_timestamp({gone.start}) AND time < to_timestamp({gone.stop}) AND k <> 'node'")
+        self.rows = {key: value for key, value in self.rows.items() if key[0] not in gone or key[1] == "node"}
+
+    def questions(self, day):
+        """Yields queries with the rows that they must return."""
+        dice = self.dice
+        first = dice.randrange((day + 1) * DAY)
+        times = range(first, first + dice.choice([3600, DAY, 30 * DAY]))
+        pod = dice.choice(["node", dice.choice(list(self.rows))[1]])
+        condition, passes = dice.choice([("true", lambda _: True), ("k ~ '1$'", lambda k: k.endswith("1")), (f"k = '{pod}'", pod.__eq__)])
+        source = f"FROM {self.table} WHERE time >= to_timestamp({times.start}) AND time < to_timestamp({times.stop}) AND {condition}"
+        rows = [(second, k, value) for (second, k), value in self.rows.items() if second in times and passes(k)]
+        yield f"SELECT k, v {source} ORDER BY v, k", [(k, v) for v, k in sorted((v, k) for _, k, v in rows)]
+        yield f"SELECT count(*), coalesce(sum(v), 0) {source}", [(len(rows), sum(v for *_, v in rows))]
+        limit, is_backward = dice.choice([1, 3, 400]), dice.random() < 0.7
+        seconds = sorted((second for second, k in self.rows if passes(k)), reverse=is_backward)[:limit]
+        order = f"ORDER BY time {'DESC' * is_backward} LIMIT {limit}"
+        yield f"SELECT time::timestamptz FROM {self.table} WHERE {condition} {order}", [(datetime.fromtimestamp(one, UTC),) for one in seconds]
+
+
+class RandomHistories(unittest.TestCase):
+    def test_pods_that_come_and_go_in_many_buckets_give_the_rows_of_a_list(self):
+        for seed in range(int(os.environ.get("CNOSDB_AGED_SEEDS", "2"))):
+            with self.subTest(seed=seed), node.started(sys.argv[1], "[storage]\nflush_bytes = 20000\n") as server:
+                db = server.connect()
+                db.execute(f"CREATE DATABASE d WITH VNODE_DURATION '{(365, 2)[seed % 2]}d'")
+                key = ("", ", PRIMARY KEY (k, time)")[seed % 3 - 1]
+                hypertable = f"({COLUMNS}{key}) WITH (tsdb.hypertable, tsdb.partition_column = 'time', tsdb.segmentby = 'k')"
+                db.execute(f"CREATE TABLE d.m {hypertable if seed % 3 else '(v DOUBLE, TAGS(k))'}")
+                history = History(db, "d.m", seed)
+                for day in range(12):
+                    history.live_a_day(day)
+                    if history.dice.random() < 0.1:
+                        history.db.execute("COMPACT DATABASE d")
+                    if history.dice.random() < 0.1:
+                        history.db.close()
+                        server.process.kill()
+                        server.process.wait()
+                        server.start()
+                        history.db = server.connect()
+                    for query, expected in [*history.questions(day), *history.questions(day)]:
+                        self.assertEqual(history.db.execute(query).fetchall(), expected, query)
+                history.db.close()
 
 
 class DeferredSync(unittest.TestCase):
