@@ -66,13 +66,20 @@ WORKLOADS = [
     Workload("prepared: by key, computed", "SELECT site + :v FROM devices WHERE id = :d", clients=4),
     Workload("prepared: by key, LIMIT $2", "SELECT site FROM devices WHERE id = :d LIMIT :d", clients=4),
     Workload("prepared: = ANY($1)", "SELECT site FROM devices WHERE id = ANY(:keys)", clients=4),
+    Workload("prepared: by key, FOR UPDATE", "SELECT site FROM devices WHERE id = :d FOR UPDATE", clients=4),
+    Workload("prepared: by a second index", "SELECT site FROM devices WHERE name = :device", clients=4),
+    Workload("prepared: a range of keys", "SELECT site FROM devices WHERE id >= :d ORDER BY id LIMIT 10", clients=4),
+    Workload("prepared: a join by key", "SELECT d.name, t.n FROM devices d JOIN totals t ON t.id = d.site + 1 WHERE d.id = :d", clients=4),
     Workload("prepared: by key in PL/pgSQL", "SELECT site_of(:d)", clients=4),
     Workload("prepared: PL/pgSQL over 1,000 rows", "SELECT sum(fahrenheit(site)) FROM devices", clients=4),
+    Workload("prepared: the newest reading", "SELECT time, v FROM readings WHERE device = :device ORDER BY time DESC LIMIT 1", clients=4),
     Workload("prepared: hourly means", MEANS.format("'1 hour'"), clients=4),
     Workload("prepared: means, width as $1", MEANS.format(":width"), clients=4),
     Workload("prepared: INSERT", "INSERT INTO events VALUES (:d, :v)", "SELECT count(*) FROM events", clients=4),
+    Workload("prepared: INSERT with RETURNING", "INSERT INTO events VALUES (:d, :v) RETURNING v + 1", "SELECT count(*) FROM events", clients=4),
     Workload("prepared: INSERT with a subquery", "INSERT INTO events VALUES ((SELECT site FROM devices WHERE id = :d), :v)", "SELECT count(*) FROM events", clients=4),
     Workload("prepared: UPDATE by key", "UPDATE totals SET n = n + 1 WHERE id = :d", "SELECT sum(n) FROM totals", clients=4),
+    Workload("prepared: UPDATE with a join", "UPDATE totals t SET n = n + 1 FROM devices d WHERE d.id = :d AND t.id = d.id", "SELECT sum(n) FROM totals", clients=4),
     Workload("prepared: upsert", "INSERT INTO totals VALUES (:d, 1) ON CONFLICT (id) DO UPDATE SET n = totals.n + 1", "SELECT sum(n) FROM totals", clients=4),
     Workload("prepared: UPDATE of a hypertable", "UPDATE keyed SET v = :v WHERE device = :device AND time = '2026-01-01'", clients=4),
     Workload("join of one device with its series", NEWEST),
@@ -98,7 +105,7 @@ def load(url: str, scale: int, *, is_ours: bool) -> None:
     for table in "plain", "counters", "readings":
         rows(url, f"CREATE TABLE {table} {'(v double, TAGS(device))' if is_ours else keyed}")
     rows(url, f"CREATE TABLE keyed {keyed} {'WITH (tsdb.hypertable)' if is_ours else ''}")
-    rows(url, "CREATE TABLE devices (id int PRIMARY KEY, name text, site int)")
+    rows(url, "CREATE TABLE devices (id int PRIMARY KEY, name text, site int); CREATE INDEX ON devices (name)")
     rows(url, f"INSERT INTO devices SELECT g, 'd' || g, g % 17 FROM generate_series(1, {DEVICES}) g")
     rows(url, "CREATE TABLE events (device int, v int) USING heap; CREATE TABLE totals (id int PRIMARY KEY, n bigint)")
     rows(url, "INSERT INTO totals SELECT id, 0 FROM devices; INSERT INTO keyed VALUES ('2026-01-01', 'd7', 0)")
@@ -163,10 +170,10 @@ def main() -> None:
         for query in DASHBOARD, *(NEWEST.replace(":d", str(device)) for device in range(1, 6)):
             if rows(ours, query) != rows(judge, query):
                 sys.exit(f"the answers differ: {query}")
-        print(f"{'transactions a second':40}{'CnosDB':>10}{'PostgreSQL':>12}{'rate':>7}{'CPU':>7}")
+        print(f"{'transactions a second':40}{'CnosDB':>10}{'PostgreSQL':>12}{'rate':>7}{'CPU':>7}{'our µs':>8}")
         for workload in (one for one in WORKLOADS if wanted in one.name):
             (own, own_cpu), (other, other_cpu) = (measure(url, pid, workload, int(seconds), int(scale)) for url, pid in pids.items())
-            print(f"{workload.name:40}{own:10,.0f}{other:12,.0f}{own / other:7.2f}{own_cpu / other_cpu:7.2f}", flush=True)
+            print(f"{workload.name:40}{own:10,.0f}{other:12,.0f}{own / other:7.2f}{own_cpu / other_cpu:7.2f}{own_cpu * 1e6:8.0f}", flush=True)
             if workload.name.startswith("prepared"):
                 prepared_ratios.append(own_cpu / other_cpu)
         if prepared_ratios:

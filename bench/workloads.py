@@ -4,6 +4,7 @@
     bench/workloads.py historian|meters CNOSDB_BINARY… [--scale 1] [--timescaledb URL]
 
 The URL names an empty database with that extension. Without it a PostgreSQL is started, with TimescaleDB's indexes.
+TimescaleDB's chunks are compressed, unless it is the Apache edition.
 Each time is the best of five runs, and each ratio is to the faster peer. All answers are compared with that server's, or
 with DuckDB's if the server takes more than two seconds.
 """
@@ -114,12 +115,17 @@ def meters(scale: float) -> Workload:
     return Workload(tables, "meter", queries)
 
 
+def is_apache_edition(db: Connection) -> bool:
+    return run(db, "SELECT setting FROM pg_settings WHERE name = 'timescaledb.license'").fetchall() == [("apache",)]
+
+
 def create(db: Connection, workload: Workload, has_hypertables: bool) -> None:
     run(db, "SET TIME ZONE 'UTC'; SET work_mem = '50MB'")
     series, time = workload.series, workload.time
     has_hypertables &= not workload.is_ordinary
+    layout = "tsdb.columnstore = false" if is_apache_edition(db) else f"tsdb.segmentby = '{series or ''}'"
     for at, (table, (columns, _)) in enumerate(workload.tables.items()):
-        options = f"WITH (tsdb.hypertable, tsdb.partition_column = '{time}', tsdb.segmentby = '{series or ''}'{workload.options})"
+        options = f"WITH (tsdb.hypertable, tsdb.partition_column = '{time}', {layout}{workload.options})"
         run(db, f"CREATE TABLE {table} ({columns}) {options if has_hypertables and at == 0 else ''}")
         if series and ("KEY" not in columns or (workload.is_ordinary and at == 0)):
             run(db, f"CREATE INDEX ON {table} ({series}, {time} DESC)")
@@ -198,7 +204,7 @@ def measure(workload: Workload, wanted: argparse.Namespace) -> None:
         urls += [stack.enter_context(servers.cnosdb(binary)) for binary in wanted.binaries]
         judge, *ours = (stack.enter_context(psycopg.connect(url, autocommit=True)) for url in urls)
         theirs = load(judge, workload, bool(wanted.timescaledb))
-        if wanted.timescaledb and not workload.is_ordinary:
+        if wanted.timescaledb and not workload.is_ordinary and not is_apache_edition(judge):
             judge.execute("SELECT compress_chunk(chunk) FROM show_chunks(%s) chunk", [next(iter(workload.tables))])
         run(judge, "VACUUM ANALYZE")
         for db in ours:
