@@ -69,7 +69,7 @@ pub(crate) use rows::{Change, Entity, Key};
 pub use scheduled_jobs::{
     JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob,
 };
-pub use schedules::{Progress, Schedule, ScheduleDefinition, ScheduleKind};
+pub use schedules::{MissedName, Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub use securables::{Securable, SecurableName};
 pub use snapshots::{Snapshot, TableRole};
 pub(crate) use ttl_grace::TtlGrace;

@@ -77,10 +77,10 @@ pub use catalog::{
 };
 pub use catalog::{ApiToken, Base, BaseContents, BaseState, ColdOptions, LoginMethod};
 pub use catalog::{
-    Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, Node,
-    NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision, Progress,
-    ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, Snapshot, SystemRole, Table,
-    TableRole, Tenant, User, View, VnodePlace, VnodeState,
+    Bucket, Catalog, CustomRole, Database, DatabaseOptions, Grant, GrantObject, Level, MissedName,
+    Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms, Precision,
+    Progress, ReplicaSet, Role, Schedule, ScheduleDefinition, ScheduleKind, Snapshot, SystemRole,
+    Table, TableRole, Tenant, User, View, VnodePlace, VnodeState,
 };
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};

@@ -1,5 +1,6 @@
 """Subscribers, sources and alerts go on through DDL, or say why not: readers.py CNOSDB_BINARY [TEST…]"""
 
+import json
 from urllib.parse import urlsplit
 
 import brokers
@@ -110,6 +111,19 @@ class Cloud(LifeTest):
             self.db.warnings.clear()
             run(self.db, f"ALTER TABLE t RENAME {rename}")
             self.assertEqual(sorted(text.split(" keeps the old name")[0] for text in self.db.warnings), readers)
+        listed = "SELECT kind, name FROM cluster_schema.problems WHERE detail LIKE '%\"t\", which was renamed%'"
+        self.assertEqual(self.db.execute(listed).fetchall(), [("rule", "r")])
+        run(self.db, "ALTER TABLE u RENAME TO t")
+        self.assertEqual(self.db.execute(listed).fetchall(), [])
+
+    def test_a_rename_warns_of_the_dashboards_that_have_the_old_name(self):
+        charts = {"format": 1, "charts": [{"text": "SELECT v\nFROM\nt", "database": ""}, {"text": "SELECT w FROM t", "database": "other"}]}
+        run(self.db, "CREATE TABLE cnosdb_dashboards (id text PRIMARY KEY, definition jsonb) USING heap")
+        self.db.execute("INSERT INTO cnosdb_dashboards VALUES ('1', %s), ('2', '[]')", [json.dumps(charts)])
+        for rename, warnings_count in ("w TO y", 0), ("v TO x", 1), ("TO u", 1):
+            self.db.warnings.clear()
+            run(self.db, f"ALTER TABLE t RENAME {rename}")
+            self.assertEqual(sum('a dashboard of database "d" keeps' in text for text in self.db.warnings), warnings_count, rename)
 
 
 class WithSubscriber(LifeTest):

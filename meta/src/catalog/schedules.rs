@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{DatabaseId, ScheduleId, TenantId, UserId};
+use model::{DatabaseId, ScheduleId, TableSchema, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalog, ScheduledJob};
@@ -43,6 +43,18 @@ pub struct ScheduleDefinition {
     pub offset_ns: i64,
     /// How long after it is due a run starts, so that late rows can arrive; nanoseconds.
     pub delay_ns: i64,
+    /// A name in its text that a rename has taken away. Needs [`crate::Formats::LASTING_HISTORY`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed: Option<Box<MissedName>>,
+}
+
+/// The former name of a relation, or of one of its columns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissedName {
+    /// The name of the relation.
+    pub table: String,
+    /// The name of the column, if that was renamed.
+    pub column: Option<String>,
 }
 
 /// The kind of task that a schedule runs.
@@ -183,6 +195,20 @@ impl Catalog {
     /// Returns the subscriptions with destinations among the active schedules.
     pub fn subscriptions(&self) -> impl Iterator<Item = &Arc<Schedule>> {
         self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Subscription)
+    }
+
+    /// Returns the name that a schedule has missed, unless something has that name again.
+    pub fn missed_name<'a>(&self, schedule: &'a ScheduleDefinition) -> Option<&'a MissedName> {
+        let (missed, database) = schedule.missed.as_deref().zip(schedule.database)?;
+        let has_column = |table: &TableSchema, column: &str| match table.definition() {
+            Some(definition) => definition.column(column).is_some(),
+            None => table.column(column).is_some(),
+        };
+        let is_taken = match self.relation(database, &missed.table) {
+            Some(table) => missed.column.as_ref().is_none_or(|column| has_column(table, column)),
+            None => self.view(database, &missed.table).is_some(),
+        };
+        (!is_taken).then_some(missed)
     }
 
     /// Returns a schedule by id.

@@ -1,5 +1,6 @@
 //! What the definitions of relations change for the views that read them, and who owns a view.
 
+mod dashboards;
 pub mod schedules;
 
 use std::sync::Arc;
@@ -65,8 +66,9 @@ impl<'a> SourceChange<'a> {
 pub struct Consequences {
     commands: Vec<Command>,
     warnings: Vec<String>,
-    /// The alerts and sources that follow, each with its new text.
-    schedules: Vec<(Arc<meta::Schedule>, String)>,
+    /// The schedules that follow, or note that they cannot, each with its new definition.
+    schedules: Vec<(Arc<meta::Schedule>, meta::ScheduleDefinition)>,
+    renames: Option<dashboards::Renames>,
 }
 
 impl Consequences {
@@ -78,6 +80,9 @@ impl Consequences {
             change.splice(..0, self.commands);
         }
         session.submit_all(change).await?;
+        if let Some(renames) = &self.renames {
+            self.warnings.extend(Box::pin(renames.warnings(session)).await);
+        }
         self.warnings.into_iter().for_each(|text| session.notice(Notice::warning("01000", text)));
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster::{Ailment, KeyRange};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use meta::{Catalog, NodeReport, ReaderReport, ReaderState};
+use meta::{Catalog, MissedName, NodeReport, ReaderReport, ReaderState};
 use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TenantId};
 use ordinary_tables::key::space_prefix;
@@ -153,7 +153,11 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
     let mut all = Vec::new();
     for schedule in catalog.schedules() {
         let it = &schedule.definition;
-        if let Some(error) = &schedule.progress.error
+        let missed = catalog.missed_name(it).map(|MissedName { table, column }| {
+            let name = column.as_ref().unwrap_or(table);
+            format!("it names \"{name}\", which was renamed: create it again with the new name")
+        });
+        if let Some(error) = schedule.progress.error.as_ref().or(missed.as_ref())
             && is_in_use(catalog, it.database)
         {
             let problem = Problem::new(it.kind.name(), &it.name, State::Failing, error);

@@ -1,7 +1,8 @@
 //! What a rename means for the alerts, sources, subscriptions, rules and jobs that name a relation.
 //!
 //! An alert in SQL gets the notes of a view, and a source the former names of its columns. Both prefer
-//! whatever takes an old name, because programs swap tables and columns. The others cause a warning.
+//! whatever takes an old name, because programs swap tables and columns. The others cause a warning,
+//! and are a problem while nothing has the old name. A job that needs that name fails by itself.
 
 // FORMAT: docs/formats/alerts.md, v2; docs/formats/sources.md, v2
 
@@ -9,14 +10,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meta::{
-    Catalog, Command, Database, Dependent, Formats, JobWork, Part, Schedule, ScheduleDefinition,
-    ScheduleKind, View,
+    Catalog, Command, Database, Dependent, Formats, JobWork, MissedName, Part, Schedule,
+    ScheduleDefinition, ScheduleKind, View,
 };
 use model::{DatabaseId, TableId};
 use serde_json::{Value, json};
 use sql::dialect_marks::{marked, unmarked};
 use sql::view_sources::{definition, reading};
 
+use super::dashboards::Renames;
 use super::{Consequences, SourceChange};
 use crate::state::Session;
 use crate::state::routines::mentions;
@@ -51,9 +53,11 @@ impl Consequences {
         else {
             return;
         };
+        let names = renames.iter().filter_map(|rename| old_and_new(name, *rename)).collect();
+        self.renames = Some(Renames { database: database.name.clone(), names });
         for schedule in catalog.schedules().filter(|one| one.definition.tenant == database.tenant) {
             let before: Value = serde_json::from_str(&schedule.definition.text).unwrap_or_default();
-            let mut text = before.clone();
+            let (mut text, mut new) = (before.clone(), schedule.definition.clone());
             if let Some(mut view) = as_view(&schedule.definition, &text) {
                 for note in reading(catalog, &view, (&database.name, name)) {
                     let note = self.follow(catalog, relation, &view, note, &renames);
@@ -68,22 +72,30 @@ impl Consequences {
             } else {
                 let is_beside = schedule.definition.database == Some(database.id);
                 for rename in &renames {
-                    let missed = match schedule.definition.kind {
+                    let Some((old, to)) = old_and_new(name, *rename) else { continue };
+                    let is_missed = match new.kind {
                         ScheduleKind::Source | ScheduleKind::Subscription if is_beside => {
-                            follow_by_name(schedule.definition.kind, &mut text, name, *rename)
+                            !follow_by_name(new.kind, &mut text, &old, &to)
                         }
-                        _ => missed_name(catalog, schedule, relation, *rename),
+                        _ => seems_to_use(catalog, schedule, relation, &old),
                     };
-                    if let Some(to) = missed {
-                        let schedule = describe(catalog, schedule);
-                        self.warnings.push(format!(
-                            "{schedule} keeps the old name, and does not follow to \"{to}\""
-                        ));
+                    if !is_missed {
+                        continue;
+                    }
+                    let what = describe(catalog, schedule);
+                    self.warnings.push(format!(
+                        "{what} keeps the old name, and does not follow to \"{to}\""
+                    ));
+                    if schedule.job.is_none() && catalog.missed_name(&new).is_none() {
+                        new.missed = Some(Box::new(old));
                     }
                 }
             }
             if text != before {
-                self.schedules.push((Arc::clone(schedule), text.to_string()));
+                new.text = text.to_string();
+            }
+            if new != schedule.definition {
+                self.schedules.push((Arc::clone(schedule), new));
             }
         }
     }
@@ -110,21 +122,20 @@ impl Consequences {
         }
     }
 
-    /// Returns the commands that give schedules their new texts. Their new ids keep a source from
+    /// Returns the commands that give schedules their new definitions. Their new ids keep a source from
     /// committing the rejects that it has made under the old text.
     pub(super) async fn replace_schedules(&mut self, session: &Session) -> Vec<Command> {
         let mut commands = Vec::new();
-        for (old, text) in std::mem::take(&mut self.schedules) {
-            if !session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
+        for (old, definition) in std::mem::take(&mut self.schedules) {
+            if session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
+                commands.push(Command::DropSchedule { schedule: old.id });
+                commands.push(Command::CreateSchedule { definition, now: old.progress.passed });
+            } else if definition.text != old.definition.text {
                 let schedule = describe(&session.catalog(), &old);
                 self.warnings.push(format!(
                     "{schedule} keeps the old name, because not all nodes are upgraded"
                 ));
-                continue;
             }
-            let definition = ScheduleDefinition { text, ..old.definition.clone() };
-            commands.push(Command::DropSchedule { schedule: old.id });
-            commands.push(Command::CreateSchedule { definition, now: old.progress.passed });
         }
         commands
     }
@@ -143,57 +154,54 @@ fn as_view(schedule: &ScheduleDefinition, text: &Value) -> Option<View> {
     })
 }
 
-/// Adapts the text of a source or a subscription of a table's database. Returns the new name if
-/// it has the old one, and cannot follow.
-fn follow_by_name<'a>(
-    kind: ScheduleKind,
-    text: &mut Value,
-    table: &str,
-    rename: SourceChange<'a>,
-) -> Option<&'a str> {
-    let has_table = text["table"] == table;
-    match rename {
-        _ if !has_table => None,
-        SourceChange::Rename(to) => Some(to),
-        SourceChange::RenameColumn(from, to) if kind == ScheduleKind::Source => {
+/// Returns the name that a change of a relation takes away, and the one that it gives.
+fn old_and_new(table: &str, change: SourceChange<'_>) -> Option<(MissedName, String)> {
+    let (column, to) = match change {
+        SourceChange::Rename(to) => (None, to),
+        SourceChange::RenameColumn(from, to) => (Some(from.to_owned()), to),
+        SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => return None,
+    };
+    Some((MissedName { table: table.to_owned(), column }, to.to_owned()))
+}
+
+/// Adapts the text of a source or a subscription of a table's database. Returns false if it has
+/// the old name, and cannot follow.
+fn follow_by_name(kind: ScheduleKind, text: &mut Value, old: &MissedName, to: &str) -> bool {
+    match &old.column {
+        _ if text["table"] != old.table.as_str() => true,
+        None => false,
+        Some(from) if kind == ScheduleKind::Source => {
             let option = &mut text["options"][FORMER_NAMES];
             let mut names: BTreeMap<String, String> = option
                 .as_str()
                 .and_then(|names| serde_json::from_str(names).ok())
                 .unwrap_or_default();
             names.values_mut().filter(|name| *name == from).for_each(|name| to.clone_into(name));
-            names.insert(from.to_owned(), to.to_owned());
+            names.insert(from.clone(), to.to_owned());
             names.remove(to);
             *option = json!(names).to_string().into();
-            None
+            true
         }
-        SourceChange::RenameColumn(from, to) => {
-            mentions(&json!([text["columns"], text["filter"]]).to_string(), from).then_some(to)
-        }
-        SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => None,
+        Some(from) => !mentions(&json!([text["columns"], text["filter"]]).to_string(), from),
     }
 }
 
-/// Returns the new name if a schedule in PromQL or InfluxQL, or the routine of a job, seems to have
-/// the old one. No record has what these use, and a needless warning does no harm.
-fn missed_name<'a>(
+/// Returns whether a schedule in PromQL or InfluxQL, or the routine of a job, seems to have an old
+/// name. No record has what these use.
+fn seems_to_use(
     catalog: &Catalog,
     schedule: &Schedule,
     relation: TableId,
-    rename: SourceChange<'a>,
-) -> Option<&'a str> {
+    old: &MissedName,
+) -> bool {
     use ScheduleKind::{Alert, ContinuousQuery, Job, Rule};
-    let (column, to) = match rename {
-        SourceChange::Rename(to) => (None, to),
-        SourceChange::RenameColumn(from, to) => (Some(from), to),
-        SourceChange::DropColumn(_) | SourceChange::AddColumn(_) => return None,
-    };
-    let (database, table) = catalog.relation_name(relation)?;
-    let (home, text) = (schedule.definition.database?, &schedule.definition.text);
+    let Some(home) = schedule.definition.database else { return false };
+    let is_beside = catalog.relation_name(relation).is_some_and(|(database, _)| database == home);
+    let (table, column, text) = (&*old.table, old.column.as_deref(), &schedule.definition.text);
     let has_column = |text: &str| column.is_none_or(|column| mentions(text, column));
     let has_metric = |field: &str| mentions(text, &format!("{table}_{field}"));
-    let is_missed = match schedule.definition.kind {
-        Alert | ContinuousQuery | Rule if home == database => {
+    match schedule.definition.kind {
+        Alert | ContinuousQuery | Rule if is_beside => {
             let mut fields = catalog.table_by_id(relation).into_iter().flat_map(|one| one.fields());
             let has_table = mentions(text, table)
                 || (text.contains(table) && fields.any(|(one, _)| has_metric(&one.name)));
@@ -203,8 +211,7 @@ fn missed_name<'a>(
             .into_iter()
             .any(|body| mentions(body, table) && has_column(body)),
         _ => false,
-    };
-    is_missed.then_some(to)
+    }
 }
 
 /// Returns the bodies of the routines that have the name which a job calls.
