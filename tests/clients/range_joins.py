@@ -69,6 +69,7 @@ class Ranges(Beside):
         self.assertRegex(plan(self.ours, query), SEARCHES, query)
 
     def test_random_joins_of_every_kind_give_the_same_rows(self):
+        self.both("DROP TABLE IF EXISTS points, spans")
         self.create("points", POINTS, segment_by="k")
         self.both(POINT_ROWS.format("points"), f"CREATE TABLE spans ({SPANS})", SPAN_ROWS)
         rng = random.Random(SEED)
@@ -78,6 +79,7 @@ class Ranges(Beside):
         self.both(cached, cached, cached, "DELETE FROM spans WHERE id % 2 = 0", cached, "DELETE FROM spans", cached)
 
     def test_the_operators_of_range_types_search_too(self):
+        self.both("DROP TABLE IF EXISTS points, spans")
         self.create("points", POINTS, segment_by="k")
         self.both(POINT_ROWS.format("points"), f"CREATE TABLE spans ({SPANS})", SPAN_ROWS)
         self.both("CREATE TABLE periods (id int, k int, name text, times tstzrange, days daterange, numbers int8range)", PERIOD_ROWS)
