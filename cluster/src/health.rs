@@ -93,8 +93,12 @@ impl Health {
         self.ailments().iter().any(|(_, ailment)| matches!(ailment, Ailment::LinkDown(_)))
     }
 
-    /// Returns whether a node, also this one, does not answer or its disk hangs. Others are then
-    /// asked first, and it gives up what it holds on them.
+    /// Returns whether this node reaches fewer than half of the others.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.diagnosis.lock().is_cut_off()
+    }
+
+    /// Returns whether a node does not answer or its disk hangs, so that others are asked first.
     pub(crate) fn is_out_of_service(&self, node: NodeId) -> bool {
         self.diagnosis.lock().is_out_of_service(node)
     }

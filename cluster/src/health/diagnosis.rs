@@ -200,6 +200,10 @@ impl Diagnosis {
         }
     }
 
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.reached().count() * 2 < self.peers.len()
+    }
+
     fn reached(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
         self.peers.iter().filter(|(_, peer)| peer.is_reached()).map(|(node, peer)| (*node, peer))
     }

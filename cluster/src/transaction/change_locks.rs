@@ -324,8 +324,8 @@ impl Holder {
             tokio::time::sleep(RENEWAL).await;
             let renewed = if self.is_here() {
                 self.cluster.held.locks.renew(self.lock)
-            } else if self.cluster.health.is_out_of_service(self.cluster.node()) {
-                // Its owner may hang on this node's disk, and would hold up the healthy nodes.
+            } else if self.cluster.health.disabling_ailment().is_some() {
+                // Its owner may hang on this node, and would hold up the healthy ones.
                 self.ask(TransactionRequest::Unlock { lock: self.lock }).await
             } else {
                 self.ask(TransactionRequest::Renew { lock: self.lock }).await

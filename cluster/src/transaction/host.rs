@@ -22,10 +22,10 @@ impl Handler for TransactionRequest {
                 return Ok((cluster.find_write_here(vnode, id).await?, Bytes::new()));
             }
             Self::Committing { transaction } => {
-                // Behind a stalled disk it would not end, and the asker can settle it.
-                if cluster.is_committing(transaction)
-                    && !cluster.health.is_out_of_service(cluster.node())
-                {
+                // On such a node it would not end, and the asker can settle it.
+                let health = &cluster.health;
+                let is_stuck = health.disabling_ailment().is_some() || health.is_cut_off();
+                if cluster.is_committing(transaction) && !is_stuck {
                     return Ok((Response::Busy, Bytes::new()));
                 }
             }

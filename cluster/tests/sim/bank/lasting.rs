@@ -194,8 +194,10 @@ fn slow_disks_stop_all_nodes_under_fixed_deadlines() {
 }
 
 #[test]
-fn a_coordinator_whose_disk_stalls_gives_up_its_locks_and_commits() {
-    assert!(serves(15, &[]).is_some());
+fn a_coordinator_whose_disk_or_links_fail_gives_up_its_locks_and_commits() {
+    for seed in [15, 114, 289] {
+        assert!(serves(seed, &[]).is_some(), "seed {seed}");
+    }
 }
 
 #[test]
