@@ -121,6 +121,14 @@ class Downsampled(LifeTest):
             run(self.db, drop(5), "COMPACT DATABASE d")
         self.assertEqual(count(self.db), 2)
 
+    def test_late_rows_around_a_dropped_window_add_to_it(self):
+        run(self.db, fill(days="8, 8", hours="9, 11"))
+        downsample(self.db)
+        run(self.db, drop(5), fill(days="8, 8", hours="0, 23, 23"))
+        for _ in range(2):
+            self.assertEqual(counted(self.db), 25)
+            run(self.db, drop(5))
+
     def test_such_windows_follow_renames_deletes_and_rollbacks(self):
         run(self.db, fill("b"))
         downsample(self.db)

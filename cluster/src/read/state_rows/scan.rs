@@ -1,14 +1,15 @@
 //! Reads state rows as the states that a query asks for.
 //!
 //! Chunks that a call has dropped may be loaded again. So their state does not count while the rows
-//! of its series and window reach over both its first and its last time. Other late rows add to it.
+//! of its series and window reach over both its first and its last time, and either are
+//! at least as many or have just these ends. Other late rows add to it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, RecordBatch, StringArray, UInt32Array};
 use arrow::compute::{cast, take};
-use arrow::datatypes::{DataType, FieldRef, TimestampNanosecondType, UInt64Type};
+use arrow::datatypes::{DataType, FieldRef, Int64Type, TimestampNanosecondType, UInt64Type};
 use arrow::error::ArrowError;
 use meta::{StateLayers, States};
 use model::schema::time_type;
@@ -55,8 +56,15 @@ struct ReturnedRows {
     tags: Vec<ColumnId>,
     /// The shortest step that the bucket can give.
     step_ns: i64,
-    /// Their first and last time, by the values of the layer's tags and the start of the window.
-    times: HashMap<(Vec<Option<String>>, i64), TimeRange>,
+    /// By the values of the layer's tags and the start of the window.
+    windows: HashMap<(Vec<Option<String>>, i64), WindowRows>,
+}
+
+/// The first and last time of the rows in a window, and their number.
+#[derive(Clone, Copy, Debug)]
+struct WindowRows {
+    times: TimeRange,
+    count: i64,
 }
 
 impl StateSource<'_> {
@@ -110,7 +118,7 @@ impl StateSource<'_> {
                     .collect(),
                 tags: kept_tags.clone(),
                 step_ns: self.finest_step(times).unwrap_or(1),
-                times: HashMap::new(),
+                windows: HashMap::new(),
             };
             let scan = DecodedScan {
                 stored: scan,
@@ -207,11 +215,8 @@ impl DecodedScan {
             }
             let state: StoredState = serde_json::from_str(texts.value(row))
                 .map_err(|error| ArrowError::JsonError(error.to_string()))?;
-            if !self.returned.replace(
-                &compared,
-                row,
-                TimeRange { min: first_ns, max: state.last_ns },
-            ) {
+            let times = TimeRange { min: first_ns, max: state.last_ns };
+            if !self.returned.replace(&compared, row, WindowRows { times, count: state.rows }) {
                 chosen.push(row as u32);
                 states.push(state);
             }
@@ -260,12 +265,14 @@ impl ReturnedRows {
                 let (tags, rest) = states.columns().split_at(self.tags.len());
                 let [first, last] =
                     [0, 1].map(|position| rest[position].as_primitive::<TimestampNanosecondType>());
+                let counts = rest[2].as_primitive::<Int64Type>();
                 let compared = self.compared(layer, &self.tags, tags);
                 for row in 0..states.num_rows() {
                     let times = TimeRange { min: first.value(row), max: last.value(row) };
-                    let known =
-                        self.times.entry(self.key(&compared, row, times.min)).or_insert(times);
-                    *known = known.hull(&times);
+                    let key = self.key(&compared, row, times.min);
+                    let known = self.windows.entry(key).or_insert(WindowRows { times, count: 0 });
+                    known.times = known.times.hull(&times);
+                    known.count += counts.value(row);
                 }
             }
         }
@@ -284,12 +291,19 @@ impl ReturnedRows {
         both.map(|(_, values)| values.as_string()).collect()
     }
 
-    /// Returns whether they take the place of a state with some first and last time.
-    fn replace(&self, tags: &[&StringArray], row: usize, state: TimeRange) -> bool {
-        let is_reached = |time: i64| {
-            self.times.get(&self.key(tags, row, time)).is_some_and(|rows| rows.contains(time))
+    /// Returns whether they take the place of the rows of a state.
+    fn replace(&self, tags: &[&StringArray], row: usize, state: WindowRows) -> bool {
+        if self.windows.is_empty() {
+            return false;
+        }
+        let keys = [state.times.min, state.times.max].map(|time| self.key(tags, row, time));
+        let [Some(first), Some(last)] = keys.each_ref().map(|key| self.windows.get(key)) else {
+            return false;
         };
-        !self.times.is_empty() && (is_reached(state.min) && is_reached(state.max))
+        let times = first.times.hull(&last.times);
+        // A few late rows around a window are no new load of it. A finer step hides their number.
+        times.covers(&state.times)
+            && (times == state.times || first.count >= state.count || keys[0] != keys[1])
     }
 
     fn key(&self, tags: &[&StringArray], row: usize, time: i64) -> (Vec<Option<String>>, i64) {

@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use model::partitions::Bounds;
 use model::{TableSchema, sqlstate};
 use session::state::notice::Notice;
-use session::timescale::drops::ChunkDrop;
+use session::timescale::drops::{ChunkDrop, outliving_states};
 use session::write::change::published::is_published;
 use session::write::constraint_queries::keys_query;
 use session::write::ordinary::{
@@ -78,6 +78,7 @@ pub(super) async fn move_out(
     table: &TableSchema,
 ) -> Result<()> {
     let source = reserve(session, parent, table).await?;
+    let condition = partitions::rows_of(&session.catalog(), table)?.condition(None);
     redefine(session, table, |table| {
         table.is_partition = false;
         // The entries of its own rules name rows of the partitioned table.
@@ -121,7 +122,22 @@ pub(super) async fn move_out(
         );
         session.notice(Notice::warning(sqlstate::WARNING, message));
     }
+    // The detached table has not got the downsampled windows, so they stay.
+    if parent.is_series() && may_have_windows(session, parent) {
+        let name = Fragment::dotted(path(session, parent));
+        Box::pin(partitions::delete_shown_rows(session, parent, (&name, &condition))).await?;
+        return check_none_is_left(session, parent, &source).await;
+    }
     delete(session, parent, &source).await
+}
+
+/// Returns whether windows of a hypertable may have outlived their rows.
+fn may_have_windows(session: &Session, table: &TableSchema) -> bool {
+    let catalog = session.catalog();
+    let database = catalog.database_by_id(table.database);
+    database.is_some_and(|one| one.expired.has_state_rows(table.id))
+        || catalog.has_thin_buckets(table.database)
+        || !outliving_states(&catalog, table).is_empty()
 }
 
 /// Removes the rows of a dropped partition, and leaves them to subscribers, copies and views.
