@@ -116,6 +116,19 @@ class Cloud(LifeTest):
         run(self.db, "ALTER TABLE u RENAME TO t")
         self.assertEqual(self.db.execute(listed).fetchall(), [])
 
+    def test_only_series_tables_decide_whether_a_rule_has_missed_a_rename(self):
+        run(self.db, "CREATE TABLE k (id int PRIMARY KEY)", "CREATE RULE r EVERY '1d' AS PROMQL 'sum by (k) (t_w)'")
+        run(self.db, "ALTER TABLE k RENAME TO keys")
+        self.assertNotIn(("rule", "r"), problems(self.db))
+        run(self.db, "ALTER TABLE t RENAME TO u", "CREATE VIEW t AS SELECT * FROM u")
+        self.assertIn(("rule", "r"), problems(self.db))
+
+    def test_a_rule_is_a_problem_until_all_its_names_are_back(self):
+        run(self.db, "CREATE RULE r EVERY '1d' AS PROMQL 'sum(t_v) + sum(t_w)'")
+        for rename, is_listed in ("v TO x", True), ("w TO y", True), ("x TO v", True), ("y TO w", False):
+            run(self.db, f"ALTER TABLE t RENAME {rename}")
+            self.assertEqual(("rule", "r") in problems(self.db), is_listed, rename)
+
     def test_a_rename_warns_of_the_dashboards_that_have_the_old_name(self):
         charts = {"format": 1, "charts": [{"text": "SELECT v\nFROM\nt", "database": ""}, {"text": "SELECT w FROM t", "database": "other"}]}
         run(self.db, "CREATE TABLE cnosdb_dashboards (id text PRIMARY KEY, definition jsonb) USING heap")
@@ -192,6 +205,23 @@ class Housekeeping(WithSubscriber):
             run(self.db, change)
             self.assert_subscriber_has(20)
             self.assertEqual(one(self.db, "SELECT sum(n) FROM daily WHERE top = 1"), 20)
+
+    def test_a_detached_partition_leaves_its_downsampled_windows(self):
+        bound = day(7).removeprefix("timestamptz")
+        old = f"FOR VALUES FROM (MINVALUE) TO ({bound})"
+        run(self.db, f"CREATE TABLE t ({COLUMNS}, {KEY}) PARTITION BY RANGE (time)", f"CREATE TABLE past PARTITION OF t {old}")
+        run(self.db, f"CREATE TABLE present PARTITION OF t FOR VALUES FROM ({bound}) TO (MAXVALUE)", fill())
+        run(self.db, "ALTER SCHEMA d SET DOWNSAMPLE '1d:10y'", "ALTER SCHEMA d SET TTL '11d'", "COMPACT DATABASE d")
+        for change, windows in ("DETACH PARTITION past", 18), (f"ATTACH PARTITION past {old}", 20):
+            run(self.db, f"ALTER TABLE t {change}")
+            self.assertEqual((counted(self.db), count(self.db, "past")), (windows, 2))
+
+    def test_a_detached_default_partition_leaves_the_windows_between_its_rows(self):
+        run(self.db, f"CREATE TABLE t ({COLUMNS}, {KEY}) PARTITION BY RANGE (time)", "CREATE TABLE rest PARTITION OF t DEFAULT", fill())
+        run(self.db, "ALTER SCHEMA d SET DOWNSAMPLE '1d:10y'", "ALTER SCHEMA d SET TTL '99d'")
+        run(self.db, f"CREATE TABLE future PARTITION OF t FOR VALUES FROM ({day(0).removeprefix('timestamptz')}) TO (MAXVALUE)")
+        run(self.db, drop(), fill("late", days="41, 41"), "ALTER TABLE t DETACH PARTITION rest")
+        self.assertEqual((counted(self.db), count(self.db, "rest")), (15, 6))
 
     def test_a_view_keeps_pruned_rows_if_asked(self):
         policy = "SELECT add_continuous_aggregate_policy('daily', INTERVAL '5 days', NULL, INTERVAL '1 day')"

@@ -159,7 +159,7 @@ pub(super) fn add(
         every_ns: SECOND_NS,
         offset_ns: 0,
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     };
     let id = next_id(catalog, changes);
     put(Schedule { id, definition, progress: Progress::default(), job: None }, job, changes);

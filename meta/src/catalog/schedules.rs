@@ -43,9 +43,9 @@ pub struct ScheduleDefinition {
     pub offset_ns: i64,
     /// How long after it is due a run starts, so that late rows can arrive; nanoseconds.
     pub delay_ns: i64,
-    /// A name in its text that a rename has taken away. Needs [`crate::Formats::LASTING_HISTORY`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub missed: Option<Box<MissedName>>,
+    /// The names in its text that renames have taken away. Needs [`crate::Formats::LASTING_HISTORY`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed: Vec<MissedName>,
 }
 
 /// The former name of a relation, or of one of its columns.
@@ -197,18 +197,22 @@ impl Catalog {
         self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Subscription)
     }
 
-    /// Returns the name that a schedule has missed, unless something has that name again.
+    /// Returns the first name that a schedule has missed, and that nothing has again.
     pub fn missed_name<'a>(&self, schedule: &'a ScheduleDefinition) -> Option<&'a MissedName> {
-        let (missed, database) = schedule.missed.as_deref().zip(schedule.database)?;
+        let database = schedule.database?;
         let has_column = |table: &TableSchema, column: &str| match table.definition() {
             Some(definition) => definition.column(column).is_some(),
             None => table.column(column).is_some(),
         };
-        let is_taken = match self.relation(database, &missed.table) {
+        // PromQL and InfluxQL read neither views nor ordinary tables.
+        let needs_series =
+            !matches!(schedule.kind, ScheduleKind::Source | ScheduleKind::Subscription);
+        let is_taken = |missed: &MissedName| match self.relation(database, &missed.table) {
+            Some(table) if needs_series && !table.is_series() => false,
             Some(table) => missed.column.as_ref().is_none_or(|column| has_column(table, column)),
-            None => self.view(database, &missed.table).is_some(),
+            None => !needs_series && self.view(database, &missed.table).is_some(),
         };
-        (!is_taken).then_some(missed)
+        schedule.missed.iter().find(|missed| !is_taken(missed))
     }
 
     /// Returns a schedule by id.

@@ -20,7 +20,7 @@ fn rule(name: &str, every_seconds: i64) -> ScheduleDefinition {
         every_ns: every_seconds * SECOND_NS,
         offset_ns: 0,
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) async fn create(
         every_ns,
         offset_ns: timing.offset.rem_euclid(every_ns),
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     };
     session.create_schedule(definition).await
 }

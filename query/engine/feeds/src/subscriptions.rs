@@ -192,7 +192,7 @@ fn record_of(
         every_ns: model::time::SECOND_NS,
         offset_ns: 0,
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     }
 }
 

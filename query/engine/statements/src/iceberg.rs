@@ -311,7 +311,7 @@ async fn create_schedule(
         every_ns,
         offset_ns: 0,
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     };
     let first = catalog::descriptions::time_text(definition.due_after(session.now_ns()));
     session.create_schedule(definition).await?;

@@ -92,7 +92,7 @@ async fn create_rule(session: &Session, rule: &NewRule) -> Result<Output> {
         every_ns: rule.every_ns,
         offset_ns: 0,
         delay_ns: rule.delay_ns,
-        missed: None,
+        missed: Vec::new(),
     };
     put_schedule(session, definition, old.as_deref()).await?;
     Ok(Output::Done(TAG))

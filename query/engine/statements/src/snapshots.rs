@@ -250,7 +250,7 @@ async fn set_options(session: &Session, name: &[String], options: &ViewOptions) 
             every_ns,
             offset_ns: 0,
             delay_ns: 0,
-            missed: None,
+            missed: Vec::new(),
         };
         commands.push(Command::CreateSchedule { definition, now: session.now_ns() });
     }

@@ -286,7 +286,7 @@ impl<'a> Named<'a> {
             every_ns: model::time::SECOND_NS,
             offset_ns: 0,
             delay_ns: 0,
-            missed: None,
+            missed: Vec::new(),
         };
         Command::CreateSchedule { definition, now: self.session.now_ns() }
     }

@@ -305,7 +305,7 @@ pub async fn schedule_retention(
             every_ns,
             offset_ns: 0,
             delay_ns: 0,
-            missed: None,
+            missed: Vec::new(),
         })
         .await
 }

@@ -86,8 +86,8 @@ impl Consequences {
                     self.warnings.push(format!(
                         "{what} keeps the old name, and does not follow to \"{to}\""
                     ));
-                    if schedule.job.is_none() && catalog.missed_name(&new).is_none() {
-                        new.missed = Some(Box::new(old));
+                    if schedule.job.is_none() && !new.missed.contains(&old) {
+                        new.missed.push(old);
                     }
                 }
             }
@@ -202,7 +202,10 @@ fn seems_to_use(
     let has_metric = |field: &str| mentions(text, &format!("{table}_{field}"));
     match schedule.definition.kind {
         Alert | ContinuousQuery | Rule if is_beside => {
-            let mut fields = catalog.table_by_id(relation).into_iter().flat_map(|one| one.fields());
+            let Some(series) = catalog.table_by_id(relation).filter(|one| one.is_series()) else {
+                return false;
+            };
+            let mut fields = series.fields();
             let has_table = mentions(text, table)
                 || (text.contains(table) && fields.any(|(one, _)| has_metric(&one.name)));
             (has_table && has_column(text)) || column.is_some_and(has_metric)

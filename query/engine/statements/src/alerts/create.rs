@@ -51,7 +51,7 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
         every_ns: new.every_ns,
         offset_ns: 0,
         delay_ns: new.delay_ns,
-        missed: None,
+        missed: Vec::new(),
     };
     require_formats(session, Formats::ALERTS, "an alert").await?;
     if alert.needs_version_2() {

@@ -61,7 +61,7 @@ pub(super) async fn create(
         every_ns,
         offset_ns: 0,
         delay_ns: 0,
-        missed: None,
+        missed: Vec::new(),
     };
     let first = catalog::descriptions::time_text(definition.due_after(session.now_ns()));
     let old = session
