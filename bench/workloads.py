@@ -116,7 +116,7 @@ def meters(scale: float) -> Workload:
 
 
 def is_apache_edition(db: Connection) -> bool:
-    return run(db, "SELECT setting FROM pg_settings WHERE name = 'timescaledb.license'").fetchall() == [("apache",)]
+    return ("apache",) in run(db, "SELECT setting FROM pg_settings WHERE name = 'timescaledb.license'").fetchall()
 
 
 def create(db: Connection, workload: Workload, has_hypertables: bool) -> None:

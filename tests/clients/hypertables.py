@@ -5,6 +5,7 @@
 CNOSDB_HYPERTABLE_ROUNDS and CNOSDB_RANDOM_SEED set the length and the seed of the random comparison.
 """
 
+import datetime
 import decimal
 import math
 import os
@@ -227,6 +228,27 @@ class BesidePostgres(Beside):
         for rows in "('2026-01-01', 1, 1)", "('2026-01-01', 2, 1), ('2026-01-01', 2, 2), ('2026-01-01', 3, 2)":
             self.both(f"INSERT INTO twice VALUES {rows} ON CONFLICT DO NOTHING RETURNING a, b")
         self.both("UPDATE twice SET id = 7")
+
+    def test_a_write_reads_its_instants_in_the_zone_of_the_session(self):
+        columns = "ts timestamptz, wall timestamp, day date"
+        self.create("zoned_series", columns)
+        self.both(f"CREATE TABLE zoned_rows ({columns.replace('ts ', 'at ')})")
+        midnight = {"at": datetime.datetime(2026, 1, 1, 23, tzinfo=datetime.UTC)}
+        for table, time in ("zoned_series", "ts"), ("zoned_rows", "at"):
+            # The later runs use cached plans.
+            for _ in range(3):
+                self.both(
+                    f"INSERT INTO {table} VALUES ('2026-01-01 12:00', '2026-01-02', %(at)s::date) RETURNING day",
+                    f"DELETE FROM {table} WHERE {time} >= date_trunc('day', %(at)s)",
+                    f"UPDATE {table} SET day = %(at)s::date + 1 WHERE day = %(at)s RETURNING day",
+                    f"DELETE FROM {table} WHERE wall = %(at)s",
+                    params=midnight,
+                )
+            self.both(
+                f"PREPARE of_{table} (timestamptz[]) AS INSERT INTO {table} SELECT t, t, t::date FROM unnest($1) t RETURNING day",
+                f"EXECUTE of_{table} ('{{2026-01-01 23:00+00}}')",
+            )
+        self.both("PREPARE of_array (timestamptz[]) AS SELECT ($1)[1]::date", *["EXECUTE of_array ('{2026-01-01 23:00+00}')"] * 3)
 
     def test_schema_changes_keep_the_rows(self):
         self.both(

@@ -57,6 +57,10 @@ class Routines(Beside):
         )
         self.both("SELECT plus(%s, %s)", params=(1, 2))
 
+    def test_return_query_sets_the_row_count(self):
+        body = "DECLARE n int; BEGIN PERFORM 1; RETURN QUERY SELECT 7 UNION ALL SELECT 7; GET DIAGNOSTICS n = ROW_COUNT; RETURN NEXT n; END"
+        self.each(plpgsql("counted() RETURNS SETOF int", body), "SELECT * FROM counted() ORDER BY 1")
+
     def test_triggers_change_skip_and_log_rows(self):
         self.each(
             "CREATE TABLE lists (id int PRIMARY KEY)", "CREATE TABLE tasks (id int PRIMARY KEY, list int REFERENCES lists ON DELETE CASCADE, place int, at timestamptz)",

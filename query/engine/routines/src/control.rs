@@ -264,6 +264,8 @@ impl Frame<'_> {
                 let outcome = self.run(source, u64::MAX).await?;
                 self.emit_rows(&outcome).await?;
                 self.variables.set("found", Value::boolean(outcome.count > Some(0)));
+                let count = outcome.count.unwrap_or(0);
+                self.variables.set(ROW_COUNT, Value::integer(count.try_into().unwrap_or(i32::MAX)));
             }
             Step::Return(_) | Step::ReturnNext(_) | Step::ReturnQuery(_) => {
                 return Err(Error::new(

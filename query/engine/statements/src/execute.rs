@@ -20,6 +20,7 @@ use crate::functions;
 use crate::output::Output;
 use crate::parameters::input::StatementClock;
 use crate::parameters::places::check_infinite;
+use crate::parameters::zones::in_session_zone;
 use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
 use crate::sealing::pruning::prune;
 use crate::supervision::Supervision;
@@ -270,6 +271,8 @@ pub(crate) async fn run(
     if session.is_in_block() {
         transaction::admit(session, statement).await?;
     }
+    let zoned = in_session_zone(session, statement, params)?;
+    let params = zoned.as_deref().unwrap_or(params);
     if let Some(name) = downsampled::target(session, statement)
         && let Some(output) = Box::pin(downsampled::run(session, &name, statement, params)).await?
     {
@@ -425,6 +428,7 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
         Statement::Set(name, value) => {
             session.set(name, value.as_deref())?;
             warn_of_missing_rows(session, name);
+            warn_of_replica_role(session, name);
             if name.eq_ignore_ascii_case("consistency")
                 && let Some(caution) = caution(session.consistency())
             {
@@ -442,6 +446,7 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
         Statement::SetLocal(name, value) => {
             transaction::set_local(session, name, value.as_deref())?;
             warn_of_missing_rows(session, name);
+            warn_of_replica_role(session, name);
             return Ok(Output::Done("SET"));
         }
         _ => session.settings.lock().reset(),
@@ -455,6 +460,18 @@ fn warn_of_missing_rows(session: &Session, changed: &str) {
     if changed.eq_ignore_ascii_case("read_from") && from == ReadFrom::UNCONFIRMED {
         let message = "rows may be missing: replicas are read without asking who leads them";
         session.notice(Notice::warning("01000", message));
+    }
+}
+
+/// Warns a client of PostgreSQL mode that has just tried to turn off triggers and foreign keys.
+fn warn_of_replica_role(session: &Session, changed: &str) {
+    if changed.eq_ignore_ascii_case("session_replication_role")
+        && session.is_postgres_mode()
+        && session.setting("session_replication_role").is_ok_and(|role| role == "replica")
+    {
+        let message =
+            "session_replication_role has no effect: use ALTER TABLE … DISABLE TRIGGER ALL";
+        session.notice(Notice::warning(sqlstate::WARNING, message));
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod declared;
 pub mod input;
 pub(crate) mod places;
+pub(crate) mod zones;
 
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, Tokenizer, Word};
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
