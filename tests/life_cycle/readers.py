@@ -38,6 +38,15 @@ def alert_state(db):
     return rows(db, "SHOW ALERTS")[0]["state"]
 
 
+def expire_and_rewrite(db):
+    """Writes old rows, drops them and rewrites their table, mostly within one cut. Yields how many rows were written."""
+    for rounds in range(1, 4):
+        # The first drop waits for the readers, so that the second need not.
+        run(db, fill(f"early{rounds}"), drop())
+        run(db, fill(f"late{rounds}"), drop(), "ALTER TABLE t ALTER v TYPE int USING v + 1")
+        yield 20 + 40 * rounds
+
+
 class Cloud(LifeTest):
     @classmethod
     def settings(cls):
@@ -83,6 +92,11 @@ class Cloud(LifeTest):
         run(self.cloud.db, migration.format("label"))
         run(self.db, "INSERT INTO t VALUES (now(), 'b')")
         wait_for(lambda: count(self.cloud.db, "t WHERE label = 'b'"), 1)
+
+    def test_rows_that_expire_just_before_a_rewrite_reach_the_cloud(self):
+        self.subscribe()
+        for written in expire_and_rewrite(self.db):
+            wait_for(lambda: count(self.cloud.db), written)
 
     def test_the_cloud_gets_the_history_of_an_alert_but_not_its_state(self):
         self.subscribe(SUBSCRIPTION.split(" WITH")[0])
@@ -171,6 +185,11 @@ class Slots(WithSubscriber):
         self.assert_subscriber_has(20)
         run(self.db, "BEGIN; ALTER TABLE t ALTER w TYPE float8 USING w::float8; COMMIT")
         self.assert_subscriber_has(20)
+
+    def test_rows_that_expire_just_before_a_rewrite_reach_the_subscriber(self):
+        self.subscribe()
+        for written in expire_and_rewrite(self.db):
+            self.assert_subscriber_has(written)
 
     def test_the_first_alert_stops_no_subscriber_of_all_tables(self):
         self.subscribe("ALL TABLES")

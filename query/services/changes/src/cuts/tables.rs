@@ -115,7 +115,14 @@ impl CutTables {
                 || is_restored
                 || (is_written && originals.iter().any(|id| self.before.table_by_id(*id).is_some()))
             {
-                self.known.extend(originals.into_iter().map(|id| (id, None)));
+                for id in originals {
+                    // The copy lacks the rows of a series table that have expired meanwhile.
+                    let is_sent = self.before.table_by_id(id).is_some_and(|old| old.is_series())
+                        && (!table.wanted.is_postgres || self.findings.trimmed.contains(&id));
+                    if !is_sent {
+                        self.known.insert(id, None);
+                    }
+                }
                 self.replace_by_copy(new.id);
             }
             return false;
