@@ -129,6 +129,25 @@ class Flyway(BesideWriters):
         self.check(migrate)
 
 
+class BesideReaders(unittest.TestCase):
+    def test_a_query_does_not_fail_for_the_values_of_a_type_that_was_widened_meanwhile(self):
+        server = self.enterContext(node.started(sys.argv[1]))
+        db, readers = server.connect(), [server.connect() for _ in range(3)]
+        with ThreadPoolExecutor(len(readers)) as threads:
+            for table in (f"t{number}" for number in range(20)):
+                db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, v int) WITH (tsdb.hypertable)")
+                db.execute(f"INSERT INTO {table} VALUES (now(), 1)")
+
+                def read(reader, table=table):
+                    while (found := outcome(reader, f"SELECT max(v) FROM {table}")) == [(1,)]:
+                        pass
+                    return found
+
+                reads = threads.map(read, readers)
+                db.execute(f"ALTER TABLE {table} ALTER v TYPE bigint; INSERT INTO {table} VALUES (now(), 5000000000)")
+                self.assertEqual(list(reads), [[(5_000_000_000,)]] * len(readers))
+
+
 class CutOffWriter(unittest.TestCase):
     def test_a_node_without_the_keeper_fails_a_migration_or_is_refused_after_it(self):
         cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))

@@ -36,3 +36,8 @@ fn statements_transactions_and_dumps_read_one_snapshot_of_bounded_size() {
 fn migrations_lose_no_row_of_a_writer_even_if_its_node_is_cut_off() {
     unittest("locks/migrations.py", &["Frameworks", "CutOffWriter"]);
 }
+
+#[test]
+fn a_query_that_a_wider_type_overtakes_runs_again() {
+    unittest("locks/migrations.py", &["BesideReaders"]);
+}

@@ -63,6 +63,7 @@ use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
 use expressions::functions::characters::without_blanks;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use model::{Reason, sqlstate};
 use ordinary_tables::read::with_build_keys;
 use sql::statement::Statement;
 use tokio::runtime::Handle;
@@ -272,6 +273,7 @@ async fn run_query(
     if session.transaction.lock().is_on_demand {
         return Box::pin(on_demand::run(session, query, params)).await;
     }
+    let catalog_version = session.database().catalog().version();
     let lookup = PlanLookup::new(session, query, params);
     if let Some(lookup) = lookup.as_ref().filter(|lookup| lookup.is_brief())
         && let Some(batch) = lookup.run_directly(session).await
@@ -283,7 +285,7 @@ async fn run_query(
     {
         return Ok(stream_of(batch));
     }
-    Box::pin(run_on_query_threads(session, query, params, lookup)).await
+    Box::pin(run_on_query_threads(session, query, params, lookup, catalog_version)).await
 }
 
 /// Starts a query here, and goes on with it on the threads of queries once it waits or is planned.
@@ -292,8 +294,10 @@ async fn run_on_query_threads(
     query: &sql::tree::Tree<DfStatement>,
     params: &[ScalarValue],
     lookup: Option<PlanLookup>,
+    catalog_version: u64,
 ) -> Result<SendableRecordBatchStream> {
-    let threads = session.database().query_threads();
+    let runtime = session.database();
+    let threads = runtime.query_threads();
     let needs_planning = !lookup.as_ref().is_some_and(PlanLookup::has_plan);
     let (session, query, params) = (Arc::clone(session), query.clone(), params.to_vec());
     let token = StatementToken::of_part();
@@ -319,7 +323,18 @@ async fn run_on_query_threads(
         Ok((first, rows, ended))
     };
     let run = Box::pin(token.scope(caught(run).boxed()));
-    let (first, rows, ended) = begin_here(threads, run, needs_planning).await?;
+    let (mut first, rows, ended) = begin_here(threads, run, needs_planning).await?;
+    if matches!(first[..], [Err(_)])
+        && runtime.catalog().version() != catalog_version
+        && let Some(Err(error)) = first.pop()
+    {
+        // Queries take no locks, so a column may have got a wider type and new values meanwhile.
+        let error = Error::from(error);
+        return Err(match error.sqlstate == sqlstate::NUMERIC_VALUE_OUT_OF_RANGE {
+            true => error.because(Reason::OutdatedDefinition),
+            false => error,
+        });
+    }
     let schema = rows.schema();
     let batches_ahead = if !ended && is_large(&first) { 1 } else { BATCHES_AHEAD + 1 };
     let first = stream::iter(first);
