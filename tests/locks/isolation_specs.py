@@ -63,9 +63,11 @@ def interleavings(queues):
             yield [queue[0], *rest]
 
 
-def drop_roles(db):
-    for (name,) in db.execute("SELECT rolname FROM pg_roles WHERE rolname LIKE 'regress%'").fetchall():
-        db.execute(psycopg.sql.SQL("DROP ROLE {}").format(psycopg.sql.Identifier(name)))
+def drop_shared_objects(db):
+    for drop, names in ("DROP TABLESPACE {}", "SELECT spcname FROM pg_tablespace"), ("DROP ROLE {}", "SELECT rolname FROM pg_roles"):
+        for (name,) in db.execute(names).fetchall():
+            if name.startswith("regress"):
+                db.execute(psycopg.sql.SQL(drop).format(psycopg.sql.Identifier(name)))
 
 
 def events(url, spec, permutation):
@@ -73,7 +75,7 @@ def events(url, spec, permutation):
     with contextlib.ExitStack() as stack:
         admin = stack.enter_context(psycopg.connect(url, autocommit=True))
         admin.execute("CREATE DATABASE spec")
-        stack.callback(drop_roles, admin)
+        stack.callback(drop_shared_objects, admin)
         stack.callback(admin.execute, "DROP DATABASE spec WITH (FORCE)")
         opened = (psycopg.connect(url, dbname="spec", autocommit=True) for _ in range(len(spec.sessions) + 1))
         observer, *sessions = (stack.enter_context(contextlib.closing(db)) for db in opened)
