@@ -7,17 +7,12 @@ use std::sync::Arc;
 use meta::Catalog;
 use model::partitions::Bounds;
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
-use model::{DatabaseId, Dialect, TableSchema, TimeRange};
-use sql::fragment::Fragment;
+use model::{DatabaseId, Dialect, TableSchema};
 use sql::partitions::{BoundedRows, named_after_only};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
-use crate::planning;
 use crate::state::Session;
-use crate::write::bounds::time_in;
-use crate::write::change::change;
-use crate::write::points::time_value;
 
 /// Returns the table that stores the rows of a partition.
 ///
@@ -64,33 +59,6 @@ pub fn rows_of<'a>(catalog: &'a Catalog, partition: &TableSchema) -> Result<Boun
     let parent = parent_of(catalog, partition)?;
     let listed = parent.partitioning().and_then(|all| all.partition(partition.id));
     rows_within(catalog, parent, &listed.ok_or_else(writer::stale)?.bounds)
-}
-
-/// Deletes the rows of a partition of a hypertable, but none of its downsampled windows. The caller
-/// checks privileges.
-///
-/// # Errors
-/// Those of a DELETE.
-pub async fn delete_shown_rows(
-    session: &Arc<Session>,
-    parent: &TableSchema,
-    (table, condition): (&Fragment, &Fragment),
-) -> Result<()> {
-    let time = Fragment::name(parent.time_name());
-    let parts = [table, condition, &time, &Fragment::parameter(1)];
-    let first = Fragment::fill("SELECT min({2}) FROM {0} WHERE {1}", &parts).statement()?;
-    let Some(first) = time_in(planning::query(session, &first, &[]).await?).await? else {
-        return Ok(());
-    };
-    let (catalog, later) = (session.catalog(), TimeRange { min: first, max: i64::MAX });
-    let database = catalog.database_by_id(parent.database).ok_or_else(writer::stale)?;
-    // A delete by range would take the windows of dropped chunks between the rows.
-    let delete = match database.expired.state_rows(parent.id, later).is_empty() {
-        true => "DELETE FROM {0} WHERE ({1}) AND {2} >= {3}",
-        false => "DELETE FROM {0} WHERE ({1}) AND {2} IN (SELECT {2} FROM {0} WHERE {2} >= {3})",
-    };
-    let delete = Fragment::fill(delete, &parts).statement()?;
-    change(session, &delete, &[time_value(parent, first)]).await.map(drop)
 }
 
 /// Returns a partition as the analyzer reads it; `None` for another table. The caller checks privileges.

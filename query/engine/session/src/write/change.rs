@@ -8,6 +8,7 @@
 
 mod downsampled;
 pub mod published;
+pub mod shown_rows;
 
 use std::sync::Arc;
 

@@ -12,6 +12,7 @@ use model::{TableSchema, sqlstate};
 use session::state::notice::Notice;
 use session::timescale::drops::{ChunkDrop, outliving_states};
 use session::write::change::published::is_published;
+use session::write::change::shown_rows::delete_shown_rows;
 use session::write::constraint_queries::keys_query;
 use session::write::ordinary::{
     check_foreign_key, copy_rows, delete_without_triggers, pause_writers,
@@ -125,7 +126,7 @@ pub(super) async fn move_out(
     // The detached table has not got the downsampled windows, so they stay.
     if parent.is_series() && may_have_windows(session, parent) {
         let name = Fragment::dotted(path(session, parent));
-        Box::pin(partitions::delete_shown_rows(session, parent, (&name, &condition))).await?;
+        Box::pin(delete_shown_rows(session, parent, (&name, &condition))).await?;
         return check_none_is_left(session, parent, &source).await;
     }
     delete(session, parent, &source).await
