@@ -132,7 +132,10 @@ class Flyway(BesideWriters):
 class BesideReaders(unittest.TestCase):
     def test_a_query_does_not_fail_for_the_values_of_a_type_that_was_widened_meanwhile(self):
         server = self.enterContext(node.started(sys.argv[1]))
-        db, readers = server.connect(), [server.connect() for _ in range(3)]
+        db, *readers = (self.enterContext(server.connect()) for _ in range(4))
+        for reader in readers:
+            # As in PostgreSQL, a prepared statement fails once its result has another type.
+            reader.prepare_threshold = None
         with ThreadPoolExecutor(len(readers)) as threads:
             for table in (f"t{number}" for number in range(20)):
                 db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, v int) WITH (tsdb.hypertable)")

@@ -98,8 +98,8 @@ class Meter:
         self.read(0)
 
     def reset(self):
-        # After a second one, the meter might be the one of the first that has come back.
-        if self.kwh > 1_000 and "reset" not in self.events.values():
+        # If a meter has stood low before, it might be that one which has come back.
+        if min(row.kwh for row, _ in self.truth) > 1_000:
             self.wait()
             self.kwh, self.events[self.time] = self.story.randint(1, 8) / 8, "reset"
             self.read(self.kwh)
