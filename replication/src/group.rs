@@ -22,6 +22,7 @@ use crate::log::{LogStore, RaftLog};
 use crate::machine::{DynMachine, Machine, Raft, RaftMachine};
 use crate::network::{Network, node_entry};
 use crate::proposer::{Bounds, Proposal, Proposer};
+use crate::runtime::in_shared_task;
 use crate::types::{Metrics, Vote};
 use crate::votes::{adopt, position};
 
@@ -117,8 +118,8 @@ impl Group {
             let (durable, distances) = (log.durable.clone(), Arc::clone(&links.distances));
             let (in_use, machine_in_use) = mpsc::channel(1);
             let view = RaftMachine::new(Arc::clone(&machine), in_use);
-            let raft =
-                Box::pin(Raft::new(member, Arc::clone(&config.raft), links, log, view)).await;
+            let raft = Box::pin(Raft::new(member, Arc::clone(&config.raft), links, log, view));
+            let raft = if network.is_none() { in_shared_task(raft).await } else { raft.await };
             let raft = raft.map_err(Error::stopped)?;
             let was_leader = match begin(&raft, config, origin, &elections).await {
                 Ok(was_leader) => was_leader,

@@ -1,5 +1,6 @@
 //! Tokio as openraft's runtime, with a `watch` channel that lets a seed replay a simulation.
 
+mod shared_task;
 mod watch;
 
 use std::time::Duration;
@@ -7,7 +8,9 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 
-/// Tokio, but for [`AsyncRuntime::Watch`].
+pub(crate) use shared_task::in_shared_task;
+
+/// Tokio, but for [`AsyncRuntime::Watch`] and [`AsyncRuntime::spawn`].
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -30,7 +33,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        shared_task::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
