@@ -298,18 +298,15 @@ impl Vnode {
 
     fn facts_of(&self, version: &Version, position: usize) -> FileFacts {
         let stored @ VersionFile { entry, file } = &version.files[position];
-        let has_garbage = || {
-            version.masks(entry).any(|tombstone| file.touched_by(tombstone))
-                || self.has_dropped_table(file)
-        };
         FileFacts {
             bytes: file.bytes(),
             rows: file.rows_by_table().map(|(_, rows)| rows).sum(),
             late_rows: late_rows(file, &version.files[position + 1..]),
-            // A flush writes neither dense pages nor window sets. The garbage of larger files is left to `reclaim`.
+            deletes: delete_count(version, stored),
+            // A flush writes neither dense pages nor window sets. The dropped tables of larger files are left to `reclaim`.
             needs_rewrite: entry.level == 0
                 || self.is_outdated(version, stored)
-                || (file.bytes() <= COLD_BYTES && has_garbage()),
+                || (file.bytes() <= COLD_BYTES && self.has_dropped_table(file)),
         }
     }
 
@@ -503,16 +500,18 @@ fn write_rows(input: &TableInput<'_>, writer: &mut TsmWriter) -> Result<(Vec<Lay
 /// Extends a merge by older files of up to [`COLD_BYTES`] that many single deletes have hit.
 fn with_corrected_files(version: &Version, range: Range<usize>) -> Range<usize> {
     let mut bytes = 0;
-    let older =
-        version.files[..range.start].iter().rev().map_while(|VersionFile { entry, file }| {
-            bytes += file.bytes();
-            (bytes <= COLD_BYTES).then(|| {
-                let masks = version.masks(entry).filter(|tombstone| file.touched_by(tombstone));
-                let deletes = masks.map(|tombstone| tombstone.entry_count() as u64).sum();
-                (file.rows_by_table().map(|(_, rows)| rows).sum(), deletes)
-            })
-        });
+    let older = version.files[..range.start].iter().rev().map_while(|stored| {
+        bytes += stored.file.bytes();
+        let rows = || stored.file.rows_by_table().map(|(_, rows)| rows).sum();
+        (bytes <= COLD_BYTES).then(|| (rows(), delete_count(version, stored)))
+    });
     range.start - joining_for_deletes(older)..range.end
+}
+
+/// Returns the entries of the tombstones that touch a file.
+fn delete_count(version: &Version, VersionFile { entry, file }: &VersionFile) -> u64 {
+    let masks = version.masks(entry).filter(|tombstone| file.touched_by(tombstone));
+    masks.map(|tombstone| tombstone.entry_count() as u64).sum()
 }
 
 /// Estimates how many rows of newer files lie within the times of a file.

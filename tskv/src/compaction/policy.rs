@@ -23,7 +23,7 @@ pub(crate) const LEVEL_MAX: u8 = 4;
 const BYTES_MAX: u64 = 8 << 30;
 /// At least this many files of ordinary tables are merged at once while they take writes.
 const MERGED_FILES_MIN: usize = 4;
-/// An idle vnode rewrites up to so many bytes for a little garbage or a few late rows.
+/// An idle vnode rewrites up to so many bytes for dropped tables, a few deletes or a few late rows.
 pub(crate) const COLD_BYTES: u64 = 256 << 20;
 /// A file of a past bucket is merged with the newer ones if it is at most so many times as large.
 pub(crate) const COLD_SHARE: u64 = 10;
@@ -33,8 +33,8 @@ const SIMILAR_FACTOR: u64 = 2;
 const TINY_BYTES: u64 = 16 << 10;
 /// With one deleted row or range in so many rows, scans of a file cost more than its rewrite.
 const ROWS_PER_DELETE: u64 = 128;
-/// A late row may replace another, and so invalidate a state that stands for about so many rows.
-const ROWS_PER_LATE_ROW: u64 = 1_000;
+/// A delete, or a late row that replaces another, invalidates a state that stands for about so many rows.
+const ROWS_PER_STATE: u64 = 1_000;
 
 /// What [`idle_due`] knows of a file.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +43,8 @@ pub(crate) struct FileFacts {
     pub(crate) rows: u64,
     /// The rows of newer files that lie within its times.
     pub(crate) late_rows: u64,
+    /// The deleted rows and ranges that may lie within it. Their space is left to `reclaim`.
+    pub(crate) deletes: u64,
     /// Whether it is rewritten whatever its size.
     pub(crate) needs_rewrite: bool,
 }
@@ -53,7 +55,8 @@ pub(crate) fn idle_due(files: &[FileFacts], request: CompactionRequest) -> Optio
         let end = first + step_len(files[first..].iter().map(|file| file.bytes));
         let newer_bytes: u64 = files[first + 1..end].iter().map(|file| file.bytes).sum();
         // A step that leaves the late rows out would be due again and again.
-        let is_invalidated = end == files.len() && file.late_rows * ROWS_PER_LATE_ROW > file.rows;
+        let late_rows = if end == files.len() { file.late_rows } else { 0 };
+        let is_invalidated = (late_rows + file.deletes) * ROWS_PER_STATE > file.rows;
         let is_eager = request == CompactionRequest::Past || is_invalidated;
         let factor = if is_eager { COLD_SHARE } else { SIMILAR_FACTOR };
         let is_similar = newer_bytes > 0 && file.bytes <= TINY_BYTES.max(newer_bytes * factor);
@@ -179,7 +182,7 @@ mod tests {
         fn pick(&self, request: CompactionRequest) -> Option<Range<usize>> {
             let facts = self.files.iter().map(|&(level, bytes)| {
                 let needs_rewrite = level == 0 && !self.is_ordinary;
-                FileFacts { bytes, rows: bytes, late_rows: 0, needs_rewrite }
+                FileFacts { bytes, rows: bytes, needs_rewrite, ..FileFacts::default() }
             });
             let first = match request {
                 CompactionRequest::Due if !self.is_ordinary => return level_due(&self.files, 1),
@@ -251,7 +254,7 @@ mod tests {
     fn many_late_rows_get_a_file_its_window_states_back() {
         let due = |late_rows| {
             let old =
-                FileFacts { bytes: 50 << 20, rows: 3_000_000, late_rows, needs_rewrite: false };
+                FileFacts { bytes: 50 << 20, rows: 3_000_000, late_rows, ..FileFacts::default() };
             idle_due(
                 &[old, FileFacts { bytes: 1 << 20, ..FileFacts::default() }],
                 CompactionRequest::Idle,

@@ -443,6 +443,23 @@ fn many_single_deletes_ask_for_a_flush_and_a_merge_applies_them_to_the_old_file(
     assert_eq!(replica.rows_read(&Query::all(None)), 980);
 }
 
+#[test]
+fn a_single_delete_after_a_pause_leaves_a_large_file_alone() {
+    for request in [CompactionRequest::Idle, CompactionRequest::Past] {
+        let mut replica = Replica::new(false);
+        replica.write(regular(1, 0..3_500));
+        replica.compact();
+        for time in 1..=4 {
+            replica.change(&Change::DeleteRows(regular(1, time..=time)));
+            replica.store.flush().unwrap();
+            assert_eq!(replica.is_due(request), time == 4, "after {time} deletes");
+        }
+        replica.store.compact(request).unwrap();
+        assert_eq!(replica.store.vnode().size().tombstones, 0);
+        assert_eq!(replica.rows_read(&Query::all(None)), 3_496);
+    }
+}
+
 /// Flushes rows, then late and replacing ones with deletes of ranges. A mark precedes the second flush.
 fn flushed_twice() -> Replica {
     let mut replica = Replica::new(false);
