@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, LargeBinaryArray, LargeBinaryBuilder,
 };
@@ -30,6 +30,8 @@ use crate::row::RowId;
 const INDEX_KEY_BYTES_MAX: usize = 8 << 10;
 /// Most keys have fewer bytes.
 const KEY_BYTES_USUAL: usize = 64;
+/// Keys share buffers of up to this size, because a load has millions.
+const SHARED_KEY_BYTES_MAX: usize = 16 << 10;
 /// The table of keys that outlive their tables' other keys.
 const SYSTEM: TableId = TableId(0);
 const SEQUENCES: SpaceId = SpaceId(1);
@@ -99,15 +101,21 @@ pub fn index_prefixes(
 ) -> Result<Vec<IndexPrefix>> {
     let values = values.iter().map(widened).collect::<Result<Vec<_>>>()?;
     let bytes_max = if table.is_temporary() { usize::MAX } else { INDEX_KEY_BYTES_MAX };
-    let mut bytes = Vec::with_capacity(KEY_BYTES_USUAL);
+    let count = values.first().map_or(0, |column| column.len());
+    let (mut bytes, mut shared) = (Vec::with_capacity(KEY_BYTES_USUAL), BytesMut::new());
     let prefix = |row| {
         bytes.clear();
         bytes.extend_from_slice(&table.0.to_be_bytes());
         bytes.extend_from_slice(&space.0.to_be_bytes());
         let has_null = put_row(&values, row, bytes_max, &mut bytes)?;
-        Ok(IndexPrefix { bytes: Bytes::copy_from_slice(&bytes), has_null })
+        if shared.capacity() < bytes.len() {
+            let wanted = bytes.len() * (count - row);
+            shared = BytesMut::with_capacity(wanted.min(SHARED_KEY_BYTES_MAX).max(bytes.len()));
+        }
+        shared.extend_from_slice(&bytes);
+        Ok(IndexPrefix { bytes: shared.split().freeze(), has_null })
     };
-    (0..values.first().map_or(0, |column| column.len())).map(prefix).collect()
+    (0..count).map(prefix).collect()
 }
 
 /// Returns the bytes that an index entry has for the first value of an array.

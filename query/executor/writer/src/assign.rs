@@ -446,7 +446,13 @@ where
     T: ArrowPrimitiveType<Native: FromStr + TryFrom<i64>>,
 {
     let mut numbers = Vec::with_capacity(texts.len());
-    for row in 0..texts.len() {
+    let (bytes, offsets) = (texts.value_data(), texts.value_offsets());
+    for (row, ends) in offsets.windows(2).enumerate() {
+        let short = short_integer(&bytes[ends[0] as usize..ends[1] as usize]);
+        if let Some(number) = short.and_then(|number| number.try_into().ok()) {
+            numbers.push(number);
+            continue;
+        }
         let text = texts.value(row);
         numbers.push(match text.parse() {
             Ok(number) => number,
@@ -455,6 +461,17 @@ where
         });
     }
     Ok(Arc::new(PrimitiveArray::<T>::new(numbers.into(), texts.nulls().cloned())))
+}
+
+/// Reads the commonest form: only digits, and too few to overflow.
+#[inline]
+fn short_integer(digits: &[u8]) -> Option<i64> {
+    let digit = |byte: &u8| byte.is_ascii_digit().then(|| i64::from(byte - b'0'));
+    match digits {
+        [only] => digit(only),
+        _ if digits.is_empty() || digits.len() > i64::MAX.ilog10() as usize => None,
+        _ => digits.iter().try_fold(0, |number, byte| Some(number * 10 + digit(byte)?)),
+    }
 }
 
 fn integer(text: &str, to: &ColumnType) -> Result<i64> {

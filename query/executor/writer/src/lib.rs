@@ -14,6 +14,7 @@
 //! | `assign`     | values of any type to the type of a column                             |
 //! | `compiled`   | the expressions of a definition, ready to be evaluated                 |
 //! | `rows`       | rows and index entries; NOT NULL, CHECK and UNIQUE                     |
+//! | `taken_keys` | which new keys of unique indexes exist already                         |
 //! | `row_rules`  | policies, and the CHECK OPTION of views                                |
 //! | `series`     | the same for rows of series, which have no ids                         |
 //! | `partitions` | the bounds of a partitioned table                                      |
@@ -62,6 +63,7 @@ mod rows;
 pub mod series;
 mod statement_triggers;
 mod table;
+mod taken_keys;
 mod triggers;
 mod unfinished;
 mod violations;

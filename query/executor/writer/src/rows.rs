@@ -22,6 +22,7 @@ use values::error::Result;
 use crate::compiled::{evaluated, truth_values};
 use crate::exclusion::{Span, spans};
 use crate::references::{Orphans, Reference};
+use crate::taken_keys::are_taken;
 use crate::triggers::Changed;
 use crate::violations::{self, Shown};
 use crate::{Context, PART_ROWS, Table, stale, take_rows};
@@ -542,12 +543,12 @@ impl<'a> Writer<'a> {
             }
             values.push(after.map(|keys| keys.values).unwrap_or_default());
         }
-        let existing = self.access.get(&unique).await?;
+        let existing = are_taken(&self.access, &unique).await?;
         // Ascending keys, such as those of a sequence, differ from each other.
         let may_repeat = !unique.is_sorted_by(|key, next| key < next);
         let mut seen = HashSet::with_capacity(if may_repeat { unique.len() } else { 0 });
         let taken = (0..unique.len())
-            .filter(|at| existing[*at].is_some() || (may_repeat && !seen.insert(&unique[*at][..])));
+            .filter(|at| existing[*at] || (may_repeat && !seen.insert(&unique[*at][..])));
         if let Some((row, at)) = taken.map(|at| places[at]).min() {
             // A transaction that has seen the key free is told to run again.
             if self.ctx.host.has_serializable_reads() {

@@ -51,12 +51,13 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         if self.leaves.is_empty() {
             self.leaves.push(Vec::new());
         } else if self.leaves[leaf].len() == LEAF_ENTRIES {
-            // Ascending keys leave full leaves behind.
-            let is_ascending = position == LEAF_ENTRIES && self.finger == (leaf, position - 1);
-            let kept = if is_ascending { LEAF_ENTRIES } else { LEAF_ENTRIES / 2 };
-            let upper = self.leaves[leaf].split_off(kept);
+            // Ascending keys leave full leaves behind, and do not push the greater keys ahead of them.
+            let is_ascending = position >= LEAF_ENTRIES / 2 && self.finger == (leaf, position - 1);
+            let kept = if is_ascending { position } else { LEAF_ENTRIES / 2 };
+            let mut upper = self.leaves[leaf].split_off(kept);
+            upper.reserve_exact(if kept == LEAF_ENTRIES { LEAF_ENTRIES } else { 0 });
             self.leaves.insert(leaf + 1, upper);
-            if position >= kept {
+            if position > kept || kept == LEAF_ENTRIES {
                 (leaf, position) = (leaf + 1, position - kept);
             }
         }
@@ -94,6 +95,15 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn ascending_keys_before_greater_ones_fill_their_leaves() {
+        let mut map = SortedMap::default();
+        for key in (10_000..20_000).chain(0..10_000) {
+            map.insert(key, ());
+        }
+        assert!(map.leaves.len() <= 20_000 / LEAF_ENTRIES + 4, "{} leaves", map.leaves.len());
+    }
 
     #[test]
     fn runs_of_inserts_and_removals_in_any_direction_give_what_a_btree_gives() {
