@@ -141,7 +141,7 @@ impl SeriesIndex {
     ///
     /// # Errors
     /// As [`SeriesIndex::give_ids`].
-    pub(crate) fn find(&self, keys: &[Box<[u8]>]) -> Result<Vec<Option<u32>>> {
+    pub(crate) fn find(&self, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<u32>>> {
         self.find_cached(keys).map(|(found, _)| found)
     }
 
@@ -152,22 +152,26 @@ impl SeriesIndex {
         keys.iter().all(|key| self.cache.try_get(parts.salt.mark(key)).is_some_and(is_live))
     }
 
-    fn find_cached(&self, keys: &[Box<[u8]>]) -> Result<(Vec<Option<u32>>, Vec<cache::Mark>)> {
+    fn find_cached(
+        &self,
+        keys: &[impl AsRef<[u8]>],
+    ) -> Result<(Vec<Option<u32>>, Vec<cache::Mark>)> {
+        let keys = || keys.iter().map(AsRef::<[u8]>::as_ref);
         let (mut found, marks, segments, retired) = {
             let parts = self.parts.read();
-            let marks: Vec<cache::Mark> = keys.iter().map(|key| parts.salt.mark(key)).collect();
+            let marks: Vec<cache::Mark> = keys().map(|key| parts.salt.mark(key)).collect();
             let is_live = |id: &u32| !parts.retired.contains(*id);
             let find = |(key, cached): (_, Option<u32>)| {
                 cached.filter(is_live).or_else(|| parts.fresh.find(key).filter(is_live))
             };
-            let keys = keys.iter().map(AsRef::as_ref);
-            let found: Vec<Option<u32>> = keys.zip(self.cache.get_all(&marks)).map(find).collect();
+            let found: Vec<Option<u32>> =
+                keys().zip(self.cache.get_all(&marks)).map(find).collect();
             // With what is fresh: a key is in one of both.
             let all = found.iter().all(Option::is_some);
             let segments = if all { Vec::new() } else { parts.segments.clone() };
             (found, marks, segments, Arc::clone(&parts.retired))
         };
-        for ((key, found), mark) in keys.iter().zip(&mut found).zip(&marks) {
+        for ((key, found), mark) in keys().zip(&mut found).zip(&marks) {
             if found.is_none() {
                 *found = find_in(&segments, key, &retired)?;
                 if let Some(id) = found {

@@ -296,9 +296,9 @@ impl Vnode {
     pub fn apply(&self, progress: Progress, commands: &[Bytes]) -> Result<Vec<Outcome>> {
         let decoded = decode_all(commands)?;
         // Series that are known are looked up before anything changes, and before others wait.
-        for points in decoded.iter().flat_map(|command| command.change.batches()) {
-            self.series.find(&points.series)?;
-        }
+        // All at once, because a request for many metrics has only a few keys in each batch.
+        let batches = decoded.iter().flat_map(|command| command.change.batches());
+        self.series.find(&Vec::from_iter(batches.flat_map(|points| &points.series)))?;
         let _applying = self.applying.lock();
         self.apply_decoded(self.state.lock(), progress, decoded, commands)
     }

@@ -329,6 +329,11 @@ fn take_bits(reader: &mut Reader<'_>, rows: usize) -> Decoded<BooleanBuffer> {
 
 /// Returns how many bytes an array's values take, offsets into shared buffers not counted.
 pub fn array_bytes(array: &ArrayRef) -> usize {
+    // The same result as below, without its allocations.
+    if let Some(width) = array.data_type().primitive_width() {
+        let has_nulls = array.null_count() > 0;
+        return array.len() * width + if has_nulls { array.len().div_ceil(8) } else { 0 };
+    }
     let data: ArrayData = array.to_data();
     data.get_slice_memory_size().unwrap_or_else(|_| array.get_buffer_memory_size())
 }

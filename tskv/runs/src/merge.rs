@@ -76,6 +76,9 @@ pub fn merge(runs: &[&Run], columns: &Columns<'_>) -> Run {
         let columns = wanted.iter().map(|column| run.column_or_nulls(*column)).collect();
         return Run { columns, ..(*run).clone() };
     }
+    if let Some(ordered) = in_key_order(runs) {
+        return join(&ordered, &wanted);
+    }
     let pieces = runs.iter().enumerate().flat_map(|(number, run)| {
         let rows = run.series_rows();
         rows.map(move |(series, start, end)| Piece { series, run: number, start, end })
@@ -113,25 +116,36 @@ pub fn merge_pieces(
 
 /// Returns the rows of runs one after another, without comparing any. Short runs are joined.
 pub fn chain(runs: &[Run], wanted: &[(ColumnId, ValueType)]) -> Vec<Run> {
-    let join = |short: &[Run]| {
-        let runs: Vec<&Run> = short.iter().collect();
-        if runs.len() == 1 {
-            return merge(&runs, &Columns::These(wanted));
-        }
-        let rows = short.iter().map(Run::rows).sum();
-        let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
-        let mut parts = Vec::with_capacity(runs.len());
-        for (number, run) in runs.iter().enumerate() {
-            series.extend_from_slice(&run.series);
-            times.extend_from_slice(&run.times);
-            // Columns are copied whatever the series.
-            parts.push(Part::Whole(Piece { series: 0, run: number, start: 0, end: run.rows() }));
-        }
-        let columns = wanted.iter().map(|column| assemble_column(&runs, &parts, rows, *column));
-        let (columns, keyless) = (columns.collect(), are_keyless(&runs));
-        Run { series: series.into(), times: times.into(), columns, keyless }
+    let joined = |short: &[Run]| match short {
+        [only] => merge(&[only], &Columns::These(wanted)),
+        _ => join(&Vec::from_iter(short), wanted),
     };
-    runs.chunk_by(|one, next| one.rows().max(next.rows()) < SHARED_ROWS_MIN).map(join).collect()
+    runs.chunk_by(|one, next| one.rows().max(next.rows()) < SHARED_ROWS_MIN).map(joined).collect()
+}
+
+/// Copies runs one after another.
+fn join(runs: &[&Run], wanted: &[(ColumnId, ValueType)]) -> Run {
+    let rows = runs.iter().map(|run| run.rows()).sum();
+    let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
+    let mut parts = Vec::with_capacity(runs.len());
+    for (number, run) in runs.iter().enumerate() {
+        series.extend_from_slice(&run.series);
+        times.extend_from_slice(&run.times);
+        // Columns are copied whatever the series.
+        parts.push(Part::Whole(Piece { series: 0, run: number, start: 0, end: run.rows() }));
+    }
+    let columns = assemble_columns(runs, &parts, rows, wanted);
+    Run { series: series.into(), times: times.into(), columns, keyless: are_keyless(runs) }
+}
+
+/// Sorts runs by their keys, if each ends before the next begins. Requests of different senders do.
+fn in_key_order<'a>(runs: &[&'a Run]) -> Option<Vec<&'a Run>> {
+    if runs.iter().any(|run| run.rows() == 0) {
+        return None;
+    }
+    let mut ordered = runs.to_vec();
+    ordered.sort_unstable_by_key(|run| run.key(0));
+    ordered.is_sorted_by(|one, next| one.key(one.rows() - 1) < next.key(0)).then_some(ordered)
 }
 
 /// Puts pieces in order, and tells which of them meet.
@@ -293,14 +307,22 @@ fn assemble(runs: &[&Run], parts: &[Part], wanted: &[(ColumnId, ValueType)]) -> 
             }
         }
     }
-    let rows = times.len();
+    let columns = assemble_columns(runs, parts, times.len(), wanted);
+    Run { series: series.into(), times: times.into(), columns, keyless }
+}
+
+fn assemble_columns(
+    runs: &[&Run],
+    parts: &[Part],
+    rows: usize,
+    wanted: &[(ColumnId, ValueType)],
+) -> Vec<RunColumn> {
     let scattered = scattered_rows(parts, rows);
-    let columns = columns_or_nulls(wanted, rows, |column| {
+    columns_or_nulls(wanted, rows, |column| {
         runs.iter().find_map(|run| run.column(column.0))?;
         let gathered = scattered.as_ref().and_then(|rows| gather_column(runs, rows, column));
         Some(gathered.unwrap_or_else(|| assemble_column(runs, parts, rows, column)))
-    });
-    Run { series: series.into(), times: times.into(), columns, keyless }
+    })
 }
 
 /// Returns the columns wanted. Those that `find` lacks share their NULLs: a sparse table has thousands.

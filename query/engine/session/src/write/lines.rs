@@ -177,7 +177,7 @@ fn groups(
     batches: &[RowBatch],
     written: &mut Written,
 ) -> Vec<Vec<BatchRows>> {
-    let now_ns = session.now_ns();
+    let (catalog, now_ns) = (session.catalog(), session.now_ns());
     let writable = database.writable_times(now_ns);
     let (mut groups, mut room): (Vec<Vec<BatchRows>>, usize) = (Vec::new(), 0);
     for (batch, all) in batches.iter().enumerate() {
@@ -196,8 +196,8 @@ fn groups(
         }
         // A group that fails is written again in halves, which would double rows without a key: they go alone.
         // So do those of hypertables, which are stored in a transaction.
-        let is_alone =
-            is_keyless(session, database, all) || hypertable(session, database, all).is_some();
+        let table = catalog.table(database.id, &all.table);
+        let is_alone = table.is_some_and(|table| table.keyless || table.hypertable().is_some());
         let bytes = if is_alone { TOGETHER_BYTES_MAX } else { all.bytes() };
         match groups.last_mut() {
             Some(group) if bytes < room => group.push(BatchRows { batch, rows }),
@@ -260,7 +260,7 @@ async fn store(
     for (rows, table) in chosen.iter().zip(tables) {
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
-        let target = Target::whole(Arc::clone(database), table);
+        let target = Target::without_columns(Arc::clone(database), table);
         let points = target.admitted(vec![batch::points(&target, rows, &defaults)?])?;
         super::ordinary::check_points(session, &target.table, &points).await?;
         all.extend(points.into_iter().flat_map(|points| points.split(POINTS_ROWS_MAX)));

@@ -166,12 +166,17 @@ impl Target {
 
     /// Names every column of a table.
     pub(crate) fn whole(database: Arc<meta::Database>, table: Arc<TableSchema>) -> Self {
-        let columns = table.columns.clone();
-        let (omitted, defaults, intake) = Default::default();
+        Self { columns: table.columns.clone(), ..Self::without_columns(database, table) }
+    }
+
+    /// Names no column, for rows that name their own.
+    pub(crate) fn without_columns(database: Arc<meta::Database>, table: Arc<TableSchema>) -> Self {
+        let (columns, omitted, defaults, intake) = Default::default();
         Self { database, table, columns, omitted, defaults, intake }
     }
 
     /// Turns one array a column, in the columns' Arrow types, into points.
+    /// With `i64::MIN` as `now_ns`, no time is too old or too new.
     pub fn points(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Vec<Points>> {
         let rows = arrays.first().map_or(0, |array| array.len());
         if (1..=POINTS_ROWS_MAX).contains(&rows) {
@@ -209,7 +214,9 @@ impl Target {
         let time = of_kind(ColumnKind::Time).next().map(|(_, array)| array);
         let time = time.ok_or_else(|| Error::internal("a target names its time"))?;
         let times = self.times(time.as_primitive())?;
-        self.check_alive(&times, now_ns)?;
+        if now_ns != i64::MIN {
+            self.check_alive(&times, now_ns)?;
+        }
         let tags: Vec<_> = of_kind(ColumnKind::Tag).collect();
         let (series, row_series) = self.series(&tags, times.len())?;
         let fields = all.clone().filter_map(|(column, array)| match column.kind {

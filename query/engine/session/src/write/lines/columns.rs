@@ -92,15 +92,18 @@ pub(super) fn changes(
                 Error::new("42809", message).hint("write to it with SQL, or use another name")
             );
         }
-        let missing = missing.entry(&batch.table).or_default();
-        add_missing(table, batch, catalog.series_columns_max(), missing)?;
-        if session.is_postgres_mode() && table.is_some() && !missing.is_empty() {
+        let mut columns = missing.remove(batch.table.as_str()).unwrap_or_default();
+        add_missing(table, batch, catalog.series_columns_max(), &mut columns)?;
+        if table.is_some() && !columns.is_empty() && session.is_postgres_mode() {
             session
                 .check(Need::Define(object))
                 .map_err(|error| error.hint("these rows would add columns to it"))?;
         }
         if database.options.strict_write {
-            check_strict(table, missing, batch)?;
+            check_strict(table, &columns, batch)?;
+        }
+        if table.is_none() || !columns.is_empty() {
+            missing.insert(&batch.table, columns);
         }
     }
     let mut commands = Vec::new();
