@@ -35,6 +35,9 @@ const META_RAFT: &str = "meta-raft";
 const ROUND: Duration = Duration::from_millis(500);
 /// The log of a member is purged when it has so many entries that a snapshot does not cover.
 const LOG_ENTRIES: u64 = 1_000;
+/// A snapshot writes all rows. So a large catalog waits for an entry per so many rows, and a change
+/// costs the same at any size.
+const ROWS_PER_ENTRY: u64 = 2;
 /// How long a new member may take to have the catalog.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new member waits for its vote before it serves clients without one.
@@ -298,7 +301,8 @@ async fn confirmed_voters(transport: &dyn Transport, addr: &str) -> Option<BTree
 async fn keep_log_short(group: Arc<Group>, mut catalog: watch::Receiver<Arc<Catalog>>) {
     // Commit records lengthen the log without changing the catalog.
     while !matches!(tokio::time::timeout(ROUND, catalog.changed()).await, Ok(Err(_))) {
-        if group.uncovered() >= LOG_ENTRIES
+        let rows_count = catalog.borrow().rows_count() as u64;
+        if group.uncovered() >= LOG_ENTRIES.max(rows_count / ROWS_PER_ENTRY)
             && let Err(error) = group.snapshot(Purge::Replicated).await
         {
             tracing::warn!(%error, "the catalog's log is not purged for now");

@@ -36,7 +36,9 @@ class FlatCosts(Neighbours):
             return counts()[0] - before[0], analyzed
 
         clusters.until(lambda: work() == (0, 0))
-        for ddl in "CREATE TABLE u (id int)", "ALTER TABLE t ADD c text", "CREATE ROLE clerk", "GRANT SELECT ON t TO clerk", "DROP TABLE u":
+        of_tables = "CREATE TABLE u (id int)", "ALTER TABLE t ADD c text", "DROP TABLE u"
+        of_roles = "CREATE ROLE clerk", "GRANT SELECT ON t TO clerk", "ALTER ROLE clerk RENAME TO typist", "DROP OWNED BY typist", "DROP ROLE typist"
+        for ddl in *of_tables, *of_roles:
             other.execute(ddl)
             self.assertEqual(work(), (0, 0), ddl)
         db.execute("CREATE TABLE u (id int)")
@@ -84,6 +86,23 @@ class FlatCosts(Neighbours):
                     self.assertEqual(db.execute(query).fetchall(), walked)
                     plan = str(db.execute(f"EXPLAIN ANALYZE {query}").fetchall())
                     self.assertLessEqual(int(re.search(r"FilterExec.*?selectivity=[^(]*\(\d+/(\d+)\)", plan)[1]), rows_max, plan)
+
+    def test_the_idlest_tenants_lose_their_statement_statistics_when_all_have_too_many(self):
+        self.server = self.enterContext(node.started(sys.argv[1], "[memory]\nbytes = 134217728\n"))
+        sessions = [self.tenant(f"talking{number}") for number in range(12)]
+        for db in sessions:
+            for number in range(120):
+                db.execute("SELECT 1" + "".join(f", 1 AS column_{number}_{'x' * 200}" for _ in range(20)))
+
+        def kept(db):
+            return db.execute("SELECT count(*) FROM pg_stat_statements WHERE query LIKE '%column%'").fetchone()[0]
+
+        # The round that trims them writes this file. Asking the first tenant earlier would make it active.
+        usage = self.server.folder / "data/usage"
+        usage.unlink(missing_ok=True)
+        clusters.until(lambda: kept(sessions[-1]) and usage.exists(), seconds=30)
+        self.assertEqual(kept(sessions[0]), 0)
+        self.assertGreater(kept(sessions[-1]), 100)
 
     def test_a_dropped_tenant_leaves_no_directory_metric_or_cache(self):
         def directories():

@@ -43,5 +43,5 @@ fn may_defer(catalog: &Catalog, database: DatabaseId, vnode: VnodeId) -> bool {
         && !catalog.is_recorded(database)
         && !catalog.is_read_only()
         && catalog.jobs().next().is_none()
-        && catalog.schedules().all(|schedule| schedule.definition.kind != ScheduleKind::Iceberg)
+        && catalog.schedules_of_kind(ScheduleKind::Iceberg).next().is_none()
 }

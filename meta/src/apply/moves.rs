@@ -70,7 +70,7 @@ pub(super) fn check_move(catalog: &Catalog, object: Used, to: DatabaseId) -> Res
 
 fn tie_to_name(catalog: &Catalog, database: &Database) -> Option<String> {
     use ScheduleKind::{Alert, Backup, ContinuousQuery, Iceberg, Retention, Rule, Source};
-    let mut schedules = catalog.schedules().filter(|one| one.definition.tenant == database.tenant);
+    let mut schedules = catalog.schedules_of(database.tenant);
     let of_schedule = schedules.find_map(|schedule| {
         let one = &schedule.definition;
         let is_own = one.database == Some(database.id);

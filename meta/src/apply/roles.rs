@@ -1,9 +1,12 @@
 //! What concerns a tenant's members, its roles and what these may do.
 
-use model::{ErrorKind, TableId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::{ErrorKind, TableId, TenantId};
 
 use crate::catalog::{
-    Catalog, CustomRole, Entity, Grant, GrantObject, Level, Role, SystemRole, Tenant,
+    Catalog, CustomRole, Entity, Grant, GrantObject, Level, Role, Securable, SystemRole, Tenant,
 };
 use crate::command::{GrantChange, TenantChange};
 use crate::error::{Error, Result};
@@ -74,7 +77,8 @@ pub(super) fn forget_object(catalog: &Catalog, object: GrantObject, changes: &mu
 /// Takes what was granted on several objects, with one change of each tenant.
 pub(super) fn forget_objects(catalog: &Catalog, objects: &[GrantObject], changes: &mut Changes) {
     let granted = |role: &CustomRole| role.grants.iter().any(|one| objects.contains(&one.object));
-    for tenant in catalog.tenants().filter(|tenant| tenant.roles.values().any(granted)) {
+    let tenants = granting_tenants(catalog, objects);
+    for tenant in tenants.filter(|tenant| tenant.roles.values().any(granted)) {
         let mut tenant = Tenant::clone(tenant);
         for object in objects {
             if let GrantObject::Table(table) = object {
@@ -102,7 +106,7 @@ pub(super) fn copy_grants(
     let level = |role: &CustomRole| {
         role.grants.iter().find(|grant| grant.object == from).map(|grant| grant.level)
     };
-    for tenant in catalog.tenants().filter(|tenant| {
+    for tenant in granting_tenants(catalog, &[from]).filter(|tenant| {
         Some(tenant.id) == owner || tenant.roles.values().any(|role| level(role).is_some())
     }) {
         let mut tenant = Tenant::clone(tenant);
@@ -116,6 +120,21 @@ pub(super) fn copy_grants(
         }
         changes.put(Entity::Tenant(tenant));
     }
+}
+
+/// Returns the tenants that may have grants on some objects: their own. A grant can outlive its
+/// object, and any tenant may have that.
+fn granting_tenants<'a>(
+    catalog: &'a Catalog,
+    objects: &[GrantObject],
+) -> impl Iterator<Item = &'a Arc<Tenant>> + use<'a> {
+    let owners = objects.iter().map(|object| match *object {
+        GrantObject::Database(id) => catalog.tenant_of(Securable::Schema(id)),
+        GrantObject::Table(id) => catalog.tenant_of(Securable::Relation(id)),
+    });
+    let ids = owners.collect::<Option<BTreeSet<TenantId>>>();
+    let ids = ids.unwrap_or_else(|| catalog.tenants().map(|tenant| tenant.id).collect());
+    ids.into_iter().filter_map(|id| catalog.tenant_by_id(id))
 }
 
 /// Sets what a role may do with an object. To grant raises it, to revoke lowers it below the level.

@@ -78,7 +78,7 @@ pub(super) fn apply(
     command: ScheduledJobCommand,
     changes: &mut Changes,
 ) -> Result<()> {
-    let find = |id| catalog.scheduled_jobs().find(|(_, job)| job.id == id);
+    let find = |id| catalog.scheduled_job(id);
     let conflict = || Error::refused(ErrorKind::Conflict, "the job was changed meanwhile");
     match command {
         ScheduledJobCommand::Add(database, owner, job) => {
@@ -139,13 +139,13 @@ pub(super) fn add(
     }
     // Only refreshes may be several, for different offsets.
     let is_single = matches!(job.work, JobWork::Policy(policy, _) if policy != JobPolicy::Refresh);
-    let is_same =
-        |other: &ScheduledJob| other.id == job.id || (is_single && other.work == job.work);
-    if catalog.scheduled_jobs().any(|(_, other)| is_same(other)) {
+    let mut beside = job.relation().into_iter().flat_map(|id| catalog.jobs_of_relation(id));
+    if catalog.scheduled_job(job.id).is_some()
+        || (is_single && beside.any(|(_, other)| other.work == job.work))
+    {
         return Err(Error::exists("job", job.work.routine_name()));
     }
-    let own = catalog.scheduled_jobs().filter(|(one, _)| one.definition.tenant == tenant);
-    if own.count() >= JOBS_MAX {
+    if catalog.jobs_of_tenant(tenant).count() >= JOBS_MAX {
         let message = format!("a tenant has at most {JOBS_MAX} jobs");
         return Err(Error::refused(ErrorKind::LimitReached, message));
     }
@@ -211,10 +211,8 @@ fn finish(progress: &mut Progress, job: &mut ScheduledJob, mut run: JobRun) {
 
 /// Gives the policies of a table to the copy that replaces it.
 pub(super) fn pass_on(catalog: &Catalog, from: TableId, to: TableId, changes: &mut Changes) {
-    for (schedule, job) in catalog.scheduled_jobs() {
-        if let JobWork::Policy(policy, id) = job.work
-            && id == from
-        {
+    for (schedule, job) in catalog.jobs_of_relation(from) {
+        if let JobWork::Policy(policy, _) = job.work {
             let mut schedule = schedule.clone();
             let database = catalog.relation_name(to).map(|(database, _)| database);
             schedule.definition.database = database.or(schedule.definition.database);
@@ -242,10 +240,7 @@ pub(super) fn follow_relations(before: &Catalog, changes: &mut Changes) {
         };
         changed.insert(id, left);
     }
-    if changed.is_empty() {
-        return;
-    }
-    for (schedule, job) in before.scheduled_jobs() {
+    for (schedule, job) in changed.keys().flat_map(|id| before.jobs_of_relation(*id)) {
         let JobWork::Policy(policy, id) = job.work else { continue };
         let needs_age = policy == JobPolicy::Retention && job.settings.is_scheduled;
         match changed.get(&id).map(|left| left.filter(|(_, has_lost)| !(needs_age && *has_lost))) {

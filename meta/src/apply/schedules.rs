@@ -77,7 +77,7 @@ fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
         let message = format!("the text of a schedule has at most {TEXT_BYTES_MAX} bytes");
         return refuse(ErrorKind::LimitReached, &message);
     }
-    let own = catalog.schedules().filter(|one| one.definition.tenant == *tenant);
+    let own = catalog.schedules_of(*tenant);
     let (count_max, remedy) = match catalog.uses_formats(Formats::HIGHER_LIMITS) {
         true => (SCHEDULES_MAX, ""),
         false => (OLDER_SCHEDULES_MAX, ": upgrade all nodes for more"),
@@ -95,8 +95,8 @@ pub(super) fn drop_schedules(
     place: (TenantId, Option<DatabaseId>),
     changes: &mut Changes,
 ) {
-    for schedule in catalog.schedules() {
-        if (schedule.definition.tenant, schedule.definition.database) == place {
+    for schedule in catalog.schedules_of(place.0) {
+        if schedule.definition.database == place.1 {
             changes.delete(Key::Schedule(schedule.id));
         }
     }

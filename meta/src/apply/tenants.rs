@@ -177,7 +177,9 @@ fn droppable_tenant(catalog: &Catalog, id: TenantId) -> Result<&Tenant> {
         let message = format!("tenant \"{FIRST_TENANT}\" cannot be dropped");
         return Err(Error::refused(ErrorKind::Conflict, message));
     }
-    if let Some(other) = catalog.tenants().find(|other| other.id != id && other.first() == id) {
+    if let Some(other) =
+        catalog.tenants_beside(id).find(|other| other.id != id && other.first() == id)
+    {
         let message = format!(
             "\"{}\" has the roles of database \"{}\": drop that first",
             tenant.name, other.name

@@ -107,11 +107,14 @@ pub(super) fn alter_user(
 /// Returns the other of the two administrators that a cluster in PostgreSQL mode begins with, while
 /// neither has a password. Who knows only one of them must not leave the other open.
 fn unprotected_founder<'a>(catalog: &'a Catalog, user: &User) -> Option<&'a User> {
+    let is_open = |one: &User| one.admin && one.verifier.is_none() && one.rsa_public_key.is_none();
+    if !is_open(user) {
+        return None;
+    }
     let founder = catalog.tenants().find_map(|one| one.postgres.as_ref()?.founder)?;
     let both = [crate::FIRST_USER_ID, founder];
     let other = catalog.user_by_id(both.into_iter().find(|id| *id != user.id)?)?;
-    let is_open = |one: &User| one.admin && one.verifier.is_none() && one.rsa_public_key.is_none();
-    (both.contains(&user.id) && is_open(user) && is_open(other)).then_some(other)
+    (both.contains(&user.id) && is_open(other)).then_some(other)
 }
 
 fn check_new_token(catalog: &Catalog, user: &User, token: &ApiToken) -> Result<()> {
@@ -145,9 +148,7 @@ pub(super) fn drop_user(catalog: &Catalog, id: UserId, changes: &mut Changes) ->
             format!("role \"{}\" cannot be dropped: {dependent}", user_of(catalog, id)?.name);
         return Err(Error::refused(ErrorKind::Conflict, message));
     }
-    for old in
-        catalog.tenants().filter(|one| one.members.contains_key(&id) || one.postgres.is_some())
-    {
+    for old in catalog.tenants_naming(id) {
         let mut tenant = Tenant::clone(old);
         tenant.members.remove(&id);
         super::instances::forget_role(&mut tenant, id);

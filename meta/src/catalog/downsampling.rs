@@ -259,11 +259,10 @@ impl Catalog {
         let steps = found.options.downsample.tiers();
         let steps =
             steps.map(|tier| Retained { states: States::Step(tier.step_ns), keep: tier.keep });
-        let sets = self.materialized_views().filter_map(|view| {
+        let sets = self.views_with_sets_in(database).filter_map(|view| {
             let keep = view.materialized.as_ref()?.ttl?;
             let (table, set) = view.window_set()?;
-            let is_here = self.table_by_id(*table)?.database == database;
-            is_here.then(|| Retained { states: States::Set(*table, set.clone()), keep })
+            Some(Retained { states: States::Set(*table, set.clone()), keep })
         });
         steps.chain(sets).collect()
     }

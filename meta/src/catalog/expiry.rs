@@ -280,7 +280,8 @@ impl Catalog {
                 && (options.contains("keep_expired = true")
                     || (database.expired.has_keeping_copy && !options.contains("keep_expired")))
         };
-        self.active_schedules().filter(keeps).cloned().collect()
+        let own = self.schedules_of(database.tenant).filter(keeps);
+        own.filter(|one| self.is_active(one)).cloned().collect()
     }
 
     /// Returns the table under which a bucket has the windows of one, if that is an earlier one.

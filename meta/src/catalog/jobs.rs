@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use model::{DatabaseId, NodeId, TableId, TableSchema};
+use model::{DatabaseId, NodeId, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
@@ -69,16 +69,5 @@ impl Catalog {
     /// Returns a job that has not ended.
     pub fn job(&self, id: TableId) -> Option<&Arc<Job>> {
         self.jobs.get(&id)
-    }
-
-    /// Returns the copies of tables that have not been published.
-    pub fn copies(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
-        let named_so = |database: &DatabaseId| {
-            let (database, prefix) = (*database, TableSchema::COPY_PREFIX);
-            let names = self.table_names.range((database, prefix.to_owned())..);
-            names.take_while(move |((of, name), _)| *of == database && name.starts_with(prefix))
-        };
-        let tables = self.databases.keys().flat_map(named_so);
-        tables.filter_map(|(_, id)| self.tables.get(id)).filter(|table| table.is_copy())
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! Each yields its rows in the order of their ids, as such a walk would.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 use model::{DatabaseId, ScheduleId, TableId, TenantId, UserId};
 
-use super::{Catalog, Key, Schedule, Tenant, User, View};
+use super::{Catalog, Key, Schedule, ScheduleKind, ScheduledJob, Table, Tenant, User, View};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Lookups {
@@ -16,9 +17,20 @@ pub(super) struct Lookups {
     instance_tenants: OrdSet<(TenantId, TenantId)>,
     user_names: OrdSet<(String, UserId)>,
     administrators: OrdSet<UserId>,
+    /// The rows that name each user: tenants, views, schedules and lists of grants.
+    user_rows: OrdSet<(UserId, Key)>,
+    table_copies: OrdSet<TableId>,
     database_views: OrdSet<(DatabaseId, TableId)>,
     materialized_views: OrdSet<TableId>,
+    /// Each view with a window set, after the table of that set.
+    table_sets: OrdSet<(TableId, TableId)>,
+    /// The same views after the database of that table, while it exists.
+    database_sets: OrdSet<(DatabaseId, TableId)>,
     tenant_schedules: OrdSet<(TenantId, ScheduleId)>,
+    kind_schedules: OrdSet<(ScheduleKind, ScheduleId)>,
+    job_ids: OrdSet<(TableId, ScheduleId)>,
+    /// The jobs that are policies, after their relation.
+    relation_jobs: OrdSet<(TableId, ScheduleId)>,
 }
 
 /// Whether a row enters the indexes or leaves them.
@@ -70,6 +82,36 @@ impl Catalog {
         ids.into_iter().filter_map(|id| self.users.get(&id))
     }
 
+    /// Returns the tenants that a user may be able to enter. Callers still check each.
+    pub fn tenants_of(&self, user: &User) -> impl Iterator<Item = &Arc<Tenant>> + use<'_> {
+        let ids: BTreeSet<TenantId> = if user.admin {
+            self.tenants.keys().copied().collect()
+        } else {
+            let naming = self.tenants_naming(user.id);
+            naming.flat_map(|one| self.tenants_beside(one.id)).map(|one| one.id).collect()
+        };
+        ids.into_iter().filter_map(|id| self.tenants.get(&id))
+    }
+
+    /// Returns the tenants whose own row names a user: as a member, a role or an owner.
+    pub fn tenants_naming(&self, user: UserId) -> impl Iterator<Item = &Arc<Tenant>> {
+        self.rows_naming(user).map_while(|key| match key {
+            Key::Tenant(id) => self.tenants.get(&id),
+            _ => None,
+        })
+    }
+
+    /// Returns the keys of the rows that name a user, those of tenants first.
+    pub(super) fn rows_naming(&self, user: UserId) -> impl Iterator<Item = Key> {
+        let entries = self.lookups.user_rows.range((user, Key::Counters)..);
+        entries.take_while(move |(of, _)| *of == user).map(|(_, key)| *key)
+    }
+
+    /// Returns the copies of tables that have not been published.
+    pub fn copies(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.lookups.table_copies.iter().filter_map(|id| self.tables.get(id))
+    }
+
     /// Returns the views of a database, and the queries of its snapshots.
     pub fn views_and_snapshots(&self, database: DatabaseId) -> impl Iterator<Item = &Arc<View>> {
         let entries = (database, TableId(0))..=(database, TableId(u32::MAX));
@@ -92,14 +134,69 @@ impl Catalog {
         self.lookups.materialized_views.iter().filter_map(|id| self.views.get(id))
     }
 
+    /// Returns the materialized views that have a window set on a table.
+    pub fn views_with_sets(&self, table: TableId) -> impl Iterator<Item = &Arc<View>> {
+        let entries = (table, TableId(0))..=(table, TableId(u32::MAX));
+        self.lookups.table_sets.range(entries).filter_map(|(_, id)| self.views.get(id))
+    }
+
+    /// Returns those that have one on any table of a database.
+    pub(super) fn views_with_sets_in(
+        &self,
+        database: DatabaseId,
+    ) -> impl Iterator<Item = &Arc<View>> {
+        let entries = (database, TableId(0))..=(database, TableId(u32::MAX));
+        self.lookups.database_sets.range(entries).filter_map(|(_, id)| self.views.get(id))
+    }
+
     /// Returns the schedules of a tenant.
     pub fn schedules_of(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<Schedule>> {
         let entries = (tenant, ScheduleId(0))..=(tenant, ScheduleId(u32::MAX));
         self.lookups.tenant_schedules.range(entries).filter_map(|(_, id)| self.schedules.get(id))
     }
 
+    /// Returns the schedules of one kind, of all tenants.
+    pub fn schedules_of_kind(&self, kind: ScheduleKind) -> impl Iterator<Item = &Arc<Schedule>> {
+        let entries = (kind, ScheduleId(0))..=(kind, ScheduleId(u32::MAX));
+        self.lookups.kind_schedules.range(entries).filter_map(|(_, id)| self.schedules.get(id))
+    }
+
+    /// Returns the kinds of which there are schedules.
+    pub(super) fn schedule_kinds(&self) -> impl Iterator<Item = ScheduleKind> {
+        let index = &self.lookups.kind_schedules;
+        let firsts = std::iter::successors(index.get_min(), move |(kind, _)| {
+            index.get_next(&(*kind, ScheduleId(u32::MAX))).filter(|(next, _)| next != kind)
+        });
+        firsts.map(|(kind, _)| *kind)
+    }
+
+    /// Returns a job by its id, with its schedule.
+    pub fn scheduled_job(&self, id: TableId) -> Option<(&Schedule, &ScheduledJob)> {
+        self.jobs_under(&self.lookups.job_ids, id).next()
+    }
+
+    /// Returns the jobs that are policies of a relation, each with its schedule.
+    pub(crate) fn jobs_of_relation(
+        &self,
+        relation: TableId,
+    ) -> impl Iterator<Item = (&Schedule, &ScheduledJob)> {
+        self.jobs_under(&self.lookups.relation_jobs, relation)
+    }
+
+    fn jobs_under<'a>(
+        &'a self,
+        index: &'a OrdSet<(TableId, ScheduleId)>,
+        id: TableId,
+    ) -> impl Iterator<Item = (&'a Schedule, &'a ScheduledJob)> {
+        let entries = index.range((id, ScheduleId(0))..=(id, ScheduleId(u32::MAX)));
+        entries.filter_map(|(_, id)| self.schedules.get(id)?.with_job())
+    }
+
     /// Changes the entries for the present state of a row, if there is that row.
     pub(super) fn index_row(&mut self, key: Key, change: IndexChange) {
+        for user in self.users_named_by(key) {
+            change.apply(&mut self.lookups.user_rows, (user, key));
+        }
         let lookups = &mut self.lookups;
         match key {
             Key::Tenant(id) => {
@@ -114,18 +211,102 @@ impl Catalog {
                     change.apply(&mut lookups.administrators, id);
                 }
             }
+            Key::Table(id) => {
+                let Some(table) = self.tables.get(&id) else { return };
+                if table.is_copy() {
+                    change.apply(&mut lookups.table_copies, id);
+                }
+                let sets = (id, TableId(0))..=(id, TableId(u32::MAX));
+                for (_, view) in lookups.table_sets.range(sets) {
+                    change.apply(&mut lookups.database_sets, (table.database, *view));
+                }
+            }
             Key::View(id) => {
                 let Some(view) = self.views.get(&id) else { return };
                 change.apply(&mut lookups.database_views, (view.database, id));
                 if view.materialized.is_some() {
                     change.apply(&mut lookups.materialized_views, id);
                 }
+                let Some((table, _)) = view.window_set() else { return };
+                change.apply(&mut lookups.table_sets, (*table, id));
+                if let Some(table) = self.tables.get(table) {
+                    change.apply(&mut lookups.database_sets, (table.database, id));
+                }
             }
             Key::Schedule(id) => {
                 let Some(schedule) = self.schedules.get(&id) else { return };
                 change.apply(&mut lookups.tenant_schedules, (schedule.definition.tenant, id));
+                change.apply(&mut lookups.kind_schedules, (schedule.definition.kind, id));
+                let Some(job) = &schedule.job else { return };
+                change.apply(&mut lookups.job_ids, (job.id, id));
+                if let Some(relation) = job.relation() {
+                    change.apply(&mut lookups.relation_jobs, (relation, id));
+                }
             }
             _ => {}
         }
+    }
+
+    fn users_named_by(&self, key: Key) -> BTreeSet<UserId> {
+        let mut users = BTreeSet::new();
+        match key {
+            Key::Tenant(id) => {
+                let Some(tenant) = self.tenants.get(&id) else { return users };
+                users.extend(tenant.members.keys());
+                users.extend(tenant.publications.values().map(|one| one.owner));
+                let Some(mode) = &tenant.postgres else { return users };
+                users.extend(mode.roles.keys().chain(mode.settings.keys()).chain(&mode.founder));
+                for role in mode.roles.values() {
+                    users.extend(role.member_of.keys().chain(&role.creator));
+                }
+                users.extend(mode.default_privileges.iter().flat_map(|one| one.acl.roles()));
+            }
+            Key::View(id) => users.extend(self.views.get(&id).and_then(|view| view.owner)),
+            Key::Schedule(id) => {
+                users.extend(self.schedules.get(&id).map(|one| one.definition.owner));
+            }
+            Key::Acl(object) => {
+                users.extend(self.acls.get(&object).into_iter().flat_map(|acl| acl.roles()));
+            }
+            _ => {}
+        }
+        users
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::windows::WindowSet;
+
+    use super::*;
+    use crate::catalog::{Entity, Materialized};
+    use crate::command::Command;
+
+    fn with_table() -> Catalog {
+        let create = r#"{"All": [{"Bootstrap": {"verifier": null}}, {"CreateTable": {"database": 1,
+            "name": "t", "columns": [{"name": "v", "kind": {"Field": "F64"}, "not_null": false}]}}]}"#;
+        Catalog::default().with(&serde_json::from_str::<Command>(create).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_window_set_follows_its_table_in_whatever_order_their_rows_change() {
+        let (mut catalog, view) = (with_table(), TableId(2));
+        let (empty, table) = (catalog.lookups.clone(), Table::clone(&catalog.tables[&TableId(1)]));
+        let set = WindowSet { step_ns: 1, tags: vec![], fields: vec![], sketches: vec![] };
+        let set = Some((table.id, set));
+        let materialized = Some(Materialized { set, ..Materialized::default() });
+        let counts = |catalog: &Catalog| {
+            [1, 2].map(|database| catalog.views_with_sets_in(DatabaseId(database)).count())
+        };
+        catalog.delete(Key::Table(table.id));
+        catalog.put(Entity::View(View { id: view, materialized, ..View::default() }));
+        assert_eq!(counts(&catalog), [0, 0]);
+        catalog.put(Entity::Table(table.clone()));
+        assert_eq!(counts(&catalog), [1, 0]);
+        catalog.put(Entity::Table(Table { database: DatabaseId(2), ..table.clone() }));
+        assert_eq!(counts(&catalog), [0, 1]);
+        catalog.delete(Key::Table(table.id));
+        catalog.delete(Key::View(view));
+        assert_eq!(catalog.lookups, empty);
     }
 }

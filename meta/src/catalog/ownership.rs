@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::{BaseId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Progress, Schedule};
+use super::{Catalog, Progress, Schedule, ScheduleKind};
 
 // FORMAT: docs/formats/meta.md, v1
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ impl Catalog {
 
     /// Returns whether any schedule affects other systems.
     pub fn reaches_out(&self) -> bool {
-        self.schedules().any(|one| one.definition.kind.reaches_out())
+        self.schedule_kinds().any(ScheduleKind::reaches_out)
     }
 
     /// Returns whether a schedule is left to the original of this cluster.

@@ -171,6 +171,13 @@ impl Key {
 }
 
 impl Catalog {
+    /// Returns the number of rows of the kinds that can be many.
+    pub(crate) fn rows_count(&self) -> usize {
+        let owners = self.tenants.len() + self.users.len() + self.databases.len();
+        let relations = self.tables.len() + self.views.len() + self.acls.len();
+        owners + relations + self.buckets.len() + self.schedules.len()
+    }
+
     /// Makes a change, in memory only.
     pub(crate) fn absorb(&mut self, change: &Change) {
         match change {

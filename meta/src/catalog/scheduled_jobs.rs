@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Dialect, TableId};
+use model::{Dialect, TableId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalog, Schedule};
@@ -171,7 +171,15 @@ impl Schedule {
 impl Catalog {
     /// Returns the jobs of all tenants, each with its schedule.
     pub fn scheduled_jobs(&self) -> impl Iterator<Item = (&Schedule, &ScheduledJob)> {
-        self.schedules().filter_map(|schedule| Some((&**schedule, schedule.job.as_deref()?)))
+        self.schedules().filter_map(|schedule| schedule.with_job())
+    }
+
+    /// Returns those of one tenant.
+    pub fn jobs_of_tenant(
+        &self,
+        tenant: TenantId,
+    ) -> impl Iterator<Item = (&Schedule, &ScheduledJob)> {
+        self.schedules_of(tenant).filter_map(|schedule| schedule.with_job())
     }
 
     /// Returns the jobs that are one kind of policy of a relation.
@@ -181,6 +189,6 @@ impl Catalog {
         relation: TableId,
     ) -> impl Iterator<Item = &ScheduledJob> {
         let work = JobWork::Policy(policy, relation);
-        self.scheduled_jobs().map(|(_, job)| job).filter(move |job| job.work == work)
+        self.jobs_of_relation(relation).map(|(_, job)| job).filter(move |job| job.work == work)
     }
 }

@@ -58,7 +58,7 @@ pub struct MissedName {
 }
 
 /// The kind of task that a schedule runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ScheduleKind {
     /// A recording rule. Its text is a PromQL expression.
     Rule,
@@ -105,6 +105,10 @@ impl Schedule {
     /// Returns whether it stays with this cluster in any role, and enters no log or backup.
     pub fn is_local(&self) -> bool {
         self.id >= Self::FIRST_LOCAL_ID
+    }
+
+    pub(super) fn with_job(&self) -> Option<(&Self, &ScheduledJob)> {
+        Some((self, self.job.as_deref()?))
     }
 }
 
@@ -178,23 +182,25 @@ impl Catalog {
     /// Returns the schedules that run: those whose tenant and database do not wait to be dropped.
     /// A read-only cluster runs only local ones.
     pub fn active_schedules(&self) -> impl Iterator<Item = &Arc<Schedule>> {
-        self.schedules().filter(|schedule| {
-            let ScheduleDefinition { tenant, database, .. } = schedule.definition;
-            let is_there = |id| self.database_by_id(id).is_some_and(|one| one.drop_at.is_none());
-            self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
-                && database.is_none_or(is_there)
-                && (!self.is_read_only() || schedule.is_local())
-        })
+        self.schedules().filter(|schedule| self.is_active(schedule))
+    }
+
+    pub(super) fn is_active(&self, schedule: &Schedule) -> bool {
+        let ScheduleDefinition { tenant, database, .. } = schedule.definition;
+        let is_there = |id| self.database_by_id(id).is_some_and(|one| one.drop_at.is_none());
+        self.tenant_by_id(tenant).is_some_and(|tenant| tenant.drop_at.is_none())
+            && database.is_none_or(is_there)
+            && (!self.is_read_only() || schedule.is_local())
     }
 
     /// Returns the sources among the active schedules.
     pub fn sources(&self) -> impl Iterator<Item = &Arc<Schedule>> {
-        self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Source)
+        self.schedules_of_kind(ScheduleKind::Source).filter(|one| self.is_active(one))
     }
 
     /// Returns the subscriptions with destinations among the active schedules.
     pub fn subscriptions(&self) -> impl Iterator<Item = &Arc<Schedule>> {
-        self.active_schedules().filter(|one| one.definition.kind == ScheduleKind::Subscription)
+        self.schedules_of_kind(ScheduleKind::Subscription).filter(|one| self.is_active(one))
     }
 
     /// Returns the first name that a schedule has missed, and that nothing has again.

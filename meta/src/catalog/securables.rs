@@ -2,13 +2,14 @@
 //!
 //! Invariant: an object without a stored list belongs to the first user, so a missing one grants nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::{DatabaseId, TableId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
 use super::instances::FIRST_USER_ID;
-use super::{Acl, Catalog, Database, SecurableKind};
+use super::{Acl, Catalog, Database, Key, SecurableKind};
 
 /// An object, in PostgreSQL's terms.
 // FORMAT: docs/formats/meta.md, version 6
@@ -212,7 +213,19 @@ impl Catalog {
     /// Returns why a role cannot be dropped.
     pub fn dependent_of_role(&self, role: UserId) -> Option<String> {
         let names = |acl: &Acl| acl.roles().any(|one| one == role);
-        if let Some((object, acl)) = self.acls.iter().find(|(_, acl)| names(acl)) {
+        let mut tenants = BTreeSet::new();
+        let listed = self.rows_naming(role).find_map(|key| {
+            match key {
+                Key::Acl(object) => return self.acls.get_key_value(&object),
+                Key::Tenant(id) => tenants.extend([id]),
+                Key::Schedule(id) => {
+                    tenants.extend(self.schedule_by_id(id).map(|one| one.definition.tenant));
+                }
+                _ => {}
+            }
+            None
+        });
+        if let Some((object, acl)) = listed {
             let relation = match acl.rows.policies.iter().find(|one| one.roles.contains(&role)) {
                 _ if acl.owner == role => "owner of".to_owned(),
                 Some(policy) => format!("target of policy {} on", policy.name),
@@ -223,12 +236,12 @@ impl Catalog {
             let within = within.map(|one| format!(" in database {}", one.name)).unwrap_or_default();
             return Some(format!("{relation} {}{within}", self.describe_securable(*object)));
         }
-        self.tenants().find_map(|tenant| {
+        tenants.into_iter().filter_map(|id| self.tenant_by_id(id)).find_map(|tenant| {
             let mode = tenant.postgres.as_ref()?;
             let schedule = self
-                .schedules()
+                .schedules_of(tenant.id)
                 .map(|one| &one.definition)
-                .find(|one| one.tenant == tenant.id && one.owner == role);
+                .find(|one| one.owner == role);
             let publication = tenant.publications.iter().find(|(_, one)| one.owner == role);
             let what = match (schedule, publication) {
                 (Some(schedule), _) => format!("owner of schedule {}", schedule.name),

@@ -12,7 +12,7 @@ use imbl::ordmap::DiffItem;
 use model::{DatabaseId, TenantId, UserId};
 
 use super::uses::Dependent;
-use super::{Catalog, Counters, Entity, Key, Securable, Tenant};
+use super::{Catalog, Counters, Entity, Key, Securable};
 
 /// Equal for two catalogs only if a tenant sees the same objects and privileges in both. The
 /// default equals no other.
@@ -38,7 +38,7 @@ impl Eq for Revision {}
 /// The last change of each group of rows.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Revisions {
-    /// Nodes, formats, placement policies, the log, administrators, and the names of users.
+    /// Nodes, formats, placement policies, the log, and administrators.
     cluster: Revision,
     /// The rows of an instance's tenants, which hold its roles. The key is its first tenant.
     instances: OrdMap<TenantId, Revision>,
@@ -121,13 +121,9 @@ impl Catalog {
             Entity::User(new) => match self.users.get(&new.id) {
                 // A tenant sees a new user only once its own row names the user.
                 None => new.admin,
-                // A former member may still own a view.
-                Some(old) if old.admin || new.admin || old.name != new.name => true,
+                Some(old) if old.admin || new.admin => true,
                 Some(_) => {
-                    let entered = self.tenants.values().filter(|tenant| admits(tenant, new.id));
-                    for first in entered.map(|tenant| tenant.first()) {
-                        self.revisions.instances.insert(first, Revision::default());
-                    }
+                    self.renew_versions_naming(new.id);
                     false
                 }
             },
@@ -143,12 +139,22 @@ impl Catalog {
     pub(super) fn renew_versions_without(&mut self, key: Key) {
         self.renew_versions(key);
         match key {
-            Key::User(_) => self.revisions.cluster = Revision::default(),
+            Key::User(id) if self.users.get(&id).is_some_and(|user| user.admin) => {
+                self.revisions.cluster = Revision::default();
+            }
+            Key::User(id) => self.renew_versions_naming(id),
             Key::Tenant(id) => {
                 self.revisions.tenants.remove(&id);
                 self.revisions.instances.remove(&id);
             }
             _ => {}
+        }
+    }
+
+    /// That includes the tenants of which the user is no member any more, but owns a view.
+    fn renew_versions_naming(&mut self, user: UserId) {
+        for key in Vec::from_iter(self.rows_naming(user)) {
+            self.renew_versions(key);
         }
     }
 
@@ -177,11 +183,6 @@ fn settings_of(counters: &Counters) -> Counters {
     }
 }
 
-fn admits(tenant: &Tenant, user: UserId) -> bool {
-    tenant.members.contains_key(&user)
-        || tenant.postgres.as_ref().is_some_and(|mode| mode.roles.contains_key(&user))
-}
-
 fn differing(
     one: &OrdMap<TenantId, Revision>,
     other: &OrdMap<TenantId, Revision>,
@@ -199,7 +200,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::catalog::{Change, Database, User};
+    use crate::catalog::{Change, Database, Tenant, User, View};
 
     fn tenant(id: u32, first: Option<u32>, members: &[u32]) -> Entity {
         let row = json!({"id": id, "name": format!("t{id}"), "comment": "", "members": {},
@@ -228,7 +229,8 @@ mod tests {
         let counters = |table, formats| {
             put(Entity::Counters(Counters { table, formats, ..Counters::default() }))
         };
-        let steps: [(Change, &[u32]); 16] = [
+        let owned = View { database: DatabaseId(9), owner: Some(UserId(7)), ..View::default() };
+        let steps: [(Change, &[u32]); 21] = [
             (put(tenant(1, None, &[])), &[1]),
             (put(tenant(2, None, &[])), &[2]),
             (put(tenant(3, Some(2), &[])), &[2, 3]),
@@ -240,9 +242,14 @@ mod tests {
             (put(user("ann", "", false)), &[]),
             (put(tenant(2, None, &[7])), &[2, 3]),
             (put(user("ann", "on leave", false)), &[2, 3]),
-            (put(user("anne", "", false)), &[1, 2, 3]),
+            (put(user("anne", "", false)), &[2, 3]),
             (put(user("anne", "", true)), &[1, 2, 3]),
-            (Change::Delete(Key::User(UserId(7))), &[1, 2, 3]),
+            (put(user("anne", "", false)), &[1, 2, 3]),
+            (put(tenant(2, None, &[])), &[2, 3]),
+            (put(database(1)), &[1]),
+            (put(Entity::View(owned)), &[1]),
+            (put(user("annie", "", false)), &[1]),
+            (Change::Delete(Key::User(UserId(7))), &[1]),
             (Change::Delete(Key::Tenant(TenantId(3))), &[2, 3]),
             (Change::Delete(Key::Tenant(TenantId(1))), &[1]),
         ];

@@ -245,10 +245,4 @@ impl Catalog {
         let children = || self.relations(table.database).filter_map(|one| one.ordinary());
         has_key && children().flat_map(|one| &one.foreign_keys).any(|key| key.parent == table.id)
     }
-
-    /// Returns the materialized views that have a window set on a table.
-    pub fn views_with_sets(&self, table: TableId) -> impl Iterator<Item = &Arc<View>> {
-        self.materialized_views()
-            .filter(move |view| view.window_set().is_some_and(|(of, _)| *of == table))
-    }
 }

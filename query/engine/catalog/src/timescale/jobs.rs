@@ -70,7 +70,7 @@ pub fn default_settings(policy: Option<JobPolicy>) -> JobSettings {
 /// Returns the jobs of a tenant.
 pub fn listed_jobs(catalog: &Catalog, tenant: TenantId) -> impl Iterator<Item = ListedJob> {
     let tables = catalog.databases(tenant).flat_map(|database| catalog.tables(database.id));
-    let own = catalog.scheduled_jobs().filter(move |(one, _)| is_of(catalog, one, tenant));
+    let own = catalog.jobs_of_tenant(tenant).filter(move |(one, _)| is_of(catalog, one, tenant));
     let own = own.filter_map(|(schedule, job)| ListedJob::of(schedule, job.clone()));
     own.chain(tables.filter_map(|table| shared_retention(catalog, table)))
 }
@@ -78,7 +78,7 @@ pub fn listed_jobs(catalog: &Catalog, tenant: TenantId) -> impl Iterator<Item = 
 /// Returns the job of a tenant that has a number.
 pub fn find_job(catalog: &Catalog, tenant: TenantId, number: i32) -> Option<ListedJob> {
     let id = ScheduledJob::id_of(number)?;
-    let Some((schedule, job)) = catalog.scheduled_jobs().find(|(_, job)| job.id == id) else {
+    let Some((schedule, job)) = catalog.scheduled_job(id) else {
         let table = catalog.table_by_id(id)?;
         catalog.database_by_id(table.database).filter(|one| one.tenant == tenant)?;
         return shared_retention(catalog, table);

@@ -43,7 +43,7 @@ pub fn effective_acl(catalog: &Catalog, object: Securable) -> Arc<Acl> {
 
 /// Returns the first database of an instance that has a user as its role. Administrators belong to none.
 pub fn instance_of_role<'a>(catalog: &'a Catalog, user: &User) -> Option<&'a Arc<Tenant>> {
-    catalog.tenants().find(|tenant| {
+    catalog.tenants_naming(user.id).find(|tenant| {
         !user.admin
             && tenant.postgres.as_ref().is_some_and(|mode| mode.roles.contains_key(&user.id))
     })
@@ -204,7 +204,7 @@ impl<'a> Actor<'a> {
         let Instance { catalog, tenant, .. } = self.instance;
         !role.admin
             && catalog
-                .tenants()
+                .tenants_of(role)
                 .all(|other| other.first() == tenant.first() || !may_enter(catalog, role, other))
     }
 

@@ -30,8 +30,9 @@ impl Profile {
     /// Returns the profile of a user, if there is one of that name.
     pub fn of(catalog: &Catalog, user: &str) -> Option<Self> {
         let user = catalog.user(user)?;
-        let tenants =
-            catalog.tenants().filter(|one| one.drop_at.is_none() && may_enter(catalog, user, one));
+        let tenants = catalog
+            .tenants_of(user)
+            .filter(|one| one.drop_at.is_none() && may_enter(catalog, user, one));
         Some(Self {
             name: user.name.clone(),
             is_admin: user.admin,

@@ -163,7 +163,8 @@ fn stand_in<'a>(
     if !MAINTENANCE_DATABASES.contains(&name) {
         return None;
     }
-    let firsts = catalog.tenants().filter(|one| one.postgres.is_some() && one.first() == one.id);
+    let firsts =
+        catalog.tenants_of(user).filter(|one| one.postgres.is_some() && one.first() == one.id);
     let (own, others): (Vec<_>, Vec<_>) = firsts
         .filter(|one| one.drop_at.is_none() && may_enter(catalog, user, one))
         .partition(|one| {

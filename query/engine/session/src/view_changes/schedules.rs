@@ -55,7 +55,7 @@ impl Consequences {
         };
         let names = renames.iter().filter_map(|rename| old_and_new(name, *rename)).collect();
         self.renames = Some(Renames { database: database.name.clone(), names });
-        for schedule in catalog.schedules().filter(|one| one.definition.tenant == database.tenant) {
+        for schedule in catalog.schedules_of(database.tenant) {
             let before: Value = serde_json::from_str(&schedule.definition.text).unwrap_or_default();
             let (mut text, mut new) = (before.clone(), schedule.definition.clone());
             if let Some(mut view) = as_view(&schedule.definition, &text) {

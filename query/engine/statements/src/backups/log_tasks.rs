@@ -8,7 +8,7 @@ use backup::{Archive, Store};
 use cluster::ChangeLog;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::{Catalog, ClusterRole, ReaderKind, ReaderName};
+use meta::{Catalog, ClusterRole, ReaderKind, ReaderName, ScheduleKind};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use tokio::sync::Mutex;
@@ -148,7 +148,8 @@ impl Work {
 }
 
 fn archives(catalog: &Catalog) -> BTreeMap<ReaderName, Archive> {
-    let running = catalog.schedules().filter(|schedule| !schedule.progress.is_paused);
+    let backups = catalog.schedules_of_kind(ScheduleKind::Backup);
+    let running = backups.filter(|schedule| !schedule.progress.is_paused);
     let archives = running.filter_map(|schedule| archive_of(&schedule.definition));
     archives.map(|archive| (archive.reader.clone(), archive)).collect()
 }

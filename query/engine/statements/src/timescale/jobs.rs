@@ -352,7 +352,7 @@ pub(crate) async fn drop_with_routine(
     cascade: bool,
 ) -> Result<()> {
     let (catalog, work) = (session.catalog(), JobWork::Routine(routine.name.clone()));
-    let own = catalog.scheduled_jobs().filter(|(schedule, job)| {
+    let own = catalog.jobs_of_tenant(database.tenant).filter(|(schedule, job)| {
         schedule.definition.database == Some(database.id) && job.work == work
     });
     let own: Vec<_> =
@@ -393,7 +393,7 @@ pub(crate) fn reassigned(session: &Session, from: &[UserId], to: UserId) -> Vec<
 pub(crate) fn check_movable(catalog: &Catalog, from: &Database, routine: &Routine) -> Result<()> {
     let (work, inputs) = (JobWork::Routine(routine.name.clone()), routine.input_types());
     let check = Some([from.name.clone(), routine.name.clone()]);
-    let mut own = catalog.scheduled_jobs().filter(|(one, _)| one.definition.tenant == from.tenant);
+    let mut own = catalog.jobs_of_tenant(from.tenant);
     let found = own.find(|(schedule, job)| match inputs == JOB_INPUTS {
         true => schedule.definition.database == Some(from.id) && job.work == work,
         false => inputs == CHECK_INPUTS && job.settings.check == check,
@@ -418,6 +418,6 @@ pub(crate) fn follow_name(catalog: &Catalog, database: &Database, name: &str) ->
             next_start_ns: None,
         }))
     };
-    let own = catalog.scheduled_jobs().filter(|(one, _)| one.definition.tenant == database.tenant);
+    let own = catalog.jobs_of_tenant(database.tenant);
     own.filter_map(|(_, job)| follow(job)).collect()
 }

@@ -83,7 +83,7 @@ async fn record(runtime: &QueryRuntime, command: ScheduledJobCommand) -> Result<
 /// Returns a job as the catalog has it now.
 fn present(runtime: &QueryRuntime, job: &ScheduledJob) -> ScheduledJob {
     let catalog = runtime.catalog();
-    catalog.scheduled_jobs().map(|(_, one)| one).find(|one| one.id == job.id).unwrap_or(job).clone()
+    catalog.scheduled_job(job.id).map_or(job, |(_, one)| one).clone()
 }
 
 /// Runs a job in a new session of its owner.
