@@ -89,10 +89,11 @@ impl Leader {
     /// Runs schedules until the term ends.
     async fn lead(&mut self, term: u64) {
         let database = Arc::clone(&self.database);
-        let (mut catalogs, mut followed) = (database.meta().watch(), None);
+        let (mut catalogs, mut followed) = (database.meta().watch(), Arc::<Catalog>::default());
         while database.meta().leading_term() == Some(term) {
             let catalog = Arc::clone(&catalogs.borrow_and_update());
-            if followed.replace(catalog.version()) != Some(catalog.version()) {
+            let older = std::mem::replace(&mut followed, Arc::clone(&catalog));
+            if concerns_schedules(&older, &catalog) {
                 let gone = self.timetable.follow(&catalog);
                 gone.iter().filter_map(|id| self.handles.remove(id)).for_each(|run| run.abort());
                 database.alert_states().retain(|id| catalog.schedule_by_id(id).is_some());
@@ -156,6 +157,13 @@ impl Leader {
         let until = |at: i64| Duration::from_nanos(at.saturating_sub(now).max(0).unsigned_abs());
         self.timetable.wakes_at().map_or(LOOK_EVERY, until).min(LOOK_EVERY)
     }
+}
+
+/// Returns whether a tenant has changed that has schedules, or had some.
+fn concerns_schedules(older: &Catalog, newer: &Catalog) -> bool {
+    let has_schedules =
+        |tenant| older.schedules_of(tenant).chain(newer.schedules_of(tenant)).next().is_some();
+    older.tenants_changed_in(newer).into_iter().any(has_schedules)
 }
 
 async fn record(database: &QueryRuntime, command: &Command) {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use influxql::{Measurement, Parameters, Statement};
 use meta::{Catalog, ScheduleDefinition, ScheduleKind};
-use model::{DatabaseId, ScheduleId};
+use model::{DatabaseId, ScheduleId, TenantId};
 use promql::{Matcher, NAME, Options, Query, Steps, Test};
 use statements::alerts::{Alert, Condition, RecordingRule};
 
@@ -35,9 +35,15 @@ struct Footprint {
 
 /// Returns, for each schedule that runs, those whose results it reads.
 pub(super) fn of(catalog: &Catalog) -> BTreeMap<ScheduleId, Vec<ScheduleId>> {
-    let all =
-        catalog.active_schedules().map(|one| (one.id, Footprint::of(catalog, &one.definition)));
-    let all: Vec<(ScheduleId, Footprint)> = all.collect();
+    let mut tenants = BTreeMap::<TenantId, Vec<_>>::new();
+    for one in catalog.active_schedules() {
+        let footprint = Footprint::of(catalog, &one.definition);
+        tenants.entry(one.definition.tenant).or_default().push((one.id, footprint));
+    }
+    tenants.values().flat_map(|all| within_tenant(all)).collect()
+}
+
+fn within_tenant(all: &[(ScheduleId, Footprint)]) -> Vec<(ScheduleId, Vec<ScheduleId>)> {
     // Comparing all pairs of 10,000 rules takes seconds, so rules are looked up by their metric.
     let (mut rules, mut other_writers) = (BTreeMap::<&str, Vec<usize>>::new(), BTreeSet::new());
     for (index, (_, writer)) in all.iter().enumerate() {

@@ -3,16 +3,16 @@
 //! Nothing polls: a view is due on the node that has applied a write to one of its tables, or whose query had to
 //! compute windows. A hint that is lost only makes one query slower.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::uses::{in_order, read_by, read_through};
 use cluster::{LockKey, LockMode, view_store_prefix};
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, View};
+use meta::{Catalog, Formats, Securable, View};
 use model::series_key::hash_bytes;
-use model::{TableId, TimeRange, sqlstate};
+use model::{TableId, TenantId, TimeRange, sqlstate};
 use runtime::database::QueryRuntime;
 use runtime::database::advisory_locks::{IfBusy, Until};
 use runtime::database::supervisor::{Attempt, Place, Task};
@@ -56,6 +56,10 @@ struct Turn {
 struct Turns {
     views: BTreeMap<TableId, Turn>,
     runs: JoinSet<Ended>,
+    /// The catalog of the last round.
+    catalog: Arc<Catalog>,
+    /// The tenants with a view that is due or runs. Others are visited only after a change or a hint.
+    busy_tenants: BTreeSet<TenantId>,
 }
 
 /// A view, the end of its rest, and the times that are still due.
@@ -64,17 +68,20 @@ type Ended = (TableId, Instant, Option<TimeRange>);
 impl StoreTask {
     /// Returns the task, if a catalog has work for it.
     pub fn due(catalog: &Catalog) -> Option<Arc<dyn Task>> {
-        stored_views(catalog).next().map(|_| Arc::new(Self) as _)
+        catalog
+            .materialized_views()
+            .any(|view| is_stored(catalog, view))
+            .then(|| Arc::new(Self) as _)
     }
 }
 
-fn stored_views(catalog: &Catalog) -> impl Iterator<Item = &Arc<View>> {
-    let is_there = |view: &View| {
-        let database = catalog.database_by_id(view.database).filter(|it| it.drop_at.is_none());
-        let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
-        tenant.is_some_and(|tenant| tenant.drop_at.is_none()) && view.snapshot.is_none()
-    };
-    catalog.materialized_views().filter(move |view| is_there(view) && needs_store(catalog, view))
+fn is_stored(catalog: &Catalog, view: &View) -> bool {
+    let database = catalog.database_by_id(view.database).filter(|it| it.drop_at.is_none());
+    let tenant = database.and_then(|database| catalog.tenant_by_id(database.tenant));
+    tenant.is_some_and(|tenant| tenant.drop_at.is_none())
+        && view.materialized.is_some()
+        && view.snapshot.is_none()
+        && needs_store(catalog, view)
 }
 
 /// Returns those of some views, and of the views that they read, which have stores. Each follows what it reads.
@@ -114,36 +121,55 @@ impl Turn {
 
 impl Turns {
     async fn round(&mut self, runtime: &Arc<QueryRuntime>) -> Result<()> {
-        let (written, catalog) = (runtime.cluster().take_written(), runtime.catalog());
+        let written = BTreeMap::from_iter(runtime.cluster().take_written());
+        let catalog = runtime.catalog();
         let computed = NodeViews::of(runtime.template().config())?.take_computed();
         self.wait_for_run(Duration::ZERO).await?;
-        let dropped = self.views.extract_if(.., |id, _| catalog.view_by_id(*id).is_none());
-        dropped.filter_map(|(_, turn)| turn.run).for_each(|run| run.abort());
-        let ids = stored_views(&catalog).map(|view| view.id).collect();
-        for view in from_below(&catalog, ids) {
-            let (now, read) = (Instant::now(), read_through(&catalog, view.id));
-            let is_running = |id| self.views.get(id).is_some_and(|turn| turn.run.is_some());
-            let is_free = self.runs.len() < RUNS_MAX && !read.iter().any(is_running);
-            let first = Turn { due: Some((TimeRange::EMPTY, now)), rests_until: now, run: None };
-            let (turn, mut is_quiet) = (self.views.entry(view.id).or_insert(first), true);
-            for (table, times) in &written {
-                if read.contains(table) && catalog.table_by_id(*table).is_some() {
+        let mut tenants = self.follow(&catalog);
+        tenants.append(&mut self.busy_tenants);
+        let hinted = written.keys().chain(computed.keys());
+        tenants.extend(hinted.filter_map(|id| catalog.tenant_of(Securable::Relation(*id))));
+        for tenant in tenants {
+            let stored = catalog.views_of_tenant(tenant).filter(|view| is_stored(&catalog, view));
+            let ids = stored.map(|view| view.id).collect();
+            for view in from_below(&catalog, ids) {
+                let (now, read) = (Instant::now(), read_through(&catalog, view.id));
+                let is_running = |id| self.views.get(id).is_some_and(|turn| turn.run.is_some());
+                let is_free = self.runs.len() < RUNS_MAX && !read.iter().any(is_running);
+                let first =
+                    Turn { due: Some((TimeRange::EMPTY, now)), rests_until: now, run: None };
+                let (turn, mut is_quiet) = (self.views.entry(view.id).or_insert(first), true);
+                let tables = read.iter().filter(|id| catalog.table_by_id(**id).is_some());
+                for times in tables.filter_map(|id| written.get(id)) {
                     turn.add(*times);
                     is_quiet = false;
                 }
-            }
-            computed.get(&view.id).into_iter().for_each(|times| turn.add(*times));
-            if is_free
-                && turn.rests_until <= now
-                && let Some((times, _)) =
-                    turn.due.take_if(|(_, since)| is_quiet || since.elapsed() >= DELAY_MAX)
-            {
-                turn.run =
-                    Some(self.runs.spawn(take_turn(Arc::clone(runtime), Arc::clone(view), times)));
-                self.wait_for_run(PATIENCE).await?;
+                computed.get(&view.id).into_iter().for_each(|times| turn.add(*times));
+                if turn.due.is_some() || turn.run.is_some() {
+                    self.busy_tenants.insert(tenant);
+                }
+                if is_free
+                    && turn.rests_until <= now
+                    && let Some((times, _)) =
+                        turn.due.take_if(|(_, since)| is_quiet || since.elapsed() >= DELAY_MAX)
+                {
+                    let run = take_turn(Arc::clone(runtime), Arc::clone(view), times);
+                    turn.run = Some(self.runs.spawn(run));
+                    self.wait_for_run(PATIENCE).await?;
+                }
             }
         }
         Ok(())
+    }
+
+    /// Ends the runs of the views that were dropped. Returns the tenants that have changed.
+    fn follow(&mut self, catalog: &Arc<Catalog>) -> BTreeSet<TenantId> {
+        let older = std::mem::replace(&mut self.catalog, Arc::clone(catalog));
+        let changed = older.tenants_changed_in(catalog);
+        let former = changed.iter().flat_map(|tenant| older.views_of_tenant(*tenant));
+        let dropped = former.filter(|view| catalog.view_by_id(view.id).is_none());
+        dropped.filter_map(|view| self.views.remove(&view.id)?.run).for_each(|run| run.abort());
+        changed
     }
 
     async fn wait_for_run(&mut self, limit: Duration) -> Result<()> {

@@ -1,7 +1,9 @@
 //! Lists whatever is stuck, rejects rows or holds back expiry, for `cluster_schema.problems` and a metric.
 //!
-//! Nothing is stored here: each row follows from the state of its subsystem, and goes with its cause.
+//! Each row follows from the state of its subsystem, and goes with its cause.
 //! Invariant: a subsystem that does not answer gives a row too, so an empty list means that all is well.
+
+pub(super) mod findings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,19 +13,22 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use meta::{Catalog, MissedName, NodeReport, ReaderReport, ReaderState};
 use model::time::{HOUR_NS, MINUTE_NS};
-use model::{DatabaseId, TenantId};
+use model::{DatabaseId, TableSchema, TenantId};
 use ordinary_tables::key::space_prefix;
 use stored_views::Store;
 use stored_views::sealed::rejected_keys;
 
 use super::QueryRuntime;
 use super::metrics::Metric;
+use findings::Search;
 
 /// The columns of the view.
 pub const COLUMNS: [&str; 6] = ["kind", "tenant_name", "database_name", "name", "state", "detail"];
 /// How long the view waits for other nodes, and how long a scrape does.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A scrape reads a table set that sleeps once in this time. The view always reads it.
+const FINDING_AGE_MAX: Duration = Duration::from_secs(6 * 3_600);
 /// A reader or a standby is behind from this lag on.
 const LAG_NS_MAX: i64 = 15 * MINUTE_NS;
 /// A sender cannot see whether its rejects were applied, so it reports them for this long.
@@ -53,7 +58,7 @@ struct Problem {
 /// Returns the rows of the view.
 pub fn lines(runtime: &QueryRuntime) -> BoxFuture<'_, Vec<Vec<String>>> {
     Box::pin(async move {
-        let (all, catalog) = (find(runtime, VIEW_TIMEOUT).await, runtime.catalog());
+        let (all, catalog) = (find(runtime, VIEW_TIMEOUT, Duration::ZERO).await, runtime.catalog());
         let mut lines: Vec<_> = all.iter().map(|problem| problem.line(&catalog)).collect();
         lines.sort_unstable();
         lines
@@ -65,7 +70,7 @@ pub(super) async fn measures(runtime: &QueryRuntime) -> Vec<Metric> {
     if runtime.meta().leading_term().is_none() {
         return Vec::new();
     }
-    let all = find(runtime, SCRAPE_TIMEOUT).await;
+    let all = find(runtime, SCRAPE_TIMEOUT, FINDING_AGE_MAX).await;
     Vec::from(State::ALL.map(|state| {
         let count = all.iter().filter(|problem| problem.state == state).count();
         Metric::gauge("problems", "Rows of cluster_schema.problems", count as f64)
@@ -117,15 +122,16 @@ impl Problem {
     }
 }
 
-async fn find(runtime: &QueryRuntime, timeout: Duration) -> Vec<Problem> {
+async fn find(runtime: &QueryRuntime, timeout: Duration, age_max: Duration) -> Vec<Problem> {
     let catalog = runtime.catalog();
+    let search = Search::new(runtime, &catalog, age_max);
     let subsystems = [
         ask("node", timeout, of_nodes(runtime).boxed()),
         ask("reader", timeout, of_readers(runtime).boxed()),
         ask("hand-off", timeout, of_queues(runtime, &catalog).map(Ok).boxed()),
-        ask("rejects", timeout, of_rejects(runtime, &catalog).boxed()),
-        ask("rejects", timeout, of_late_rows(runtime, &catalog).boxed()),
-        ask("materialized view", timeout, of_views(runtime, &catalog).map(Ok).boxed()),
+        ask("rejects", timeout, of_rejects(runtime, &catalog, &search).boxed()),
+        ask("rejects", timeout, of_late_rows(runtime, &catalog, &search).boxed()),
+        ask("materialized view", timeout, of_views(runtime, &catalog, &search).map(Ok).boxed()),
         ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
     ];
     let asked = join_all(subsystems).await.into_iter().flatten();
@@ -271,7 +277,11 @@ async fn of_queues(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
 }
 
 /// Finds the tables of rejects that have rows.
-async fn of_rejects(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Result<Vec<Problem>> {
+async fn of_rejects(
+    runtime: &QueryRuntime,
+    catalog: &Catalog,
+    search: &Search<'_>,
+) -> cluster::Result<Vec<Problem>> {
     let (mut tables, mut all) = (Vec::new(), Vec::new());
     for database in catalog.all_databases() {
         let table = catalog.relation(database.id, "cnosdb_changes_rejects");
@@ -290,36 +300,45 @@ async fn of_rejects(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Resul
             continue;
         };
         let rows = KeyRange::prefix(&space_prefix(table.id, ordinary.rows));
-        let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
-        if !snapshot.scan(&rows, 1).await?.entries.is_empty() {
-            let detail = format!("the table has rows: {remedy}");
-            all.push(
-                Problem::new("rejects", &table.name, State::Rejecting, detail)
-                    .within(Some(table.database)),
-            );
-        }
+        let detail = format!("the table has rows: {remedy}");
+        all.extend(of_rejected_keys(runtime, search, table, rows, detail).await?);
     }
     Ok(all)
 }
 
 /// Finds the materialized views that keep late rows which they have left out.
-async fn of_late_rows(runtime: &QueryRuntime, catalog: &Catalog) -> cluster::Result<Vec<Problem>> {
-    let views = catalog.tenants().flat_map(|one| catalog.views_of_tenant(one.id));
+async fn of_late_rows(
+    runtime: &QueryRuntime,
+    catalog: &Catalog,
+    search: &Search<'_>,
+) -> cluster::Result<Vec<Problem>> {
+    let views = catalog.materialized_views();
     let mut tables: Vec<_> = views.filter_map(|view| catalog.sealed_of(view)).collect();
     tables.retain(|table| is_in_use(catalog, Some(table.database)));
     let mut all = Vec::new();
     for table in tables {
         let Some(keys) = rejected_keys(table) else { continue };
-        let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
-        if !snapshot.scan(&keys, 1).await?.entries.is_empty() {
-            let detail = "its view has left out late rows, which it keeps as the kind 'rejected': delete those once they are dealt with";
-            all.push(
-                Problem::new("rejects", &table.name, State::Rejecting, detail)
-                    .within(Some(table.database)),
-            );
-        }
+        let detail = "its view has left out late rows, which it keeps as the kind 'rejected': delete those once they are dealt with";
+        all.extend(of_rejected_keys(runtime, search, table, keys, detail.to_owned()).await?);
     }
     Ok(all)
+}
+
+/// Returns a problem if a table has a row within some keys.
+async fn of_rejected_keys(
+    runtime: &QueryRuntime,
+    search: &Search<'_>,
+    table: &TableSchema,
+    keys: KeyRange,
+    detail: String,
+) -> cluster::Result<Option<Problem>> {
+    let read: BoxFuture<'_, cluster::Result<_>> = Box::pin(async move {
+        let snapshot = runtime.cluster().table_snapshot(table.database, None).await?;
+        Ok((!snapshot.scan(&keys, 1).await?.entries.is_empty()).then_some(detail))
+    });
+    Ok(search.examine(table.id, read).await?.map(|detail| {
+        Problem::new("rejects", &table.name, State::Rejecting, detail).within(Some(table.database))
+    }))
 }
 
 async fn of_cold_storage(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
@@ -348,18 +367,19 @@ fn lag(now_ns: i64, reached_ns: i64) -> Option<(State, String)> {
         .then(|| (State::Behind, format!("it is {} minutes behind", lag_ns / MINUTE_NS)))
 }
 
-async fn of_views(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
-    let mut views: Vec<_> =
-        catalog.tenants().flat_map(|one| catalog.views_of_tenant(one.id)).collect();
+async fn of_views(runtime: &QueryRuntime, catalog: &Catalog, search: &Search<'_>) -> Vec<Problem> {
+    let mut views: Vec<_> = catalog.materialized_views().collect();
     views.retain(|view| {
-        view.materialized.is_some()
-            && catalog.table_bucket(view.database).is_some()
-            && is_in_use(catalog, Some(view.database))
+        catalog.table_bucket(view.database).is_some() && is_in_use(catalog, Some(view.database))
     });
     let mut all = Vec::new();
     for view in views {
-        let found = match Store::open(runtime.cluster(), view).await {
-            Ok(store) => store.status().last_error.clone().map(|error| (State::Failing, error)),
+        let read = async move {
+            let store = Store::open(runtime.cluster(), view).await;
+            store.map(|store| store.status().last_error.clone())
+        };
+        let found = match search.examine(view.id, Box::pin(read)).await {
+            Ok(error) => error.map(|error| (State::Failing, error)),
             Err(error) => Some((State::Unknown, error.to_string())),
         };
         all.extend(found.map(|(state, detail)| {

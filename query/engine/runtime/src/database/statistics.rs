@@ -16,6 +16,9 @@ use parking_lot::Mutex;
 
 use statements::StatementStatistics;
 
+/// The statements of all tenants together may take the ceiling of memory divided by this.
+const MEMORY_DIVISOR: usize = 32;
+
 /// The statistics of the tenants that exist.
 #[derive(Debug, Default)]
 pub struct Statistics(Mutex<HashMap<TenantId, Arc<TenantStatistics>>>);
@@ -36,6 +39,28 @@ impl Statistics {
         match catalog.tenant_by_id(tenant) {
             Some(_) => Arc::clone(self.0.lock().entry(tenant).or_default()),
             None => Arc::default(),
+        }
+    }
+
+    /// Forgets the statements of the tenants that have been idle longest, until the others fit.
+    pub(super) fn keep_within_memory(&self) {
+        let tenants: Vec<_> = self.0.lock().values().cloned().collect();
+        let mut sizes: Vec<_> =
+            tenants.iter().map(|one| (one.statements.bytes_and_last_ns(), one)).collect();
+        let mut total: usize = sizes.iter().map(|((bytes, _), _)| bytes).sum();
+        let bytes_max = heap::ceiling_bytes() / MEMORY_DIVISOR;
+        if total <= bytes_max {
+            return;
+        }
+        sizes.sort_unstable_by_key(|((_, last_ns), _)| *last_ns);
+        // The most recent one has a limit of its own.
+        sizes.pop();
+        for ((bytes, _), tenant) in sizes {
+            if total <= bytes_max {
+                break;
+            }
+            tenant.statements.reset(|_| true);
+            total -= bytes;
         }
     }
 

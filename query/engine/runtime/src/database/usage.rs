@@ -168,11 +168,19 @@ impl Usage {
         all
     }
 
-    /// Moves what was counted under one key to another; `None` forgets it.
-    pub(crate) fn rename(&self, name: impl Fn(&UsageKey) -> Option<UsageKey>) {
+    /// Returns a number that changes whenever something is counted.
+    pub(crate) fn total(&self) -> u64 {
+        let all = self.0.read();
+        let counts = all.values().flat_map(|counters| COUNTED.map(|what| counters.get(what)));
+        counts.fold(0, u64::wrapping_add)
+    }
+
+    /// Moves what was counted under one key to another; `None` forgets it. Returns whether any has changed.
+    pub(crate) fn rename(&self, name: impl Fn(&UsageKey) -> Option<UsageKey>) -> bool {
         let mut all = self.0.write();
         let old: Vec<_> =
             all.keys().filter(|key| name(key).as_ref() != Some(*key)).cloned().collect();
+        let has_changed = !old.is_empty();
         for key in old {
             let Some(counters) = all.remove(&key) else { continue };
             if let Some(renamed) = name(&key) {
@@ -180,5 +188,6 @@ impl Usage {
                 COUNTED.into_iter().for_each(|what| sum.add(what, counters.get(what)));
             }
         }
+        has_changed
     }
 }

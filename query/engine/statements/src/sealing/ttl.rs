@@ -3,7 +3,7 @@
 //! Invariant: the ledger says that a view has sealed a bucket only after all its states are committed.
 //! The bucket waits for that. A crash repeats the work, which then adds nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use session::state::notice::Notice;
 use session::write::aggregates::{Aggregate, unsealed};
 use session::write::ordinary::atomically;
 use session::write::watched_times::watch;
+use tokio::time::{Instant, timeout_at};
 use values::error::Result;
 
 use super::dumps::exclude_dumps;
@@ -75,16 +76,19 @@ impl Task for SealTask {
     fn run<'a>(&'a self, attempt: &'a Attempt) -> BoxFuture<'a, Result<()>> {
         Box::pin(attempt.until_stopped(Box::pin(async move {
             let (runtime, mut removed) = (&attempt.runtime, BTreeMap::new());
-            let mut horizons = Vec::new();
+            let (mut known, mut next_round) = (Arc::<Catalog>::default(), Instant::now() + ROUND);
             loop {
-                let moved = next_horizons(runtime, &horizons);
-                if let Ok(fresh) = tokio::time::timeout(ROUND, moved).await {
-                    horizons = fresh;
-                }
+                let moved = timeout_at(next_round, moved_horizons(runtime, &mut known)).await;
                 let catalog = runtime.catalog();
+                let mut due = moved.unwrap_or_default();
+                if next_round <= Instant::now() {
+                    removed.retain(|id, _| catalog.view_by_id(*id).is_some());
+                    due.extend(catalog.materialized_views().map(|view| view.database));
+                    next_round = Instant::now() + ROUND;
+                }
                 let grace = if ChangeLog::new(runtime.cluster()).is_expiry_urgent() { Grace::Ended } else { Grace::Kept };
-                removed.retain(|id, _| catalog.view_by_id(*id).is_some());
-                for database in Vec::from_iter(catalog.all_databases()) {
+                for id in due {
+                    let Some(database) = catalog.database_by_id(id) else { continue };
                     if let Err(error) = expire(runtime, database.id, grace, &mut removed).await {
                         tracing::warn!(database = database.name, %error, "expiry waits for a materialized view");
                     }
@@ -94,21 +98,21 @@ impl Task for SealTask {
     }
 }
 
-/// Returns how far each database has expired by its size, once that differs from `known`. Writers may
-/// be waiting for those rows to go.
-async fn next_horizons(
-    runtime: &QueryRuntime,
-    known: &[(DatabaseId, i64)],
-) -> Vec<(DatabaseId, i64)> {
+/// Follows the catalog from `known` on, until more of some databases has expired by their size.
+/// Returns those. Writers may be waiting for these rows to go.
+async fn moved_horizons(runtime: &QueryRuntime, known: &mut Arc<Catalog>) -> BTreeSet<DatabaseId> {
     let mut catalogs = runtime.meta().watch();
+    let horizon = |catalog: &Catalog, id| catalog.database_by_id(id)?.expired.size_horizon_ns;
     loop {
         let catalog = Arc::clone(&catalogs.borrow_and_update());
-        let horizons = catalog
-            .all_databases()
-            .filter_map(|database| Some((database.id, database.expired.size_horizon_ns?)));
-        let horizons: Vec<_> = horizons.collect();
-        if horizons != known {
-            return horizons;
+        let older = std::mem::replace(known, Arc::clone(&catalog));
+        let moved: BTreeSet<_> = (older.tenants_changed_in(&catalog).into_iter())
+            .flat_map(|tenant| catalog.named_databases(tenant))
+            .map(|database| database.id)
+            .filter(|id| horizon(&older, *id) != horizon(&catalog, *id))
+            .collect();
+        if !moved.is_empty() {
+            return moved;
         }
         tokio::time::sleep(WATCH_PAUSE).await;
         if catalogs.changed().await.is_err() {

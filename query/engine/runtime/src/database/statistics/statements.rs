@@ -45,6 +45,8 @@ pub struct StatementTotals {
 struct Shard {
     statements: HashMap<(i64, UserId), StatementTotals>,
     bytes: usize,
+    /// When its last run began.
+    last_ns: i64,
 }
 
 impl StatementStatistics {
@@ -55,6 +57,7 @@ impl StatementStatistics {
             ^ hash_bytes(run.database.as_bytes()).rotate_left(1)
             ^ language as u64;
         let (id, mut shard) = (hash.cast_signed(), self.0[hash as usize % SHARDS].lock());
+        shard.last_ns = run.start_ns;
         if let Some(totals) = shard.statements.get_mut(&(id, user)) {
             return totals.add(run, duration);
         }
@@ -87,6 +90,12 @@ impl StatementStatistics {
             .iter()
             .flat_map(|shard| Vec::from_iter(shard.lock().statements.values().cloned()))
             .collect()
+    }
+
+    /// Returns the memory of all statements, and when the last run began.
+    pub(super) fn bytes_and_last_ns(&self) -> (usize, i64) {
+        let shards = self.0.iter().map(Mutex::lock);
+        shards.fold((0, i64::MIN), |(bytes, last), one| (bytes + one.bytes, last.max(one.last_ns)))
     }
 
     /// Forgets some statements.
@@ -139,6 +148,7 @@ impl Shard {
 
     fn remove(&mut self, is_chosen: impl Fn(&StatementTotals) -> bool) {
         self.statements.retain(|_, one| !is_chosen(one));
+        self.statements.shrink_to(2 * self.statements.len());
         self.bytes = self.statements.values().map(StatementTotals::bytes).sum();
     }
 }

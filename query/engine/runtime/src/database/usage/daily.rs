@@ -273,7 +273,7 @@ async fn answer(
 
 fn sums_by_tenant(usage: &Usage) -> HashMap<TenantId, [u64; BILLED.len()]> {
     let mut sums = HashMap::<TenantId, [u64; BILLED.len()]>::new();
-    for (key, counters) in usage.all() {
+    for (key, counters) in usage.0.read().iter() {
         for (sum, counted) in sums.entry(key.tenant).or_default().iter_mut().zip(BILLED) {
             *sum = sum.saturating_add(counters.get(counted));
         }

@@ -32,6 +32,10 @@ const HEAD: &str = "cnosdb-usage 1 ";
 const NOBODY: UserId = UserId(0);
 /// How often it is written, where something was counted.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// A file waits one interval longer for so many bytes, because all its tenants pay for one that works.
+const BYTES_PER_INTERVAL: usize = 256 << 10;
+/// It waits for at most so many further intervals.
+const SKIPPED_INTERVALS_MAX: usize = 5;
 
 /// Writes the counters and the history down while the node runs.
 #[derive(Debug)]
@@ -80,25 +84,34 @@ impl QueryRuntime {
 }
 
 async fn keep(database: &QueryRuntime, daily: &SharedDailyUsage, stop: &CancellationToken) {
-    let mut written = encode(database.usage());
+    let (mut total, mut version) = (database.usage().total(), None);
+    let (mut is_changed, mut intervals_to_skip) = (false, 0_usize);
     loop {
         let last = tokio::time::timeout(INTERVAL, stop.cancelled()).await.is_ok();
         database.running().slow.save(database.cluster()).await;
+        database.statistics.keep_within_memory();
+        let earlier_total = std::mem::replace(&mut total, database.usage().total());
+        is_changed |= total != earlier_total;
         {
             // The day gets the last counts of a dropped tenant, and sees no counter that is being moved.
             let mut daily = daily.lock().await;
             let catalog = database.catalog();
             daily.keep(database, last).await;
-            forget_dropped(database, &catalog);
+            if version.replace(catalog.version()) != Some(catalog.version()) || is_changed {
+                is_changed |= forget_dropped(database, &catalog);
+            }
         }
-        let now = encode(database.usage());
-        if now != written {
-            match database.cluster().replace_own_file(FILE, now.clone()).await {
-                Ok(()) => written = now,
+        if is_changed && (last || intervals_to_skip == 0) {
+            let bytes = encode(database.usage());
+            intervals_to_skip = (bytes.len() / BYTES_PER_INTERVAL).min(SKIPPED_INTERVALS_MAX);
+            match database.cluster().replace_own_file(FILE, bytes).await {
+                Ok(()) => is_changed = false,
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, ?error, "the counters of usage are not written")
                 }
             }
+        } else {
+            intervals_to_skip = intervals_to_skip.saturating_sub(1);
         }
         if last {
             return;
@@ -107,15 +120,15 @@ async fn keep(database: &QueryRuntime, daily: &SharedDailyUsage, stop: &Cancella
 }
 
 /// Counts what dropped databases and users of a tenant used under no name, so that keys do not pile up;
-/// forgets what dropped tenants did.
-fn forget_dropped(database: &QueryRuntime, billed: &meta::Catalog) {
+/// forgets what dropped tenants did. Returns whether there were any.
+fn forget_dropped(database: &QueryRuntime, billed: &meta::Catalog) -> bool {
     let catalog = database.catalog();
     database.usage().rename(|key| {
         catalog.tenant_by_id(key.tenant).or(billed.tenant_by_id(key.tenant))?;
         let known = |id: &DatabaseId| catalog.database_by_id(*id).is_some();
         let user = catalog.user_by_id(key.user).map_or(NOBODY, |user| user.id);
         Some(UsageKey { database: key.database.filter(known), user, ..key.clone() })
-    });
+    })
 }
 
 fn encode(usage: &Usage) -> Vec<u8> {
