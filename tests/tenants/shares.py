@@ -13,9 +13,14 @@ import psycopg
 from neighbours import Neighbours
 from pods import main
 
-ROWS = 200_000
-REPORT = f"SELECT sum(n % 7 + n % 11) FROM generate_series(1, {ROWS}) AS g(n)"
-ANSWER = sum(n % 7 + n % 11 for n in range(1, ROWS + 1))
+#: A weight counts only while its tenant has work waiting, so a report must outlast its round trip by far.
+REPORT_CPU_SECONDS_MIN = 0.04
+
+
+def report_of(rounds):
+    """Returns a report over so many times 77 rows, and its answer."""
+    answer = rounds * sum(n % 7 + n % 11 for n in range(77))
+    return f"SELECT sum(n % 7 + n % 11) FROM generate_series(1, {77 * rounds}) AS g(n)", (answer,)
 
 
 class Shares(Neighbours):
@@ -24,6 +29,15 @@ class Shares(Neighbours):
         # With one processor, one session can use its tenant's whole share on any machine.
         one_processor = ("taskset", "-c", str(max(os.sched_getaffinity(0))))
         cls.server = cls.enterClassContext(node.started(sys.argv[1], "[query]\nmemory_bytes = 33554432\n", one_processor))
+        with cls.server.connect() as db:
+            rounds, used = 1_000, 0
+            db.execute(report_of(rounds)[0])
+            while used < REPORT_CPU_SECONDS_MIN:
+                rounds *= 2
+                cls.report, cls.answer = report_of(rounds)
+                before = cls.server.cpu_seconds()
+                db.execute(cls.report)
+                used = cls.server.cpu_seconds() - before
 
     @contextlib.contextmanager
     def reports(self, **sessions):
@@ -32,7 +46,7 @@ class Shares(Neighbours):
 
         def repeat(tenant, db):
             while not stop.is_set():
-                self.assertEqual(db.execute(REPORT).fetchone(), (ANSWER,))
+                self.assertEqual(db.execute(self.report).fetchone(), self.answer)
                 counts[tenant] += 1
 
         opened = [(tenant, self.session(tenant)) for tenant, count in sessions.items() for _ in range(count)]
@@ -90,7 +104,7 @@ class Shares(Neighbours):
             with db.transaction():
                 db.execute("DECLARE unread CURSOR FOR SELECT n FROM generate_series(1, 10000000) AS g(n)")
                 self.assertEqual(db.execute("FETCH 1 FROM unread").fetchall(), [(1,)])
-                self.assertEqual(db.execute(REPORT).fetchone(), (ANSWER,))
+                self.assertEqual(db.execute(self.report).fetchone(), self.answer)
             db.execute("SET statement_timeout = '300ms'")
             self.assertEqual(node.refusal(db, "DO $$ BEGIN LOOP END LOOP; END $$"), "57014")
         self.assertGreater(self.metric("turn_waits_total"), before)

@@ -28,6 +28,10 @@ use stopwatch::Stopwatch;
 const CONTENTION_TICKS: u32 = 50;
 /// A statement needs no turn for its first processor time, so that a small one changes no thread.
 const FREE_NS: u64 = 2_000_000;
+/// While tenants compete, each may work for so long without a turn in a period. Otherwise a flood
+/// of small statements would escape the queue.
+const ALLOWANCE_NS: u64 = 25_000_000;
+const PERIOD_TICKS: u64 = 10;
 /// A poll that has computed for so long has probably yielded, and wants another turn at once.
 const SLICE_NS: u64 = 400_000;
 /// Work that does not yield asks for a new turn after so much processor time.
@@ -49,9 +53,19 @@ pub struct Scheduler {
     queue: Mutex<TurnQueue>,
     last_tenant: AtomicU32,
     contention_ticks: AtomicU32,
+    ticks: AtomicU64,
     waits: AtomicU64,
-    /// The processor time of each tenant since it was last taken.
-    meters: Mutex<HashMap<TenantId, Arc<AtomicU64>>>,
+    meters: Mutex<HashMap<TenantId, Arc<Meter>>>,
+}
+
+/// The processor time of one tenant.
+#[derive(Debug, Default)]
+struct Meter {
+    /// Since it was last taken.
+    used_ns: AtomicU64,
+    /// The last period in which it has worked without a turn beside another tenant, and how long.
+    period: AtomicU64,
+    free_ns: AtomicU64,
 }
 
 /// The tenant for which a statement runs.
@@ -70,7 +84,7 @@ pub struct Claimant {
 pub struct StatementShare {
     scheduler: Arc<Scheduler>,
     claimant: Claimant,
-    meter: Arc<AtomicU64>,
+    meter: Arc<Meter>,
     used_ns: AtomicU64,
 }
 
@@ -96,9 +110,9 @@ struct Work {
 impl Scheduler {
     /// Makes one that grants as many turns at once as there are threads.
     pub fn new(threads: usize) -> Self {
-        let (last_tenant, contention_ticks, waits, meters) = Default::default();
+        let (last_tenant, contention_ticks, ticks, waits, meters) = Default::default();
         let queue = Mutex::new(TurnQueue::new(threads));
-        Self { queue, last_tenant, contention_ticks, waits, meters }
+        Self { queue, last_tenant, contention_ticks, ticks, waits, meters }
     }
 
     /// Returns the share of a new statement.
@@ -109,6 +123,7 @@ impl Scheduler {
 
     /// Lets turns expire, and ends the queueing once a tenant is alone.
     pub fn tick(&self) {
+        self.ticks.fetch_add(1, Relaxed);
         let left = self.contention_ticks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         let mut queue = lock(&self.queue);
         queue.tick();
@@ -128,7 +143,7 @@ impl Scheduler {
         let mut taken = Vec::new();
         lock(&self.meters).retain(|tenant, meter| {
             let is_in_use = Arc::strong_count(meter) > 1;
-            taken.push((*tenant, meter.swap(0, Relaxed)));
+            taken.push((*tenant, meter.used_ns.swap(0, Relaxed)));
             is_in_use
         });
         taken.retain(|(_, used_ns)| *used_ns > 0);
@@ -140,6 +155,11 @@ impl Scheduler {
         self.waits.load(Relaxed)
     }
 
+    /// Returns the present period, while tenants compete.
+    fn contended_period(&self) -> Option<u64> {
+        (self.contention_ticks.load(Relaxed) > 0).then(|| self.ticks.load(Relaxed) / PERIOD_TICKS)
+    }
+
     /// A tenant that works alone only reads here.
     fn note_work(&self, tenant: TenantId) {
         if self.last_tenant.load(Relaxed) != tenant.0
@@ -147,6 +167,20 @@ impl Scheduler {
         {
             self.contention_ticks.store(CONTENTION_TICKS, Relaxed);
         }
+    }
+}
+
+impl Meter {
+    /// A lap that races with the start of a period may be lost, which does no harm.
+    fn spend_allowance(&self, period: u64, lap_ns: u64) {
+        if self.period.swap(period, Relaxed) != period {
+            self.free_ns.store(0, Relaxed);
+        }
+        self.free_ns.fetch_add(lap_ns, Relaxed);
+    }
+
+    fn has_allowance(&self, period: u64) -> bool {
+        self.period.load(Relaxed) != period || self.free_ns.load(Relaxed) < ALLOWANCE_NS
     }
 }
 
@@ -178,7 +212,9 @@ impl StatementShare {
     }
 
     fn needs_turns(&self) -> bool {
-        self.scheduler.contention_ticks.load(Relaxed) > 0 && self.used_ns.load(Relaxed) >= FREE_NS
+        self.scheduler.contended_period().is_some_and(|period| {
+            self.used_ns.load(Relaxed) >= FREE_NS || !self.meter.has_allowance(period)
+        })
     }
 
     fn request(&self) -> Request {
@@ -250,7 +286,12 @@ impl Work {
     /// Counts the time since the last call. Returns all that it has used in its turn.
     fn measure(&mut self) -> u64 {
         let lap_ns = self.stopwatch.lap_ns();
-        self.share.meter.fetch_add(lap_ns, Relaxed);
+        self.share.meter.used_ns.fetch_add(lap_ns, Relaxed);
+        if let Some(period) =
+            self.share.scheduler.contended_period().filter(|_| self.turn.is_none())
+        {
+            self.share.meter.spend_allowance(period, lap_ns);
+        }
         self.share.used_ns.fetch_add(lap_ns, Relaxed);
         self.used_ns += lap_ns;
         self.used_ns
@@ -370,6 +411,27 @@ mod tests {
         assert_eq!((outcomes(), scheduler.waits()), ([false, true, true], 1));
         (0..=CONTENTION_TICKS).for_each(|_| scheduler.tick());
         assert_eq!(outcomes(), [true, true, true]);
+    }
+
+    #[test]
+    fn small_statements_need_turns_once_their_tenant_has_used_its_allowance() {
+        let scheduler = Arc::new(Scheduler::new(1));
+        let (other, tenant) = (long_statement(&scheduler, 2), TenantId(1));
+        let small = || scheduler.share(Claimant { tenant, quota_tenant: tenant, weight: 100 });
+        let flood = || {
+            for _ in 0..2 * ALLOWANCE_NS / SLICE_NS {
+                let end = heap::thread_cpu_time() + Duration::from_nanos(SLICE_NS);
+                let token = Arc::new(StatementToken::with_share(small()));
+                token.enter(|| while heap::thread_cpu_time() < end {});
+            }
+        };
+        flood();
+        other.enter(|| ());
+        assert!(!small().needs_turns(), "what it has used alone does not count");
+        flood();
+        assert!(small().needs_turns());
+        (0..PERIOD_TICKS).for_each(|_| scheduler.tick());
+        assert!(!small().needs_turns());
     }
 
     #[test]
