@@ -171,6 +171,11 @@ class OneNode(Sizes, unittest.TestCase):
         self.db.execute("CREATE TABLE d.h (time timestamptz NOT NULL, v integer) WITH (tsdb.hypertable, tsdb.partition_column = 'time')")
         for table in "d.m", "d.h":
             self.assertEqual(node.refusal(self.db, f"INSERT INTO {table} (time, v) VALUES (now() + INTERVAL '2 hours', 3)"), "22008")
+            self.assertEqual(node.refusal(self.db, f"INSERT INTO {table} (time, v) VALUES (now() + INTERVAL '2 hours', 3) RETURNING v"), "22008")
+            self.assertEqual(value(self.db, f"INSERT INTO {table} (time, v) VALUES (now(), 4) RETURNING v"), 4)
+            self.assertEqual(value(self.db, f"UPDATE {table} SET v = 5 WHERE v = 4 RETURNING v"), 5)
+            self.db.execute(f"ALTER TABLE {table} ALTER v TYPE bigint USING v + 0")
+            self.assertEqual(value(self.db, f"DELETE FROM {table} WHERE v = 5 RETURNING v"), 5)
         self.assertEqual(self.db.execute("SELECT v FROM d.m").fetchall(), [(1,)])
         self.assertEqual(node.refusal(self.db, "SELECT * FROM d.other"), "42P01")
         self.db.execute("ALTER DATABASE d SET MAX_FUTURE 'off'")

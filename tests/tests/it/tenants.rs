@@ -31,3 +31,8 @@ fn a_busy_tenant_leaves_the_others_their_shares() {
 fn the_costs_of_a_tenant_do_not_grow_with_the_others() {
     unittest("tenants/flat_costs.py", &[]);
 }
+
+#[test]
+fn policies_quotas_and_sizes_hold_after_a_restore_and_a_promotion() {
+    unittest("tenants/copies.py", &[]);
+}
