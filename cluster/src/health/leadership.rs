@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::messages::Fitness;
 use crate::Cluster;
+use crate::error::Error;
 use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX};
 use crate::replicas::vnodes::HostedVnode;
 
@@ -22,6 +23,15 @@ const HAND_OVERS_MAX: usize = 16;
 /// How long a node waits for its own member to step down. On a stalled disk that member falls
 /// silent instead, with the same effect.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// What becomes of a lead whose rows are still being changed after [`BALANCE_TIMEOUT`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhileLocked {
+    /// It stays, so that the change can end.
+    Keep,
+    /// It moves, and the change begins anew. Under a sick leader one slow change follows another.
+    HandOver,
+}
 
 /// After each round that finds this node sick, gives away what it leads. An idle group that opens
 /// here is led here again, so once is not enough.
@@ -42,7 +52,7 @@ pub(super) async fn yield_while_sick(cluster: Arc<Cluster>) {
         // A hand-over needs the heir to reach this node, and this node to write its vote.
         match health.disabling_ailment() {
             Some(_) => step_down_everywhere(&cluster, &excluded).await,
-            None => hand_over_all(&cluster, &excluded).await,
+            None => hand_over_all(&cluster, &excluded, WhileLocked::HandOver).await,
         }
         if count_leads(&cluster) < before {
             health.diagnosis.lock().note_leads_given_away();
@@ -51,10 +61,14 @@ pub(super) async fn yield_while_sick(cluster: Arc<Cluster>) {
 }
 
 /// Hands over the lead of every open replica set, and then that of the catalog.
-pub(crate) async fn hand_over_all(cluster: &Cluster, excluded: &BTreeSet<NodeId>) {
+pub(crate) async fn hand_over_all(
+    cluster: &Cluster,
+    excluded: &BTreeSet<NodeId>,
+    while_locked: WhileLocked,
+) {
     let led = led_vnodes(cluster);
     let hand_overs: Vec<_> =
-        led.iter().map(|hosted| hand_over_set(cluster, hosted, excluded)).collect();
+        led.iter().map(|hosted| hand_over_set(cluster, hosted, excluded, while_locked)).collect();
     stream::iter(hand_overs).for_each_concurrent(HAND_OVERS_MAX, |hand_over| hand_over).await;
     let Some(group) = cluster.meta.group().filter(|group| group.leads()) else { return };
     for heir in heirs(cluster, group, excluded, |_| Some(0)) {
@@ -75,14 +89,25 @@ fn led_vnodes(cluster: &Cluster) -> Vec<Arc<HostedVnode>> {
     open.filter(|hosted| hosted.group.leads()).collect()
 }
 
-async fn hand_over_set(cluster: &Cluster, hosted: &HostedVnode, excluded: &BTreeSet<NodeId>) {
+async fn hand_over_set(
+    cluster: &Cluster,
+    hosted: &HostedVnode,
+    excluded: &BTreeSet<NodeId>,
+    while_locked: WhileLocked,
+) {
     let (vnode, catalog) = (hosted.replica.vnode.id(), cluster.catalog());
     let Some((_, set)) = catalog.replica_set_of(vnode) else { return };
     // In the order of the catalog, because balancing returns a lead to the first replica.
     let rank =
         |member| set.vnodes.iter().position(|place| place.id.0 == member && !place.state.leaves());
     for heir in heirs(cluster, &hosted.group, excluded, rank) {
-        match cluster.hand_over_here(hosted, VnodeId(heir), BALANCE_TIMEOUT).await {
+        let handed = match cluster.hand_over_here(hosted, VnodeId(heir), BALANCE_TIMEOUT).await {
+            Err(Error::Locked { .. }) if while_locked == WhileLocked::HandOver => {
+                hosted.group.hand_over(heir).await.map_err(Error::from)
+            }
+            handed => handed,
+        };
+        match handed {
             Ok(()) => return,
             Err(error) => tracing::debug!(%vnode, heir, %error, "a lead was not taken"),
         }

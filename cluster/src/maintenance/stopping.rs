@@ -11,7 +11,7 @@ use model::NodeId;
 use tokio::time::{sleep, timeout};
 
 use crate::Cluster;
-use crate::health::leadership::{count_leads, hand_over_all};
+use crate::health::leadership::{WhileLocked, count_leads, hand_over_all};
 
 /// How long the catalog's leader may take to say which nodes are alive.
 const REPORTS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ impl Cluster {
                 return 0;
             }
             self.signals.begin_stopping();
-            hand_over_all(self, &self.nodes_unfit_to_lead().await).await;
+            hand_over_all(self, &self.nodes_unfit_to_lead().await, WhileLocked::Keep).await;
             count_leads(self)
         })
     }

@@ -87,6 +87,10 @@ impl<'a> Search<'a> {
                 Err(error) => return Err(error),
             };
             if hosted.group.leads() {
+                // Otherwise each search would begin with a call to the first replica.
+                if self.failed.is_some() {
+                    self.cluster.vnodes.note_leader(self.set.id, place.node);
+                }
                 return Ok(Leader::Here(hosted));
             }
             let leader = hosted.group.status().leader;

@@ -12,6 +12,7 @@ use rand::Rng;
 use tokio::time::{sleep, timeout};
 
 use super::nodes::ALL;
+use super::runs::assert_passes;
 use super::{Bank, LEDGER, MIRRORS, on_all_cores, random_of, simulate, until_ok, write};
 
 const RECOVERY: Duration = Duration::from_secs(10);
@@ -197,6 +198,13 @@ fn slow_disks_stop_all_nodes_under_fixed_deadlines() {
 fn a_coordinator_whose_disk_or_links_fail_gives_up_its_locks_and_commits() {
     for seed in [15, 114, 289] {
         assert!(serves(seed, &[]).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_slow_leader_hands_over_despite_its_locks_and_is_then_no_longer_asked() {
+    for seed in [1117, 1317] {
+        assert_passes("bank::lasting::two_healthy_nodes_serve_while_the_third_stays_sick", seed);
     }
 }
 

@@ -142,6 +142,12 @@ pub(super) fn on_all_cores(
     assert!(done.into_inner() > count, "hardly anything was done");
 }
 
+/// Asserts that a test passes with one seed, as it runs among others.
+pub(super) fn assert_passes(test: &str, seed: u64) {
+    let output = run_in_child(test, &(seed..seed + 1));
+    assert!(output.contains(DONE), "{output}");
+}
+
 /// Asserts that two runs of a test with the same seeds print the same trace.
 pub(super) fn assert_repeats(test: &str, seeds: Range<u64>) {
     let output = run_in_child(test, &seeds);
