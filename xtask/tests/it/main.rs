@@ -132,6 +132,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "heap",
             "connectors",
             "containers",
+            "geography",
             "cold",
             "alerts",
             "analyzer",

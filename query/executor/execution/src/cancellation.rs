@@ -102,7 +102,7 @@ fn asking(filter: &JoinFilter) -> JoinFilter {
 
 /// Passes on the batches of its input in time slices, until the statement has to stop.
 #[derive(Debug)]
-struct CheckedExec(Arc<dyn ExecutionPlan>);
+pub(crate) struct CheckedExec(Arc<dyn ExecutionPlan>);
 
 impl DisplayAs for CheckedExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {

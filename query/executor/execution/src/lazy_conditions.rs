@@ -186,7 +186,7 @@ fn connective(expr: &Expr) -> Option<Operator> {
     }
 }
 
-fn joined(terms: impl IntoIterator<Item = Expr>, op: Operator) -> Expr {
+pub(crate) fn joined(terms: impl IntoIterator<Item = Expr>, op: Operator) -> Expr {
     let mut terms = Vec::from_iter(terms);
     if terms.len() > CHAIN_MAX {
         let later = terms.split_off(terms.len() / 2);

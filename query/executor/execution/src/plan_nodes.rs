@@ -84,7 +84,7 @@ pub(crate) fn unwidened<'a>(expr: &'a Expr, schema: &DFSchema) -> &'a Expr {
 }
 
 /// Returns a binary expression as it is written, and with its sides swapped if that is possible.
-pub(crate) fn comparisons(term: &Expr) -> impl Iterator<Item = (&Expr, Operator, &Expr)> {
+pub fn comparisons(term: &Expr) -> impl Iterator<Item = (&Expr, Operator, &Expr)> {
     let both = match term {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
             [Some((&**left, *op, &**right)), op.swap().map(|op| (&**right, op, &**left))]

@@ -3,12 +3,13 @@
 //! `time BETWEEN start AND end` has such bounds, whichever side has the time, and so has an overlap
 //! of two ranges. `condition` finds and computes them, `index` sorts the left side by its keys and
 //! bounds, and `probe` looks up the rows of the right side. `left_side` goes back to the hash join
-//! if each key has few rows.
+//! if each key has few rows. `implied_bounds` finds bounds for range types and shapes.
 //!
 //! Invariant: the node keeps the partitions and the order of its right side, so all that the
 //! planner knows of the join that it replaces stays true.
 
 mod condition;
+pub mod implied_bounds;
 mod index;
 mod left_side;
 mod probe;

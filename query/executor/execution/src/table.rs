@@ -9,9 +9,10 @@ pub mod key_filter;
 mod lookups;
 mod nearest_buckets;
 pub(crate) mod pushdown;
+mod regions;
 pub mod tag_tests;
 pub mod time_bounds;
-mod value_tests;
+pub(crate) mod value_tests;
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -44,7 +45,7 @@ use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
 use crate::table::context::{OpenedScan, ScanContext, StoredRows, TransactionScans};
-use crate::table::key_filter::{JoinKeys, KeyFilter};
+use crate::table::key_filter::{JoinKeys, KeyCondition, KeyFilter};
 use crate::window_states::history::{self, History};
 
 /// A table of rows in tskv.
@@ -303,12 +304,7 @@ impl TskvTable {
 
     /// Returns whether states of it outlive its rows, or will.
     pub fn is_downsampled(&self) -> bool {
-        let ReadTable { database, table, .. } = &self.table;
-        let catalog = self.cluster.catalog();
-        catalog.has_thin_buckets(database.id)
-            || database.expired.has_state_rows(table.id)
-            || (database.expires_rows()
-                && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
+        self.table.is_downsampled(&self.cluster)
     }
 
     /// Returns whether a column is a numeric field that all states have which outlive the rows.
@@ -325,9 +321,9 @@ impl TskvTable {
             && self.cluster.catalog().retained(database.id).iter().all(has_field)
     }
 
-    /// Returns whether tags or a value index find the rows of a join's keys.
-    pub fn finds_keys(&self, filter: &KeyFilter) -> bool {
-        self.table.finds_keys(filter)
+    /// Returns whether tags, times, extremes or a value index find the rows of a join's keys.
+    pub fn finds_keys(&self, condition: &KeyCondition) -> bool {
+        self.table.finds_keys(condition)
     }
 
     /// Returns the table as one side of a join reads it.
@@ -431,7 +427,7 @@ impl TableRead {
                 Box::pin(self.sifted_scans(cluster, options, &mut request, asked)).await?
             }
             Some(ends) => Box::pin(self.nearest_scans(cluster, options, &request, ends)).await?,
-            None => self.scans(cluster, options, &request).await?,
+            None => self.scans_of_regions(cluster, options, &request, bound_values).await?,
         };
         let history = self.history(cluster, options, &request, &mut scans, asked, now).await?;
         let tags: Vec<String> = table.tags().map(|tag| tag.name.clone()).collect();
@@ -612,6 +608,14 @@ pub fn computed(filter: Expr) -> Result<Expr> {
 }
 
 impl ReadTable {
+    fn is_downsampled(&self, cluster: &Cluster) -> bool {
+        let (Self { database, table, .. }, catalog) = (self, cluster.catalog());
+        catalog.has_thin_buckets(database.id)
+            || database.expired.has_state_rows(table.id)
+            || (database.expires_rows()
+                && catalog.retained(database.id).iter().any(|one| one.states.are_of(table.id)))
+    }
+
     /// Says so if windows are missing because storage finds them only by the committed catalog.
     fn tell_of_uncommitted_rewrite(&self, committed: &meta::Catalog, options: &ReadOptions) {
         let Self { database, table, .. } = self;

@@ -2,6 +2,7 @@
 //!
 //! The query runs over a short range at the end of the table's times, then over wider ones, at last over all. The key may be
 //! a window of time: a window never starts after its rows, so every group that starts within the range is complete.
+//! The rows may pass joins with tables that are in memory, which each attempt joins again.
 //! Where all rows of many series reach the sort, storage also drops those that cannot be among the first.
 
 use std::fmt;
@@ -11,13 +12,14 @@ use cluster::TopTimes;
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::{DataType, TimestampNanosecondType};
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::config::ConfigOptions;
+use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::joins::utils::build_join_schema;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -34,8 +36,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use model::TimeRange;
 use model::schema::time_type;
 
+use crate::cancellation::CheckedExec;
 use crate::plan_nodes::{index_of, only, passes_all_rows, recomputed};
 use crate::plan_template::filled;
+use crate::rules::false_orders::AnyOrderExec;
 use crate::run_aggregate::StretchAggregateExec;
 use crate::scan::TskvScanExec;
 use crate::stages::has_stages;
@@ -51,13 +55,18 @@ const FETCH_MAX: usize = 10_000;
 /// The most rows that an attempt fetches from other nodes. More are left to the stages of the input.
 const ROWS_ELSEWHERE_MAX: usize = 1 << 17;
 
-/// Puts `WideningExec` above the first rows of an order by time.
+type IsInMemory = fn(&Arc<dyn ExecutionPlan>) -> bool;
+
+/// Puts `WideningExec` above the first rows of an order by time. `is_in_memory` tells the leaves that have few
+/// rows, and give them again for each run.
 pub fn widen_scans(
     plan: Arc<dyn ExecutionPlan>,
-    _: &ConfigOptions,
+    is_in_memory: IsInMemory,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     let rewrite = |node: Arc<dyn ExecutionPlan>| {
-        let is_worth = |first: FirstByTime<'_>| !first.scan.is_small();
+        let is_worth = |first: FirstByTime<'_>| {
+            !first.scan.is_small() && first.partners.iter().all(|side| is_cheap(side, is_in_memory))
+        };
         Ok(match FirstByTime::of(&node).is_some_and(is_worth) {
             true => Transformed::new(
                 Arc::new(WideningExec { input: node, attempts: Attempts::OfInput }) as _,
@@ -70,6 +79,22 @@ pub fn widen_scans(
     plan.transform_down(rewrite).data()
 }
 
+/// Returns whether a node is the one that this rule adds. It knows the nodes below it by their types.
+pub fn is_widening(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.is::<WideningExec>()
+}
+
+/// Returns whether a side of a join can run again at little cost.
+fn is_cheap(node: &Arc<dyn ExecutionPlan>, is_in_memory: IsInMemory) -> bool {
+    let is_plain = passes_all_rows(node)
+        || node.is::<FilterExec>()
+        || node.is::<ProjectionExec>()
+        || node.is::<AnyOrderExec>()
+        || node.is::<HashJoinExec>();
+    let mut inputs = node.children().into_iter();
+    is_in_memory(node) || (is_plain && inputs.all(|input| is_cheap(input, is_in_memory)))
+}
+
 /// The first rows of an order that begins with the time of one scan, or with a window of it.
 struct FirstByTime<'a> {
     scan: &'a TskvScanExec,
@@ -80,6 +105,8 @@ struct FirstByTime<'a> {
     has_groups: bool,
     /// The rows that are needed of the scan, if their times alone tell.
     top_times: Option<TopTimes>,
+    /// The other sides of the joins that its rows pass.
+    partners: Vec<&'a Arc<dyn ExecutionPlan>>,
 }
 
 impl<'a> FirstByTime<'a> {
@@ -91,7 +118,7 @@ impl<'a> FirstByTime<'a> {
             return None;
         }
         let (mut node, mut at, mut has_groups) = (top, key, false);
-        let (mut sorts_all_rows, mut with_ties) = (true, false);
+        let (mut sorts_all_rows, mut with_ties, mut partners) = (true, false, Vec::new());
         loop {
             if let Some(scan) = node.downcast_ref::<TskvScanExec>() {
                 let top_times = (sorts_all_rows && !has_groups && scan.has_many_series())
@@ -103,7 +130,15 @@ impl<'a> FirstByTime<'a> {
                     descending,
                     has_groups,
                     top_times,
+                    partners,
                 });
+            }
+            if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+                let (side, column) = column_of_side(join, at)?;
+                let sides = [join.left(), join.right()];
+                partners.push(sides[1 - side]);
+                (node, at, sorts_all_rows) = (sides[side], column, false);
+                continue;
             }
             has_groups |= node.is::<AggregateExec>() || node.is::<StretchAggregateExec>();
             let projection = node.downcast_ref::<ProjectionExec>();
@@ -145,6 +180,24 @@ fn order_of(node: &Arc<dyn ExecutionPlan>) -> Option<&LexOrdering> {
     node.downcast_ref::<SortExec>().map(SortExec::expr).or_else(merge)
 }
 
+/// Returns the side of a join that its column `at` comes from, and the column there. `None` unless
+/// leaving out rows of that side only leaves out their own results.
+fn column_of_side(join: &HashJoinExec, at: usize) -> Option<(usize, usize)> {
+    use JoinType::{Inner, Left, LeftAnti, LeftSemi, Right, RightAnti, RightSemi};
+    if join.fetch().is_some() || join.null_aware {
+        return None;
+    }
+    let at = join.projection.as_ref().map_or(Some(at), |kept| kept.get(at).copied())?;
+    let (_, columns) =
+        build_join_schema(&join.left.schema(), &join.right.schema(), &join.join_type);
+    let column = columns.get(at)?;
+    match (join.join_type, column.side) {
+        (Inner | Left | LeftSemi | LeftAnti, JoinSide::Left) => Some((0, column.index)),
+        (Inner | Right | RightSemi | RightAnti, JoinSide::Right) => Some((1, column.index)),
+        _ => None,
+    }
+}
+
 /// Returns the column of a node's input that its column `at` comes from. `None` where rows beyond a range could change what
 /// the node makes of those within.
 fn key_below(node: &Arc<dyn ExecutionPlan>, at: usize, descending: bool) -> Option<usize> {
@@ -152,7 +205,7 @@ fn key_below(node: &Arc<dyn ExecutionPlan>, at: usize, descending: bool) -> Opti
     let column = |expr| index_of(time_of_window(expr).filter(|_| descending).unwrap_or(expr));
     let stretches = node.downcast_ref::<StretchAggregateExec>();
     let node = stretches.map_or(node, StretchAggregateExec::aggregation);
-    if passes_all_rows(node) {
+    if passes_all_rows(node) || node.is::<CheckedExec>() || node.is::<AnyOrderExec>() {
         Some(at)
     } else if let Some(order) = order_of(node) {
         let first = order.first();

@@ -10,10 +10,12 @@ use cluster::{
     Cluster, Condition, Digest, Direction, KeyRange, Segment, TableSnapshot, fence_key, fence_value,
 };
 use execution::storage_error::storage_error;
+use model::ordinary::SpaceId;
 use model::{DatabaseId, TableId, TableSchema};
 use values::error::{Error, Result};
 
 use crate::changes::{Changes, Earlier, Written};
+use crate::key::space_prefix;
 use crate::row::RowId;
 use crate::temporary::TemporaryRows;
 
@@ -56,6 +58,13 @@ pub fn outdated(table: &TableSchema) -> Error {
     Error::new("40001", message)
         .because(model::Reason::OutdatedDefinition)
         .hint("run the transaction again")
+}
+
+/// The empty replica set that replaces a lost one looks the same as a dropped table.
+fn without_fence(table: &TableSchema) -> Error {
+    outdated(table).hint(
+        "run the transaction again; if a recovery has lost the table, drop it and load it from a backup",
+    )
 }
 
 // FORMAT: docs/formats/ordinary.md, v2
@@ -120,6 +129,13 @@ impl Access {
         Self { earlier: Some(Arc::new(self.changes.since(position))), ..self }
     }
 
+    /// Returns a view of a table that later writes of the transaction cannot change; `None` if it has
+    /// written rows or entries of that table.
+    pub(crate) fn committed_only(&self, table: TableId) -> Option<Self> {
+        let ends = [0, u32::MAX].map(|space| space_prefix(table, SpaceId(space)));
+        (!self.changes.has_written_among(self.database, &ends)).then(|| self.clone().before(0))
+    }
+
     /// Keeps the conditions of its reads apart from those of the commit.
     pub(crate) fn noting_in(self, read_set: Option<Arc<Changes>>) -> Self {
         Self { read_set, ..self }
@@ -179,7 +195,8 @@ impl Access {
             self.is_checked || self.changes.depends_on(self.database, &KeyRange::key(&key));
         let is_own = self.changes.written(self.database, &key).is_some();
         let fence = self.unchecked().get(std::slice::from_ref(&key)).await?.pop().flatten();
-        let is_paused = pauses(fence.as_deref(), table).ok_or_else(|| outdated(table))?;
+        let is_paused = pauses(fence.as_deref(), table)
+            .ok_or_else(|| if fence.is_some() { outdated(table) } else { without_fence(table) })?;
         if is_checked && !is_own {
             self.depend_on(Condition::key(&key, fence.as_deref()))?;
         }

@@ -14,6 +14,7 @@ mod demand;
 mod index_expressions;
 mod index_ranges;
 pub mod join_keys;
+mod late_lookup;
 mod lookup;
 mod ordered_scan;
 mod scan;
@@ -46,6 +47,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, T
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::physical_plan::ExecutionPlan;
 use execution::apply::parameters::{OuterValues, reads_parameters};
+use execution::lazy_conditions::may_fail;
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::storage_error::storage_error;
@@ -407,13 +409,7 @@ impl OrdinaryRows {
             }
             let mut own = with_parameters(filters, values)?;
             own.retain(|filter| !reads_parameters(filter));
-            let locked = || {
-                let lists = self
-                    .key_filters
-                    .iter()
-                    .filter_map(|filter| filter.list(index_ranges::RANGES_MAX));
-                lists.chain(own.iter().cloned()).collect::<Vec<_>>()
-            };
+            let locked = || [self.locked_keys(), own.clone()].concat();
             if let (Some(locker), Some(changes), None) =
                 (&scans.locker, &scans.changes, &self.temporary)
                 && self.selection == Selection::All
@@ -441,6 +437,21 @@ impl OrdinaryRows {
             };
             Ok(Arc::new(RowScanExec::new(request, rows)) as Arc<dyn ExecutionPlan>)
         })
+    }
+
+    /// Returns the keys of joins as filters that all rows can be tested by: without an expression that
+    /// may fail for a row which is never joined, and without a long OR.
+    fn locked_keys(&self) -> Vec<Expr> {
+        let is_safe = |filter: &&KeyFilter| {
+            let schema = DFSchema::try_from(Arc::clone(&self.schema));
+            schema
+                .is_ok_and(|it| filter.conditions().iter().all(|one| !may_fail(&one.operand, &it)))
+        };
+        let filters = |filter: &KeyFilter| match filter.exact(scan::KEYS_FEW) {
+            Some(exact) => vec![exact],
+            None => filter.lists(index_ranges::RANGES_MAX),
+        };
+        self.key_filters.iter().filter(is_safe).flat_map(filters).collect()
     }
 
     /// Looks at an earlier snapshot than the query's, which must have what the holders of the locks commit.

@@ -74,7 +74,7 @@ impl Surface {
 }
 
 impl Operand {
-    fn outline(&self) -> Result<&Outline> {
+    pub(crate) fn outline(&self) -> Result<&Outline> {
         let make = || Outline::of(&self.value.clone().into_geography()?.figure);
         self.spherical.get_or_init(make).as_ref().map_err(Error::clone)
     }

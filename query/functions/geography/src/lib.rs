@@ -8,6 +8,7 @@
 //! | `accessors`    | the coordinates and the parts of a shape                |
 //! | `plane`        | measures and relations of `geometry`                    |
 //! | `globe`        | those of `geography`, which `sphere` has the arcs for   |
+//! | `join_bounds`  | the extents by which a join on shapes searches          |
 //! | `maps`         | reprojection, buffers, simplification and extents       |
 //! | `geohashes`    | geohashes                                               |
 //! | `cubes`        | `cube` and `earthdistance`                              |
@@ -21,6 +22,7 @@ mod constructors;
 mod cubes;
 mod geohashes;
 mod globe;
+pub mod join_bounds;
 mod maps;
 mod notations;
 mod operands;
@@ -45,6 +47,7 @@ pub fn functions() -> impl Iterator<Item = &'static Function> {
         geohashes::ALL,
         cubes::ALL,
         points::ALL,
+        join_bounds::ALL,
     ];
     tables.into_iter().flatten()
 }

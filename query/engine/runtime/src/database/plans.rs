@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
+use datafusion::config::ConfigOptions;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use execution::plan_template::direct::DirectPlan;
 use execution::plan_template::{self, leaves, with_leaves};
 use execution::rules::cached_totals;
 use execution::scan::{ScanLayout, TskvScanExec};
@@ -200,7 +202,7 @@ impl LayoutPlans {
     fn size_bytes(&self, text: &str) -> usize {
         let plans = self.plans.lock();
         let all = plans.iter().flat_map(|one| one.subqueries.iter().chain([one.as_ref()]));
-        let all = all.flat_map(|one| one.key_queries.iter().chain([&one.plan]));
+        let all = all.flat_map(|one| one.key_queries.iter().map(|it| &it.plan).chain([&one.plan]));
         all.map(plan_bytes).sum::<usize>() + plans.len() * TEXT_FACTOR * text.len()
     }
 
@@ -238,7 +240,7 @@ impl LayoutPlans {
 #[derive(Debug)]
 pub struct CachedPlan {
     pub plan: Arc<dyn ExecutionPlan>,
-    pub key_queries: Vec<Arc<dyn ExecutionPlan>>,
+    pub key_queries: Vec<CachedKeyQuery>,
     /// Their values fill the slots after those of the constants.
     pub subqueries: Vec<CachedPlan>,
     layouts: Vec<ScanLayout>,
@@ -247,12 +249,29 @@ pub struct CachedPlan {
     pub is_small: bool,
 }
 
+/// A key query of a cached plan.
+#[derive(Debug)]
+pub struct CachedKeyQuery {
+    pub plan: Arc<dyn ExecutionPlan>,
+    /// Present if it only filters and projects one scan.
+    pub direct: Option<DirectPlan>,
+}
+
+impl CachedKeyQuery {
+    fn new(plan: Arc<dyn ExecutionPlan>, options: &Arc<ConfigOptions>) -> Self {
+        let is_of_scan =
+            |direct: &DirectPlan| direct.source.as_ref().is_some_and(|it| it.is::<RowScanExec>());
+        Self { direct: DirectPlan::new(&plan, options).ok().filter(is_of_scan), plan }
+    }
+}
+
 impl CachedPlan {
     /// Returns a plan with slots without the rows that it has pinned; `None` if it cannot be kept.
     /// If the query `reads_tables`, a leaf without a table stands for their present statistics.
     pub fn of(
         NarrowedPlan { plan, key_queries }: &NarrowedPlan,
         reads_tables: bool,
+        options: &Arc<ConfigOptions>,
     ) -> Option<Self> {
         let scans = PlanScans::of(plan);
         let is_wide = |scan: &TskvScanExec| scan.schema().fields().len() > COLUMNS_MAX;
@@ -262,7 +281,7 @@ impl CachedPlan {
         let (plan, layouts) = emptied(plan, reads_tables)?;
         let key_queries = key_queries
             .iter()
-            .map(|query| Some(emptied(query, reads_tables)?.0))
+            .map(|query| Some(CachedKeyQuery::new(emptied(query, reads_tables)?.0, options)))
             .collect::<Option<_>>()?;
         let is_small = layouts.iter().all(|layout| layout.is_small) && scans.others_read_little();
         Some(Self {

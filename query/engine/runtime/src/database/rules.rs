@@ -22,12 +22,14 @@ use datafusion::physical_optimizer::output_requirements::OutputRequirements;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
 use execution::lazy_conditions::joins::OnTheirOwnSide;
+use execution::range_join::implied_bounds::add_bounds;
 use execution::rules::false_orders::FalseOrders;
 use execution::rules::filters_first::FiltersFirst;
 use execution::rules::guarded::{self, Only};
 use execution::window_states::history::KeepAggregates;
 use expressions::rules;
 use expressions::rules::guarded::{PushFiltersDown, SingleDistinct};
+use ordinary_tables::read::RowScanExec;
 
 use self::functions::{Logical, Physical, once};
 use self::listed::{faster, needed, unoptimized};
@@ -85,7 +87,9 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         faster(logical::push_down_limit::PushDownLimit::new()),
         faster(OnTheirOwnSide(Arc::new(PushFiltersDown::default()))),
         // After the terms of WHERE have moved into their joins.
-        faster(Logical("bounds_of_ranges", Some(BottomUp), containers::join_bounds::add_bounds)),
+        faster(Logical("bounds_of_ranges", Some(BottomUp), |plan, _| {
+            add_bounds(plan, &[containers::join_bounds::extents, geography::join_bounds::extents])
+        })),
         faster(SingleDistinct::default()),
         faster(logical::eliminate_group_by_constant::EliminateGroupByConstant::new()),
         faster(Logical(
@@ -157,7 +161,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         needed(Physical("sorts_below_calls", own::requirements::keep_sorts_below_calls)),
         needed(Physical("ordered_unions", own::ordered_unions::append_branches)),
         faster(Physical("slot_estimates", own::slot_estimates::estimate_filters)),
-        faster(own::join_order::JoinOrder(ordinary_tables::read::RowScanExec::is_unique)),
+        faster(own::join_order::JoinOrder(RowScanExec::is_unique)),
         needed(physical::join_selection::JoinSelection::new()),
         // After the sides of joins are chosen, and before the rules that rely on orders.
         faster(FalseOrders::Doubtful),
@@ -204,7 +208,9 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         needed(Physical("stop_locks_at_limit", own::limited_locks::stop_at_limit)),
         // After the rules that look for DataFusion's joins.
         faster(Physical("range_joins", |plan, _| execution::range_join::search_ranges(plan))),
-        faster(Physical("widening", execution::widening::widen_scans)),
+        faster(Physical("widening", |plan, _| {
+            execution::widening::widen_scans(plan, RowScanExec::is_in_memory)
+        })),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),
         // Last, because it hides operators from other rules.

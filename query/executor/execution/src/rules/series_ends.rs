@@ -26,6 +26,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::OptimizerConfig;
 use expressions::functions::extremes::End;
 use expressions::registry::{self, PartialState};
+use expressions::walk::Walk;
 
 use self::demand::Demand;
 use self::origins::{is_time, origin, place_of};
@@ -84,7 +85,9 @@ fn of_only_input(plan: &LogicalPlan) -> Option<Mark> {
             let mut demand = Demand::any_row();
             demand.needed.ends.count = u32::try_from(*fetch).ok()?;
             demand.order_by(input, expr, |sort| !sort.asc)?;
-            (demand.needed.gain, demand.needed.ends.has_ties) = (Gain::IfCold, expr.len() > 1);
+            let is_joined = input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_)))).ok()?;
+            demand.needed.gain = if is_joined { Gain::IfColdOrFewSeries } else { Gain::IfCold };
+            demand.needed.ends.has_ties = expr.len() > 1;
             demand.pass_to(input)
         }
         LogicalPlan::Extension(extension) => {

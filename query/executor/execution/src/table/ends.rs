@@ -48,6 +48,8 @@ pub(crate) enum Gain {
     UnlessKnown,
     /// Those of cold rows, because the last rows of series need no store.
     IfCold,
+    /// These too, and those of few series below a join, which would take all their rows.
+    IfColdOrFewSeries,
 }
 
 impl TskvTable {
@@ -100,12 +102,17 @@ impl TableRead {
         let has_ties = ends.has_ties && self.table.table.keyless;
         let ends = Ends { count, has_ties, ..*ends };
         let needs_store = scan.is_cold && ends != Ends::LAST_ROW;
+        let spares_most_rows = || {
+            let rows = scan.series().saturating_mul(count as usize);
+            ends.by.is_none() && rows <= END_ROWS_MAX as usize && 4 * rows < scan.rows_expected()
+        };
         let gains = match gain {
             _ if self.limit.is_some() || (ends.by.is_some() && scan.reads_little()) => false,
             Gain::Always => true,
             Gain::WithoutStore => !needs_store,
             Gain::UnlessKnown => !needs_store && !scan.is_known(),
             Gain::IfCold => !needs_store && scan.is_cold,
+            Gain::IfColdOrFewSeries => !needs_store && (scan.is_cold || spares_most_rows()),
         };
         gains.then_some(ends)
     }

@@ -19,7 +19,8 @@ use model::{ColumnId, ColumnKind, DeclaredType, TimeRange};
 use crate::apply::parameters::reads_parameters;
 use crate::lazy_conditions::lazy_filter;
 use crate::scan::TskvScanExec;
-use crate::table::key_filter::KeyFilter;
+use crate::table::key_filter::KeyCondition;
+use crate::table::regions::Region;
 use crate::table::time_bounds::TimeColumn;
 use crate::table::{ReadTable, declared, lookups, tag_tests, value_tests};
 
@@ -70,23 +71,31 @@ impl ReadTable {
         has_slots.unwrap_or(true) || reads_parameters(filter) || self.push(filter).is_some()
     }
 
-    pub(super) fn finds_keys(&self, filter: &KeyFilter) -> bool {
-        filter.sample().is_some_and(|list| self.push(&list).is_some())
+    pub(super) fn finds_keys(&self, condition: &KeyCondition) -> bool {
+        condition.sample().is_some_and(|sample| self.push(&sample).is_some())
     }
 
-    /// Returns what storage answers of the keys of joins.
+    /// Returns what storage answers of the keys of joins, by each condition alone.
     pub(super) fn push_keys(&self) -> Vec<PushedFilter> {
         let mut pushed = Vec::new();
-        for filter in &self.key_filters {
-            let list = self.finds_keys(filter).then(|| filter.list(JOIN_KEYS_MAX)).flatten();
-            let list = list.and_then(|list| self.push(&list));
+        for filter in self.key_filters.iter().flat_map(|filter| filter.apart()) {
+            let is_listed = |one: &KeyCondition| {
+                one.is_column_equality() && !self.is_of_time(&one.operand) && self.finds_keys(one)
+            };
+            let list = filter.conditions().iter().all(is_listed);
+            let list = list.then(|| self.push(&filter.exact(JOIN_KEYS_MAX)?)).flatten();
             if list.as_ref().is_none_or(|list| list.values.is_empty() && list.tags.terms.is_empty())
             {
-                pushed.extend(filter.range().iter().flatten().filter_map(|end| self.push(end)));
+                pushed.extend(filter.bounds().iter().filter_map(|end| self.push(end)));
             }
             pushed.extend(list);
         }
         pushed
+    }
+
+    /// Returns whether an expression reads the time column.
+    pub(super) fn is_of_time(&self, expr: &Expr) -> bool {
+        expr.column_refs().iter().any(|column| column.name == self.table.time_name())
     }
 
     pub(super) fn push(&self, filter: &Expr) -> Option<PushedFilter> {
@@ -101,9 +110,12 @@ impl ReadTable {
     /// Returns the times and tags that a filter implies, or the range of the first column in a comparison of rows.
     fn push_implied(&self, filter: &Expr) -> Option<PushedFilter> {
         let (_, time) = self.schema.fields().find(self.table.time_name())?;
-        let terms = self.implied_tag_values(filter);
+        let regions = self.regions(filter, &TimeColumn(time));
+        let terms = Region::hull(&Vec::from_iter(&regions)).terms;
+        // `device = 1 OR time = …` restricts neither in all branches, but its regions are opened apart.
+        let has_regions = self.is_of_time(filter) && !regions.contains(&Region::ALL);
         let mut pushed = match TimeColumn(time).range(filter) {
-            None if terms.is_empty() => {
+            None if terms.is_empty() && !has_regions => {
                 let (first, op, bound) = leading_comparison(filter)?;
                 self.push_comparison(first, op, bound)?
             }
@@ -111,32 +123,6 @@ impl ReadTable {
         };
         pushed.tags.terms.extend(terms);
         Some(PushedFilter { is_loose: true, ..pushed })
-    }
-
-    /// Returns the values of the tags that each branch of an OR restricts.
-    fn implied_tag_values(&self, filter: &Expr) -> Vec<(ColumnId, Vec<Option<String>>)> {
-        let Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) =
-            filter
-        else {
-            return self
-                .push_without_index(filter)
-                .map(|pushed| pushed.tags.terms)
-                .unwrap_or_default();
-        };
-        let (mut terms, mut others) =
-            (self.implied_tag_values(left), self.implied_tag_values(right));
-        if *op == Operator::And {
-            terms.append(&mut others);
-            return terms;
-        }
-        terms.retain_mut(|(tag, values)| {
-            let Some(at) = others.iter().position(|(other, _)| other == tag) else { return false };
-            values.append(&mut others.swap_remove(at).1);
-            values.sort_unstable();
-            values.dedup();
-            true
-        });
-        terms
     }
 
     /// Returns the range between the least and the greatest of some integers that a field may equal.
@@ -147,7 +133,7 @@ impl ReadTable {
         (!values.is_empty()).then(|| PushedFilter { values, ..PushedFilter::default() })
     }
 
-    fn push_without_index(&self, filter: &Expr) -> Option<PushedFilter> {
+    pub(super) fn push_without_index(&self, filter: &Expr) -> Option<PushedFilter> {
         match filter {
             // IN of two or three values becomes this.
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {

@@ -77,7 +77,7 @@ impl OrdinaryRows {
                 .unwrap_or(first + (rest + SESSIONS - first % SESSIONS) % SESSIONS);
             RowId::of(session, block * ROWS_OF_BLOCK + u64::from(offset.saturating_sub(1)))
         };
-        let keys: Vec<Expr> = keys.iter().filter_map(|keys| keys.list(ROWS_MAX)).collect();
+        let keys: Vec<Expr> = keys.iter().flat_map(|keys| keys.narrowest(ROWS_MAX)).collect();
         Ok(filters.iter().chain(&keys).find_map(listed).map(|tids| {
             let mut ids: Vec<RowId> = tids.into_iter().map(id).collect();
             ids.sort_unstable();

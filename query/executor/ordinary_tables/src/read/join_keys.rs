@@ -1,28 +1,29 @@
-//! Joins with ordinary tables: the keys that an ordinary or a constant side has narrow a scan of the other side.
+//! Lookup joins: the rows of an ordinary or a constant side become the ranges of a scan on the other side.
 //!
-//! A *key query* reads them before that scan is opened, in the same snapshot. So they choose series
-//! and index entries on any node. The join itself stays as it is. A kept plan keeps its key
-//! queries, and runs them each time.
+//! A *key query* reads them before that scan is opened, in the same snapshot. So they choose series,
+//! times and index entries on any node. The join itself stays as it is. A kept plan keeps its key
+//! queries, and runs them each time. `comparisons` finds the scans that a join can narrow.
+
+mod comparisons;
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat_batches;
-use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, NullEquality, Result, ScalarValue};
+use datafusion::common::{NullEquality, Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::{
-    Cast, Expr, ExprSchemable, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Sort,
-    TableScan,
+    Expr, Join, Limit, LogicalPlan, LogicalPlanBuilder, Sort, TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use execution::plan_nodes::{drops_unmatched, unaliased, with_table};
 use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;
-use execution::table::key_filter::KeyFilter;
+use execution::table::key_filter::{KeyCondition, KeyFilter};
 use expressions::registry::{self, PartialState};
 use expressions::rules::Unoptimized;
 use expressions::walk::Walk;
@@ -30,6 +31,7 @@ use futures::future::BoxFuture;
 use model::ColumnKind;
 use values::error::Error;
 
+use self::comparisons::{ComparedScan, Comparison, compared_scans};
 use crate::access::PAGE_ENTRIES;
 use crate::read::compared_subqueries::with_values;
 use crate::read::demand::Demand;
@@ -58,9 +60,10 @@ struct Narrowing {
     /// Which input leads to the scan, at each node from the join down.
     path: Vec<usize>,
     scan: TableScan,
-    column: FieldRef,
-    query: LogicalPlan,
-    /// Whether the query lacks a LIMIT of that side, and so may have further keys.
+    comparisons: Vec<Comparison>,
+    /// The other side.
+    outer: LogicalPlan,
+    /// Whether `outer` lacks a LIMIT of that side, and so may have further keys.
     is_loose: bool,
     /// Whether the scan has a demand that counts only the rows with a partner in this join.
     serves_demand: bool,
@@ -71,7 +74,7 @@ struct Planner<'a> {
     scans: Arc<RowScans>,
     constants: Option<&'a [ScalarValue]>,
     key_queries: Vec<Arc<dyn ExecutionPlan>>,
-    keys: Vec<Option<ArrayRef>>,
+    keys: Vec<Option<Vec<ArrayRef>>>,
 }
 
 /// Optimizes a query and makes its physical plan.
@@ -113,13 +116,17 @@ pub async fn read_keys(
     query: &Arc<dyn ExecutionPlan>,
     constants: Option<&[ScalarValue]>,
     context: Arc<TaskContext>,
-) -> Result<Option<ArrayRef>> {
+) -> Result<Option<Vec<ArrayRef>>> {
     let is_small = leaves::<RowScanExec>(query).into_iter().all(RowScanExec::reads_little);
     let filled = filled_by_size(query, &mut std::iter::empty(), constants, is_small)?;
     // The join may never need the row that fails. If it does, the error comes again.
     let Ok(rows) = collect(filled, context).await else { return Ok(None) };
-    let rows = concat_batches(&query.schema(), &rows)?;
-    Ok((rows.num_rows() <= KEYS_MAX).then(|| Arc::clone(rows.column(0))))
+    Ok(keys_of(&concat_batches(&query.schema(), &rows)?))
+}
+
+/// Returns the keys in the result of a key query, unless it may lack some.
+pub fn keys_of(rows: &RecordBatch) -> Option<Vec<ArrayRef>> {
+    (rows.num_rows() <= KEYS_MAX).then(|| rows.columns().to_vec())
 }
 
 impl Planner<'_> {
@@ -135,10 +142,10 @@ impl Planner<'_> {
         for number in 0..JOINS_MAX {
             let Some(mut join) = nth_join(&plan, number)? else { break };
             let (mut narrowed_side, before) = (None, self.keys.len());
-            for narrowing in narrowings(&join)? {
+            for mut narrowing in narrowings(&join)? {
                 let side = narrowing.path[0];
                 if narrowed_side.is_none_or(|narrowed| narrowed == side)
-                    && let Some(filter) = self.key_filter(&narrowing).await?
+                    && let Some(filter) = self.key_filter(&mut narrowing).await?
                 {
                     let input = if side == 0 { &mut join.left } else { &mut join.right };
                     *input = Arc::new(with_table(
@@ -165,62 +172,71 @@ impl Planner<'_> {
     }
 
     /// Runs the key query, if it reads few enough rows for what it may spare.
-    async fn key_filter(&mut self, narrowing: &Narrowing) -> Result<Option<KeyFilter>> {
-        let filter = KeyFilter::new(self.keys.len(), Arc::clone(&narrowing.column));
-        let Some(rows_max) = self.worth(narrowing, &filter).await? else { return Ok(None) };
+    async fn key_filter(&mut self, narrowing: &mut Narrowing) -> Result<Option<KeyFilter>> {
+        let Ok(table) = source_as_provider(&narrowing.scan.source) else { return Ok(None) };
+        let rows_max = match (table.downcast_ref::<TskvTable>(), table.downcast_ref()) {
+            (Some(series), _) => choose_for_series(series, narrowing)?,
+            (_, Some(ordinary)) => self.choose_for_ordinary(ordinary, narrowing).await?,
+            (None, None) => None,
+        };
+        let Some(rows_max) = rows_max else { return Ok(None) };
         // Such a query reads all its rows before its own limit can end it.
         let is_grouped =
-            narrowing.query.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_))))?;
+            narrowing.outer.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_))))?;
         let rows_max =
             if narrowing.is_loose || is_grouped { rows_max.min(PAGE_ENTRIES) } else { rows_max };
-        let query = self.physical(narrowing.query.clone()).await?;
+        let query = self.physical(narrowing.key_query()?).await?;
         let opened = leaves::<RowScanExec>(&query);
         let rows: Option<usize> = opened.iter().map(|scan| scan.rows_expected()).sum();
         self.scans.opened.lock().extend(opened.into_iter().cloned());
         if rows.unwrap_or(usize::MAX) > rows_max {
             return Ok(None);
         }
+        let conditions = narrowing.comparisons.iter().map(|one| one.condition.clone());
+        let filter = KeyFilter::new(self.keys.len(), conditions.collect());
         self.keys.push(read_keys(&query, self.constants, self.state.task_ctx()).await?);
         self.key_queries.push(query);
         Ok(Some(filter.with_keys(&self.keys)))
     }
 
-    /// Returns the most rows that a key query may read; `None` if its keys are of no use.
-    async fn worth(&self, narrowing: &Narrowing, filter: &KeyFilter) -> Result<Option<usize>> {
-        let Ok(table) = source_as_provider(&narrowing.scan.source) else { return Ok(None) };
-        let is_filtered = narrowing.query.exists(|node| {
-            Ok(match node {
-                LogicalPlan::TableScan(scan) => {
-                    !scan.filters.is_empty()
-                        || demand_of(scan).is_some_and(|demand| {
-                            demand.orders.iter().all(|order| !order.keys.is_empty())
-                        })
-                }
-                other => matches!(other, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_)),
-            })
-        })?;
-        if let Some(table) = table.downcast_ref::<TskvTable>() {
-            let is_field =
-                matches!(table.kind_of(narrowing.column.name()), Some(ColumnKind::Field(_)));
-            let by_range =
-                (is_filtered && is_field && filter.has_range()).then_some(ROWS_FOR_FIELD_MAX);
-            return Ok(table.finds_keys(filter).then_some(usize::MAX).or(by_range));
-        }
-        let Some(table) = table.downcast_ref::<OrdinaryRows>() else {
-            return Ok(None);
-        };
+    /// Drops the comparisons that a table has no use for. Returns the most rows that the key query
+    /// may read; `None` if it is of no use.
+    async fn choose_for_ordinary(
+        &self,
+        table: &OrdinaryRows,
+        narrowing: &mut Narrowing,
+    ) -> Result<Option<usize>> {
+        table.analyze_indexes(self.state);
         let mut filters =
             with_parameters(&narrowing.scan.filters, self.constants.unwrap_or_default())?;
-        filters.extend(table.key_filters.iter().filter_map(KeyFilter::sample));
-        let before = table.paths(&filters).fit();
-        let has_order = |filters: &[Expr]| {
-            let demand = table.demand.as_ref().filter(|_| narrowing.serves_demand);
-            demand.is_some_and(|demand| table.paths(filters).serve(demand))
+        let earlier = table.key_filters.iter().flat_map(KeyFilter::conditions);
+        filters.extend(earlier.filter_map(KeyCondition::sample));
+        let with = |comparisons: &[Comparison]| {
+            let samples = comparisons.iter().filter_map(|one| one.condition.sample());
+            Vec::from_iter(filters.iter().cloned().chain(samples))
         };
-        filters.extend(filter.sample());
-        let (after, is_ordered) = (table.paths(&filters).fit(), has_order(&filters));
+        let fit = |comparisons: &[Comparison]| table.paths(&with(comparisons)).fit();
+        let all = &mut narrowing.comparisons;
+        all.retain(|one| {
+            one.condition.sample().is_some_and(|it| table.terms().restriction(&it).is_some())
+                || one.condition.is_column_equality()
+        });
+        // Other comparisons make more distinct rows of keys, so an index must gain by them.
+        let equalities = all.iter().filter(|one| one.condition.is_column_equality());
+        let equalities = Vec::from_iter(equalities.cloned());
+        if equalities.len() < all.len() && fit(all) <= fit(&equalities) {
+            *all = equalities;
+        }
+        if all.is_empty() {
+            return Ok(None);
+        }
+        let (before, after) = (fit(&[]), fit(all));
+        let demand = table.demand.as_ref().filter(|_| narrowing.serves_demand);
+        let is_ordered = demand.is_some_and(|demand| table.paths(&with(all)).serve(demand));
         let has_index = after > before && !before.is_unique;
-        let may_skip = !before.narrows() && filter.has_range();
+        let may_skip =
+            !before.narrows() && all.iter().any(|one| one.condition.data_type.is_signed_integer());
+        let is_filtered = narrowing.is_filtered()?;
         if !(is_filtered || is_ordered || (has_index && after.is_unique)) {
             return Ok(None);
         }
@@ -245,6 +261,56 @@ impl Planner<'_> {
         let (access, _) =
             self.scans.enter(table, self.state.config().get_extension().as_deref()).await?;
         Ok(access.segments(&table.all_rows()).await?.map(|segments| rows_in(&segments)))
+    }
+}
+
+/// Does for series what [`Planner::choose_for_ordinary`] does.
+fn choose_for_series(table: &TskvTable, narrowing: &mut Narrowing) -> Result<Option<usize>> {
+    let is_filtered = narrowing.is_filtered()?;
+    let rows_max = |condition: &KeyCondition| {
+        let column = condition.operand.column_refs().into_iter().next()?;
+        match table.kind_of(column.name())? {
+            // Only a constant bound reaches downsampled windows.
+            ColumnKind::Time => (table.finds_keys(condition) && !table.is_downsampled())
+                .then_some(if is_filtered { ROWS_FOR_FIELD_MAX } else { PAGE_ENTRIES }),
+            _ if !condition.is_column_equality() => None,
+            _ if table.finds_keys(condition) => Some(usize::MAX),
+            ColumnKind::Field(_) => (is_filtered && condition.data_type.is_signed_integer())
+                .then_some(ROWS_FOR_FIELD_MAX),
+            ColumnKind::Tag => None,
+        }
+    };
+    let mut most = None;
+    narrowing.comparisons.retain(|one| {
+        let own = rows_max(&one.condition);
+        most = most.max(own);
+        own.is_some()
+    });
+    Ok(most)
+}
+
+impl Narrowing {
+    /// Returns the query of a key for each comparison.
+    fn key_query(&self) -> Result<LogicalPlan> {
+        let keys = self.comparisons.iter().enumerate();
+        let keys = keys.map(|(number, one)| one.key.clone().alias(format!("key{number}")));
+        let query = LogicalPlanBuilder::from(self.outer.clone()).project(keys)?;
+        query.limit(0, Some(KEYS_MAX + 1))?.build()
+    }
+
+    /// Returns whether the other side is less than a whole table.
+    fn is_filtered(&self) -> Result<bool> {
+        self.outer.exists(|node| {
+            Ok(match node {
+                LogicalPlan::TableScan(scan) => {
+                    !scan.filters.is_empty()
+                        || demand_of(scan).is_some_and(|demand| {
+                            demand.orders.iter().all(|order| !order.keys.is_empty())
+                        })
+                }
+                other => matches!(other, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_)),
+            })
+        })
     }
 }
 
@@ -288,31 +354,13 @@ fn narrowings(join: &Join) -> Result<Vec<Narrowing>> {
         if !is_repeatable(&unlimited.data) {
             continue;
         }
-        for pair in &join.on {
-            let (own, other) = if side == 0 { (&pair.0, &pair.1) } else { (&pair.1, &pair.0) };
-            let (mut path, is_loose) = (vec![side], unlimited.transformed);
-            let Some((scan, column)) = origin(inputs[side], own, &mut path) else { continue };
-            let form = column.data_type();
-            let has_key_type = form.is_signed_integer()
-                || matches!(form, DataType::Utf8 | DataType::Date32)
-                || (matches!(form, DataType::Timestamp(..) | DataType::Float64)
-                    && is_ordinary(scan));
-            if has_key_type && is_plain(other) {
-                let query = LogicalPlanBuilder::from(unlimited.data.clone());
-                let query = query.project([other.clone().alias("key")])?;
-                let query = query.limit(0, Some(KEYS_MAX + 1))?.build()?;
-                let level = 1 + joins_on_path(inputs[side], &path[1..]);
-                let serves_demand = !is_loose
-                    && demand_of(scan).is_some_and(|demand| demand.partner_joins.contains(&level));
-                found.push(Narrowing {
-                    path,
-                    scan: scan.clone(),
-                    column,
-                    query,
-                    is_loose,
-                    serves_demand,
-                });
-            }
+        let is_loose = unlimited.transformed;
+        for ComparedScan { path, scan, comparisons } in compared_scans(join, side) {
+            let level = 1 + joins_on_path(inputs[side], &path[1..]);
+            let serves_demand = !is_loose
+                && demand_of(scan).is_some_and(|demand| demand.partner_joins.contains(&level));
+            let (scan, outer) = (scan.clone(), unlimited.data.clone());
+            found.push(Narrowing { path, scan, comparisons, outer, is_loose, serves_demand });
         }
     }
     // Only one side is narrowed.
@@ -360,6 +408,7 @@ fn is_repeatable(plan: &LogicalPlan) -> bool {
         | LogicalPlan::Filter(_)
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Join(_)
+        | LogicalPlan::Union(_)
         | LogicalPlan::Values(_)
         | LogicalPlan::Unnest(_)
         | LogicalPlan::EmptyRelation(_) => true,
@@ -368,60 +417,6 @@ fn is_repeatable(plan: &LogicalPlan) -> bool {
     is_known
         && plan.inputs().into_iter().all(is_repeatable)
         && plan.expressions().iter().all(is_plain)
-}
-
-/// Returns the column whose values an expression has, perhaps as integers of another width.
-fn column_of<'a>(key: &'a Expr, schema: &DFSchema) -> Option<&'a Column> {
-    match key {
-        Expr::Alias(alias) => column_of(&alias.expr, schema),
-        Expr::Cast(Cast { expr, field }) => {
-            let (from, to) = (expr.get_type(schema).ok()?, field.data_type());
-            column_of(expr, schema)
-                .filter(|_| from == *to || (from.is_signed_integer() && to.is_signed_integer()))
-        }
-        other => other.try_as_col(),
-    }
-}
-
-/// Returns the scan and the column that a key comes from, and adds the way there to `path`. `None`
-/// unless leaving out rows of that scan only leaves out rows of the plan that have their keys.
-fn origin<'a>(
-    plan: &'a LogicalPlan,
-    key: &Expr,
-    path: &mut Vec<usize>,
-) -> Option<(&'a TableScan, FieldRef)> {
-    let column = column_of(key, plan.schema())?;
-    let at = plan.schema().maybe_index_of_column(column)?;
-    let of_input = |input: &LogicalPlan| Expr::Column(input.schema().qualified_field(at).into());
-    let (input, below) = match plan {
-        LogicalPlan::TableScan(scan) if scan.fetch.is_none() => {
-            return Some((scan, Arc::clone(&plan.schema().fields()[at])));
-        }
-        LogicalPlan::Filter(node) => (0, of_input(&node.input)),
-        LogicalPlan::SubqueryAlias(node) => (0, of_input(&node.input)),
-        LogicalPlan::Projection(node) => (0, node.expr[at].clone()),
-        LogicalPlan::Aggregate(node)
-            if !matches!(node.group_expr.as_slice(), [Expr::GroupingSet(_)]) =>
-        {
-            (0, node.group_expr.get(at)?.clone())
-        }
-        LogicalPlan::Join(join) => {
-            let left_count = join.left.schema().fields().len();
-            match (join.join_type, at.checked_sub(left_count)) {
-                (
-                    JoinType::Inner | JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti,
-                    None,
-                ) => (0, of_input(&join.left)),
-                (JoinType::Inner | JoinType::Right, Some(at)) => {
-                    (1, Expr::Column(join.right.schema().qualified_field(at).into()))
-                }
-                _ => return None,
-            }
-        }
-        _ => return None,
-    };
-    path.push(input);
-    origin(plan.inputs().get(input).copied()?, &below, path)
 }
 
 fn narrowed_by(

@@ -56,6 +56,8 @@ pub(super) struct IndexReader<'a> {
     condition: OnceLock<Option<Option<Arc<dyn PhysicalExpr>>>>,
     table_rows: OnceLock<Option<usize>>,
     pub(super) entries_read: Count,
+    /// A lookup that finds more entries gives up.
+    pub(super) entries_max: usize,
 }
 
 impl<'a> IndexReader<'a> {
@@ -67,6 +69,7 @@ impl<'a> IndexReader<'a> {
             condition: OnceLock::new(),
             table_rows: OnceLock::new(),
             entries_read: Count::new(),
+            entries_max: ROWS_MAX,
         }
     }
 
@@ -175,6 +178,7 @@ impl Lookup {
         budget: usize,
         limit: Option<usize>,
     ) -> Result<Option<Vec<StoredRow>>> {
+        let budget = budget.min(reader.entries_max);
         let Some(mut ids) = self.row_ids(reader, budget).await? else { return Ok(None) };
         ids.sort_unstable();
         ids.dedup();

@@ -38,6 +38,7 @@ use crate::access::{Access, PAGE_ENTRIES};
 use crate::read::access_path::IndexedRows;
 use crate::read::build_keys::BuildKeys;
 use crate::read::index_ranges::RANGES_MAX;
+use crate::read::late_lookup::LateLookup;
 use crate::read::lookup::IndexReader;
 use crate::read::segments::{Part, SegmentCounts, rows_in};
 use crate::read::{ColumnCache, OrdinaryRows, RowScans};
@@ -46,7 +47,9 @@ use crate::row::StoredRow;
 /// So many rows are done with sooner than another thread starts.
 pub(super) const ROWS_FEW: usize = 256;
 /// So many keys of a join are looked up in an index, whatever the size of the table.
-const KEYS_FEW: usize = 16;
+pub(super) const KEYS_FEW: usize = 16;
+/// The same for a table of more than one page.
+const KEYS_OF_LARGE_TABLE: usize = 64;
 /// The most keys of a join by which an ordered scan tests its rows.
 pub(super) const PARTNER_KEYS_MAX: usize = 8_192;
 /// One lookup takes about as long as a scan of so many cached rows.
@@ -78,6 +81,8 @@ pub(super) struct Opened {
     output_rows: Count,
     /// Also those of indexes that were given up.
     index_entries: Count,
+    /// Present if the keys of a hash join may still replace the rest by a lookup.
+    late_lookup: Option<Arc<LateLookup>>,
 }
 
 /// Where the rows of a scan come from.
@@ -133,15 +138,14 @@ impl Request {
                 Some(IndexedRows { indexes, rows }) => {
                     count_scan(table.table.object_id(), Activity::IndexScans);
                     indexes.iter().for_each(|index| count_scan(index.id, Activity::IndexScans));
-                    let first = rows.chunks(PAGE_ENTRIES).map(|rows| self.batch(rows));
-                    let first = first.collect::<Result<_>>()?;
+                    let first = self.batches(&rows)?;
                     let names: Vec<&str> =
                         indexes.iter().map(|index| index.name.as_str()).collect();
                     Opened { index: Some(names.join("+")), first, ..Opened::default() }
                 }
                 None => {
                     count_scan(table.table.object_id(), Activity::FullScans);
-                    let ranges = key_filters.iter().filter_map(KeyFilter::range).flatten();
+                    let ranges = key_filters.iter().flat_map(KeyFilter::bounds);
                     let filters: Vec<Expr> = ranges.chain(filters.iter().cloned()).collect();
                     self.open_whole(access, &filters).await?
                 }
@@ -153,18 +157,18 @@ impl Request {
     /// Returns the keys of all joins in which the demanded rows need partners, if they are known.
     fn partner_lists(&self, filters: &[KeyFilter]) -> Option<Vec<Expr>> {
         let (demand, positions) = (self.table.demand.as_ref()?, &self.table.partner_filters);
-        let lists = positions.iter().map(|at| filters.get(*at)?.list(PARTNER_KEYS_MAX));
+        let lists = positions.iter().map(|at| filters.get(*at)?.exact(PARTNER_KEYS_MAX));
         (positions.len() == demand.partner_joins.len()).then(|| lists.collect())?
     }
 
     /// Returns the keys of joins, as far as an index would find them sooner than a scan.
     async fn key_lists(&self, access: &Access, filters: &[KeyFilter]) -> Result<Vec<Expr>> {
-        if let Some(lists) = filters.iter().map(|filter| filter.list(KEYS_FEW)).collect() {
+        if let Some(lists) = filters.iter().map(|filter| filter.exact(KEYS_FEW)).collect() {
             return Ok(lists);
         }
         let rows = self.segments(access).await?.map_or(usize::MAX, |segments| rows_in(&segments));
-        let count_max = (rows / ROWS_FOR_LOOKUP).clamp(KEYS_FEW, RANGES_MAX);
-        Ok(filters.iter().filter_map(|filter| filter.list(count_max)).collect())
+        let count_max = keys_worth_lookups(rows);
+        Ok(filters.iter().flat_map(|filter| filter.narrowest(count_max)).collect())
     }
 
     /// Begins to read the table. A page of rows is read at once, unless it is known that more follow.
@@ -175,6 +179,7 @@ impl Request {
             Some(segments) => {
                 let parts = self.parts(access, &segments, filters);
                 opened.counts.skipped.add(segments.len() - parts.len());
+                opened.late_lookup = LateLookup::new(&self.table, access, filters, &parts);
                 parts
             }
         };
@@ -192,6 +197,10 @@ impl Request {
         Ok(Opened { rest: parts.into(), ..opened })
     }
 
+    fn batches(&self, rows: &[StoredRow]) -> Result<Vec<RecordBatch>> {
+        rows.chunks(PAGE_ENTRIES).map(|rows| self.batch(rows)).collect()
+    }
+
     pub(super) fn batch(&self, rows: &[StoredRow]) -> Result<RecordBatch> {
         if let Some((access, condition)) = &self.locking {
             for (key, row) in self.table.passing(rows, condition.as_ref())? {
@@ -201,7 +210,19 @@ impl Request {
         self.table.batch(&self.positions, &self.schema, rows)
     }
 
-    fn stream(self: Arc<Self>, opened: Opened) -> BoxStream<'static, Result<RecordBatch>> {
+    fn stream(self: Arc<Self>, mut opened: Opened) -> BoxStream<'static, Result<RecordBatch>> {
+        if let Some(lookup) = opened.late_lookup.take().filter(|_| !self.build_keys.is_empty()) {
+            // A hash join asks for the first row when its build side is complete.
+            let look_up = async move {
+                let rows = lookup.rows(&self, &opened.distinct_max, &opened.index_entries).await?;
+                if let Some(rows) = rows {
+                    opened.first = self.batches(&rows)?;
+                    opened.rest = Arc::default();
+                }
+                Ok::<_, Error>(self.stream(opened))
+            };
+            return stream::once(look_up).try_flatten().boxed();
+        }
         let Opened { first, rest, counts, output_rows, .. } = opened;
         let parts: VecDeque<Part> = rest.iter().cloned().collect();
         let rest =
@@ -222,6 +243,12 @@ impl Request {
             .inspect_ok(move |rows| output_rows.add(rows.num_rows()))
             .boxed()
     }
+}
+
+/// Returns how many keys of a join an index finds sooner than a scan of so many rows.
+pub(super) fn keys_worth_lookups(rows: usize) -> usize {
+    let least = if rows > PAGE_ENTRIES { KEYS_OF_LARGE_TABLE } else { KEYS_FEW };
+    (rows / ROWS_FOR_LOOKUP).clamp(least, RANGES_MAX)
 }
 
 /// Returns filters with the values of a query's parameters.
@@ -255,6 +282,11 @@ impl RowScanExec {
             .definition()
             .unique_index_within(|at| at == request.positions[column])
             .is_some()
+    }
+
+    /// Returns whether a node is such a scan, and has read all its rows, which are a batch at most.
+    pub fn is_in_memory(node: &Arc<dyn ExecutionPlan>) -> bool {
+        node.downcast_ref().and_then(Self::rows_read).is_some_and(|rows| rows <= PAGE_ENTRIES)
     }
 
     /// Returns how many rows it gives, if all are read.
@@ -308,6 +340,14 @@ impl RowScanExec {
         self
     }
 
+    /// Returns whether an index could still find its rows by some values of a column.
+    pub(super) fn can_look_up(&self, column: usize) -> bool {
+        let Rows::Opened(Opened { late_lookup: Some(lookup), .. }) = &self.rows else {
+            return false;
+        };
+        lookup.has_index(&self.request, column)
+    }
+
     pub(super) fn joined_with(&self, keys: BuildKeys) -> Self {
         let mut scan = self.clone();
         Arc::make_mut(&mut scan.request).build_keys.push(keys);
@@ -336,6 +376,11 @@ impl RowScanExec {
             let opened = request.open(&access, &filters, &self.key_filters(keys)).await?;
             Ok(Self { rows: Rows::Opened(opened), ..self.clone() })
         })
+    }
+
+    /// Returns the scan of a kept plan with the rows of another of the same run, if they ask for the same.
+    pub fn with_rows_of(&self, other: &Self) -> Option<Self> {
+        other.answers(&self.request).then(|| Self { rows: other.rows.clone(), ..self.clone() })
     }
 
     /// Returns whether another scan asks for the same rows, whatever the keys of joins.

@@ -95,9 +95,9 @@ impl Request {
             else {
                 return false;
             };
-            part.version
-                .zip(build.keys.get())
-                .is_some_and(|(version, keys)| self.lacks(version, column, &keys.range))
+            part.version.zip(build.keys.get()).is_some_and(|(version, keys)| {
+                keys.range().is_some_and(|range| self.lacks(version, column, range))
+            })
         })
     }
 

@@ -376,6 +376,8 @@ async fn cached_and_filled(
 ) -> Result<Option<(CachedPlan, Plan)>> {
     let reads_tables = reads_tables(&plan)?;
     let narrowed = join_keys::of_optimized(state, plan, Some(values)).await?;
-    let Some(kept) = CachedPlan::of(&narrowed, reads_tables) else { return Ok(None) };
+    let Some(kept) = CachedPlan::of(&narrowed, reads_tables, state.config_options()) else {
+        return Ok(None);
+    };
     Ok(Some((kept, PlanScans::of(&narrowed.plan).fill(&narrowed.plan, values)?)))
 }

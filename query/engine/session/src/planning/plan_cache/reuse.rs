@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::ExecutionPlan;
 use execution::plan_template::{self, leaves, with_leaves};
@@ -15,7 +16,9 @@ use execution::table::{BoundValues, ReadOptions};
 use futures::future::BoxFuture;
 use ordinary_tables::read::{RowScanExec, RowScans, compared_subqueries, join_keys};
 use runtime::database::plans::generic::{Dependencies, GenericPlan, PlanInputs};
-use runtime::database::plans::{CachedPlan, LayoutPlans, Phase, PlanScans, QueryKind};
+use runtime::database::plans::{
+    CachedKeyQuery, CachedPlan, LayoutPlans, Phase, PlanScans, QueryKind,
+};
 use runtime::database::threads::leave_connection_thread;
 use stored_views::{ChangedWindows, Reading, ViewScanExec, WindowPlans, reads_little};
 use values::error::Result;
@@ -90,17 +93,34 @@ impl<'a> Reuse<'a> {
 
     async fn open(&self, any: &CachedPlan) -> Option<PlanScans> {
         let (views, mut keys) = (self.open_views(&any.plan).await?, Vec::new());
+        let mut opened = Vec::new();
         for query in &any.key_queries {
-            let query = with_leaves(Arc::clone(query), self.open_rows(query, &keys).await?).ok()?;
-            if !reads_little(&query) {
-                leave_connection_thread().await;
-            }
-            let context = self.lookup.context.task(self.session);
-            keys.push(join_keys::read_keys(&query, Some(self.values), context).await.ok()?);
+            let scans = self.open_rows(&query.plan, &keys, &opened).await?;
+            keys.push(self.read_keys(query, &scans).await.ok()?);
+            opened.extend(scans);
         }
-        let rows = self.open_rows(&any.plan, &keys).await?;
+        let rows = self.open_rows(&any.plan, &keys, &opened).await?;
         let series = self.open_series(&any.plan, &keys).await?;
         Some(PlanScans { series, rows, views }).filter(|scans| !scans.need_own_plan())
+    }
+
+    async fn read_keys(
+        &self,
+        query: &CachedKeyQuery,
+        scans: &[RowScanExec],
+    ) -> Result<Option<Vec<ArrayRef>>> {
+        if let (Some(direct), [scan]) = (&query.direct, scans)
+            && scan.reads_little()
+            && let Some(rows) = scan.only_batch()
+        {
+            return Ok(direct.run(rows, self.values).ok().as_ref().and_then(join_keys::keys_of));
+        }
+        let plan = with_leaves(Arc::clone(&query.plan), scans.to_vec())?;
+        if !reads_little(&plan) {
+            leave_connection_thread().await;
+        }
+        let context = self.lookup.context.task(self.session);
+        Ok(join_keys::read_keys(&plan, Some(self.values), context).await?)
     }
 
     /// Scans of ordinary tables lock their rows only when they are planned.
@@ -123,12 +143,21 @@ impl<'a> Reuse<'a> {
         Some(opened)
     }
 
-    async fn open_rows(&self, plan: &Plan, keys: &JoinKeys) -> Option<Vec<RowScanExec>> {
+    /// Takes the rows of the `earlier` scans of key queries where they are the same.
+    async fn open_rows(
+        &self,
+        plan: &Plan,
+        keys: &JoinKeys,
+        earlier: &[RowScanExec],
+    ) -> Option<Vec<RowScanExec>> {
         let mut opened = Vec::new();
         for scan in leaves::<RowScanExec>(plan) {
-            opened.push(
-                scan.reopened(self.row_scans()?, self.context, self.values, keys).await.ok()?,
-            );
+            opened.push(match earlier.iter().find_map(|other| scan.with_rows_of(other)) {
+                Some(scan) => scan,
+                None => {
+                    scan.reopened(self.row_scans()?, self.context, self.values, keys).await.ok()?
+                }
+            });
         }
         Some(opened)
     }

@@ -4,9 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 
-use datafusion::arrow::array::AsArray;
-use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -64,14 +61,18 @@ impl ExecutionPlan for BuildKeysExec {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let (mut rows, target) = (self.input.execute(partition, context)?, self.target.clone());
-        let mut seen = Some(Vec::new());
+        let data_type = self.schema().field(target.column).data_type().clone();
+        let (mut seen, mut row_count) = (Some(Vec::new()), 0);
         let rows = stream::poll_fn(move |context| {
             let next = ready!(rows.poll_next_unpin(context));
             match (&next, seen.take()) {
-                (None, Some(keys)) => _ = target.keys.get_or_init(|| KeySet::of(&keys)),
-                (Some(Ok(batch)), Some(mut keys)) if keys.len() + batch.num_rows() <= KEYS_MAX => {
-                    let values = cast(batch.column(target.column), &DataType::Int64)?;
-                    keys.extend(values.as_primitive::<Int64Type>().iter().flatten());
+                (None, Some(keys)) => {
+                    let keys = KeySet::new(&data_type, &keys)?;
+                    target.keys.get_or_init(|| keys);
+                }
+                (Some(Ok(batch)), Some(mut keys)) if row_count + batch.num_rows() <= KEYS_MAX => {
+                    row_count += batch.num_rows();
+                    keys.push(Arc::clone(batch.column(target.column)));
                     seen = Some(keys);
                 }
                 _ => {}
