@@ -34,6 +34,8 @@ pub enum ExtensionType {
     TsVector,
     /// A query of such lexemes.
     TsQuery,
+    /// A set of ranges.
+    Multirange(RangeKind),
 }
 
 /// The type of the bounds of a range.
@@ -66,7 +68,7 @@ pub struct ShapeModifier {
 
 impl ExtensionType {
     /// All of them, without modifiers.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 23] = [
         Self::Geometry(None),
         Self::Geography(None),
         Self::Cube,
@@ -84,6 +86,12 @@ impl ExtensionType {
         Self::Range(RangeKind::TimestampTz),
         Self::TsVector,
         Self::TsQuery,
+        Self::Multirange(RangeKind::Int4),
+        Self::Multirange(RangeKind::Int8),
+        Self::Multirange(RangeKind::Numeric),
+        Self::Multirange(RangeKind::Date),
+        Self::Multirange(RangeKind::Timestamp),
+        Self::Multirange(RangeKind::TimestampTz),
     ];
 
     /// Returns whether PostgreSQL has it without any extension.
@@ -93,12 +101,23 @@ impl ExtensionType {
 
     /// Returns whether equal values may have different strings.
     pub fn has_spellings(self) -> bool {
-        matches!(self, Self::Citext | Self::Range(RangeKind::Numeric))
+        matches!(
+            self,
+            Self::Citext | Self::Range(RangeKind::Numeric) | Self::Multirange(RangeKind::Numeric)
+        )
     }
 
     /// Returns whether it has another order than that of its strings.
     pub fn has_keys(self) -> bool {
-        matches!(self, Self::Citext | Self::TimeTz | Self::Range(_))
+        matches!(self, Self::Citext | Self::TimeTz | Self::Range(_) | Self::Multirange(_))
+    }
+
+    /// Returns whether it has instants, which are stored in UTC and read in a session's zone.
+    pub fn has_instants(self) -> bool {
+        matches!(
+            self,
+            Self::Range(RangeKind::TimestampTz) | Self::Multirange(RangeKind::TimestampTz)
+        )
     }
 
     /// Returns the type of a name. `earth` is another name of `cube`.
@@ -127,6 +146,12 @@ impl ExtensionType {
             Self::Range(RangeKind::TimestampTz) => "tstzrange",
             Self::TsVector => "tsvector",
             Self::TsQuery => "tsquery",
+            Self::Multirange(RangeKind::Int4) => "int4multirange",
+            Self::Multirange(RangeKind::Int8) => "int8multirange",
+            Self::Multirange(RangeKind::Numeric) => "nummultirange",
+            Self::Multirange(RangeKind::Date) => "datemultirange",
+            Self::Multirange(RangeKind::Timestamp) => "tsmultirange",
+            Self::Multirange(RangeKind::TimestampTz) => "tstzmultirange",
         }
     }
 
@@ -137,7 +162,12 @@ impl ExtensionType {
             Self::Cube => "cube",
             Self::Ltree | Self::Lquery => "ltree",
             Self::Citext | Self::Hstore => self.name(),
-            Self::Point | Self::TimeTz | Self::Range(_) | Self::TsVector | Self::TsQuery => "",
+            Self::Point
+            | Self::TimeTz
+            | Self::Range(_)
+            | Self::Multirange(_)
+            | Self::TsVector
+            | Self::TsQuery => "",
         }
     }
 

@@ -124,7 +124,11 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
 /// Refuses a column that some node would not read.
 pub(crate) async fn require_readers(session: &Session, ty: ExtensionType) -> Result<()> {
     let feature = format!("a column of type {}", ty.name());
-    require_formats(session, Formats::EXTENSION_TYPES, &feature).await
+    let needed = match ty {
+        ExtensionType::Multirange(_) => Formats::MULTIRANGES,
+        _ => Formats::EXTENSION_TYPES,
+    };
+    require_formats(session, needed, &feature).await
 }
 
 /// Returns a definition in which `geometry(shape)` is PostGIS' type, if the tenant has that extension.

@@ -78,7 +78,11 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     refuse_composites(&schema, "a series table")?;
     warn_of_domains(session, table, &schema).await?;
     let columns = new_columns(&schema, &table.tags)?;
-    if let Some(ty) = columns.iter().find_map(|one| one.exact_type.as_ref()?.extension_type()) {
+    for ty in columns
+        .iter()
+        .filter_map(|one| one.exact_type.as_ref()?.extension_type())
+        .collect::<Vec<_>>()
+    {
         crate::extensions::require_readers(session, ty).await?;
     }
     if keyless {

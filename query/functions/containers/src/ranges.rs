@@ -15,8 +15,8 @@ use values::range::{Cut, Element, Range};
 use values::spatial::invalid;
 use values::time_zone::Zone;
 
-const ONE: &[i32] = &[INT8, TEXT];
-const TWO: &[i32] = &[INT8, TEXT, TEXT];
+pub(crate) const ONE: &[i32] = &[INT8, TEXT];
+pub(crate) const TWO: &[i32] = &[INT8, TEXT, TEXT];
 const THREE: &[i32] = &[INT8, TEXT, TEXT, TEXT];
 
 #[rustfmt::skip]
@@ -48,7 +48,7 @@ fn own_type(row: &Row<'_>) -> Result<ExtensionType> {
     row.integer(0).try_into().ok().and_then(of_oid).ok_or_else(|| invalid("no type has this OID"))
 }
 
-fn kind(row: &Row<'_>) -> Result<RangeKind> {
+pub(crate) fn kind(row: &Row<'_>) -> Result<RangeKind> {
     match own_type(row)? {
         ExtensionType::Range(kind) => Ok(kind),
         other => Err(invalid(format!("type {other} is no range"))),
@@ -83,7 +83,7 @@ fn bound(row: &Row<'_>, side: usize) -> Result<Option<String>> {
 
 fn has_element(row: &Row<'_>) -> Result<Option<bool>> {
     let before = Cut::At { element: Element::of_digits(row.text(2), kind(row)?)?, is_after: false };
-    Ok(Some(range(row, 1)?.cuts().is_some_and(|[lower, upper]| (lower..upper).contains(&&before))))
+    Ok(Some(range(row, 1)?.has_cut(&before)))
 }
 
 fn contains(row: &Row<'_>) -> Result<Option<bool>> {

@@ -19,6 +19,7 @@ mod input;
 mod intervals;
 pub(crate) mod keys;
 mod literals;
+pub(crate) mod multiranges;
 pub(crate) mod numerics;
 mod operators;
 mod parts_assigned;

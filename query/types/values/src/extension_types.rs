@@ -8,6 +8,7 @@ use model::extension_type::{ExtensionType, RangeKind, ShapeModifier};
 use crate::cube::Cube;
 use crate::error::{Error, Result};
 use crate::hstore::Hstore;
+use crate::multirange::Multirange;
 use crate::point::Point;
 use crate::range::Range;
 use crate::spatial::{self, Spatial, WGS_84, ewkb, invalid};
@@ -39,6 +40,12 @@ pub fn oid(ty: ExtensionType) -> i32 {
         ExtensionType::Range(RangeKind::Date) => pg::DATERANGE,
         ExtensionType::Range(RangeKind::Timestamp) => pg::TSRANGE,
         ExtensionType::Range(RangeKind::TimestampTz) => pg::TSTZRANGE,
+        ExtensionType::Multirange(RangeKind::Int4) => pg::INT4MULTIRANGE,
+        ExtensionType::Multirange(RangeKind::Int8) => pg::INT8MULTIRANGE,
+        ExtensionType::Multirange(RangeKind::Numeric) => pg::NUMMULTIRANGE,
+        ExtensionType::Multirange(RangeKind::Date) => pg::DATEMULTIRANGE,
+        ExtensionType::Multirange(RangeKind::Timestamp) => pg::TSMULTIRANGE,
+        ExtensionType::Multirange(RangeKind::TimestampTz) => pg::TSTZMULTIRANGE,
     }
 }
 
@@ -55,6 +62,7 @@ pub fn array(ty: ExtensionType) -> (i32, &'static str) {
         ExtensionType::Point
         | ExtensionType::TimeTz
         | ExtensionType::Range(_)
+        | ExtensionType::Multirange(_)
         | ExtensionType::TsVector
         | ExtensionType::TsQuery => {
             let array = crate::export::array_of(oid(ty)).unwrap_or_default();
@@ -108,6 +116,7 @@ pub fn canonical(text: &str, ty: ExtensionType, zone: &Zone) -> Result<String> {
         ExtensionType::TsQuery => Query::parse(text)?.stored(),
         ExtensionType::TimeTz => Ok(TimeTz::parse(text, zone)?.text()),
         ExtensionType::Range(kind) => Ok(Range::parse(text, kind, zone)?.stored()),
+        ExtensionType::Multirange(kind) => Ok(Multirange::parse(text, kind, zone)?.stored()),
         ExtensionType::Geometry(modifier) => Spatial::parse(text)?.fit(modifier)?.stored(),
         ExtensionType::Geography(modifier) => {
             Spatial::parse(text)?.into_geography()?.fit(modifier)?.stored()
@@ -127,6 +136,7 @@ pub fn key(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
         ExtensionType::Range(kind) => {
             Range::of_stored(text, kind)?.keys().unwrap_or_default().concat()
         }
+        ExtensionType::Multirange(kind) => Multirange::of_stored(text, kind)?.key(),
         _ => text.into(),
     })
 }
@@ -141,6 +151,7 @@ pub fn to_binary(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
         ExtensionType::TsQuery => Ok(Query::parse(text)?.to_binary()),
         ExtensionType::TimeTz => Ok(TimeTz::of_stored(text)?.to_binary()),
         ExtensionType::Range(kind) => Ok(Range::of_stored(text, kind)?.to_binary()),
+        ExtensionType::Multirange(kind) => Ok(Multirange::of_stored(text, kind)?.to_binary()),
         ExtensionType::Geometry(_) | ExtensionType::Geography(_) => {
             ewkb::from_hex(text).ok_or_else(|| Error::internal("a shape is not hexadecimal"))
         }
@@ -161,6 +172,7 @@ pub fn from_binary(bytes: &[u8], ty: ExtensionType) -> Option<String> {
         ExtensionType::TsQuery => Query::from_binary(bytes)?.stored().ok(),
         ExtensionType::TimeTz => Some(TimeTz::from_binary(bytes)?.text()),
         ExtensionType::Range(kind) => Some(Range::from_binary(bytes, kind)?.stored()),
+        ExtensionType::Multirange(kind) => Some(Multirange::from_binary(bytes, kind)?.stored()),
         ExtensionType::Geometry(_) | ExtensionType::Geography(_) => Some(ewkb::to_hex(bytes)),
         ExtensionType::Cube => Some(Cube::from_binary(bytes)?.to_string()),
         ExtensionType::Ltree | ExtensionType::Lquery => {

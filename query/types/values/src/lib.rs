@@ -13,7 +13,8 @@
 //! | `text`, `array`, `bytes`, `quoting`                | values as text                                   |
 //! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
 //! | `extension_types`, `spatial`, `cube`, `ltree`      | the types of PostGIS and of other extensions     |
-//! | `range`, `point`, `time_tz`, `hstore`, `record`    | further types that are held as their strings     |
+//! | `range`, `multirange`                              | ranges and their sets, held as their strings     |
+//! | `point`, `time_tz`, `hstore`, `record`             | further types that are held as their strings     |
 //! | `text_search`                                      | `tsvector` and `tsquery`                         |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
@@ -51,6 +52,7 @@ pub mod json_path;
 pub mod long_texts;
 pub mod ltree;
 pub mod moment;
+pub mod multirange;
 pub mod named;
 pub mod numeric;
 pub mod parameter;

@@ -18,6 +18,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use model::extension_type::RangeKind;
 
 use crate::error::Error;
+use crate::multirange::Multirange;
 use crate::numeric::arrays::{self as numerics, has_free, replace_free};
 use crate::pg_type::{self as pg, ArrayOids};
 use crate::range::Range;
@@ -71,7 +72,13 @@ pub fn is_reg(type_oid: i32) -> bool {
 /// Returns whether values of a type read otherwise than they are held.
 pub fn reads_otherwise(type_oid: i32) -> bool {
     let element = ArrayOids::of_array(type_oid).map_or(type_oid, |array| array.element);
-    is_reg(element) || matches!(element, pg::INT2VECTOR | pg::OIDVECTOR | pg::TID | pg::TSTZRANGE)
+    is_reg(element)
+        || matches!(element, pg::INT2VECTOR | pg::OIDVECTOR | pg::TID)
+        || has_instants(element)
+}
+
+fn has_instants(type_oid: i32) -> bool {
+    matches!(type_oid, pg::TSTZRANGE | pg::TSTZMULTIRANGE)
 }
 
 /// Returns whether a type is that of a column with texts beside its values.
@@ -175,7 +182,7 @@ pub fn readable(batch: RecordBatch) -> Result<RecordBatch, Error> {
 
 /// Returns whether a column of an answer has texts beside values that tables store too.
 pub fn is_stored_otherwise(field: &Field) -> bool {
-    is_named(field.data_type()) && crate::sql_type::SqlType::of_field(field).base == pg::TSTZRANGE
+    is_named(field.data_type()) && has_instants(crate::sql_type::SqlType::of_field(field).base)
 }
 
 /// Returns rows with only the values of such columns.
@@ -231,10 +238,13 @@ pub fn texts(
             arrays.as_list_opt::<i32>().ok_or_else(|| Error::internal("an array is a list"))?;
         return arrays.iter().map(|items| items.map(array_text).transpose()).collect();
     }
-    if matches!(type_oid, pg::TID | pg::TSTZRANGE) {
+    if type_oid == pg::TID || has_instants(type_oid) {
         let held = cast(values, &DataType::Utf8)?;
         let shown = |text| match type_oid {
             pg::TID => Tid::parse(text).map(|tid| tid.to_string()),
+            pg::TSTZMULTIRANGE => {
+                Multirange::of_stored(text, RangeKind::TimestampTz).map(|ranges| ranges.text(zone))
+            }
             _ => Range::of_stored(text, RangeKind::TimestampTz).map(|range| range.text(zone)),
         };
         return held.as_string::<i32>().iter().map(|text| text.map(shown).transpose()).collect();

@@ -76,7 +76,7 @@ impl Range {
         let [lower, upper] = bounds;
         let lower = lower.map_or(Cut::Start, |element| Cut::At { element, is_after: !includes[0] });
         let upper = upper.map_or(Cut::End, |element| Cut::At { element, is_after: includes[1] });
-        let empty = Self { kind, cuts: None };
+        let empty = Self::empty(kind);
         Ok(if lower < upper {
             empty.between(&lower.canonical(kind)?, &upper.canonical(kind)?)
         } else {
@@ -84,11 +84,15 @@ impl Range {
         })
     }
 
+    pub fn empty(kind: RangeKind) -> Self {
+        Self { kind, cuts: None }
+    }
+
     /// Reads one, with times as the clocks of a zone show them.
     pub fn parse(text: &str, kind: RangeKind, zone: &Zone) -> Result<Self> {
         let text = text.trim_ascii();
         if text.eq_ignore_ascii_case("empty") {
-            return Ok(Self { kind, cuts: None });
+            return Ok(Self::empty(kind));
         }
         let inner = text.strip_prefix(['[', '(']).and_then(|rest| rest.strip_suffix([']', ')']));
         let bounds = inner
@@ -119,6 +123,11 @@ impl Range {
     /// Returns its lower and its upper cut, unless it is empty.
     pub fn cuts(&self) -> Option<&[Cut; 2]> {
         self.cuts.as_ref()
+    }
+
+    /// Returns whether it has the element that follows a cut.
+    pub fn has_cut(&self, cut: &Cut) -> bool {
+        self.cuts().is_some_and(|[lower, upper]| (lower..upper).contains(&cut))
     }
 
     /// Returns its lower bound for 0 and its upper one for 1, and whether it includes that.
@@ -177,7 +186,7 @@ impl Range {
     pub(crate) fn from_binary(bytes: &[u8], kind: RangeKind) -> Option<Self> {
         let ((flags, mut rest), mut bounds) = (bytes.split_first()?, [None, None]);
         if flags & EMPTY != 0 {
-            return rest.is_empty().then_some(Self { kind, cuts: None });
+            return rest.is_empty().then_some(Self::empty(kind));
         }
         for (bound, unbounded) in bounds.iter_mut().zip(UNBOUNDED) {
             if flags & unbounded == 0 {

@@ -361,7 +361,12 @@ async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
             let feature = "a column of type inet, cidr, macaddr or oid";
             crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await?;
         }
-        if let Some(ty) = table.columns.iter().find_map(|one| one.column_type.extension_type()) {
+        for ty in table
+            .columns
+            .iter()
+            .filter_map(|one| one.column_type.extension_type())
+            .collect::<Vec<_>>()
+        {
             crate::extensions::require_readers(session, ty).await?;
         }
         if table.indexes.iter().any(|index| index.is_exclusion()) {

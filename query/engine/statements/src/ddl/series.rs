@@ -117,7 +117,11 @@ pub(super) async fn check_columns(
     database: DatabaseId,
     columns: &[Column],
 ) -> Result<()> {
-    if let Some(ty) = columns.iter().find_map(|one| one.exact_type.as_ref()?.extension_type()) {
+    for ty in columns
+        .iter()
+        .filter_map(|one| one.exact_type.as_ref()?.extension_type())
+        .collect::<Vec<_>>()
+    {
         crate::extensions::require_readers(session, ty).await?;
     }
     if columns.iter().any(|column| column.exact_type.is_some()) {

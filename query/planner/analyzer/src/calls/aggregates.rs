@@ -102,13 +102,14 @@ impl Analyzer<'_> {
         let name = renamed(written, count);
         let is_defined = name == "percentile_disc"
             || (name, count) == ("histogram", 4)
+            || crate::expr::multiranges::AGGREGATES.contains(&name)
             || documents::AGGREGATES.iter().any(|(known, ..)| *known == name);
         is_defined
             || (self.state.aggregate_functions().contains_key(name)
                 && !self.state.scalar_functions().contains_key(name))
     }
 
-    pub(super) fn aggregate(
+    pub(crate) fn aggregate(
         &mut self,
         name: &str,
         mut arguments: Vec<Typed>,

@@ -7,6 +7,7 @@ use values::error::{Error, Result};
 use values::pg_type::{self as pg, GEOGRAPHY, GEOMETRY, LTREE};
 
 use super::addresses::is_text;
+use super::multiranges;
 use crate::analyzer::Analyzer;
 use crate::calls::Clauses;
 use crate::errors::{no_cast, no_operator, refuse};
@@ -43,6 +44,9 @@ impl Analyzer<'_> {
         to: &SqlType,
     ) -> Result<Option<Typed>> {
         if let Some(converted) = self.convert_time_tz(value, to)? {
+            return Ok(Some(converted));
+        }
+        if let Some(converted) = self.convert_to_multirange(value, to)? {
             return Ok(Some(converted));
         }
         let has_input = to
@@ -86,6 +90,9 @@ impl Analyzer<'_> {
             {
                 self.outermost_by_key(name, value, clauses).map(Some)
             }
+            (_, [value]) if multiranges::AGGREGATES.contains(&name) => {
+                self.range_aggregate(name, value, clauses)
+            }
             _ if clauses.has_any() => Ok(None),
             ("skeys" | "svals" | "each", [pairs])
                 if pairs.ty.is(pg::HSTORE) || pairs.is_quoted() =>
@@ -100,7 +107,10 @@ impl Analyzer<'_> {
                     .map(Some)
             }
             (_, [_, time]) if time.ty.is(pg::TIMETZ) => self.time_tz_call(name, arguments),
-            _ => self.range_call(name, arguments),
+            _ => match self.multirange_call(name, arguments)? {
+                None => self.range_call(name, arguments),
+                found => Ok(found),
+            },
         }
     }
 
@@ -139,6 +149,9 @@ impl Analyzer<'_> {
             } else {
                 Ok(None)
             };
+        }
+        if let Some(value) = self.multirange_operator(left, symbol, right)? {
+            return Ok(Some(value));
         }
         if let Some(value) = self.range_operator(left, symbol, right)? {
             return Ok(Some(value));

@@ -22,11 +22,16 @@ pub(super) fn has_one_spelling(value: &Typed) -> bool {
         && (value.ty.reach == Reach::Stored || !value.expr.any_column_refs())
 }
 
-fn kind_of(value: &Typed) -> Option<RangeKind> {
+pub(super) fn kind_of(value: &Typed) -> Option<RangeKind> {
     match value.ty.extension_type()? {
         ExtensionType::Range(kind) if !value.ty.is_array() => Some(kind),
         _ => None,
     }
+}
+
+/// Returns a value as the string that holds it.
+pub(super) fn untyped(value: &Typed) -> Typed {
+    Typed::of_form(value.expr.clone(), value.ty.form.clone())
 }
 
 fn uncast(expr: &Expr) -> Option<&Expr> {
@@ -179,13 +184,12 @@ impl Analyzer<'_> {
         values: &[Typed],
     ) -> Result<Option<Typed>> {
         let mut arguments = vec![Typed::literal(oid(ExtensionType::Range(kind)))];
-        arguments
-            .extend(values.iter().map(|one| Typed::of_form(one.expr.clone(), one.ty.form.clone())));
+        arguments.extend(values.iter().map(untyped));
         self.extension_call(&format!("__range_{name}"), &arguments)
     }
 
     /// The dialect `cnosdb` and drivers give numbers wider types than PostgreSQL does.
-    fn is_element(&self, value: &Typed, kind: RangeKind) -> bool {
+    pub(super) fn is_element(&self, value: &Typed, kind: RangeKind) -> bool {
         let wanted = element_oid(kind);
         let is_number = match kind {
             RangeKind::Int4 => value.ty.form.is_integer(),
@@ -203,7 +207,7 @@ impl Analyzer<'_> {
         })
     }
 
-    fn digits_of_element(&mut self, value: &Typed, kind: RangeKind) -> Result<Typed> {
+    pub(super) fn digits_of_element(&mut self, value: &Typed, kind: RangeKind) -> Result<Typed> {
         let ty = self.element_type(kind);
         let value = self.infer(value.clone(), &self.usual(element_oid(kind)));
         let mut value = self.convert_exactly(value, &ty)?;

@@ -1,7 +1,6 @@
 //! Columns of users' types: which type a name means, and what a domain gives its columns.
 
 use model::DatabaseId;
-use model::extension_type::{ExtensionType, RangeKind};
 use model::ordinary::{Check, ColumnDefault, ColumnType, OrdinaryColumn};
 use model::user_type::UserType;
 use values::error::{Error, Result};
@@ -114,7 +113,7 @@ fn is_shown_otherwise(field: &ColumnType) -> bool {
         ColumnType::Enum(own) => {
             own.fields().into_iter().flatten().any(|one| is_shown_otherwise(&one.column_type))
         }
-        ColumnType::Extension(own) => own == ExtensionType::Range(RangeKind::TimestampTz),
+        ColumnType::Extension(own) => own.has_instants(),
         other => matches!(
             other,
             ColumnType::TimestampTz

@@ -9,7 +9,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
-use model::extension_type::{ExtensionType, RangeKind};
+use model::extension_type::ExtensionType;
 use sql::ast::{name_of, parts, quoted, select_from, table_as};
 use sql::normalize::is_still;
 use sql::parser::fold;
@@ -166,8 +166,10 @@ impl PlainColumns {
             };
             for at in columns {
                 // Only a query writes these as the session shows them.
-                if table.definition.columns[at].column_type.extension_type()
-                    == Some(ExtensionType::Range(RangeKind::TimestampTz))
+                if table.definition.columns[at]
+                    .column_type
+                    .extension_type()
+                    .is_some_and(ExtensionType::has_instants)
                     || values::column_types::composite_of(table.columns.field(at)).is_some()
                 {
                     return None;
