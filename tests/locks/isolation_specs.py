@@ -2,7 +2,6 @@
 
 SPECS is the folder `src/test/isolation/specs` of PostgreSQL 15's source. A spec agrees if the same steps wait, and each
 gives the same rows, count or SQLSTATE. CNOSDB_PERMUTATIONS of each spec are run, evenly spread; by default 3.
-A table without columns, which CnosDB refuses, gets one on both servers.
 """
 
 import collections
@@ -24,14 +23,13 @@ PERMUTATIONS = int(os.environ.get("CNOSDB_PERMUTATIONS", "3"))
 INTERLEAVINGS_MAX = 5000
 # How long a step waits for the earlier one of its session, which a timeout may end.
 STUCK_SECONDS = 2
-NO_COLUMNS = re.compile(r"(CREATE TABLE \w+) \(\)")
 TOKEN = re.compile(r'#[^\n]*|\([^)]*\)|(\{[^}]*\}|"[^"]*"|\w+)')
 
 
 class Spec:
     def __init__(self, text):
         self.setup, self.sessions, self.steps, self.listed = [], [], {}, []
-        tokens = (token for token in TOKEN.findall(NO_COLUMNS.sub(r"\1 (filler int)", text)) if token)
+        tokens = (token for token in TOKEN.findall(text) if token)
         for token in tokens:
             if token == "session":
                 next(tokens)

@@ -271,7 +271,9 @@ impl Decoder {
                     }
                 }
             }
-            if self.records.fields.len() != self.names.len() {
+            // A row of a table without columns is an empty line.
+            let has_no_fields = self.names.is_empty() && self.records.raw().is_empty();
+            if self.records.fields.len() != self.names.len() && !has_no_fields {
                 if self.is_filler() {
                     continue;
                 }

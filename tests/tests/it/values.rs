@@ -26,3 +26,8 @@ fn rows_of_a_repeated_time_belong_to_one_meter() {
 fn assignments_and_parameters_have_the_casts_of_postgresql() {
     unittest("values/casts.py", &[]);
 }
+
+#[test]
+fn multiranges_and_tables_without_columns_survive_backups_and_dumps() {
+    unittest("values/rare_columns.py", &[]);
+}

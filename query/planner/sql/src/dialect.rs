@@ -96,6 +96,12 @@ fn named_literal(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         "daterange",
         "tsrange",
         "tstzrange",
+        "int4multirange",
+        "int8multirange",
+        "nummultirange",
+        "datemultirange",
+        "tsmultirange",
+        "tstzmultirange",
     ]
     .iter()
     .any(|name| word.value.eq_ignore_ascii_case(name))
@@ -353,6 +359,11 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {
+        if *word == Keyword::FOR
+            && parser.peek_one_of_keywords(&[Keyword::UPDATE, Keyword::SHARE]).is_some()
+        {
+            return false;
+        }
         if *word == Keyword::ON && parser.peek_keyword(Keyword::CONFLICT) {
             return false;
         }

@@ -26,10 +26,10 @@ use crate::statement::ordinary::{
 
 /// Reads the columns and constraints of CREATE TABLE, and the closing parenthesis.
 pub(super) fn elements(p: &mut Parser<'_>, name: Vec<String>) -> Parsed<NewTable> {
-    if p.consume_token(&Token::RParen) {
-        return Err(refused("a table without columns", "add a column"));
-    }
     let (mut columns, mut constraints) = (Vec::new(), Vec::new());
+    if p.consume_token(&Token::RParen) {
+        return Ok(NewTable { name, if_not_exists: false, columns, constraints });
+    }
     loop {
         if word(p, 0) == "LIKE" {
             return Err(refused("LIKE beside columns", "add the columns with ALTER TABLE"));

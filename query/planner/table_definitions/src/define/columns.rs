@@ -361,9 +361,6 @@ impl Draft<'_> {
             table = self.table(id)?;
         }
         let (at, _) = table.column(name)?;
-        if table.definition.columns.len() == 1 {
-            return Err(Error::unsupported("a table without columns").hint("drop the table"));
-        }
         let dropped = table.definition.columns.remove(at);
         if let Some(trigger) =
             table.definition.triggers.iter().find(|one| !cascade && needs(one, &dropped))

@@ -74,7 +74,7 @@ pub fn choose(create: &CreateTable, rule: KindRule) -> Result<Storage> {
     if let Some(refusal) = table.columns.iter().find_map(NewColumn::refusal) {
         return series.map(Storage::Series).map_err(|_| refusal);
     }
-    if rule == KindRule::Ordinary {
+    if rule == KindRule::Ordinary || table.columns.is_empty() {
         return ordinary();
     }
     let is_neutral = table.constraints.iter().all(is_plain_key)

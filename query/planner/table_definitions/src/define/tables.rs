@@ -25,9 +25,6 @@ impl Draft<'_> {
         if table.if_not_exists && self.skips(database, &name) {
             return Ok(None);
         }
-        if table.columns.is_empty() {
-            return Err(Error::unsupported("a table without columns").hint("add a column"));
-        }
         let id = self.create(database, name, Relation::Table(empty_table()))?;
         self.add_columns(id, &table.columns)?;
         self.add_constraints(id, &table.constraints).map(|()| Some(id))
