@@ -250,6 +250,10 @@ class PostgresMode(DefaultTenant):
         for sql in "UPDATE o SET s = $1 RETURNING s", "INSERT INTO o (id, s) VALUES (2, $1) RETURNING s":
             self.alike(self.answered, sql, [b'{"b":1,"a":2,"b":3}'], [JSONB])
 
+    def test_a_parameter_is_read_by_its_declared_type_before_a_cast_to_a_string(self):
+        for sql in "SELECT $1::text", "SELECT CAST($1 AS varchar(30))", "DELETE FROM o WHERE s <> $1::text RETURNING $1::text":
+            self.alike(self.answered, sql, [b'{"b":1,"a":"\\u00e0"}'], [JSONB])
+
     def test_now_is_the_time_of_its_statement_outside_of_a_block(self):
         self.db.execute("PREPARE alone (timestamptz) AS SELECT $1 = now()")
         for sql, count in [

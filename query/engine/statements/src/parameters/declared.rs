@@ -228,7 +228,13 @@ impl VisitorMut for ParameterCasts {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         self.enter(match expr {
             Expr::Nested(_) => self.needs_cast.last() == Some(&true),
-            Expr::Cast { .. } => false,
+            // A string would get the client's spelling of the value, unchecked.
+            Expr::Cast { data_type, .. } => matches!(
+                data_type,
+                ast::DataType::Text
+                    | ast::DataType::Varchar(_)
+                    | ast::DataType::CharacterVarying(_)
+            ),
             Expr::BinaryOp { left, op: BinaryOperator::Eq, .. }
             | Expr::AnyOp { left, .. }
             | Expr::AllOp { left, .. }
