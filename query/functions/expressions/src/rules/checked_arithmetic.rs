@@ -168,7 +168,7 @@ pub fn length_of(interval: Expr) -> Expr {
     call(Checked::Length, vec![interval])
 }
 
-/// Returns whether an expression is made by [`unsigned_zero`].
+/// Returns whether an expression is made by `unsigned_zero`.
 pub fn is_unsigned_zero(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(called) if called.name() == "unsigned_zero")
 }
