@@ -121,14 +121,15 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
     if commands.is_empty() { Ok(()) } else { session.submit_all(commands).await }
 }
 
-/// Refuses a column that some node would not read.
-pub(crate) async fn require_readers(session: &Session, ty: ExtensionType) -> Result<()> {
-    let feature = format!("a column of type {}", ty.name());
-    let needed = match ty {
+/// Refuses columns that some node would not read.
+pub(crate) async fn require_readers(session: &Session, types: Vec<ExtensionType>) -> Result<()> {
+    let needed = |ty: &ExtensionType| match ty {
         ExtensionType::Multirange(_) => Formats::MULTIRANGES,
         _ => Formats::EXTENSION_TYPES,
     };
-    require_formats(session, needed, &feature).await
+    let Some(newest) = types.into_iter().rev().max_by_key(needed) else { return Ok(()) };
+    let feature = format!("a column of type {}", newest.name());
+    require_formats(session, needed(&newest), &feature).await
 }
 
 /// Returns a definition in which `geometry(shape)` is PostGIS' type, if the tenant has that extension.

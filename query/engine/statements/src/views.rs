@@ -78,13 +78,8 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     refuse_composites(&schema, "a series table")?;
     warn_of_domains(session, table, &schema).await?;
     let columns = new_columns(&schema, &table.tags)?;
-    for ty in columns
-        .iter()
-        .filter_map(|one| one.exact_type.as_ref()?.extension_type())
-        .collect::<Vec<_>>()
-    {
-        crate::extensions::require_readers(session, ty).await?;
-    }
+    let types = columns.iter().filter_map(|one| one.exact_type.as_ref()?.extension_type());
+    crate::extensions::require_readers(session, types.collect()).await?;
     if keyless {
         session.check_all_read(|reads| reads.catalog >= meta::Formats::KEYLESS).await?;
     }

@@ -74,11 +74,8 @@ async fn body_of(session: &Arc<Session>, written: &NewTable, is_domain: bool) ->
             Some(if at == 0 { format!("{name}_check") } else { format!("{name}_check{at}") });
     }
     let table = planned_definition(session, &Ddl::CreateTable(written)).await?;
-    for ty in
-        table.columns.iter().filter_map(|one| one.column_type.extension_type()).collect::<Vec<_>>()
-    {
-        crate::extensions::require_readers(session, ty).await?;
-    }
+    let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
+    crate::extensions::require_readers(session, types.collect()).await?;
     for text in table.expressions() {
         each_name(&mut sql::written::read_expression(text)?, &|named| match named {
             Name::Function(called)

@@ -361,14 +361,8 @@ async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
             let feature = "a column of type inet, cidr, macaddr or oid";
             crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await?;
         }
-        for ty in table
-            .columns
-            .iter()
-            .filter_map(|one| one.column_type.extension_type())
-            .collect::<Vec<_>>()
-        {
-            crate::extensions::require_readers(session, ty).await?;
-        }
+        let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
+        crate::extensions::require_readers(session, types.collect()).await?;
         if table.indexes.iter().any(|index| index.is_exclusion()) {
             crate::nodes::require_formats(
                 session,

@@ -117,13 +117,8 @@ pub(super) async fn check_columns(
     database: DatabaseId,
     columns: &[Column],
 ) -> Result<()> {
-    for ty in columns
-        .iter()
-        .filter_map(|one| one.exact_type.as_ref()?.extension_type())
-        .collect::<Vec<_>>()
-    {
-        crate::extensions::require_readers(session, ty).await?;
-    }
+    let types = columns.iter().filter_map(|one| one.exact_type.as_ref()?.extension_type());
+    crate::extensions::require_readers(session, types.collect()).await?;
     if columns.iter().any(|column| column.exact_type.is_some()) {
         let what = "a field of this type in a series table";
         require_formats(session, Formats::HYPERTABLES, what).await?;
