@@ -120,8 +120,9 @@ pub use tskv::records::Record;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
     Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, Probes, RecordedChange,
-    RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter, StatePart, StateRequest,
-    TagTest, TopTimes, Turn, ValueHash, ValueTest, VnodeScan, join_ranges,
+    RowCondition, RowFilter, RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter,
+    StatePart, StateRequest, TagTest, TopTimes, Turn, ValueBound, ValueHash, ValueTest, VnodeScan,
+    join_ranges,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

@@ -120,6 +120,7 @@ pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
 pub use reader::ScanCounts;
 pub use reader::exact::ExactCounts;
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};
+pub use reader::row_filter::{RowCondition, RowFilter, ValueBound};
 pub use reader::top_times::TopTimes;
 pub use reader::turns::Turn;
 pub use reclaim::series::UnusedSeries;

@@ -9,6 +9,7 @@ pub(crate) mod known;
 mod lookups;
 mod packed;
 mod recent_groups;
+pub(crate) mod row_filter;
 pub(crate) mod seek;
 mod shared_keys;
 mod short_series;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use self::expected::Estimate;
 use self::recent_groups::RecentGroups;
+use self::row_filter::RowFilter;
 use self::turns::Turn;
 use crate::decoded::{DecodedCache, FileMark, GroupPart};
 use crate::error::Result;
@@ -129,6 +131,7 @@ pub(crate) struct RowReader {
     fields: Vec<(ColumnId, ValueType)>,
     tests: Vec<ValueTest>,
     sought: lookups::Sought,
+    row_filter: Option<Arc<RowFilter>>,
     files: Vec<FileSource>,
     runs: Vec<RunSource>,
     series: Arc<Vec<u32>>,
@@ -174,6 +177,15 @@ impl Found {
     fn all(run: Run) -> Self {
         Self { places: run.series_rows().collect(), run: Arc::new(run) }
     }
+}
+
+/// The rows of a unit, source by source.
+struct UnitRows {
+    found: Vec<Found>,
+    /// Whether it is known that no row replaces another.
+    are_final: bool,
+    /// Whether the sources may follow each other, too.
+    are_chained: bool,
 }
 
 /// Rows merged together: some series within some time.
@@ -233,6 +245,7 @@ impl RowReader {
             fields,
             tests,
             sought: lookups::Sought::default(),
+            row_filter: None,
             files,
             runs,
             in_memory,
@@ -324,15 +337,21 @@ impl RowReader {
 
     /// Returns the next rows, in order of (place of the series, time); `None` at the end. In the
     /// answer a series is its place in the order asked for. Blocks on the disk.
+    /// With a row filter, a unit without rows gives an empty run, so that the caller can stop.
     ///
     /// # Errors
     /// `Corrupt`, naming file and offset; what the disk says.
     pub(crate) fn next_run(&mut self) -> Result<Option<Run>> {
         while self.ready.is_empty() {
             let Some(unit) = self.next_unit() else { return Ok(None) };
-            if self.turn.takes_next() {
-                self.ready = self.read(unit)?.into();
+            if !self.turn.takes_next() {
+                continue;
             }
+            if let Some(filter) = self.row_filter.clone() {
+                self.ready = self.read_filtered(&unit, &filter)?.into();
+                return Ok(Some(self.ready.pop_front().unwrap_or_default()));
+            }
+            self.ready = self.read(&unit)?.into();
         }
         Ok(self.ready.pop_front())
     }
@@ -450,57 +469,94 @@ impl RowReader {
     }
 
     /// Reads the rows of a unit out of all sources.
-    fn read(&mut self, unit: Unit) -> Result<Vec<Run>> {
-        let mut found: Vec<Found> = Vec::new();
-        let mut ids = self.series[unit.ranks.0..unit.ranks.1].to_vec();
-        ids.sort_unstable();
-        let mut groups = self.groups_asked(&ids, unit.times);
-        let with_memory = unit.groups.contains(&groups.len());
-        groups.truncate(unit.groups.end);
-        groups.drain(..unit.groups.start.min(groups.len()));
-        let in_memory =
-            self.runs.iter().filter(|one| with_memory && one.extent.times.overlaps(&unit.times));
-        let in_memory = in_memory.filter_map(|one| {
-            let found = self.found(&one.run, &one.masks, &ids, unit.times)?;
-            Some(Found { run: filled(found.run, &one.masks), ..found })
-        });
-        let in_memory: Vec<Found> = in_memory.collect();
-        // Only rows that nothing else may be merged with can be tested by themselves.
-        let of_one_file = groups.iter().all(|(file, _)| *file == groups[0].0);
+    fn read(&mut self, unit: &Unit) -> Result<Vec<Run>> {
+        let rows = self.find(unit, false)?;
+        Ok(if rows.are_chained { self.chained(&rows.found) } else { self.merged(&rows.found) })
+    }
+
+    /// Finds the rows of a unit in each source. Without tests it learns that they are final only if it `asks_final`.
+    fn find(&mut self, unit: &Unit, asks_final: bool) -> Result<UnitRows> {
+        let ids = self.ids_of(unit);
+        let (groups, with_memory) = self.groups_of_unit(unit, &ids);
+        let in_memory = if with_memory { self.in_memory(&ids, unit.times) } else { Vec::new() };
         let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
-        let is_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
-        let are_tested = has_tests && (is_chained || (of_one_file && in_memory.is_empty()));
+        let are_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
+        let are_final =
+            are_chained || ((has_tests || asks_final) && self.are_final(&groups, &in_memory));
+        // Only rows that nothing else may be merged with can be tested by themselves.
+        let are_tested = has_tests && are_final;
+        let mut found: Vec<Found> = Vec::new();
         for (file, number) in groups {
             let group = &self.files[file].file.groups()[number];
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
                 continue;
             }
-            if is_chained
+            if are_chained
                 && !has_tests
-                && let Some(run) = self.alike_rows((file, number), &unit)
+                && let Some(run) = self.alike_rows((file, number), unit)
             {
                 self.recent_groups.groups += usize::from(run.rows() > 0);
                 found.extend(Found::for_chain(run));
                 continue;
             }
-            if let Some(packed) = self.packed_rows((file, number), (&ids, unit.times), are_tested) {
-                self.recent_groups.groups += usize::from(!packed.is_empty());
-                found.extend(packed);
-                continue;
-            }
-            for part in self.parts_asked((file, number), &ids, unit.times)? {
-                if are_tested {
-                    self.add_passing((file, part), &ids, unit.times, &mut found)?;
-                } else {
-                    let run = self.rows_of((file, part), Wanted::Fields)?;
-                    found.extend(self.found(&run, &self.files[file].masks, &ids, unit.times));
-                }
-            }
+            self.add_rows((file, number), (&ids, unit.times), are_tested, &mut found)?;
         }
         found.extend(in_memory);
-        if is_chained {
-            return Ok(self.chained(&found));
+        Ok(UnitRows { found, are_final, are_chained })
+    }
+
+    /// Returns the series of a unit, ascending.
+    fn ids_of(&self, unit: &Unit) -> Vec<u32> {
+        let mut ids = self.series[unit.ranks.0..unit.ranks.1].to_vec();
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Returns a unit's row groups with some of its series, and whether the rows in memory belong to it.
+    fn groups_of_unit(&self, unit: &Unit, ids: &[u32]) -> (Vec<(usize, usize)>, bool) {
+        let mut groups = self.groups_asked(ids, unit.times);
+        let with_memory = unit.groups.contains(&groups.len());
+        groups.truncate(unit.groups.end);
+        groups.drain(..unit.groups.start.min(groups.len()));
+        (groups, with_memory)
+    }
+
+    /// Finds the rows of some series and times in memory.
+    fn in_memory(&self, ids: &[u32], times: TimeRange) -> Vec<Found> {
+        let runs = self.runs.iter().filter(|one| one.extent.times.overlaps(&times));
+        let found = runs.filter_map(|one| {
+            let found = self.found(&one.run, &one.masks, ids, times)?;
+            Some(Found { run: filled(found.run, &one.masks), ..found })
+        });
+        found.collect()
+    }
+
+    /// Adds the rows that a row group has of some series and times.
+    fn add_rows(
+        &mut self,
+        (file, number): (usize, usize),
+        (ids, times): (&[u32], TimeRange),
+        are_tested: bool,
+        found: &mut Vec<Found>,
+    ) -> Result<()> {
+        if let Some(packed) = self.packed_rows((file, number), (ids, times), are_tested) {
+            self.recent_groups.groups += usize::from(!packed.is_empty());
+            found.extend(packed);
+            return Ok(());
         }
+        for part in self.parts_asked((file, number), ids, times)? {
+            if are_tested {
+                self.add_passing((file, part), ids, times, found)?;
+            } else {
+                let run = self.rows_of((file, part), Wanted::Fields)?;
+                found.extend(self.found(&run, &self.files[file].masks, ids, times));
+            }
+        }
+        Ok(())
+    }
+
+    /// Merges the rows of sources, of which the oldest comes first.
+    fn merged(&self, found: &[Found]) -> Vec<Run> {
         let pieces = found.iter().enumerate().flat_map(|(run, found)| {
             let places = found.places.iter();
             places.map(move |(series, start, end)| Piece {
@@ -510,9 +566,13 @@ impl RowReader {
                 end: *end,
             })
         });
-        let pieces = pieces.collect();
         let runs: Vec<&Run> = found.iter().map(|found| found.run.as_ref()).collect();
-        Ok(merge_pieces(&runs, pieces, &self.fields))
+        merge_pieces(&runs, pieces.collect(), &self.fields)
+    }
+
+    /// Returns whether a test or a lookup reads a field.
+    fn is_tested(&self, id: ColumnId) -> bool {
+        self.sought.column() == Some(id) || self.tests.iter().any(|test| test.column == id)
     }
 
     /// Returns what has to be decoded of a row group for the rows of some series and times.
@@ -606,9 +666,7 @@ impl RowReader {
 
     /// Returns a part of a file's row group with the fields wanted, and maybe others.
     fn rows_of(&mut self, (file, part): (usize, GroupPart), wanted: Wanted) -> Result<Arc<Run>> {
-        let is_tested = |(id, _): &&(ColumnId, ValueType)| {
-            self.sought.column() == Some(*id) || self.tests.iter().any(|test| test.column == *id)
-        };
+        let is_tested = |(id, _): &&(ColumnId, ValueType)| self.is_tested(*id);
         let fields = match wanted {
             Wanted::Keys => Vec::new(),
             Wanted::Fields => self.fields.clone(),

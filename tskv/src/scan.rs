@@ -20,6 +20,7 @@ use crate::index::{SeriesFilter, SeriesView};
 use crate::ordered::{OrderedSeries, SeriesAsked};
 use crate::reader::exact::ExactCounts;
 use crate::reader::known::RowGroupStatistics;
+use crate::reader::row_filter::RowFilter;
 use crate::reader::seek::OpenSeek;
 use crate::reader::states::{StateQuery, StateReader, rows_in_states};
 use crate::reader::top_times::{TopTimes, TopTimesFilter};
@@ -391,6 +392,13 @@ impl VnodeScan {
         self.top_times = Some(TopTimesFilter::new(wanted));
     }
 
+    /// Lets a scan of all rows leave out those that fail a filter. It then also yields empty batches.
+    pub fn filter_rows(&mut self, filter: Arc<RowFilter>) {
+        if self.seek.is_none() && self.states.is_none() {
+            self.reader.filter_rows(filter);
+        }
+    }
+
     /// Lets a scan of rows without tags yield them in any order, also within a series.
     pub fn allow_any_order(&mut self) {
         if !self.ordered && self.request.tags().is_empty() {
@@ -460,6 +468,9 @@ impl VnodeScan {
         let mut open = match self.open.take() {
             Some(open) => open,
             None => match self.next_run()? {
+                Some(run) if run.rows() == 0 => {
+                    return Ok(Some(RecordBatch::new_empty(Arc::clone(&self.request.schema))));
+                }
                 Some(run) => OpenRun::new(run),
                 None => return Ok(None),
             },
@@ -470,7 +481,7 @@ impl VnodeScan {
         Ok(Some(batch))
     }
 
-    /// Returns the next run that has rows.
+    /// Returns the next run. It has rows, unless a row filter has left out those of a unit.
     fn next_run(&mut self) -> Result<Option<Run>> {
         loop {
             let run = if let Some(seek) = &mut self.seek {
@@ -480,7 +491,7 @@ impl VnodeScan {
             } else {
                 self.reader.next_run()?
             };
-            if run.as_ref().is_none_or(|run| run.rows() > 0) {
+            if run.as_ref().is_none_or(|run| run.rows() > 0) || self.reader.has_row_filter() {
                 return Ok(run);
             }
         }

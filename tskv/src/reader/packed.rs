@@ -81,9 +81,7 @@ impl Packed<'_> {
     fn passing(&self, places: Vec<SeriesRows>) -> Option<Vec<SeriesRows>> {
         let RowReader { tests, sought, .. } = self.reader;
         let fields = self.reader.fields.iter().copied();
-        let tested = fields.filter(|(id, _)| {
-            sought.column() == Some(*id) || tests.iter().any(|test| test.column == *id)
-        });
+        let tested = fields.filter(|(id, _)| self.reader.is_tested(*id));
         let mut passing = Vec::new();
         for part in self.parts(&places, &tested.collect::<Vec<_>>())? {
             part.add_passing(tests, sought, &mut passing);

@@ -36,7 +36,12 @@ impl RowReader {
         if series_count < SERIES_MIN || self.rank.is_some() {
             return false;
         }
-        if in_memory.is_empty() && groups.iter().all(|(file, _)| *file == groups[0].0) {
+        is_one_file(groups, in_memory) || (self.any_order && self.are_final(groups, in_memory))
+    }
+
+    /// Returns whether no row of some row groups, as (file, number), or in memory can replace another.
+    pub(super) fn are_final(&self, groups: &[(usize, usize)], in_memory: &[Found]) -> bool {
+        if self.keyless || is_one_file(groups, in_memory) {
             return true;
         }
         let in_files = groups.iter().map(|(file, number)| {
@@ -44,7 +49,7 @@ impl RowReader {
             (*file, Place { series: group.series, times: group.times })
         });
         let in_memory = (self.files.len()..).zip(in_memory.iter().map(|one| self.place_of(one)));
-        self.any_order && (self.keyless || disjoint(in_files.chain(in_memory).collect()))
+        disjoint(in_files.chain(in_memory).collect())
     }
 
     /// Returns the rows of such sources.
@@ -69,4 +74,8 @@ impl RowReader {
         }
         Place { series: (lowest, highest), times: TimeRange { min, max } }
     }
+}
+
+fn is_one_file(groups: &[(usize, usize)], in_memory: &[Found]) -> bool {
+    in_memory.is_empty() && groups.iter().all(|(file, _)| *file == groups[0].0)
 }

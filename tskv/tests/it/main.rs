@@ -18,6 +18,7 @@ mod keyless;
 mod ordered;
 mod packed;
 mod reclaim;
+mod row_filters;
 mod rows;
 mod store;
 mod thin;
