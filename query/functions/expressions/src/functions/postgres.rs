@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Datelike};
 use datafusion::arrow::array::{
     Array, ArrayRef, ArrowPrimitiveType, AsArray, Float64Array, Int32Array,
-    IntervalMonthDayNanoArray, ListArray, PrimitiveArray, Scalar, StringArray,
+    IntervalMonthDayNanoArray, ListArray, PrimitiveArray, Scalar, StringArray, StringBuilder,
 };
 use datafusion::arrow::compute::kernels::cmp::lt_eq;
 use datafusion::arrow::datatypes::{
@@ -22,6 +22,7 @@ use values::numeric::arrays::{self as numerics, is_free};
 use crate::functions::format::formatted;
 use crate::functions::interval_type;
 use crate::functions::{as_number, as_time, no_such_call, objects, scalar_if};
+use crate::time_operations::pattern_unit;
 use model::time::DAY_NS;
 use model::time::MINUTE_NS;
 use values::error::Error;
@@ -512,7 +513,36 @@ fn to_char(arrays: &[ArrayRef], is_constant: bool) -> Result<StringArray> {
         };
         Ok(Some(number_format::by_pattern(&number, pattern)?))
     };
-    (0..patterns.len()).map(row).collect()
+    let Some((times, unit_ns)) = arrays[0].as_primitive_opt().zip(constant_within_ns(patterns))
+    else {
+        return (0..patterns.len()).map(row).collect();
+    };
+    // Rows mostly come in the order of time, so one call serves a run of them.
+    let (mut texts, mut last) = (StringBuilder::with_capacity(patterns.len(), 0), None);
+    for (at, ns) in PrimitiveArray::<TimestampNanosecondType>::iter(times).enumerate() {
+        let Some(ns) = ns else {
+            texts.append_null();
+            continue;
+        };
+        let window = wall_ns(ns, zone.as_ref()).div_euclid(unit_ns);
+        let (_, text) = match last.take() {
+            Some((same, text)) if same == window => last.insert((window, text)),
+            _ => last.insert((window, row(at)?)),
+        };
+        texts.append_option(text.as_deref());
+    }
+    Ok(texts.finish())
+}
+
+/// Returns the length of the windows of wall time that have one text, if all rows have the same pattern.
+fn constant_within_ns(patterns: &StringArray) -> Option<i64> {
+    let first = patterns.iter().next()??;
+    let unit_ns = pattern_unit(first)?.longest_ns()?;
+    patterns.iter().all(|pattern| pattern == Some(first)).then_some(unit_ns)
+}
+
+fn wall_ns(ns: i64, zone: Option<&Zone>) -> i64 {
+    ns.saturating_add(zone.map_or(0, |zone| i64::from(zone.offset_at(ns))) * 1_000_000_000)
 }
 
 /// Returns what the clocks of a zone show.
@@ -520,10 +550,8 @@ fn shown(ns: i64, zone: Option<&Zone>) -> Shown {
     let Some(zone) = zone else {
         return Shown::time(&DateTime::from_timestamp_nanos(ns).naive_utc(), None);
     };
-    let offset = zone.offset_at(ns);
-    let wall = ns.saturating_add(i64::from(offset) * 1_000_000_000);
-    let wall = DateTime::from_timestamp_nanos(wall).naive_utc();
-    Shown::time(&wall, Some((offset, zone.abbreviation_at(ns))))
+    let wall = DateTime::from_timestamp_nanos(wall_ns(ns, Some(zone))).naive_utc();
+    Shown::time(&wall, Some((zone.offset_at(ns), zone.abbreviation_at(ns))))
 }
 
 #[cfg(test)]
