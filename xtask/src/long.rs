@@ -74,6 +74,8 @@ const RUNS: &[&str] = &[
     "writers_and_locking_queries CNOSDB_LOCK_STEPS=1000 CNOSDB_LOCK_ROUNDS=25",
     "plans/access_paths.py 2000",
     "plans/access_paths.py 200 --nodes=3",
+    "plans/late_fields.py 3000",
+    "plans/late_fields.py 300 --nodes=3",
     "meters/spoiled.py 300",
     "meters/spoiled.py 30 --nodes=3",
     "clients/random_plans.py 200000",

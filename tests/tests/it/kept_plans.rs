@@ -97,6 +97,11 @@ fn selective_statements_give_the_rows_of_postgresql_and_read_about_as_few() {
 }
 
 #[test]
+fn scans_that_decode_fields_late_give_the_rows_of_postgresql() {
+    crate::clients::unittest("plans/late_fields.py", &[]);
+}
+
+#[test]
 fn an_or_and_a_case_take_a_branch_for_each_row_of_a_batch() {
     crate::clients::unittest("plans/long_expressions.py", &[]);
 }

@@ -54,6 +54,8 @@ use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, execute_s
 use datafusion::sql::parser::Statement as DfStatement;
 use execution::cancellation::{interruptible, unless_stopped};
 use execution::rules::empty_strings::test_lengths;
+use execution::rules::json_prefilters::search_bytes_first;
+use execution::rules::late_fields::filter_in_scans;
 use execution::rules::sequence_order::all_row_by_row;
 use execution::scan::turns::with_shared_reading;
 use execution::stages;
@@ -652,5 +654,6 @@ impl Session {
 
 /// Makes the changes to a plan without stages that hold for one run.
 fn for_local_run(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    Ok(interruptible(with_build_keys(with_shared_reading(test_lengths(plan)?)?)?)?)
+    let plan = with_shared_reading(search_bytes_first(test_lengths(plan)?)?)?;
+    Ok(interruptible(with_build_keys(filter_in_scans(plan)?)?)?)
 }

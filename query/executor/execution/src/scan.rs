@@ -105,6 +105,7 @@ pub struct TskvScanExec {
     any_order: bool,
     /// Whether its consumer takes free numerics as their stored texts.
     numeric_texts: bool,
+    row_filter: Option<Arc<cluster::RowFilter>>,
     /// Whether the order that it declares is by the first tag, then time.
     by_first_tag: bool,
     origin: Origin,
@@ -457,6 +458,7 @@ impl TskvScanExec {
             is_folded: false,
             any_order: false,
             numeric_texts: false,
+            row_filter: None,
             by_first_tag: false,
             origin: Origin::Other,
             stage_rows_min: usize::MAX,
@@ -505,6 +507,7 @@ impl TskvScanExec {
             is_folded: false,
             any_order: false,
             numeric_texts: false,
+            row_filter: None,
             by_first_tag: false,
             origin,
             stage_rows_min,
@@ -705,6 +708,10 @@ impl DisplayAs for TskvScanExec {
             });
             write!(f, ", values=[{}]", told.collect::<Vec<_>>().join(", "))?;
         }
+        if let Some(filter) = &self.row_filter {
+            let names = Vec::from_iter(filter.fields().iter().filter_map(|(id, _)| name_of(*id)));
+            write!(f, ", read_first=[{}]", names.join(", "))?;
+        }
         write!(f, ", columns=[{}]", columns.join(", "))
     }
 }
@@ -753,6 +760,7 @@ impl ExecutionPlan for TskvScanExec {
         if self.reads_in_any_order() {
             narrowed::local(&mut scans).for_each(VnodeScan::allow_any_order);
         }
+        self.pass_on_row_filter(&mut scans, context.session_config().options());
         let threads = context.session_config().target_partitions();
         let is_short = self.are_soon_read(&scans);
         let found = (&self.schema, scans);

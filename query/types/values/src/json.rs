@@ -3,6 +3,7 @@
 //! `jsonb` sorts keys by length, then by bytes, keeps the last of equal keys, and writes numbers as `numeric` does. So two
 //! documents are equal where their texts as `jsonb` are.
 
+mod members;
 mod order;
 
 use std::borrow::Cow;
@@ -10,6 +11,7 @@ use std::borrow::Cow;
 use crate::error::{Error, Result};
 use crate::patterns::datetime_parse::DateTimeParts;
 
+pub use members::{for_each_key, text_contains};
 pub use order::{has_trailing_zeros, order_key};
 
 /// The most bytes of JSON that a function makes of one row.
@@ -232,7 +234,10 @@ fn holds(whole: &Json<'_>, part: &Json<'_>) -> bool {
 fn is_same(one: &Json<'_>, other: &Json<'_>) -> bool {
     match (one, other) {
         // Numbers are the same where their values are: 1, 1.0 and 10e-1.
-        (Json::Number(one), Json::Number(other)) => digits(one) == digits(other),
+        (Json::Number(one), Json::Number(other)) => {
+            let are_plain = one.bytes().chain(other.bytes()).all(|byte| byte.is_ascii_digit());
+            if are_plain { one == other } else { digits(one) == digits(other) }
+        }
         (Json::Array(_) | Json::Object(_), _) => false,
         _ => one == other,
     }

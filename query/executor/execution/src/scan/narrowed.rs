@@ -3,13 +3,18 @@
 use crate::table::TableRead;
 use std::sync::Arc;
 
-use cluster::{Scan, TopTimes, VnodeScan};
+use cluster::{RowFilter, Scan, TopTimes, VnodeScan};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
+use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::expressions::Column;
+use expressions::rules::Unoptimized;
 use model::TimeRange;
 
-use super::{CacheUse, TskvScanExec, ascending, properties};
+use super::{CacheUse, SMALL_ROWS, TskvScanExec, ascending, properties};
+
+/// A partition below a top-k sort is read in about so many units, or more.
+const UNITS_MIN: usize = 16;
 
 impl TskvScanExec {
     /// Returns the scan for a plan that is kept. Few rows are sooner read than counted by a new plan.
@@ -63,6 +68,31 @@ impl TskvScanExec {
     pub(crate) fn with_top_times(mut self, wanted: TopTimes) -> Self {
         self.partitions.iter_mut().flatten().for_each(|scan| scan.only_top_times(wanted));
         self
+    }
+
+    /// Returns whether it yields all of many rows, so that a row filter may spare work.
+    pub(crate) fn takes_row_filter(&self) -> bool {
+        !self.is_small() && !self.last_rows && self.limit.is_none() && !self.is_of_states()
+    }
+
+    /// Returns the scan that may leave out the rows of this node which fail a filter.
+    pub(crate) fn with_row_filter(self, filter: RowFilter) -> Self {
+        Self { row_filter: Some(Arc::new(filter)), ..self }
+    }
+
+    /// Returns the scan with shorter units if it has few, because a sort has no bound before the first is read.
+    pub(crate) fn in_several_units(mut self) -> Self {
+        let unit_rows = self.rows_estimated() / self.partitions.len().max(1) / UNITS_MIN;
+        for scan in self.partitions.iter_mut().flatten() {
+            scan.limit(unit_rows.max(SMALL_ROWS));
+        }
+        self
+    }
+
+    pub(super) fn pass_on_row_filter(&self, scans: &mut [Scan], options: &ConfigOptions) {
+        if let Some(filter) = self.row_filter.as_ref().filter(|_| !Unoptimized::is_in(options)) {
+            local(scans).for_each(|scan| scan.filter_rows(Arc::clone(filter)));
+        }
     }
 
     /// Returns the scan for a consumer that needs no order.

@@ -110,6 +110,10 @@ impl Reading {
                 continue;
             };
             if let Some(batch) = scan.next_batch().map_err(storage_error)? {
+                // A row filter has left out many rows. The empty batch lets a query stop or yield.
+                if batch.num_rows() == 0 {
+                    return Ok(Some(RecordBatch::new_empty(Arc::clone(&self.schema))));
+                }
                 self.left = self.left.saturating_sub(batch.num_rows());
                 let batch = typed(batch, &self.schema, self.numeric_texts)?;
                 let batch = if self.is_held { copied(batch)? } else { batch };

@@ -9,7 +9,8 @@ use datafusion::common::Result;
 use datafusion::execution::SessionState;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion_distributed::{
-    DistributedConfig, DistributedExt, Worker, WorkerQueryContext, WorkerSessionBuilder,
+    DistributedConfig, DistributedExt, Worker, WorkerPlanRewriteEvent,
+    WorkerPlanRewriteEventResponse, WorkerQueryContext, WorkerSessionBuilder,
 };
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -22,6 +23,8 @@ use tonic::codegen::{Service, http};
 use values::error::Error;
 use values::token::{CancelOnDrop, StatementToken};
 
+use crate::rules::json_prefilters::search_bytes_first;
+use crate::rules::late_fields::filter_in_scans;
 use crate::stages::StageNetwork;
 use crate::stages::codec::ScanCodec;
 use crate::stages::errors::send_codes;
@@ -50,6 +53,11 @@ pub(super) fn build_name() -> String {
 
 fn tenant_of(headers: &http::HeaderMap) -> Option<TenantId> {
     headers.get(TENANT_HEADER)?.to_str().ok()?.parse().ok().map(TenantId)
+}
+
+/// Applies the rules whose results cannot be sent. They add and remove no operator.
+fn filter_early(event: WorkerPlanRewriteEvent<'_>) -> Result<WorkerPlanRewriteEventResponse> {
+    filter_in_scans(search_bytes_first(event.plan)?).map(WorkerPlanRewriteEventResponse::new)
 }
 
 /// Makes what runs stages.
@@ -100,6 +108,7 @@ impl StageSessions {
         }
         let tenant = tenant_of(&headers).ok_or_else(|| Error::internal("a stage of no tenant"))?;
         let template = &self.template;
+        config.set_distributed_worker_plan_rewrite_handler(filter_early);
         // The sender matches metrics to its own plan, operator by operator.
         if !DistributedConfig::from_config_options(config.options())
             .is_ok_and(|own| own.collect_metrics)

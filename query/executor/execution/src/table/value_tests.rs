@@ -16,7 +16,7 @@ const EXACT_INTEGERS: f64 = 9_007_199_254_740_992.0;
 const INTEGER_DIGITS: i16 = 20;
 
 /// Returns the test for `field op literal`.
-pub(super) fn compared(
+pub(crate) fn compared(
     field: ValueType,
     op: Operator,
     literal: &ScalarValue,

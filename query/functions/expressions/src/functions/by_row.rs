@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float64Array, Int32Array,
-    Int64Array, ListArray, ListBuilder, StringBuilder, StructArray, Time64NanosecondArray,
-    TimestampNanosecondArray,
+    Int64Array, ListArray, ListBuilder, StringArray, StringBuilder, StructArray,
+    Time64NanosecondArray, TimestampNanosecondArray,
 };
 use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::cast;
@@ -74,6 +74,10 @@ pub(super) enum Make {
     /// Its argument in a struct of this one field, which tells it from other texts.
     Marked(&'static str),
 }
+
+/// Makes the results for a column of strings and a constant, which it reads once. It leaves other constants to
+/// [`Make`] by returning `None`.
+pub(super) type ColumnKernel = fn(&StringArray, &ScalarValue) -> Option<Result<ArrayRef>>;
 
 /// Keys with values.
 pub(super) type Pairs = Vec<(String, Option<String>)>;
@@ -184,13 +188,22 @@ fn is_near(found: &DataType, wanted: &DataType) -> bool {
 
 /// Makes the function of a definition.
 pub(super) fn function(definition: &'static Definition) -> Arc<ScalarUDF> {
+    function_with(definition, None)
+}
+
+/// Makes the function of a definition that may have a kernel.
+pub(super) fn function_with(
+    definition: &'static Definition,
+    kernel: Option<ColumnKernel>,
+) -> Arc<ScalarUDF> {
     let signature = Signature::user_defined(Volatility::Immutable);
-    Arc::new(ScalarUDF::from(ByRow { definition, signature }))
+    Arc::new(ScalarUDF::from(ByRow { definition, kernel, signature }))
 }
 
 #[derive(Debug)]
 struct ByRow {
     definition: &'static Definition,
+    kernel: Option<ColumnKernel>,
     signature: Signature,
 }
 
@@ -261,10 +274,22 @@ impl ScalarUDFImpl for ByRow {
                 check(rows, |_| text.len() as i64)?;
             }
         }
+        let by_kernel = |column: &ArrayRef| match &args.args[..] {
+            [_, ColumnarValue::Scalar(constant)] => self.kernel?(column.as_string_opt()?, constant),
+            _ => None,
+        };
+        let make = |arrays: &[ArrayRef], rows| {
+            by_kernel(&arrays[0]).unwrap_or_else(|| self.made(arrays, rows))
+        };
         if matches!(self.definition.make, Make::Document(_) | Make::Text(_) | Make::Bool(_))
-            && let Some(made) = of_distinct(&args.args, |arrays, rows| self.made(arrays, rows))?
+            && let Some(made) = of_distinct(&args.args, make)?
         {
             return Ok(ColumnarValue::Array(made));
+        }
+        if let Some(ColumnarValue::Array(column)) = args.args.first()
+            && let Some(made) = by_kernel(column)
+        {
+            return made.map(ColumnarValue::Array);
         }
         let arrays = args.args.iter().map(|arg| arg.to_array(rows)).collect::<Result<Vec<_>>>()?;
         let made = self.made(&arrays, rows)?;
@@ -352,7 +377,7 @@ fn pairs(rows: impl Iterator<Item = error::Result<Option<Pairs>>>) -> Result<Arr
     Ok(Arc::new(ListArray::try_new(item, offsets, Arc::new(items), nulls)?))
 }
 
-fn append(texts: &mut StringBuilder, text: Option<&str>) -> Result<()> {
+pub(super) fn append(texts: &mut StringBuilder, text: Option<&str>) -> Result<()> {
     if text.is_some_and(|text| text.len() > TEXT_BYTES_MAX) {
         return Err(too_large().into());
     }

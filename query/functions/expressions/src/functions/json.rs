@@ -6,6 +6,7 @@
 //! | `edits` | `jsonb_set` and the like, and the operators that change  |
 //! | `made`  | documents made of values: `to_json`, `json_build_object` |
 //! | `paths` | SQL/JSON paths                                           |
+//! | `prefilter` | the search of a document's bytes that precedes a filter |
 //! | `records` | the columns of `json_to_record`                        |
 //!
 //! A function whose name begins with `jsonb` gives its document in the form of `jsonb`, others give it as it was written or
@@ -15,13 +16,14 @@ mod edits;
 mod made;
 mod parts;
 mod paths;
+pub mod prefilter;
 mod records;
 
 use std::sync::Arc;
 
 use datafusion::logical_expr::ScalarUDF;
 
-use crate::functions::by_row::{Definition, Make, Row, function};
+use crate::functions::by_row::{Definition, Make, Row, function_with};
 use values::error::Result;
 use values::json::{self, Part};
 
@@ -82,7 +84,7 @@ pub fn gives_json(name: &str) -> bool {
 }
 
 pub(super) fn scalar() -> Vec<Arc<ScalarUDF>> {
-    all().map(function).collect()
+    all().map(|one| function_with(one, parts::column_kernel(one.name))).collect()
 }
 
 fn all() -> impl Iterator<Item = &'static Definition> {

@@ -1,12 +1,19 @@
 //! What is read of a document: a field, an element, its keys, whether it holds another one.
 
-use crate::functions::by_row::{Definition, Make, Row, Takes};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, StringArray, StringBuilder};
+use datafusion::common::ScalarValue;
+
+use crate::functions::by_row::{ColumnKernel, Definition, Make, Row, Takes, append};
 use crate::functions::json::{
     AS_ARRAY, AS_VALUE, AT_PATH, AT_PATH_TEXT, BINARY, CHECKED, CONTAINS, ELEMENTS, ELEMENTS_TEXT,
     FIELDS, FIELDS_TEXT, GET, GET_TEXT, HAS, HAS_ALL, HAS_ANY, KEYS, ORDER_KEY, document,
 };
 use values::error::{Error, Result};
 use values::json::{self, Json, Part, Style};
+use values::token;
 
 const MANY: usize = usize::MAX;
 
@@ -74,26 +81,12 @@ pub(super) const ALL: &[Definition] = &[
         takes: Takes::Texts(2, 2),
         ..of_one(
             CONTAINS,
-            Make::Bool(|row| {
-                Ok(Some(json::contains(&document(row, 0)?.value, &document(row, 1)?.value)))
-            }),
+            Make::Bool(|row| json::text_contains(row.text(0), &document(row, 1)?.value).map(Some)),
         )
     },
-    of_key(HAS, Make::Bool(|row| Ok(Some(has(&document(row, 0)?.value, row.text(1)))))),
-    of_key(
-        HAS_ANY,
-        Make::Bool(|row| {
-            let whole = document(row, 0)?.value;
-            Ok(Some(row.texts(1)?.iter().flatten().any(|key| has(&whole, key))))
-        }),
-    ),
-    of_key(
-        HAS_ALL,
-        Make::Bool(|row| {
-            let whole = document(row, 0)?.value;
-            Ok(Some(row.texts(1)?.iter().flatten().all(|key| has(&whole, key))))
-        }),
-    ),
+    of_key(HAS, Make::Bool(|row| has(row.text(0), row.text(1)).map(Some))),
+    of_key(HAS_ANY, Make::Bool(|row| Ok(Some(has_each(row)?.contains(&true))))),
+    of_key(HAS_ALL, Make::Bool(|row| Ok(Some(!has_each(row)?.contains(&false))))),
     of_one(
         ELEMENTS,
         Make::Texts(|row| {
@@ -159,11 +152,71 @@ pub(super) fn unquoted(part: &Part<'_>) -> Option<String> {
 }
 
 /// The same for the text of a value that was checked.
+fn without_quotes(value: &str) -> Result<Option<Cow<'_, str>>> {
+    if value.starts_with('"')
+        && let Json::Text(string) = json::parse(value)?.value
+    {
+        return Ok(Some(string));
+    }
+    Ok((value != "null").then_some(Cow::Borrowed(value)))
+}
+
 fn as_text(value: Option<&str>) -> Result<Option<String>> {
-    Ok(match value {
-        Some(quoted) if quoted.starts_with('"') => unquoted(&json::parse(quoted)?),
-        other => other.filter(|text| *text != "null").map(str::to_owned),
-    })
+    Ok(value.map_or(Ok(None), without_quotes)?.map(Cow::into_owned))
+}
+
+/// Returns the kernel of an operator, if it has one.
+pub(super) fn column_kernel(name: &str) -> Option<ColumnKernel> {
+    let kernel: ColumnKernel = match name {
+        GET => |texts, key| members(texts, key, false),
+        GET_TEXT => |texts, key| members(texts, key, true),
+        AT_PATH => |texts, path| members_at(texts, path, false),
+        AT_PATH_TEXT => |texts, path| members_at(texts, path, true),
+        HAS => |texts, key| {
+            let key = key.try_as_str()??;
+            Some(test_each(texts, |text| has(text, key)))
+        },
+        CONTAINS => |texts, part| {
+            let part = json::parse(part.try_as_str()??).ok()?.value;
+            Some(test_each(texts, |text| json::text_contains(text, &part)))
+        },
+        _ => return None,
+    };
+    Some(kernel)
+}
+
+type Column = datafusion::common::Result<ArrayRef>;
+
+fn members(texts: &StringArray, key: &ScalarValue, unquotes: bool) -> Option<Column> {
+    let key = key.try_as_str()??;
+    Some(find_each(texts, unquotes, |text| json::member(text, Some(key), None)))
+}
+
+fn members_at(texts: &StringArray, path: &ScalarValue, unquotes: bool) -> Option<Column> {
+    let arrays = [path.to_array().ok().filter(|_| !path.is_null())?];
+    let path = Row { arrays: &arrays, row: 0 }.texts(0).ok().filter(|keys| !keys.is_empty())?;
+    Some(find_each(texts, unquotes, |text| follow(text, path.iter().map(Option::as_deref))))
+}
+
+fn find_each<'a>(
+    texts: &'a StringArray,
+    unquotes: bool,
+    find: impl Fn(&'a str) -> Result<Option<&'a str>>,
+) -> Column {
+    let mut members = StringBuilder::with_capacity(texts.len(), 0);
+    for text in texts {
+        match text.map_or(Ok(None), &find)? {
+            Some(member) if unquotes => append(&mut members, without_quotes(member)?.as_deref())?,
+            member => append(&mut members, member)?,
+        }
+    }
+    Ok(Arc::new(members.finish()))
+}
+
+fn test_each(texts: &StringArray, test: impl Fn(&str) -> Result<bool>) -> Column {
+    let results =
+        texts.iter().map(|text| token::check().and_then(|()| text.map(&test).transpose()));
+    Ok(Arc::new(results.collect::<Result<BooleanArray>>()?))
 }
 
 fn got<'a>(row: &Row<'a>) -> Result<Option<&'a str>> {
@@ -195,13 +248,20 @@ fn follow<'k>(
 }
 
 /// Returns whether a text is a key of an object, an element of an array, or the document.
-fn has(document: &Json<'_>, key: &str) -> bool {
-    let is_key = |value: &Json<'_>| matches!(value, Json::Text(text) if text == key);
-    match document {
-        Json::Array(elements) => elements.iter().any(|element| is_key(&element.value)),
-        Json::Object(_) => document.field(key).is_some(),
-        plain => is_key(plain),
-    }
+fn has(text: &str, key: &str) -> Result<bool> {
+    let mut is_found = false;
+    json::for_each_key(text, |name| is_found |= name == key)?;
+    Ok(is_found)
+}
+
+/// Returns the same for each key of an array that is not NULL.
+fn has_each(row: &Row<'_>) -> Result<Vec<bool>> {
+    let keys: Vec<String> = row.texts(1)?.into_iter().flatten().collect();
+    let mut are_found = vec![false; keys.len()];
+    json::for_each_key(row.text(0), |name| {
+        keys.iter().zip(&mut are_found).for_each(|(key, is_found)| *is_found |= name == key);
+    })?;
+    Ok(are_found)
 }
 
 fn refused(what: &str, found: &Json<'_>) -> Error {
@@ -221,7 +281,7 @@ fn elements<'a, 'b>(document: &'b Part<'a>) -> Result<&'b [Part<'a>]> {
 }
 
 /// A key and its value.
-type Entry<'a> = (std::borrow::Cow<'a, str>, Part<'a>);
+type Entry<'a> = (Cow<'a, str>, Part<'a>);
 
 fn fields<'a, 'b>(document: &'b Part<'a>) -> Result<&'b [Entry<'a>]> {
     match &document.value {
