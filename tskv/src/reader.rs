@@ -13,6 +13,7 @@ pub(crate) mod row_filter;
 pub(crate) mod seek;
 mod shared_keys;
 mod short_series;
+mod sources;
 pub(crate) mod states;
 mod tag_blocks;
 pub(crate) mod top_times;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 use arrow::array::UInt32Array;
 use model::{ColumnId, TableId, TimeRange, ValueType};
-use runs::{Piece, Run, RunColumn, ValueTest, merge_pieces, position_of};
+use runs::{Run, RunColumn, ValueTest, position_of};
 use serde::{Deserialize, Serialize};
 
 use self::expected::Estimate;
@@ -177,15 +178,6 @@ impl Found {
     fn all(run: Run) -> Self {
         Self { places: run.series_rows().collect(), run: Arc::new(run) }
     }
-}
-
-/// The rows of a unit, source by source.
-struct UnitRows {
-    found: Vec<Found>,
-    /// Whether it is known that no row replaces another.
-    are_final: bool,
-    /// Whether the sources may follow each other, too.
-    are_chained: bool,
 }
 
 /// Rows merged together: some series within some time.
@@ -466,108 +458,6 @@ impl RowReader {
         }
         slices.push(TimeRange { min: from, max: all.max });
         slices
-    }
-
-    /// Reads the rows of a unit out of all sources.
-    fn read(&mut self, unit: &Unit) -> Result<Vec<Run>> {
-        let rows = self.find(unit, false)?;
-        Ok(if rows.are_chained { self.chained(&rows.found) } else { self.merged(&rows.found) })
-    }
-
-    /// Finds the rows of a unit in each source. Without tests it learns that they are final only if it `asks_final`.
-    fn find(&mut self, unit: &Unit, asks_final: bool) -> Result<UnitRows> {
-        let ids = self.ids_of(unit);
-        let (groups, with_memory) = self.groups_of_unit(unit, &ids);
-        let in_memory = if with_memory { self.in_memory(&ids, unit.times) } else { Vec::new() };
-        let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
-        let are_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
-        let are_final =
-            are_chained || ((has_tests || asks_final) && self.are_final(&groups, &in_memory));
-        // Only rows that nothing else may be merged with can be tested by themselves.
-        let are_tested = has_tests && are_final;
-        let mut found: Vec<Found> = Vec::new();
-        for (file, number) in groups {
-            let group = &self.files[file].file.groups()[number];
-            if are_tested && self.tests.iter().any(|test| group.fails(test)) {
-                continue;
-            }
-            if are_chained
-                && !has_tests
-                && let Some(run) = self.alike_rows((file, number), unit)
-            {
-                self.recent_groups.groups += usize::from(run.rows() > 0);
-                found.extend(Found::for_chain(run));
-                continue;
-            }
-            self.add_rows((file, number), (&ids, unit.times), are_tested, &mut found)?;
-        }
-        found.extend(in_memory);
-        Ok(UnitRows { found, are_final, are_chained })
-    }
-
-    /// Returns the series of a unit, ascending.
-    fn ids_of(&self, unit: &Unit) -> Vec<u32> {
-        let mut ids = self.series[unit.ranks.0..unit.ranks.1].to_vec();
-        ids.sort_unstable();
-        ids
-    }
-
-    /// Returns a unit's row groups with some of its series, and whether the rows in memory belong to it.
-    fn groups_of_unit(&self, unit: &Unit, ids: &[u32]) -> (Vec<(usize, usize)>, bool) {
-        let mut groups = self.groups_asked(ids, unit.times);
-        let with_memory = unit.groups.contains(&groups.len());
-        groups.truncate(unit.groups.end);
-        groups.drain(..unit.groups.start.min(groups.len()));
-        (groups, with_memory)
-    }
-
-    /// Finds the rows of some series and times in memory.
-    fn in_memory(&self, ids: &[u32], times: TimeRange) -> Vec<Found> {
-        let runs = self.runs.iter().filter(|one| one.extent.times.overlaps(&times));
-        let found = runs.filter_map(|one| {
-            let found = self.found(&one.run, &one.masks, ids, times)?;
-            Some(Found { run: filled(found.run, &one.masks), ..found })
-        });
-        found.collect()
-    }
-
-    /// Adds the rows that a row group has of some series and times.
-    fn add_rows(
-        &mut self,
-        (file, number): (usize, usize),
-        (ids, times): (&[u32], TimeRange),
-        are_tested: bool,
-        found: &mut Vec<Found>,
-    ) -> Result<()> {
-        if let Some(packed) = self.packed_rows((file, number), (ids, times), are_tested) {
-            self.recent_groups.groups += usize::from(!packed.is_empty());
-            found.extend(packed);
-            return Ok(());
-        }
-        for part in self.parts_asked((file, number), ids, times)? {
-            if are_tested {
-                self.add_passing((file, part), ids, times, found)?;
-            } else {
-                let run = self.rows_of((file, part), Wanted::Fields)?;
-                found.extend(self.found(&run, &self.files[file].masks, ids, times));
-            }
-        }
-        Ok(())
-    }
-
-    /// Merges the rows of sources, of which the oldest comes first.
-    fn merged(&self, found: &[Found]) -> Vec<Run> {
-        let pieces = found.iter().enumerate().flat_map(|(run, found)| {
-            let places = found.places.iter();
-            places.map(move |(series, start, end)| Piece {
-                series: *series,
-                run,
-                start: *start,
-                end: *end,
-            })
-        });
-        let runs: Vec<&Run> = found.iter().map(|found| found.run.as_ref()).collect();
-        merge_pieces(&runs, pieces.collect(), &self.fields)
     }
 
     /// Returns whether a test or a lookup reads a field.
