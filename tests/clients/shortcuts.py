@@ -227,9 +227,11 @@ class Reads(Beside):
         return self.ours.execute(f"EXPLAIN ANALYZE {query}").fetchone()[1]
 
     def test_the_keys_of_series_narrow_the_scan_of_a_large_table(self):
-        query = "SELECT count(*) FROM items i JOIN sales s ON s.item = i.id WHERE s.ts < '1970-01-01 00:10Z'"
-        self.both(query)
-        self.assertRegex(self.explained(query), r"table=items, .*output_rows=9,.*segments_skipped=[1-9]")
+        query = "SELECT count(*) FROM items i JOIN sales s ON s.item = i.id WHERE s.ts < '1970-01-01 {}Z'"
+        few, many = query.format("00:10"), query.format("03:00")
+        self.both(few, many)
+        self.assertRegex(self.explained(few), r"table=items, .*output_rows=9, index_entries=9,")
+        self.assertRegex(self.explained(many), r"table=items, .*output_rows=179, index_entries=0,.*segments_skipped=[1-9]")
 
     def test_a_plan_without_slots_serves_only_its_own_constants(self):
         queries = [WITHOUT_SLOTS[0].format(r=number) for number in (4, 7)]

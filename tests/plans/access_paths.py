@@ -195,7 +195,8 @@ def read_by_us(db, query):
     total = 0
     for line in re.findall(r"ScanExec: table=[em]\b.*", "\n".join(row[-1] for row in db.execute(f"EXPLAIN ANALYZE {query}"))):
         counts = re.findall(r"(?:output_rows|index_entries)=([\d.]+) ?([KM]?)", line)
-        total += max(float(number) * {"": 1, "K": 1e3, "M": 1e6}[unit] for number, unit in counts)
+        # A stage that was not needed has no counts.
+        total += max((float(number) * {"": 1, "K": 1e3, "M": 1e6}[unit] for number, unit in counts), default=0)
     return total
 
 
