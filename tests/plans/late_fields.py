@@ -93,7 +93,7 @@ def compare(ours, theirs, seeds):
 
 def rows_of_scans(db, query):
     plan = "\n".join(row[-1] for row in db.execute(f"EXPLAIN ANALYZE {query}"))
-    counts = re.findall(r"TskvScanExec.*?output_rows=([\d.]+) ?(K?)", plan)
+    counts = re.findall(r"(?:TskvScanExec|DistributedLeafExec).*?output_rows=([\d.]+) ?(K?)", plan)
     assert counts, plan
     return sum(float(number) * (1000 if unit else 1) for number, unit in counts)
 
