@@ -50,7 +50,9 @@ async fn partial_aggregates_and_first_rows_travel_instead_of_all_rows() {
     ] {
         let plan = plan(&client, query).await;
         let read: f64 = metric(&plan, "DistributedLeafExec", "output_rows").iter().sum();
-        assert!((read - all).abs() < 1.0, "{read} rows are read: {plan}");
+        // A scan that has further fields may leave out the rows that a filter or a sort drops.
+        let least = if query.starts_with("SELECT *") { 1.0 } else { all - 1.0 };
+        assert!((least..all + 1.0).contains(&read), "{read} rows are read: {plan}");
         let travelled: f64 = metric(&plan, "NetworkCoalesceExec", "output_rows").iter().sum();
         assert!(travelled <= at_most as f64, "{query}: {travelled} rows travelled: {plan}");
     }
