@@ -245,6 +245,8 @@ def main():
         nodes = [cluster.add() for _ in range(options.nodes)]
         nodes[0].connect().execute("CREATE TENANT app WITH mode = 'postgresql'")
         ours = nodes[-1].connect(dbname="app")
+        if options.nodes > 1:
+            ours.execute("ALTER SCHEMA public SET SHARD 2; ALTER SCHEMA public SET VNODE_DURATION '14d'")
         for db, series in (ours, "WITH (tsdb.hypertable, tsdb.segmentby = 'device')"), (theirs, "; CREATE INDEX ON m (time)"):
             setup = SETUP.format(devices=DEVICES, rows=options.rows, series=series).split(";")
             for statement in "SET TIME ZONE 'Asia/Kolkata'", *setup, *(f"CREATE INDEX ON e {index}" for index in INDEXES), "ANALYZE":
