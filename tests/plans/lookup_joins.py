@@ -24,6 +24,10 @@ SETUP = [
 # The clocks change on 29 March.
 READINGS = f"INSERT INTO m SELECT {START} + i / {DEVICES} * interval '1 hour', i % {DEVICES}, i FROM generate_series(0, {ROWS - 1}) i"
 NEWEST = "(SELECT item FROM m WHERE device = 3 ORDER BY time DESC LIMIT 4) k"
+RELATIONS = [
+    "ST_Contains(area, spot)", "ST_Within(spot, area)", "ST_Touches(area, spot)", "area && spot", "ST_DWithin(spot, area, reach)",
+    "ST_Covers(area::geography, spot::geography)", "ST_DWithin(area::geography, spot::geography, reach * 1e5)",
+]
 
 
 class Lookups(Beside):
@@ -114,9 +118,6 @@ class ManyRows(Beside):
 
 
 class Areas(Beside):
-    RELATIONS = ["ST_Contains(area, spot)", "ST_Within(spot, area)", "ST_Touches(area, spot)", "area && spot", "ST_DWithin(spot, area, reach)"]
-    ON_THE_GLOBE = ["ST_Covers(area::geography, spot::geography)", "ST_DWithin(area::geography, spot::geography, reach * 1e5)"]
-
     def test_a_join_on_shapes_gives_the_pairs_of_nested_loops_and_tests_few(self):
         rng, plain = random.Random(1), self.enterContext(psycopg.connect(self.node.url, autocommit=True))
         plain.execute("SET cnosdb.optimizer = off")
@@ -127,7 +128,7 @@ class Areas(Beside):
         cursor = self.ours.cursor()
         cursor.executemany("INSERT INTO areas VALUES (%s, %s, %s)", [(at, area, at % 2) for at, area in enumerate([*areas, None, "POLYGON EMPTY"])])
         cursor.executemany("INSERT INTO spots VALUES (%s, %s)", list(enumerate([*spots, None, "POINT EMPTY", "POINT(-0 0)"])))
-        for relation in self.RELATIONS + self.ON_THE_GLOBE:
+        for relation in RELATIONS:
             query = f"SELECT s.id, a.id FROM spots s LEFT JOIN areas a ON {relation} ORDER BY 1, 2"
             pairs = self.ours.execute(query).fetchall()
             self.assertEqual(pairs, plain.execute(query).fetchall(), relation)

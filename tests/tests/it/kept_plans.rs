@@ -102,6 +102,16 @@ fn scans_that_decode_fields_late_give_the_rows_of_postgresql() {
 }
 
 #[test]
+fn joins_and_ors_read_only_the_ranges_of_their_keys() {
+    crate::clients::unittest("plans/lookup_joins.py", &["Lookups"]);
+}
+
+#[test]
+fn joins_by_newest_times_and_on_shapes_test_few_rows() {
+    crate::clients::unittest("plans/lookup_joins.py", &["ManyRows", "Areas"]);
+}
+
+#[test]
 fn an_or_and_a_case_take_a_branch_for_each_row_of_a_batch() {
     crate::clients::unittest("plans/long_expressions.py", &[]);
 }
