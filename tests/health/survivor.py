@@ -52,6 +52,7 @@ class Recovery(ThreeNodes):
         self.check(db)
         self.write(db)
         self.assertEqual(db.execute("SELECT n, (SELECT count(*) FROM single.s) FROM d.late").fetchall(), [(7, 0)])
+        self.assertRaisesRegex(psycopg.Error, "a recovery has lost the table", db.execute, "SELECT n FROM single.o")
         db.execute("DROP TABLE single.o; CREATE TABLE single.o (n int PRIMARY KEY); INSERT INTO single.o VALUES (2)")
         eventually(c.is_ready)
         self.assertEqual(short_databases(db), ["d"])
