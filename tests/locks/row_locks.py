@@ -191,6 +191,19 @@ class OneNode(Schedules, RowTest):
             self.db.execute(f"CREATE OR REPLACE VIEW locking AS SELECT id FROM viewed {clause}")
             self.assertIn(clause, outcome(self.db, "SELECT pg_get_viewdef('locking')")[0][0])
 
+    def test_a_join_condition_that_may_fail_does_not_lock_the_rows_that_another_excludes(self):
+        self.db.execute("CREATE TENANT joins WITH mode = 'postgresql'")
+        holder, other = (self.enterContext(self.node.connect(dbname="joins")) for _ in range(2))
+        holder.execute(
+            "CREATE TABLE e (id int PRIMARY KEY, device int, at timestamptz); CREATE INDEX ON e (device, at);"
+            "INSERT INTO e SELECT i, i % 10, timestamptz '2026-01-01Z' + i * interval '1 hour' FROM generate_series(1, 200) i;"
+            "CREATE VIEW v AS SELECT * FROM e"
+        )
+        holder.execute("BEGIN")
+        holder.execute("SELECT id FROM v JOIN (VALUES (3, date '2026-01-02')) k (x, day) ON device = x AND at::date = day FOR UPDATE")
+        free = other.execute("SELECT id FROM e WHERE id IN (33, 50) FOR UPDATE SKIP LOCKED").fetchall()
+        self.assertEqual(free, [(50,)])
+
     def test_a_table_without_a_key_locks_its_rows_too(self):
         self.kinds = (KEYLESS,)
         self.test_of_two_transactions_that_lock_a_seat_only_one_books_it()

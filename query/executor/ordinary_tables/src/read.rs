@@ -442,16 +442,16 @@ impl OrdinaryRows {
     /// Returns the keys of joins as filters that all rows can be tested by: without an expression that
     /// may fail for a row which is never joined, and without a long OR.
     fn locked_keys(&self) -> Vec<Expr> {
-        let is_safe = |filter: &&KeyFilter| {
-            let schema = DFSchema::try_from(Arc::clone(&self.schema));
-            schema
-                .is_ok_and(|it| filter.conditions().iter().all(|one| !may_fail(&one.operand, &it)))
+        let schema = DFSchema::try_from(Arc::clone(&self.schema));
+        let safe_part = |filter: &KeyFilter| {
+            filter.filtered(|one| schema.as_ref().is_ok_and(|it| !may_fail(&one.operand, it)))
         };
-        let filters = |filter: &KeyFilter| match filter.exact(scan::KEYS_FEW) {
+        let filters = |filter: KeyFilter| match filter.exact(scan::KEYS_FEW) {
             Some(exact) => vec![exact],
             None => filter.lists(index_ranges::RANGES_MAX),
         };
-        self.key_filters.iter().filter(is_safe).flat_map(filters).collect()
+        let safe_parts = self.key_filters.iter().map(safe_part);
+        safe_parts.filter(|part| !part.conditions().is_empty()).flat_map(filters).collect()
     }
 
     /// Looks at an earlier snapshot than the query's, which must have what the holders of the locks commit.

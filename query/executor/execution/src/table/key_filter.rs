@@ -154,6 +154,15 @@ impl KeyFilter {
         self.columns().filter_map(|(condition, keys)| condition.bounds(keys)).flatten().collect()
     }
 
+    /// Returns the wider filter that has only some of the conditions.
+    #[must_use]
+    pub fn filtered(&self, keeps: impl Fn(&KeyCondition) -> bool) -> Self {
+        let kept = self.columns().filter(|(condition, _)| keeps(condition));
+        let (conditions, keys): (Vec<_>, Vec<_>) =
+            kept.map(|(condition, keys)| (condition.clone(), Arc::clone(keys))).unzip();
+        Self { query: self.query, conditions: conditions.into(), keys: Some(keys) }
+    }
+
     /// Returns a filter for each condition by itself.
     pub(super) fn apart(&self) -> impl Iterator<Item = Self> {
         self.columns().map(|(condition, keys)| Self {
