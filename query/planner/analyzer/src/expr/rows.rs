@@ -17,7 +17,7 @@ use super::keys::has_keyed_extension;
 use super::{balanced, bare, negated_if};
 use crate::analyzer::{Analyzer, Nested};
 use crate::catalog::Mention;
-use crate::errors::Located;
+use crate::errors::{Located, refuse};
 use crate::scope::Entry;
 use crate::typed::Typed;
 
@@ -74,11 +74,9 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn row(&mut self, fields: Vec<Typed>) -> Result<Typed> {
-        if fields.is_empty() {
-            return Err(Error::unsupported("a row without fields"));
-        }
         // A struct forgets the types of its fields, by which ranges and the like are compared.
-        if !self.is_postgresql() && !fields.iter().any(|one| has_keyed_extension(&one.ty)) {
+        let needs_types = fields.iter().any(|one| has_keyed_extension(&one.ty));
+        if !self.is_postgresql() && !needs_types && !fields.is_empty() {
             return self.implementation("struct", fields);
         }
         self.record(
@@ -92,6 +90,7 @@ impl Analyzer<'_> {
 
     /// Makes a record of named fields. It is written as PostgreSQL writes one, in both dialects.
     pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
+        refuse(&[(fields.is_empty(), "a row without fields")])?;
         let (mut arguments, mut types) = (Vec::new(), Vec::new());
         for (name, field) in fields {
             let is_text =

@@ -249,7 +249,10 @@ impl Action {
             are_listed: !columns.is_empty(),
             overriding: overriding.map(bind_overriding),
         };
-        targets.check_width(table, values.len())?;
+        // The parser writes DEFAULT VALUES as one DEFAULT, for which a table may have no column.
+        if !(targets.columns.is_empty() && matches!(&values[..], [only] if is_default(only))) {
+            targets.check_width(table, values.len())?;
+        }
         for (&at, value) in targets.columns.iter().zip(values) {
             if !is_default(value) && targets.takes_values(table, at)? {
                 given.push((at, column_value(table, at, value.clone())?));
