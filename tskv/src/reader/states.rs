@@ -320,10 +320,7 @@ impl StateReader {
                 &unit.times_outside(&covered, in_file),
                 &mut states,
             )?;
-            // Each file may add a state to each window.
-            if states.len() > 2 * self.query.unit_states() {
-                states.sort();
-            }
+            self.bound_states(&mut states);
         }
         self.fold_source(None, &unit, &unit.times_outside(&merged, times), &mut states)?;
         self.fold_rows(&unit, &merged, &mut states)?;

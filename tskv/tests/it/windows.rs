@@ -424,6 +424,28 @@ fn states_stay_right_under_many_small_changes_and_rare_flushes() {
 }
 
 #[test]
+fn long_runs_in_memory_count_once_beside_stored_states() {
+    for seed in 0..seeds(4) {
+        let (mut random, mut replica) = (StdRng::seed_from_u64(seed), Replica::new(seed % 2 == 1));
+        replica.wish(&[5, 20], &[]);
+        replica.write(regular(SERIES, (-100..0).map(|time| time * 3)));
+        replica.compact();
+        for round in 0..12 {
+            // They interleave with earlier rows, and replace some.
+            let (first, step) = (random.random_range(-300..200), random.random_range(1..5));
+            let times = (0..24).map(move |row| first + row * step);
+            replica.change(&Change::Write(vec![0, round % 4 + 1], regular(SERIES, times)));
+            if round % 5 == 4 {
+                replica.change(&Change::random_delete(&mut random, 300, 2));
+            }
+            for _ in 0..4 {
+                replica.rows_read(&Query::random(&mut random, 300, &[5, 20, 60]));
+            }
+        }
+    }
+}
+
+#[test]
 fn many_single_deletes_ask_for_a_flush_and_a_merge_applies_them_to_the_old_file() {
     let mut replica = Replica::new(false);
     replica.write(regular(1, 0..2_000));

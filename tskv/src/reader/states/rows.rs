@@ -2,14 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::TimeRange;
+use runs::{Run, position_of};
 use window_states::States;
 
 use super::cover::{SeriesTimes, gaps, take_own};
 use super::{StateReader, UnitSeries};
 use crate::error::Result;
+use crate::reader::RunSource;
+
+/// A run with fewer rows for each series would give too many states by itself.
+const SERIES_ROWS_MIN: usize = 16;
 
 impl UnitSeries {
     /// Returns for each series what sorted ranges leave of some times.
@@ -24,6 +30,26 @@ impl UnitSeries {
             outside.extend(gaps(times, inside).into_iter().map(|gap| (number, gap)));
         }
         outside
+    }
+
+    /// Folds the rows that a run has within some sorted times, where they lie.
+    fn fold_run(&self, run: &Run, wanted: &[(usize, TimeRange)], states: &mut States) {
+        let mut stretches: Vec<Range<usize>> = Vec::new();
+        for (number, times) in wanted {
+            let (start, end) = run.rows_of(self.ids[*number], *times);
+            match stretches.last_mut() {
+                _ if start == end => {}
+                Some(last) if last.end == start => last.end = end,
+                _ => stretches.push(start..end),
+            }
+        }
+        let place =
+            |id| self.places[position_of(&self.ids, id).expect("only its series are taken")];
+        for rows in stretches {
+            let run = run.slice(rows.start, rows.end);
+            let values = |id| run.column(id).map(|column| &column.values);
+            states.add_rows((&run.series, &run.times), place, values);
+        }
     }
 }
 
@@ -48,14 +74,36 @@ impl StateReader {
                 hidden_groups.push((number, take(&mut source.groups)));
             }
         }
-        let hidden_runs = if stored.is_some() { take(&mut self.rows.runs) } else { Vec::new() };
+        let runs = take(&mut self.rows.runs);
+        for source in runs.iter().filter(|_| stored.is_none()) {
+            if self.counts_by_itself(source) {
+                unit.fold_run(&source.run, wanted, states);
+                self.bound_states(states);
+            } else {
+                self.rows.runs.push(source.clone());
+            }
+        }
         let has_rows = hidden_groups.len() < self.rows.files.len() || !self.rows.runs.is_empty();
         let folded = if has_rows { self.fold_rows(unit, wanted, states) } else { Ok(()) };
-        self.rows.runs.extend(hidden_runs);
+        self.rows.runs = runs;
         for (number, groups) in hidden_groups {
             self.rows.files[number].groups = groups;
         }
         folded
+    }
+
+    /// Returns whether a run can be folded without a merge. Shared keys are known only beside stored states.
+    fn counts_by_itself(&self, RunSource { run, extent, masks, .. }: &RunSource) -> bool {
+        !self.stored.is_empty()
+            && run.rows() >= SERIES_ROWS_MIN * extent.series_count
+            && !masks.iter().any(|mask| mask.touches(extent.series, &extent.times))
+    }
+
+    /// Merges the states of a unit once they are many, because each source may add one to each window.
+    pub(super) fn bound_states(&self, states: &mut States) {
+        if states.len() > 2 * self.query.unit_states() {
+            states.sort();
+        }
     }
 
     /// Folds the merged rows of some sorted times.
