@@ -76,6 +76,6 @@ impl RowReader {
     }
 }
 
-fn is_one_file(groups: &[(usize, usize)], in_memory: &[Found]) -> bool {
+pub(super) fn is_one_file(groups: &[(usize, usize)], in_memory: &[Found]) -> bool {
     in_memory.is_empty() && groups.iter().all(|(file, _)| *file == groups[0].0)
 }

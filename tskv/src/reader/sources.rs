@@ -3,6 +3,7 @@
 use model::TimeRange;
 use runs::{Piece, Run, merge_pieces};
 
+use super::short_series::is_one_file;
 use super::{Found, RowReader, Unit, Wanted};
 use crate::error::Result;
 use crate::fill::filled;
@@ -30,8 +31,11 @@ impl RowReader {
         let in_memory = if with_memory { self.in_memory(&ids, unit.times) } else { Vec::new() };
         let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
         let are_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
-        let are_final =
-            are_chained || ((has_tests || asks_final) && self.are_final(&groups, &in_memory));
+        // Tests of several sources cost more than they save, unless the scan has wide rows or a bound.
+        let is_asked = self.row_filter.is_some() && (has_tests || asks_final);
+        let are_final = are_chained
+            || is_one_file(&groups, &in_memory)
+            || (is_asked && self.are_final(&groups, &in_memory));
         // Only rows that nothing else may be merged with can be tested by themselves.
         let are_tested = has_tests && are_final;
         let mut found: Vec<Found> = Vec::new();

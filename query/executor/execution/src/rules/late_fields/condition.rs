@@ -31,6 +31,8 @@ use crate::window_states::with_columns;
 
 /// Further terms are left to the filter, because each makes the condition deeper.
 const TERMS_MAX: usize = 64;
+/// Fewer fields of numbers are sooner decoded for all rows than found by their keys.
+const LATE_NUMBERS_MIN: usize = 4;
 
 type Term = Arc<dyn PhysicalExpr>;
 
@@ -53,7 +55,7 @@ struct ScanCondition {
     top_key: Option<(TopKey, (ColumnId, ValueType))>,
 }
 
-/// Returns the filter of a scan for conditions on its columns; `None` if it would spare nothing.
+/// Returns the filter of a scan for conditions on its columns; `None` if it would spare too little.
 pub(super) fn row_filter(
     scan: &TskvScanExec,
     mut terms: Vec<Term>,
@@ -70,8 +72,10 @@ pub(super) fn row_filter(
     let top_key = top_key.and_then(|key| Some((field(key.column)?, key)));
     let sorted = top_key.as_ref().map(|(_, key)| key.column);
     let tested = each_once(terms.iter().flat_map(read_by).chain(sorted).collect());
-    let has_others = (0..columns.len()).filter_map(field).count() > tested.len();
-    if tested.is_empty() || !(has_others || top_key.is_some()) {
+    let others = (0..columns.len()).filter(|at| !tested.contains(at)).filter_map(field);
+    let others: Vec<ValueType> = others.map(|(_, value_type)| value_type).collect();
+    let is_wide = others.contains(&ValueType::Str) || others.len() >= LATE_NUMBERS_MIN;
+    if tested.is_empty() || !(is_wide || top_key.is_some()) {
         return None;
     }
     // Tests of values leave out most rows by themselves, and a sort has no bound at first.
