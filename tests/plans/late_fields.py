@@ -45,7 +45,7 @@ class Queries(random.Random):
         member = self.choice([f"{column} ->> 'u'"] * 3 + [f"{column} ->> 'n'", f"{column} -> 'u' ->> 'u'", f"{column} #>> '{{u,0}}'", f"{column} ->> 0"])
         return self.choice([
             f"{member} = '{one}'", f"'{one}' = {member}", f"{member} IN ('{one}', '{other}', 'u1', 'u2')", f"bin @> '{part}'", f"bin ? '{one}'",
-            f"bin -> 'u' ? '{one}'", f"bin ?| ARRAY['x', '{one}']", f"bin ?& ARRAY['u', 'n'] AND id % 900 = 0", f"({member} = '{one}') IS NULL AND id % 9 = 0",
+            f"bin -> 'u' ? '{one}'", f"bin ?| ARRAY['x', '{one}']", "bin ?& ARRAY['u', 'n'] AND id % 900 = 0", f"({member} = '{one}') IS NULL AND id % 9 = 0",
             f"NOT ({member} = '{one}') AND (id < 0 OR id % 900 = 0)", f"CASE WHEN {member} = '{one}' THEN false ELSE id < 0 END",
         ])
 
