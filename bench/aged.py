@@ -5,7 +5,7 @@
 
 Size 1 has eight million rows, 20,000 single changes and 1,000 buckets; 0.1 takes about a minute.
 Milliseconds are the server's CPU time. The parts `year` and `rest` wait for `--pause` seconds beside the others:
-an idle compaction starts after 120, and only 3600 show all periodic writes.
+an idle compaction starts after 120, and only 900 or more show the periodic writes.
 """
 
 import argparse
@@ -201,20 +201,23 @@ def year(binary: str, size: float, pause: float) -> Figures:
 
 
 def rest(binary: str, size: float, pause: float) -> Figures:
-    with started(binary) as database, started(binary) as idle:
+    """Inserts one row into a series table and one into an ordinary table, and deletes one. An idle vnode flushes when it closes."""
+    with started(binary, "[storage]\nidle_seconds = 3\n") as database, started(binary) as idle:
         database.insert("n / 100", "n % 100", 0, int(3_000_000 * size))
+        database.run("CREATE TABLE d.t (id bigint PRIMARY KEY, v float8) USING heap")
+        database.run(f"INSERT INTO d.t SELECT n, random() FROM generate_series(1, {int(200_000 * size)}) AS g(n)")
         database.run("COMPACT DATABASE d")
-        database.insert("n", "0", 10_000_000, 1)
-        # A stop flushes the row, as a long pause would. The query opens its vnode again.
-        database.restart()
-        database.run(NEWEST)
-        time.sleep(2)
+        # The first minute of a server writes its notes for the first time.
+        time.sleep(65)
         counters = (database, "io", "write_bytes"), (idle, "io", "write_bytes"), (idle, "task/*/status", "voluntary_ctxt_switches")
         before = [server.counter(files, name) for server, files, name in counters]
+        database.insert("n", "0", 10_000_000, 1)
+        database.run("INSERT INTO d.t VALUES (0, 0)")
+        database.run("DELETE FROM d.m WHERE k = 'k1' AND time = to_timestamp(1)")
         time.sleep(pause)
         row_bytes, idle_bytes, wake_ups = (server.counter(files, name) - old for (server, files, name), old in zip(counters, before))
         return {
-            "MiB written for one row after a pause": f"{max(row_bytes - idle_bytes, 0) / MIB:.2f} of {database.file_mib():.2f}",
+            "MiB written for three single changes and a pause": f"{max(row_bytes - idle_bytes, 0) / MIB:.2f} of {database.file_mib():.2f}",
             "idle: wake-ups a second; MiB written a day": f"{wake_ups / pause:.0f}; {idle_bytes / pause * DAY / MIB:.1f} (from {pause:.0f} s)",
         }
 

@@ -11,7 +11,7 @@ A SYSTEM is NAME=ADDRESS, or NAME=ADDRESS@PID where another process serves it (p
     duckdb=/tmp/bench.duckdb                                chdb=/tmp/bench.chdb
     questdb=postgresql://admin:quest@127.0.0.1:8812/qdb     compacted=… is CnosDB after COMPACT
 
-QuestDB's server is the Maven artifact org.questdb:questdb, started by `java -p JAR -m io.questdb/io.questdb.ServerMain -d DIRECTORY`.
+QuestDB's server is the Maven artifact org.questdb:questdb, started by `java -p JAR -m io.questdb/io.questdb.ServerMain -d DIRECTORY`, which must exist.
 Give it QDB_TELEMETRY_ENABLED=false, and loopback addresses in QDB_HTTP_NET_BIND_TO and QDB_PG_NET_BIND_TO.
 
 One row a host every 10 s: 10 tags, 10 fields that walk between 0 and 100 by whole steps, as TSBS makes them. With --loaded what an
