@@ -250,7 +250,8 @@ impl Action {
             overriding: overriding.map(bind_overriding),
         };
         // The parser writes DEFAULT VALUES as one DEFAULT, for which a table may have no column.
-        if !(targets.columns.is_empty() && matches!(&values[..], [only] if is_default(only))) {
+        let is_only_default = matches!(values, [only] if is_default(only));
+        if !is_only_default || !targets.columns.is_empty() {
             targets.check_width(table, values.len())?;
         }
         for (&at, value) in targets.columns.iter().zip(values) {
