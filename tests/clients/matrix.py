@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Installs PostgreSQL's clients and runs each against CnosDB, and against PostgreSQL to prove the checks.
 
-    matrix.py BINARY            all clients and examples; writes the tables of docs/load/clients.md
+    matrix.py BINARY            all clients and examples; writes the results into docs/load/clients.md
     matrix.py BINARY CLIENT …   those named; one that cannot be installed is a failure
 
 A client is a program in matrix/. It gets its name, the URL of the server and that of PostgreSQL, and prints the name of
@@ -16,6 +16,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import textwrap
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -188,23 +189,36 @@ def example(language, code, *urls):
     return ["its messages" if language == "csharp" else "yes"]
 
 
+def paragraph(subject, header, results):
+    """Lists the programs of one kind. The cells of a program follow it, unless they say "yes"."""
+    items = []
+    for title, cells in results:
+        others = [f"{name}: {cell}" for name, cell in zip(header, cells, strict=False) if cell != "yes"]
+        items.append(f"{title} [{', '.join(others)}]" if others else title)
+    text = f"{subject}: {'; '.join(items)}."
+    return f"\n{textwrap.fill(text, 120, break_on_hyphens=False)}\n"
+
+
 def main(binary, *named):
     page = PAGE.read_text()
     examples = re.findall(r"^### ([^\n]+)\n\n```(\w+)\n(.*?)^```", page, re.M | re.S)
-    tables = [
-        (["client", *STEPS], [(name, title, client, [name]) for name, (title, _) in CLIENTS.items()]),
-        (["statements of", "count", "answered as by PostgreSQL"], [(t.lower(), t, tool, [t.lower()]) for t in TOOLS]),
-        (["example", "runs"], [(language, title, example, [language, code]) for title, language, code in examples]),
+    clients = [(name, title, client, [name]) for name, (title, _) in CLIENTS.items()]
+    tools = [(title.lower(), title, tool, [title.lower()]) for title in TOOLS]
+    programs = [(language, title, example, [language, code]) for title, language, code in examples]
+    kinds = [
+        ("Clients that connect, create, load, query and reflect", STEPS, clients),
+        ("Tools that are answered as by PostgreSQL", ["statements", "answers"], tools),
+        ("Examples that run", ["run"], programs),
     ]
-    known = {row[0] for _, rows in tables for row in rows}
+    known = {row[0] for _, _, rows in kinds for row in rows}
     if not known.issuperset(named):
         sys.exit(f"clients are: {' '.join(sorted(known))}")
     if not servers.postgres_binaries():
         apt("postgresql")
     text = ""
     with servers.cnosdb(binary) as ours, servers.postgres() as theirs:
-        for header, rows in tables:
-            text += f"\n| {' | '.join(header)} |\n{'|---' * len(header)}|\n"
+        for subject, header, rows in kinds:
+            results = []
             for name, title, check, arguments in rows:
                 if named and name not in named:
                     continue
@@ -212,13 +226,14 @@ def main(binary, *named):
                     cells = check(*arguments, ours, theirs)
                 except NotInstalled as error:
                     print(f"{name}: {error}", file=sys.stderr)
-                    cells = ["not run"] * (len(header) - 1)
+                    cells = ["not run"] * len(header)
                 print(f"{title}: {', '.join(cells)}", flush=True)
-                text += f"| {' | '.join([title, *cells])} |\n"
+                results.append((title, cells))
+            text += paragraph(subject, header, results)
     if not named:
         page = PAGE.read_text()
         PAGE.write_text(re.sub(r"(?s)(?<=<!-- cargo xtask clients -->\n).*?(?=\n<!-- end -->)", lambda _: text, page))
-    sys.exit("FAILS" in text or (bool(named) and "not run" in text))
+    sys.exit("FAILS" in text or (bool(named) and "not run" in " ".join(text.split())))
 
 
 if __name__ == "__main__":
