@@ -111,9 +111,16 @@ def late(binary: str, size: float) -> Figures:
             for first in range(0, series * 40_000, BATCH_ROWS):
                 database.insert(seconds, f"n % {series}", first, BATCH_ROWS)
             database.settle()
-            first_ms, written_ms = database.cost_ms(DAILY, 1), database.cost_ms(DAILY)
+            first_ms, next_ms = database.cost_ms(DAILY, 1), database.cost_ms(DAILY)
+            # Costly queries start a flush or a merge, which a dashboard soon gains from.
+            database.settle()
+            database.cost_ms(DAILY)
+            database.settle()
+            written_ms = database.cost_ms(DAILY)
             database.run("COMPACT DATABASE d")
-            figures[f"daily means {name}, over compacted"] = f"{ratio(written_ms, database.cost_ms(DAILY))}; first {first_ms:.0f} ms"
+            figures[f"daily means {name}, over compacted"] = (
+                f"{ratio(written_ms, database.cost_ms(DAILY))} from the 20th query on; first {first_ms:.0f} ms, next {next_ms:.1f} ms"
+            )
     return figures
 
 

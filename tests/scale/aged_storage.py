@@ -186,6 +186,24 @@ class RandomHistories(unittest.TestCase):
                 history.db.close()
 
 
+class Dashboards(unittest.TestCase):
+    def test_repeated_means_get_replaced_rows_flushed_and_merged(self):
+        with node.started(sys.argv[1]) as server, server.connect() as db:
+            db.execute("CREATE DATABASE d WITH SHARD 1")
+            db.execute("CREATE TABLE d.m (v DOUBLE, TAGS(k))")
+            insert = "INSERT INTO d.m (time, k, v) SELECT to_timestamp(n * 10), 'a', {} FROM generate_series(0, 43199, {}) AS g(n)"
+            db.execute(insert.format(1, 1))
+            db.execute("COMPACT DATABASE d")
+            db.execute(insert.format(3, 2))
+
+            def are_merged():
+                for _ in range(5):
+                    self.assertEqual(db.execute("SELECT avg(v) FROM d.m GROUP BY date_trunc('day', time)").fetchall(), [(2,)] * 5)
+                return [row["compactions"] for row in clusters.rows(db, "SHOW COMPACTIONS") if row["database_name"] == "d"] == ["2"]
+
+            clusters.until(are_merged, seconds=60)
+
+
 class DeferredSync(unittest.TestCase):
     def test_a_stored_backup_keeps_the_option(self):
         with node.started(sys.argv[1]) as server, server.connect() as db:

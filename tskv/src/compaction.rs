@@ -36,7 +36,7 @@ pub(crate) const TOMBSTONES_MAX: usize = 64;
 /// What is to be compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionRequest {
-    /// What the levels ask for, if anything.
+    /// What the levels ask for, or the time that scans have lost, if anything.
     Due,
     /// The newest files of similar size, and those that need a rewrite: for a pause of the writers.
     Idle,
@@ -292,15 +292,26 @@ impl Vnode {
                 level_due(&entries, self.partitions)
                     .map(|range| with_corrected_files(version, range))
                     .or_else(deletes)
+                    .or_else(|| self.pick_for_scans(version))
             }
         }
+    }
+
+    /// Returns the files that a pause would merge, once scans have lost as much time as that takes.
+    /// A flush that is due goes first, because its rows may replace some in these files.
+    fn pick_for_scans(&self, version: &Version) -> Option<Range<usize>> {
+        if !self.read_cost.justifies_merge(0) || self.has_costly_memcache() {
+            return None;
+        }
+        let range = self.pick_among(version, CompactionRequest::Idle)?;
+        self.read_cost.justifies_merge(row_count(&version.files[range.clone()])).then_some(range)
     }
 
     fn facts_of(&self, version: &Version, position: usize) -> FileFacts {
         let stored @ VersionFile { entry, file } = &version.files[position];
         FileFacts {
             bytes: file.bytes(),
-            rows: file.rows_by_table().map(|(_, rows)| rows).sum(),
+            rows: row_count([stored]),
             late_rows: late_rows(file, &version.files[position + 1..]),
             deletes: delete_count(version, stored),
             // A flush writes neither dense pages nor window sets. The dropped tables of larger files are left to `reclaim`.
@@ -371,6 +382,7 @@ impl Vnode {
             bytes_written: written.as_ref().map_or(0, |one| one.file.bytes()),
         };
         self.install(inputs, written)?;
+        self.read_cost.note_merge(row_count(inputs), inputs.len() == version.files.len());
         self.totals.compacted(report.bytes_written);
         Ok(Some(report))
     }
@@ -502,10 +514,13 @@ fn with_corrected_files(version: &Version, range: Range<usize>) -> Range<usize> 
     let mut bytes = 0;
     let older = version.files[..range.start].iter().rev().map_while(|stored| {
         bytes += stored.file.bytes();
-        let rows = || stored.file.rows_by_table().map(|(_, rows)| rows).sum();
-        (bytes <= COLD_BYTES).then(|| (rows(), delete_count(version, stored)))
+        (bytes <= COLD_BYTES).then(|| (row_count([stored]), delete_count(version, stored)))
     });
     range.start - joining_for_deletes(older)..range.end
+}
+
+fn row_count<'a>(files: impl IntoIterator<Item = &'a VersionFile>) -> u64 {
+    files.into_iter().flat_map(|stored| stored.file.rows_by_table()).map(|(_, rows)| rows).sum()
 }
 
 /// Returns the entries of the tombstones that touch a file.

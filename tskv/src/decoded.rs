@@ -69,6 +69,8 @@ pub(crate) struct SharedKeys {
     pub(crate) arrivals: u64,
     /// Ranges that include all those keys.
     pub(crate) ranges: SeriesRanges,
+    /// Whether they are those of a run.
+    pub(crate) is_in_memory: bool,
 }
 
 /// A part of a file as the cache holds it.

@@ -69,9 +69,19 @@ impl Vnode {
         self.flush_into(&mut self.summary.lock(), || {})
     }
 
-    /// Returns whether the deletes in memory cost scans so much that a flush is due.
-    pub fn has_costly_deletes(&self) -> bool {
-        self.state.lock().mutable.has_costly_deletes
+    /// Returns whether the rows or deletes in memory cost scans so much that a flush is due.
+    pub fn has_costly_memcache(&self) -> bool {
+        let state = self.state.lock();
+        let frozen_bytes = state.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
+        state.mutable.has_costly_deletes
+            || self.read_cost.justifies_flush(state.mutable.bytes() + frozen_bytes)
+    }
+
+    /// Returns whether a quarter of the memcache or more are commands of prepared transactions.
+    /// A flush would write them to a file that their commit drops a moment later.
+    pub fn is_committing_much(&self) -> bool {
+        let state = self.state.lock();
+        state.prepared.memory_bytes() > state.mutable.bytes() / 4
     }
 
     /// Flushes, and calls `on_frozen` as soon as it is settled which rows that takes.
@@ -124,6 +134,7 @@ impl Vnode {
             state.prepared.flushed(transaction, stored);
         }
         state.frozen = None;
+        self.read_cost.note_flush();
         self.gauge.0.fetch_sub(frozen.memcache.bytes(), Ordering::AcqRel);
         Ok(Some(frozen.progress))
     }

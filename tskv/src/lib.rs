@@ -27,6 +27,7 @@
 //! | `flush`      | memcache to file                                                          |
 //! | `wide`       | how many rows of a wide, sparse table are merged at once                  |
 //! | `compaction` | files to fewer files                                                      |
+//! | `read_cost`  | the time that scans lose for want of a flush or a merge                   |
 //! | `reclaim`    | the space of deleted rows and of series without rows                      |
 //! | `census`     | the rows, series, bytes and times of each table                           |
 //! | `windows`    | the window states that flush and compaction write                         |
@@ -75,6 +76,7 @@ mod live_series;
 mod memcache;
 mod ordered;
 mod prepared;
+mod read_cost;
 mod reader;
 pub mod reclaim;
 mod recording;

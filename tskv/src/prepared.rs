@@ -266,6 +266,13 @@ impl Prepared {
         parts.commands.drain(parts.applied..).filter(|logged| logged.part_bytes > 0).collect()
     }
 
+    /// Returns the bytes of the parts that are in no file.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let commands = self.0.values().flat_map(|parts| &parts.commands);
+        let in_memory = commands.filter(|logged| matches!(logged.place, Place::Memory(_)));
+        in_memory.map(|logged| logged.part_bytes).sum()
+    }
+
     pub(crate) fn unflushed(&self) -> Vec<Unflushed> {
         let of = |(id, parts): (&TransactionId, &Parts)| {
             let mut one = Unflushed { transaction: *id, files: Vec::new(), commands: Vec::new() };

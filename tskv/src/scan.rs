@@ -447,6 +447,7 @@ impl VnodeScan {
         let Some(open) = &mut self.states else { return Ok(None) };
         if open.series.is_empty() {
             let Some(states) = open.reader.next_states()? else { return Ok(None) };
+            self.snapshot.read_cost.add(open.reader.take_lost_time());
             open.series = states.series().to_vec().into();
             open.columns = states.into_arrays(&open.request.parts);
         }

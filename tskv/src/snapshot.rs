@@ -18,6 +18,7 @@ use crate::history::Position;
 use crate::index::{Salt, SeriesIndex, SeriesView};
 use crate::live_series::live_series;
 use crate::memcache::{TableRows, Tables};
+use crate::read_cost::ReadCost;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::version::{SuperVersion, Version};
 use crate::vnode::{State, Vnode};
@@ -44,6 +45,7 @@ pub struct Snapshot {
     salt: Salt,
     pub(crate) decoded: Arc<DecodedCache>,
     pub(crate) damage: Damage,
+    pub(crate) read_cost: Arc<ReadCost>,
 }
 
 impl Sources {
@@ -118,6 +120,7 @@ impl Vnode {
             salt: self.series.salt(),
             decoded: Arc::clone(&self.decoded),
             damage: self.damage.clone(),
+            read_cost: Arc::clone(&self.read_cost),
         };
         drop(state);
         Arc::new(snapshot).open(request, held)

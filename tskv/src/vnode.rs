@@ -32,6 +32,7 @@ use crate::image::{self, PinnedImage};
 use crate::index::{SeriesCache, SeriesIndex};
 use crate::memcache::Memcache;
 use crate::prepared::{Logged, Prepared};
+use crate::read_cost::ReadCost;
 use crate::reader::survivors;
 use crate::reclaim::{self, shorten};
 use crate::recording::Recorder;
@@ -113,6 +114,7 @@ pub struct Vnode {
     pub(crate) pinned_images: Mutex<Vec<PinnedImage>>,
     pub(crate) pinned_rows: Mutex<Option<PinnedRows>>,
     pub(crate) damage: Damage,
+    pub(crate) read_cost: Arc<ReadCost>,
     /// Wakes those who wait for prepared transactions.
     pub(crate) resolved: Notify,
 }
@@ -235,6 +237,7 @@ impl Vnode {
             pinned_images: Mutex::default(),
             pinned_rows: Mutex::default(),
             damage: Damage::default(),
+            read_cost: Arc::default(),
             resolved: Notify::new(),
         })
     }

@@ -1,4 +1,4 @@
-//! Flushes the vnodes that are large or have many deletes, the largest if memory or disk is short,
+//! Flushes the vnodes that are large or slow to read, the largest if memory or disk is short,
 //! and those that keep old segments of the log. Tenants take turns.
 //!
 //! Invariant: this task waits for no compaction and no removal, because all writers wait for it.
@@ -11,6 +11,7 @@ use model::VnodeId;
 use replication::Purge;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tskv::Vnode;
 
 use super::fair_rounds::{FairRound, TenantVnode};
 use super::{LOG_TARGET, all_read_states};
@@ -21,6 +22,8 @@ use crate::replicas::vnodes::HostedVnode;
 const FORMATS_TIMEOUT: Duration = Duration::from_millis(250);
 /// Tenants that hold little may exceed the limit of all memcaches by that limit divided by this.
 const HEADROOM_DIVISOR: usize = 8;
+/// During a large commit, a vnode holds so many times `flush_bytes`, unless memory is short.
+const COMMITTING_FACTOR: usize = 4;
 
 /// Returns whether a write may go on although the memcaches are full, because another tenant holds
 /// at least twice as much in them.
@@ -88,10 +91,10 @@ fn due_vnodes(cluster: &Cluster) -> Vec<TenantVnode> {
     let largest = sizes.max().unwrap_or(0);
     let is_short = cluster.gauge.bytes() >= cluster.config.memcache_bytes_max / 2
         || cluster.space.gains_by_flush(largest);
-    due.retain(|(member, hosted)| {
+    due.retain(|(_, hosted)| {
         let vnode = &hosted.replica.vnode;
-        is_full(cluster, VnodeId(*member), vnode.bytes_toward_flush())
-            || vnode.has_costly_deletes()
+        is_full(cluster, vnode)
+            || vnode.has_costly_memcache()
             || (is_short && vnode.memcache_bytes() >= largest.max(1))
     });
     let catalog = cluster.meta.catalog();
@@ -133,11 +136,12 @@ async fn flush(cluster: &Cluster, hosted: Arc<HostedVnode>, purge: Purge) {
 }
 
 /// Returns whether a vnode holds so much in memory, or back from the log, that it is to be flushed.
-fn is_full(cluster: &Cluster, vnode: VnodeId, bytes: usize) -> bool {
-    let options = cluster.options_of(vnode);
+fn is_full(cluster: &Cluster, vnode: &Vnode) -> bool {
+    let (bytes, options) = (vnode.bytes_toward_flush(), cluster.options_of(vnode.id()));
+    let factor = if vnode.is_committing_much() { COMMITTING_FACTOR } else { 1 };
     let most = options.and_then(|options| options.max_memcache_bytes);
     let most = most.map_or(usize::MAX, |most| usize::try_from(most).unwrap_or(usize::MAX));
     let log = options.and_then(|options| options.wal_max_file_bytes);
-    bytes >= most.min(cluster.config.flush_bytes)
-        || (bytes > 0 && log.is_some_and(|most| cluster.wal.log(vnode).bytes() > most))
+    bytes >= most.min(cluster.config.flush_bytes.saturating_mul(factor))
+        || (bytes > 0 && log.is_some_and(|most| cluster.wal.log(vnode.id()).bytes() > most))
 }

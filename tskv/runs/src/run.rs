@@ -145,6 +145,14 @@ impl Run {
         self.within(start, end, times)
     }
 
+    /// Returns all rows of a series that does not begin before row `from`, as `start..end`.
+    /// The nearer they lie, the less is searched.
+    #[inline]
+    pub fn rows_from(&self, from: usize, series: u32) -> (usize, usize) {
+        let start = from + gallop(&self.series[from..], |other| *other < series);
+        (start, start + gallop(&self.series[start..], |other| *other == series))
+    }
+
     /// Returns the series and times the rows lie within; there must be one.
     pub fn place(&self) -> Place {
         let mut times = TimeRange { min: i64::MAX, max: i64::MIN };
@@ -205,6 +213,17 @@ impl RunColumn {
             written: self.written.as_ref().map(picked),
         }
     }
+}
+
+/// Like `partition_point`, in a time that grows with the logarithm of the result.
+#[inline]
+fn gallop(ids: &[u32], is_before: impl Fn(&u32) -> bool) -> usize {
+    let (mut passed, mut jump) = (0, 1);
+    while ids.get(passed + jump - 1).is_some_and(&is_before) {
+        passed += jump;
+        jump *= 2;
+    }
+    passed + ids[passed..ids.len().min(passed + jump - 1)].partition_point(is_before)
 }
 
 /// Finds a series among distinct ids that ascend. The fewer gaps they have, the less is searched.

@@ -31,9 +31,12 @@ pub(super) struct KeySearches {
     results: Arc<Mutex<Vec<SearchResult>>>,
 }
 
-struct SearchResult {
+#[derive(Clone)]
+pub(super) struct SearchResult {
     times: TimeRange,
-    ranges: Arc<SeriesRanges>,
+    pub(super) ranges: Arc<SeriesRanges>,
+    /// The share of the ranges, from 0 to 1, whose newer rows are in memory.
+    pub(super) memory_share: f64,
 }
 
 /// The search in a source whose result is not cached.
@@ -85,11 +88,11 @@ impl SourceSearch {
 impl RowReader {
     /// Returns ranges with the shared keys of all series of a scan, within the reader's times.
     /// No reading may be under way. Blocks on the disk.
-    pub(super) fn find_shared_keys(&mut self, series: &[u32]) -> Result<Arc<SeriesRanges>> {
+    pub(super) fn find_shared_keys(&mut self, series: &[u32]) -> Result<SearchResult> {
         let (results, times) = (Arc::clone(&self.shared_keys.results), self.times);
         let mut results = results.lock();
         if let Some(result) = results.iter().find(|result| result.times == times) {
-            return Ok(Arc::clone(&result.ranges));
+            return Ok(result.clone());
         }
         let mut ids = series.to_vec();
         ids.sort_unstable();
@@ -103,9 +106,11 @@ impl RowReader {
                 }
             }
         }
-        for SourceSearch { mark, part, series, ranges, .. } in searches.into_iter().flatten() {
+        for (source, search) in searches.into_iter().enumerate() {
+            let Some(SourceSearch { mark, part, series, ranges, .. }) = search else { continue };
+            let is_in_memory = source >= self.files.len();
             let (arrivals, ranges) = (self.shared_keys.arrivals, ranges.into_iter().collect());
-            let keys = Arc::new(SharedKeys { series, times, arrivals, ranges });
+            let keys = Arc::new(SharedKeys { series, times, arrivals, ranges, is_in_memory });
             if let Some(cache) = self.recent_groups.cache() {
                 cache.put(mark, part, Cached::SharedKeys(Arc::clone(&keys)));
             }
@@ -113,8 +118,12 @@ impl RowReader {
         }
         let ranges =
             Arc::new(known.iter().flat_map(|keys| keys.ranges.as_slice()).copied().collect());
-        results.push(SearchResult { times, ranges: Arc::clone(&ranges) });
-        Ok(ranges)
+        let count = |keys: &Arc<SharedKeys>| keys.ranges.as_slice().len();
+        let in_memory: usize = known.iter().filter(|keys| keys.is_in_memory).map(count).sum();
+        let memory_share = in_memory as f64 / known.iter().map(count).sum::<usize>().max(1) as f64;
+        let result = SearchResult { times, ranges, memory_share };
+        results.push(result.clone());
+        Ok(result)
     }
 
     /// Returns the cached results, and for each source the search that it needs.

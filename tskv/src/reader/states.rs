@@ -21,6 +21,7 @@ use super::expected::Estimate;
 use super::{RowReader, RowRequest, SERIES_COUNTED_MAX, ScanCounts, UNIT_SERIES_MAX};
 use crate::decoded::{Cached, Part};
 use crate::error::Result;
+use crate::read_cost::LostTime;
 use crate::series_ranges::SeriesRanges;
 use crate::tsm::VECTOR_ROWS;
 use crate::version::SuperVersion;
@@ -30,6 +31,8 @@ const UNIT_BYTES: usize = 8 << 20;
 const UNIT_STATES: Range<usize> = 256..65_536;
 /// With no more windows than this, a series is taken to have rows in each.
 const WINDOWS_FEW: usize = 16;
+/// The same for its rows in memory, where counting them takes a search of each run.
+const MEMORY_WINDOWS_FEW: usize = 64;
 /// Decoded state groups that are kept, for series that share them.
 const GROUPS_AT_HAND: usize = 8;
 
@@ -58,12 +61,17 @@ pub(crate) struct StateReader {
     stored: Vec<Stored>,
     /// The windows with keys that several sources have, once they are known.
     merged_windows: Option<SeriesRanges>,
+    /// The share of those that rows in memory cause.
+    merged_memory_share: f64,
     /// Reads the rest.
     rows: RowReader,
     /// The times of all files.
     in_files: TimeRange,
     /// The mean number of rows that a series has in memory.
     in_memory: usize,
+    /// The number of windows that the rows in memory span.
+    memory_windows: usize,
+    lost: LostTime,
     recent_groups: VecDeque<(GroupPlace, Arc<States>)>,
     states_read: usize,
     state_rows: usize,
@@ -148,7 +156,11 @@ impl StateReader {
         });
         let in_files = groups.chain(stored.iter().map(|one| one.times));
         let in_files = in_files.fold(TimeRange::EMPTY, |all, more| all.hull(&more));
+        let of_runs = rows.runs.iter().map(|source| source.extent.times);
+        let of_runs = of_runs.fold(TimeRange::EMPTY, |all, more| all.hull(&more));
         Self {
+            memory_windows: query.windows(of_runs.intersect(&times)),
+            lost: LostTime::default(),
             query,
             times,
             unread: 0..series.len(),
@@ -156,6 +168,7 @@ impl StateReader {
             slices: VecDeque::new(),
             stored,
             merged_windows: None,
+            merged_memory_share: 0.0,
             rows,
             in_files: in_files.intersect(&times),
             in_memory: mean.rows,
@@ -184,6 +197,11 @@ impl StateReader {
     /// Returns what was read so far.
     pub(crate) fn counts(&self) -> ScanCounts {
         ScanCounts { states: self.states_read, state_rows: self.state_rows, ..self.rows.counts() }
+    }
+
+    /// Returns the time that a flush or a merge would have spared it since the last call.
+    pub(crate) fn take_lost_time(&mut self) -> LostTime {
+        std::mem::take(&mut self.lost)
     }
 
     /// Returns the times of the files that it reads.
@@ -248,9 +266,10 @@ impl StateReader {
         }
         let in_memory = match self.rows.in_memory {
             Some(mean) => mean.rows,
+            None if self.memory_windows <= MEMORY_WINDOWS_FEW => self.memory_windows,
             None => self.parts_in_memory(id).map(states).sum(),
         };
-        in_files + in_memory.min(self.query.windows(self.times))
+        in_files + in_memory.min(self.memory_windows)
     }
 
     /// Returns the times of each row group or thin state group of a series, and about how many states it gives.
@@ -323,7 +342,8 @@ impl StateReader {
             self.bound_states(&mut states);
         }
         self.fold_source(None, &unit, &unit.times_outside(&merged, times), &mut states)?;
-        self.fold_rows(&unit, &merged, &mut states)?;
+        let merging_ns = self.fold_rows(&unit, &merged, &mut states)?;
+        self.lost.add(merging_ns, self.merged_memory_share);
         self.rows.restart(Vec::new(), self.times);
         states.sort();
         Ok(states)

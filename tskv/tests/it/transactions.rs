@@ -344,3 +344,15 @@ fn a_large_transaction_waits_on_disk_and_is_applied_once_in_steps_through_restar
         assert_eq!((all(&store).len() as u64, prepared_files(&disk).len()), (PARTS, 0));
     }
 }
+
+#[test]
+fn a_vnode_is_committing_much_while_prepared_commands_fill_its_memcache() {
+    let mut store = TestVnode::open(&SimDisk::default()).unwrap();
+    let rows = |first: u64| Vec::from_iter((first..first + 100).map(|n| row(n, "a", n as i64)));
+    store.propose(prepare(1, 1, &rows(0))).unwrap();
+    assert!(store.vnode().is_committing_much());
+    store.propose(resolve(2, 1, true)).unwrap();
+    assert!(!store.vnode().is_committing_much());
+    store.propose(prepare(3, 2, &[row(0, "b", 0)])).unwrap();
+    assert!(!store.vnode().is_committing_much(), "a small transaction delays no flush");
+}

@@ -451,18 +451,88 @@ fn many_single_deletes_ask_for_a_flush_and_a_merge_applies_them_to_the_old_file(
     replica.write(regular(1, 0..2_000));
     replica.compact();
     for time in 0..1_024 {
-        assert!(!replica.store.vnode().has_costly_deletes());
+        assert!(!replica.store.vnode().has_costly_memcache());
         replica.change(&Change::DeleteRows(regular(1, time..=time)));
     }
-    assert!(replica.store.vnode().has_costly_deletes());
+    assert!(replica.store.vnode().has_costly_memcache());
     for time in 2_000..2_004 {
         replica.write(regular(1, time..=time));
         replica.store.flush().unwrap();
         replica.store.compact(CompactionRequest::Due).unwrap();
     }
-    assert!(!replica.store.vnode().has_costly_deletes());
+    assert!(!replica.store.vnode().has_costly_memcache());
     assert_eq!(replica.store.vnode().size().tombstones, 0);
     assert_eq!(replica.rows_read(&Query::all(None)), 980);
+}
+
+/// Scans until something holds, and returns how often; `None` if it does not after many scans.
+fn scans_until(replica: &Replica, query: &Query, holds: impl Fn() -> bool) -> Option<usize> {
+    (0..1_000).find(|_| {
+        let held = holds();
+        replica.states_read(query);
+        held
+    })
+}
+
+/// Returns a compacted file of one series with states of 100 rows each, and a query that they answer.
+fn compacted_series() -> (Replica, Query) {
+    let mut replica = Replica::new(false);
+    replica.wish(&[100], &[]);
+    replica.change(&Change::Write(vec![0], regular(1, 0..4_000)));
+    replica.compact();
+    let mut query = Query::all(Some(1_000));
+    query.request.parts.truncate(1);
+    (replica, query)
+}
+
+#[test]
+fn scans_that_fold_many_rows_in_memory_ask_for_one_flush() {
+    let (mut replica, query) = compacted_series();
+    replica.change(&Change::Write(vec![0], regular(1, 4_000..12_000)));
+    let is_costly = |replica: &Replica| replica.store.vnode().has_costly_memcache();
+    assert!(scans_until(&replica, &query, || is_costly(&replica)).unwrap() > 10);
+    replica.store.flush().unwrap();
+    assert_eq!(replica.rows_read(&query), 0);
+    replica.change(&Change::Write(vec![0], regular(1, 12_000..12_001)));
+    assert!(!is_costly(&replica) && !replica.is_due(CompactionRequest::Due));
+}
+
+#[test]
+fn scans_ask_for_nothing_that_would_not_help_them() {
+    let (mut replica, mut query) = compacted_series();
+    // Too few rows for states, some of them in a file that a pause would merge.
+    for first in [4_000, 4_200] {
+        replica.store.flush().unwrap();
+        for time in first..first + 200 {
+            replica.change(&Change::Write(vec![0], regular(1, time..=time)));
+        }
+    }
+    assert!(replica.is_due(CompactionRequest::Idle));
+    query.times.min = 1;
+    let asks =
+        || replica.store.vnode().has_costly_memcache() || replica.is_due(CompactionRequest::Due);
+    assert_eq!(scans_until(&replica, &query, asks), None);
+}
+
+#[test]
+fn scans_of_replaced_or_deleted_rows_ask_for_a_flush_and_then_for_a_merge() {
+    let hit = || regular(1, (0..40).map(|window| window * 100));
+    let (mut replica, query) = compacted_series();
+    replica.change(&Change::Write(vec![0], hit()));
+    let is_costly = || replica.store.vnode().has_costly_memcache();
+    assert!(scans_until(&replica, &query, is_costly).unwrap() > 10);
+    for change in [None, Some(Change::DeleteRows(hit()))] {
+        if let Some(change) = change {
+            replica.change(&change);
+        }
+        replica.store.flush().unwrap();
+        assert!(replica.rows_read(&query) > 3_000);
+        assert!(
+            scans_until(&replica, &query, || replica.is_due(CompactionRequest::Due)) > Some(10)
+        );
+        replica.store.compact(CompactionRequest::Due).unwrap();
+        assert_eq!(replica.rows_read(&query), 0);
+    }
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub(super) struct Stored {
     shared: usize,
     /// The times that each of those covers, once that is known.
     shared_cover: Option<Vec<(usize, TimeRange)>>,
-    masks: Masks,
+    pub(super) masks: Masks,
 }
 
 /// Returns the times to read and the files with usable layers.
@@ -227,10 +227,11 @@ impl StateReader {
             return Ok(SeriesRanges::default());
         };
         let keys = self.rows.find_shared_keys(&self.series)?;
-        let windows = keys
-            .as_slice()
-            .iter()
-            .map(|(id, times)| (*id, window_of(times.min, step).hull(&window_of(times.max, step))));
+        self.merged_memory_share = keys.memory_share;
+        let windows =
+            keys.ranges.as_slice().iter().map(|(id, times)| {
+                (*id, window_of(times.min, step).hull(&window_of(times.max, step)))
+            });
         let windows: SeriesRanges = windows.collect();
         let pieces = windows.by_series().flat_map(|ranges| {
             let (_, all) = hull(ranges);
