@@ -77,9 +77,10 @@ impl Record {
         RECORD_HEADER_BYTES + 17 + self.parts().2.len()
     }
 
-    /// Appends length, checksum and body.
+    /// Appends length, checksum and body, up to the payload. Returns the payload, which must follow.
     // FORMAT: docs/formats/wal.md, v1
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    #[must_use]
+    pub(super) fn encode_head(&self, out: &mut Vec<u8>) -> &[u8] {
         let (kind, number, payload) = self.parts();
         let len = u32::try_from(17 + payload.len()).expect("entries are at most 64 MiB");
         let mut hasher = crc32fast::Hasher::new();
@@ -92,7 +93,7 @@ impl Record {
         out.put_u32(len);
         out.put_u32(hasher.finalize());
         out.extend_from_slice(&head);
-        out.extend_from_slice(payload);
+        payload
     }
 
     /// Reads the record at the front of `reader`; `None` where its checksum fails.

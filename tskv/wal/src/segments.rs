@@ -18,6 +18,8 @@ use disk::{Disk, DiskFile};
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "tskv::wal::segments";
+/// A payload of this size is written from where it lies, because a copy takes longer than a system call.
+pub(super) const UNCOPIED_BYTES_MIN: usize = 128 << 10;
 
 /// Where a record stands: its header's offset and the length of its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,17 +150,29 @@ impl Segments {
         let at = self.end;
         let len = u32::try_from(body_bytes).expect("a batch is far below 4 GiB");
         let mut batch = BatchHeader { number: self.next_batch, durable, len }.encode(at);
-        batch.reserve_exact(body_bytes);
-        let mut positions = Vec::new();
-        for record in records {
-            let (offset, len) =
-                (at.offset + batch.len() as u64, record.size() - RECORD_HEADER_BYTES);
-            positions.push(Position { segment: at.segment, offset, len: len as u32 });
-            record.encode(&mut batch);
-        }
-        assert_eq!(batch.len(), BATCH_HEADER_BYTES + body_bytes, "records know their size");
+        batch.reserve(body_bytes.min(UNCOPIED_BYTES_MIN));
         let (path, file) = self.files.get(&self.folder, at.segment)?;
-        file.write_at(at.offset, &batch).map_err(Error::io("append to", &path))?;
+        let write = |offset: u64, bytes: &[u8]| {
+            file.write_at(offset, bytes).map_err(Error::io("append to", &path))?;
+            Ok::<_, Error>(offset + bytes.len() as u64)
+        };
+        let (mut positions, mut written) = (Vec::new(), at.offset);
+        for record in records {
+            let (offset, len) = (written + batch.len() as u64, record.size() - RECORD_HEADER_BYTES);
+            positions.push(Position { segment: at.segment, offset, len: len as u32 });
+            let payload = record.encode_head(&mut batch);
+            if payload.len() < UNCOPIED_BYTES_MIN {
+                batch.extend_from_slice(payload);
+            } else {
+                written = write(write(written, &batch)?, payload)?;
+                batch.clear();
+            }
+        }
+        if !batch.is_empty() {
+            written = write(written, &batch)?;
+        }
+        let batch_bytes = (BATCH_HEADER_BYTES + body_bytes) as u64;
+        assert_eq!(written - at.offset, batch_bytes, "records know their size");
         file.sync().map_err(Error::io("sync", &path))?;
         self.next_batch += 1;
         self.end.offset += padded;

@@ -52,6 +52,21 @@ async fn what_was_appended_is_read_back_after_a_restart() {
 }
 
 #[tokio::test]
+async fn large_entries_among_small_ones_are_read_back_from_their_places() {
+    let disk = SimDisk::default();
+    let wal = open(&disk).unwrap();
+    let large = |letter: &str| letter.repeat(segments::UNCOPIED_BYTES_MIN);
+    let payloads = ["a".to_owned(), large("b"), large("c"), "d".to_owned(), large("e")];
+    let (log, (sender, receiver)) = (wal.log(VnodeId(1)), oneshot::channel());
+    let done: Completion = Box::new(move |outcome| sender.send(outcome).unwrap());
+    log.append((0..).zip(payloads.clone().map(Bytes::from)).collect(), done).await;
+    receiver.await.unwrap().unwrap();
+    log.evict(4);
+    assert!(entries(&log) == payloads);
+    assert!(entries(&open(&disk.state().crash(1)).unwrap().log(VnodeId(1))) == payloads);
+}
+
+#[tokio::test]
 async fn segments_are_deleted_once_purged_and_states_are_carried_forward() {
     let disk = SimDisk::default();
     let wal = open(&disk).unwrap();

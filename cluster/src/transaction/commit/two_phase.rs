@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::{OptionFuture, join};
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{Command, Commit, Reply};
 use model::{ErrorKind, ReplicaSetId, TransactionId};
@@ -28,6 +29,8 @@ const UNFINISHED_MAX: usize = 4_096;
 pub(super) const ASKED_AT_ONCE: usize = 32;
 /// For this long after a decision, the catalog is assumed to be available.
 const CATALOG_TRUST: Duration = Duration::from_millis(200);
+/// A spilled part up to this size is read while the one before it is logged.
+const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 /// How long an abort is tried before it is left to recovery.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -195,12 +198,22 @@ impl Cluster {
         let part = Prepare { transaction, is_last: which == Parts::Last, is_exclusive };
         let parts = pack(&changes.commands);
         let (early, last) = parts.split_at(parts.len().saturating_sub(1));
-        for commands in if part.is_last { last } else { early } {
-            let commands = load(commands).await?;
+        let (parts, mut read_ahead) = (if part.is_last { last } else { early }, None);
+        for (number, commands) in parts.iter().enumerate() {
+            let commands = match read_ahead.take() {
+                Some(loaded) => loaded,
+                None => load(commands).await,
+            }?;
             let id = self.vnodes.next_write(changes.set.id);
             let command = encode_prepare(id, self.clock.now_ns(), part, &commands);
             drop(commands);
-            self.propose_under(lock, changes, command).await.map_err(|error| match error {
+            let next = parts.get(number + 1).copied().filter(|next| {
+                next.iter().map(Encoded::len).sum::<usize>() <= READ_AHEAD_BYTES_MAX
+            });
+            let proposing = self.propose_under(lock, changes, command);
+            let (proposed, loaded) = join(proposing, OptionFuture::from(next.map(load))).await;
+            read_ahead = loaded;
+            proposed.map_err(|error| match error {
                 // Whether or not it is prepared, it will be aborted and can be tried again.
                 Error::Partial { .. } => Error::Busy,
                 Error::Unanswered(_) if is_locked => Error::LockLost,

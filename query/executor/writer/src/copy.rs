@@ -27,12 +27,13 @@ use crate::{Context, PART_ROWS, Table};
 
 /// A part ends when its texts take so many bytes.
 const PART_BYTES: usize = 4 << 20;
-/// So many parts go into a hypertable together.
+/// So many parts go into a hypertable together, or fewer once they take so many bytes. Their
+/// command is copied several times, and the allocator gets each block of 8 MiB from the kernel.
 const APPENDED_PARTS: usize = 4;
-/// And so many if it has a key, because the search for their keys reads the earlier parts of the same times.
+const APPENDED_BYTES: usize = 2 << 20;
+/// The same if it has a key, because the search for their keys reads the earlier parts of the same times.
 const KEYED_PARTS: usize = 32;
-/// Fewer go together once they take so many bytes.
-const APPENDED_BYTES: usize = 16 << 20;
+const KEYED_BYTES: usize = 16 << 20;
 
 /// Converted rows that are not stored yet.
 pub struct Load {
@@ -141,16 +142,17 @@ impl Load {
             ctx.announce(&table, Event::Insert, &[]).await?;
             let (mut writer, mut written) = (Writer::of(ctx, &table).await?, 0);
             // Each write of series looks for its keys and its parents once.
-            let together = match (table.schema.is_series(), table.unique_indexes().count()) {
-                (false, _) => 1,
-                (true, 0) => APPENDED_PARTS,
-                (true, _) => KEYED_PARTS,
-            };
+            let (together, bytes_max) =
+                match (table.schema.is_series(), table.unique_indexes().count()) {
+                    (false, _) => (1, usize::MAX),
+                    (true, 0) => (APPENDED_PARTS, APPENDED_BYTES),
+                    (true, _) => (KEYED_PARTS, KEYED_BYTES),
+                };
             let mut parts = self.parts.iter();
             while !parts.as_slice().is_empty() {
                 let (mut rows, mut bytes) = (Vec::new(), 0);
                 while rows.len() < together
-                    && bytes < APPENDED_BYTES
+                    && bytes < bytes_max
                     && let Some((given, count)) = parts.next()
                 {
                     let kept = self.kept(ctx, &table, given, *count).await?;
