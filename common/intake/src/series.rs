@@ -123,6 +123,9 @@ impl RowSeries {
 
     /// Returns the number of the present row's series, by its tags.
     fn number(&mut self) -> u32 {
+        if let Some((_, only)) = self.last.as_ref().filter(|_| self.tags.is_empty()) {
+            return *only;
+        }
         let text = &self.text;
         let values = self
             .tags

@@ -104,16 +104,21 @@ impl RowChanges {
             bytes += condition_bytes(&condition);
             part.conditions.push(condition);
         }
-        for write in self.writes {
-            if bytes > 0 && bytes + write_bytes(&write) > part_bytes {
-                parts.push(std::mem::take(&mut part));
-                bytes = 0;
+        let mut writes = self.writes.into_iter();
+        loop {
+            let fitting = writes.as_slice().iter().take_while(|write| {
+                let is_first = bytes == 0;
+                bytes += write_bytes(write);
+                is_first || bytes <= part_bytes
+            });
+            let count = fitting.count();
+            part.writes = writes.by_ref().take(count).collect();
+            parts.push(std::mem::take(&mut part));
+            bytes = 0;
+            if writes.as_slice().is_empty() {
+                return parts;
             }
-            bytes += write_bytes(&write);
-            part.writes.push(write);
         }
-        parts.push(part);
-        parts
     }
 
     /// Appends their bytes.
@@ -122,7 +127,7 @@ impl RowChanges {
     /// If they are not sorted, as the parts of [`Self::split`] are.
     pub fn encode(&self, out: &mut Vec<u8>) {
         assert!(self.is_sorted(), "changes are sorted before they are logged");
-        let mut raw = Vec::new();
+        let mut raw = Vec::with_capacity(self.bytes());
         self.conditions.iter().for_each(|condition| put_condition(&mut raw, condition));
         put_section(out, &raw);
         raw.clear();

@@ -79,6 +79,17 @@ impl Entries {
         self.slots.partition_point(|slot| self.bytes[slot.key()] < *key)
     }
 
+    /// Like [`Self::seek`], among the keys from a position on. The nearer it is, the less is searched.
+    pub(crate) fn seek_from(&self, mut from: usize, key: &[u8]) -> usize {
+        let is_below = |slot: &Slot| self.bytes[slot.key()] < *key;
+        let mut jump = 1;
+        while self.slots.get(from + jump - 1).is_some_and(is_below) {
+            from += jump;
+            jump *= 2;
+        }
+        from + self.slots[from..self.len().min(from + jump - 1)].partition_point(is_below)
+    }
+
     /// Returns about how many bytes the entries of a range take.
     pub(crate) fn bytes_of(&self, range: &KeyRange) -> usize {
         let offset =
@@ -110,6 +121,11 @@ impl Slot {
         self.key_at as usize..(self.key_at + self.key_len) as usize
     }
 
+    /// Returns where the next entry begins.
+    fn end(self) -> u32 {
+        self.key_at + self.key_len + self.value_tag.saturating_sub(1)
+    }
+
     fn value(self) -> Option<Range<usize>> {
         let start = self.key().end;
         self.value_tag.checked_sub(1).map(|len| start..start + len as usize)
@@ -125,12 +141,14 @@ impl EntriesWriter {
         }
     }
 
-    pub(crate) fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
-        put_entry(&mut self.bytes, key, value);
-        let end = u32::try_from(self.bytes.len()).expect("merged runs are limited in size");
-        let (key_len, value_len) = (key.len() as u32, value.map(|value| value.len() as u32));
-        let key_at = end - key_len - value_len.unwrap_or(0);
-        self.slots.push(Slot { key_at, key_len, value_tag: value_len.map_or(0, |len| len + 1) });
+    /// Appends neighbouring entries, of which there must be one.
+    pub(crate) fn copy(&mut self, source: &Entries, places: Range<usize>) {
+        let start = places.start.checked_sub(1).map_or(0, |before| source.slots[before].end());
+        let end = source.slots[places.end - 1].end();
+        self.bytes.extend_from_slice(&source.bytes[start as usize..end as usize]);
+        let new_end = u32::try_from(self.bytes.len()).expect("merged runs are limited in size");
+        let moved = |slot: &Slot| Slot { key_at: new_end - (end - slot.key_at), ..*slot };
+        self.slots.extend(source.slots[places].iter().map(moved));
     }
 
     pub(crate) fn finish(self) -> Entries {

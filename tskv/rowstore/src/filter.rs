@@ -35,9 +35,12 @@ impl Filter {
         Self(vec![[0; 8]; (keys * BITS_PER_KEY).div_ceil(8 * LINE_BYTES).max(1)])
     }
 
-    pub(crate) fn add(&mut self, hash: KeyHash) {
-        let line = hash.line(self.0.len());
-        self.0[line].iter_mut().zip(hash.bits()).for_each(|(word, bit)| *word |= bit);
+    /// Adds many keys at once, so that the processor waits for their lines together.
+    pub(crate) fn add_all(&mut self, hashes: &[KeyHash]) {
+        for hash in hashes {
+            let line = hash.line(self.0.len());
+            self.0[line].iter_mut().zip(hash.bits()).for_each(|(word, bit)| *word |= bit);
+        }
     }
 
     pub(crate) fn may_have(&self, hash: KeyHash) -> bool {

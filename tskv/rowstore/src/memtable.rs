@@ -73,7 +73,7 @@ impl Memtable {
 impl Run {
     fn new(entries: Arc<Entries>) -> Self {
         let mut filter = Filter::for_keys(entries.len());
-        (0..entries.len()).for_each(|at| filter.add(KeyHash::of(entries.key(at))));
+        filter.add_all(&Vec::from_iter((0..entries.len()).map(|at| KeyHash::of(entries.key(at)))));
         Self { id: SourceId::fresh(), entries, filter }
     }
 }
@@ -91,8 +91,8 @@ fn merge(runs: &[Arc<Run>]) -> Arc<Run> {
         Cursor::in_memory(Arc::clone(&run.entries), &KeyRange::ALL, Direction::Forward)
     };
     let mut merge = Merge::new(runs.iter().map(whole));
-    while let Some((entries, at)) = merge.current() {
-        out.push(entries.key(at), entries.value(at));
+    while let Some((entries, places)) = merge.skip_stretch() {
+        out.copy(entries, places);
         merge.advance().expect("runs in memory read no file");
     }
     Arc::new(Run::new(Arc::new(out.finish())))

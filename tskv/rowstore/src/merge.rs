@@ -96,6 +96,19 @@ impl<'a> Merge<'a> {
         self.0.first().map(|(cursor, _)| (&*cursor.entries, cursor.at))
     }
 
+    /// Returns where the next entries are that come from one source, and makes the last of them
+    /// the current one. The direction must be forward.
+    pub(crate) fn skip_stretch(&mut self) -> Option<(&Entries, Range<usize>)> {
+        let ((cursor, _), others) = self.0.split_first_mut()?;
+        let start = cursor.at;
+        let end = match others.first() {
+            Some((next, _)) => cursor.entries.seek_from(start + 1, next.key()),
+            None => cursor.entries.len(),
+        };
+        cursor.at = end - 1;
+        Some((&cursor.entries, start..end))
+    }
+
     /// Goes on to the next key. There must be a current one, and no call may follow an error.
     pub(crate) fn advance(&mut self) -> Result<()> {
         while self.0.get(1).is_some_and(|(older, _)| older.key() == self.0[0].0.key()) {

@@ -119,7 +119,13 @@ pub fn encode_within(
         }
         columns.push((column, cells_of(&with_one_nan(values))?));
     }
-    let (mut all, mut ends) = (Vec::new(), vec![0]);
+    let bytes_about = columns.iter().map(|(_, cells)| {
+        let offsets = cells.value_offsets();
+        offsets[cells.len()].abs_diff(offsets[0]) as usize + 2 * (cells.len() - cells.null_count())
+    });
+    let mut all = Vec::with_capacity(bytes_about.sum());
+    let mut ends = Vec::with_capacity(rows.num_rows() + 1);
+    ends.push(0);
     for row in 0..rows.num_rows() {
         for (column, cells) in &columns {
             if cells.is_valid(row) {
@@ -179,12 +185,14 @@ fn cells_of(values: &ArrayRef) -> Result<BinaryArray> {
         }
         other => {
             let (width, data) = (width_of(other)?, values.to_data());
-            let bytes = data.buffers()[0][data.offset() * width..].chunks_exact(width);
-            bytes
-                .take(values.len())
-                .enumerate()
-                .map(|(row, cell)| values.is_valid(row).then_some(cell))
-                .collect()
+            let bytes =
+                data.buffers()[0].slice_with_length(data.offset() * width, values.len() * width);
+            if values.null_count() == 0 {
+                let offsets = OffsetBuffer::from_repeated_length(width, values.len());
+                return Ok(BinaryArray::new(offsets, bytes, None));
+            }
+            let cells = bytes.chunks_exact(width).enumerate();
+            cells.map(|(row, cell)| values.is_valid(row).then_some(cell)).collect()
         }
     })
 }

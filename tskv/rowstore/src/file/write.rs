@@ -33,6 +33,8 @@ pub(crate) struct FileWriter<'a> {
     blocks: u64,
     spaces: Vec<SpaceSize>,
     filter: Filter,
+    /// The keys of the open block, which the filter lacks.
+    hashes: Vec<KeyHash>,
 }
 
 impl<'a> FileWriter<'a> {
@@ -49,6 +51,7 @@ impl<'a> FileWriter<'a> {
             blocks: 0,
             spaces: Vec::new(),
             filter: Filter::for_keys(keys_max),
+            hashes: Vec::new(),
         })
     }
 
@@ -63,7 +66,7 @@ impl<'a> FileWriter<'a> {
         }
         put_entry(&mut self.block, key, value);
         key.clone_into(&mut self.last_key);
-        self.filter.add(KeyHash::of(key));
+        self.hashes.push(KeyHash::of(key));
         let before = self.spaces.pop_if(|last| last.space == space);
         let mut size = before.unwrap_or(SpaceSize { space, entries: 0, deletes: 0, bytes: 0 });
         size.entries += 1;
@@ -113,6 +116,8 @@ impl<'a> FileWriter<'a> {
         let start = self.buffer.len();
         put_section(&mut self.buffer, &self.block);
         self.block.clear();
+        self.filter.add_all(&self.hashes);
+        self.hashes.clear();
         let stored = &self.buffer[start..];
         self.directory.put_bytes(&self.last_key);
         self.directory.put_u32(u32::try_from(stored.len()).expect("a section is below 4 GiB"));
