@@ -58,11 +58,7 @@ impl RowBatch {
 
     /// Returns about how many bytes the rows take in the log.
     pub fn bytes(&self) -> usize {
-        let tags = self
-            .series
-            .iter()
-            .flat_map(TagSet::iter)
-            .map(|(_, value)| value.len() + size_of::<u32>());
+        let tags = self.series.iter().map(TagSet::key_bytes);
         let fields = self.fields.iter().map(|(_, values)| array_bytes(values));
         tags.chain(fields).sum::<usize>() + size_of_val(self.times.as_slice())
     }

@@ -94,6 +94,8 @@ pub fn tags(key: &[u8]) -> impl Iterator<Item = (ColumnId, &str)> {
 pub fn check(key: &[u8]) -> Decoded<TableId> {
     let mut reader = Reader::new(key);
     let table = TableId(reader.u32()?);
+    // One look at a whole key of ASCII takes less time than a check of each value.
+    let is_ascii = key[reader.position()..].is_ascii();
     let mut last = None;
     while reader.remaining() > 0 {
         let column = reader.varint()?;
@@ -101,7 +103,8 @@ pub fn check(key: &[u8]) -> Decoded<TableId> {
             return malformed("series key: tags out of order");
         }
         last = Some(column);
-        if reader.str()?.len() > TAG_VALUE_BYTES_MAX {
+        let value = if is_ascii { reader.bytes()? } else { reader.str()?.as_bytes() };
+        if value.len() > TAG_VALUE_BYTES_MAX {
             return malformed("series key: tag value too long");
         }
     }

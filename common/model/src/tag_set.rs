@@ -10,6 +10,7 @@ pub struct TagSet {
     /// Each name and each value after its length, whose lowest bits come first.
     text: String,
     count: usize,
+    value_bytes: usize,
 }
 
 impl TagSet {
@@ -21,7 +22,13 @@ impl TagSet {
             push_part(&mut text, name.as_ref());
             push_part(&mut text, value.as_ref());
         }
-        Self { text, count: tags.len() }
+        let value_bytes = tags.iter().map(|(_, value)| value.as_ref().len()).sum();
+        Self { text, count: tags.len(), value_bytes }
+    }
+
+    /// Returns about how many bytes the tags take in a series key, which has ids instead of names.
+    pub(crate) fn key_bytes(&self) -> usize {
+        self.value_bytes + self.count * size_of::<u32>()
     }
 
     /// Returns the names and values.

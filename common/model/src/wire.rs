@@ -172,22 +172,27 @@ pub trait Write {
 }
 
 impl Write for Vec<u8> {
+    #[inline]
     fn put_u8(&mut self, value: u8) {
         self.push(value);
     }
 
+    #[inline]
     fn put_u32(&mut self, value: u32) {
         self.extend_from_slice(&value.to_le_bytes());
     }
 
+    #[inline]
     fn put_u64(&mut self, value: u64) {
         self.extend_from_slice(&value.to_le_bytes());
     }
 
+    #[inline]
     fn put_i64(&mut self, value: i64) {
         self.extend_from_slice(&value.to_le_bytes());
     }
 
+    #[inline]
     fn put_varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.push((value & 0x7f) as u8 | 0x80);
@@ -196,6 +201,7 @@ impl Write for Vec<u8> {
         self.push(value as u8);
     }
 
+    #[inline]
     fn put_bytes(&mut self, value: &[u8]) {
         self.put_varint(value.len() as u64);
         self.extend_from_slice(value);

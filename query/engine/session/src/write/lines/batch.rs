@@ -20,6 +20,8 @@ use crate::write::points::{Target, null_value};
 
 const TAG_SUFFIX: &str = "::tag";
 const FIELD_SUFFIX: &str = "::field";
+/// Most series keys are shorter.
+const KEY_BYTES_USUAL: usize = 256;
 
 /// Returns the column of a tag or field. Senders have separate names for tags, fields and the time: a name that
 /// another of these has gets a suffix.
@@ -131,7 +133,7 @@ pub(super) fn each_key(
     visit: &mut dyn FnMut(&[u8]),
 ) -> Result<()> {
     let table = &target.table;
-    let mut key = Vec::new();
+    let mut key = Vec::with_capacity(KEY_BYTES_USUAL);
     let mut tags: Vec<_> = table.tags().map(|tag| (tag, sent_name(table, tag))).collect();
     tags.sort_by_key(|(tag, _)| tag.id);
     let mut values = Vec::with_capacity(tags.len());
