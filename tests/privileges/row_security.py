@@ -280,15 +280,50 @@ class OwnFeatures(unittest.TestCase):
             self.assertEqual(outcome(customer, statement), "42501", statement)
 
     def test_a_policy_on_a_tag_reaches_the_scan(self):
-        db, _, customer = self.shared_table(f"{KEYED} USING series")
-        for query in "SELECT max(v) FROM t WHERE {} time > '2019-01-01Z'", "SELECT v FROM t WHERE {} s::int > 0 AND time > '2019-01-01Z'":
-            plans = [
-                [row[-1] for row in one.execute(f"EXPLAIN {query.format(own)}")]
-                for one, own in ((customer, ""), (NODES[0].connect(dbname=db.info.dbname), f"k = '{self.customer}' AND"))
-            ]
-            scans = [[line.strip() for line in "\n".join(plan).splitlines() if "TskvScanExec" in line] for plan in plans]
-            self.assertTrue(scans[0])
-            self.assertEqual(scans[0], scans[1])
+        _, _, customer = self.shared_table(f"{KEYED} USING series")
+        for query in "SELECT max(v) FROM t WHERE time > '2019-01-01Z'", "SELECT v FROM t WHERE s::int > 0 AND time > '2019-01-01Z'":
+            (scan,) = [line for (line,) in customer.execute(f"EXPLAIN {query}") if "TableScan" in line]
+            self.assertRegex(scan, rf'full_filters=\[[^]]*k = \w+\("{self.customer}"\)')
+            self.assertRegex(scan, r"full_filters=\[[^]]*time > ")
+
+    def test_no_statistic_and_no_plan_changes_with_hidden_rows(self):
+        statistics = [
+            "SELECT relname, reltuples FROM pg_class WHERE relname IN ('t', 't_pkey')",
+            "SELECT n_live_tup, n_tup_ins, n_tup_upd, n_tup_del FROM pg_stat_user_tables WHERE relname = 't'",
+            "SELECT n_live_tup FROM pg_stat_all_tables WHERE relname = 't'",
+            "SELECT pg_relation_size('t'), pg_table_size('t'), pg_total_relation_size('t'), hypertable_size('t')",
+        ]
+        chunks = ["SELECT num_chunks FROM timescaledb_information.hypertables", "SELECT range_start FROM timescaledb_information.chunks"]
+        plans = [
+            "EXPLAIN SELECT * FROM t",
+            "EXPLAIN (FORMAT JSON) SELECT * FROM t",
+            "EXPLAIN (FORMAT YAML) SELECT * FROM t",
+            "EXPLAIN SELECT * FROM t WHERE time = '2021-01-02Z' AND k = 'secret1'",
+            "EXPLAIN SELECT * FROM invoked",
+            "EXPLAIN EXECUTE all_rows",
+            "EXPLAIN INSERT INTO other SELECT v FROM t",
+        ]
+        for kind in "USING heap", "USING series", HYPERTABLE:
+            db, owner, customer = self.shared_table(f"{KEYED} {kind}")
+            # No scan can apply this policy by itself.
+            run(owner, "ALTER POLICY own ON t USING (k = current_user OR v < 0)", "CREATE TABLE other (v bigint)")
+            run(owner, "CREATE VIEW invoked WITH (security_invoker) AS SELECT * FROM t", "GRANT ALL ON other, invoked TO PUBLIC")
+            run(customer, "PREPARE all_rows AS SELECT * FROM t")
+            owner = run(db, f"SET ROLE {self.owner}")
+            counting = statistics + chunks * (kind == HYPERTABLE)
+            before = {query: (outcome(customer, query), outcome(owner, query)) for query in counting + plans}
+            run(owner, "INSERT INTO t SELECT '2021-01-01Z'::timestamptz + n * INTERVAL '1 day', 'secret' || n, '', n FROM generate_series(1, 50) AS n")
+            for query, (of_customer, of_owner) in before.items():
+                with self.subTest(kind=kind, query=query):
+                    self.assertIsInstance(of_customer, list)
+                    self.assertEqual(outcome(customer, query), of_customer)
+                    if query in counting:
+                        self.assertNotEqual(outcome(owner, query), of_owner)
+            for query in "EXPLAIN ANALYZE SELECT * FROM t", "EXPLAIN (ANALYZE, FORMAT JSON) SELECT * FROM invoked", "EXPLAIN ANALYZE EXECUTE all_rows":
+                self.assertEqual(outcome(customer, query), "42501", query)
+            self.assertIsInstance(outcome(customer, "EXPLAIN ANALYZE SELECT * FROM other"), list)
+            run(db, "RESET ROLE", f"GRANT pg_read_all_stats TO {self.customer}")
+            self.assertEqual(outcome(customer, statistics[2]), [(53,)])
 
     def test_every_other_way_applies_the_policy_or_refuses(self):
         db, _, customer = self.shared_table(f"{KEYED} USING series")

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use cluster::census::{Census, TableSize};
 use futures::future::BoxFuture;
+use meta::{Catalog, PredefinedRole};
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
 use model::{DatabaseId, TableId, TenantId};
+use runtime::access::postgres::Actor;
+use runtime::access::row_security::policies_apply;
 use runtime::database::threads::wait_for;
 use values::error::{Error, Result};
 
 use crate::SystemCatalog;
+use crate::pg_catalog::objects::Relation;
 
 /// Tools that list tables must not wait long for a node that is down.
 const ESTIMATE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,6 +25,24 @@ const ESTIMATE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Measurements {
     databases: HashMap<DatabaseId, Arc<Census>>,
     tenant: Option<Arc<Census>>,
+}
+
+/// Returns whether the statistics of a table or a view would tell the current role of rows that policies hide from it.
+pub(crate) fn hides_statistics(system: &SystemCatalog, catalog: &Catalog, id: TableId) -> bool {
+    let view = catalog.table_by_id(id).and_then(|table| catalog.view_kept_in(table));
+    let who = system.acting();
+    let monitors =
+        |instance| Actor::of(instance, who.user).inherits(PredefinedRole::ReadAllStats.id());
+    policies_apply(catalog, who, view.map_or(id, |view| view.id))
+        && !catalog.instance(who.tenant).is_some_and(monitors)
+}
+
+impl Relation {
+    /// Does [`hides_statistics`] for this relation and its indexes.
+    pub(crate) fn hides_statistics(&self, system: &SystemCatalog, catalog: &Catalog) -> bool {
+        let id = self.object.and_then(|object| object.table);
+        id.is_some_and(|id| hides_statistics(system, catalog, id))
+    }
 }
 
 /// Returns the size of a table, an index or the store of a view. Blocks the thread.

@@ -21,6 +21,7 @@ pub mod domains;
 mod explained;
 pub mod files;
 pub mod fixed_times;
+pub mod hidden_counts;
 pub mod integers;
 mod locked_rows;
 pub mod measurement;
@@ -599,8 +600,17 @@ impl Session {
         query: &DfStatement,
         params: &[ScalarValue],
     ) -> Result<Ready> {
-        let Analyzed { plan, columns, .. } =
-            self.analyze(state, query, self.dialect(), Parameters::Values(params)).await?;
+        let (mut analyzed, has_policies) = self
+            .analyze_with_policies(state, query, self.dialect(), Parameters::Values(params))
+            .await?;
+        if has_policies {
+            analyzed.plan = hidden_counts::restrict_explain(state, analyzed.plan)?;
+        }
+        self.optimize(state, analyzed).await
+    }
+
+    async fn optimize(&self, state: &SessionState, analyzed: Analyzed) -> Result<Ready> {
+        let Analyzed { plan, columns, .. } = analyzed;
         let columns = origins::with_modifiers(self, &plan, &columns);
         self.database().plans().count(Phase::Optimize);
         let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
@@ -619,6 +629,17 @@ impl Session {
         dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<Analyzed> {
+        Ok(self.analyze_with_policies(state, query, dialect, parameters).await?.0)
+    }
+
+    /// Also returns whether policies limit the rows that the query reads.
+    async fn analyze_with_policies(
+        &self,
+        state: &SessionState,
+        query: &DfStatement,
+        dialect: Dialect,
+        parameters: Parameters<'_>,
+    ) -> Result<(Analyzed, bool)> {
         leave_connection_thread().await;
         self.database().plans().count(Phase::Analyze);
         let opened = if files::reads_files(query) {
@@ -648,7 +669,7 @@ impl Session {
                 self.without_repeated_checks(analyzed.plan, state, query, dialect, parameters);
             analyzed.plan = Box::pin(plan).await?;
         }
-        Ok(analyzed)
+        Ok((analyzed, relations.has_policies.into_inner()))
     }
 }
 

@@ -29,6 +29,7 @@ use crate::prepared::to_execute;
 use runtime::access::Need;
 use session::Session;
 use session::planning;
+use session::planning::hidden_counts::visible_plan;
 
 pub(super) fn schema(explain: &Explain) -> SchemaRef {
     column(is_document(explain) && explain.notation == Notation::Json)
@@ -64,8 +65,9 @@ pub(super) async fn lines(
     let mut lines = vec!["Result".to_owned()];
     if options.show_statistics != Some(false) {
         let query = Statement::Query(statement.as_ref().clone().into());
-        let planned = planning::physical_plan(session, &query, params.to_vec()).await?;
-        let Estimate { rows, width, cost } = Estimate::new(&planned);
+        let planned = visible_plan(session, &query, params).await?;
+        let Estimate { rows, width, cost } =
+            planned.as_ref().map_or(Estimate::UNKNOWN, Estimate::new);
         lines[0] = format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})");
     }
     lines.extend(plan.lines().map(|line| format!("  {line}")));
@@ -101,7 +103,7 @@ async fn document(
     params: &[ScalarValue],
 ) -> Result<String> {
     let (statement, started) = (Statement::Query(query.clone().into()), Instant::now());
-    let planned = planning::physical_plan(session, &statement, params.to_vec()).await?;
+    let planned = visible_plan(session, &statement, params).await?;
     let planning_ms = started.elapsed().as_secs_f64() * 1e3;
     let started = Instant::now();
     let text = last_plan(session, options, query, params).await?;
@@ -114,11 +116,11 @@ async fn document(
         return if notation == Notation::Json { Ok(text) } else { Err(error.hint("use JSON")) };
     };
     if options.show_statistics != Some(false) {
-        add_estimates(&mut plan, &planned);
+        add_estimates(&mut plan, planned.as_ref());
     }
     let mut root = json!({});
     if options.analyze {
-        complete_measures(&mut plan, Some(&planned));
+        complete_measures(&mut plan, planned.as_ref());
         root["Planning Time"] = milliseconds(planning_ms);
         root["Execution Time"] = milliseconds(execution_ms);
         root["Triggers"] = json!([]);

@@ -91,6 +91,9 @@ fn relation_size(call: &Call<'_>, bytes_of: fn(&TableSize) -> u64) -> Answer {
     let Some(found) = objects.owning(oid) else {
         return Ok(call.session.names.relation_name(oid).map(|_| "0".to_owned()));
     };
+    if found.hides_statistics(system, &system.catalog()) {
+        return Ok(None);
+    }
     let mut size = match found.object.map(|object| object.database) {
         Some(database) => sizes::of_relation(system, database, storage_id(&system.catalog(), oid))?,
         None => TableSize::default(),
@@ -103,7 +106,9 @@ fn relation_size(call: &Call<'_>, bytes_of: fn(&TableSize) -> u64) -> Answer {
 
 fn scans_count(call: &Call<'_>) -> Answer {
     let (oid, system) = (call.relation(0)?, &call.session.names.system);
-    let count = system.objects().owning(oid).map_or(0, |found| {
+    let objects = system.objects();
+    let shown = objects.owning(oid).filter(|one| !one.hides_statistics(system, &system.catalog()));
+    let count = shown.map_or(0, |found| {
         let kind = if found.oid == oid { Activity::FullScans } else { Activity::IndexScans };
         system.database.cluster().activity.get(object_id(oid), kind)
     });

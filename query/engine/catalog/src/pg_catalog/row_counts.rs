@@ -1,4 +1,6 @@
 //! Fills `reltuples` and `n_live_tup`. Only a scan that reads such a column asks the nodes.
+//!
+//! A role that policies limit gets the values of a table that was never counted.
 
 use std::sync::Arc;
 
@@ -44,10 +46,14 @@ pub(super) fn added(
 
 impl RowCounts {
     fn filled(&self, batch: &RecordBatch, at: usize, census: &Census) -> Result<RecordBatch> {
-        let catalog = self.system.catalog();
+        let (catalog, objects) = (self.system.catalog(), self.system.objects());
         let count = |oid: Option<i32>| {
-            let id = storage_id(&catalog, oid.filter(|oid| *oid < TEMPORARY_OID)?);
-            census.tables.get(&id).map(|size| size.rows_count).or(self.when_empty)
+            let oid = oid.filter(|oid| *oid < TEMPORARY_OID)?;
+            if objects.owning(oid).is_some_and(|one| one.hides_statistics(&self.system, &catalog)) {
+                return None;
+            }
+            let size = census.tables.get(&storage_id(&catalog, oid));
+            size.map(|size| size.rows_count).or(self.when_empty)
         };
         let (oids, mut columns) =
             (cast(batch.column(0), &DataType::Int32)?, batch.columns().to_vec());

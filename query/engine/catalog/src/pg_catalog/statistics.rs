@@ -172,12 +172,13 @@ fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
     }
 }
 
-/// The families `pg_statio` and `pg_stat_xact` have only names.
+/// The families `pg_statio` and `pg_stat_xact` have only names, and so has a table with hidden rows.
 fn relations(rows: &mut Rows<'_>, family: &str, of: &str, system: &SystemCatalog) {
-    let activity = &system.database.cluster().activity;
+    let (activity, catalog) = (&system.database.cluster().activity, system.catalog());
     let count = |oid, counted| Cell::from(activity.get(object_id(oid), counted));
     for one in system.objects().relations.iter().filter(|one| one.kind == RelationKind::Table) {
-        let is_counted = family == "pg_stat" && !one.is_temporary();
+        let is_counted =
+            family == "pg_stat" && !one.is_temporary() && !one.hides_statistics(system, &catalog);
         let names = [
             ("relid", one.oid.into()),
             ("schemaname", (&one.schema_name).into()),

@@ -26,6 +26,7 @@ use super::{CHUNK_SCHEMA, Chunk, asks_for_compression, chunks};
 use crate::SessionCatalogs;
 use crate::pg_catalog::names::quoted;
 use crate::pg_catalog::texts::Texts;
+use crate::sizes::hides_statistics;
 
 /// The signs by which the name of a column tells its type: bigint, integer, smallint, boolean, a
 /// time, an interval and jsonb. The others are strings.
@@ -253,7 +254,10 @@ impl TimescaleSchema {
         notices: &mut BTreeSet<ColumnNotice>,
     ) -> Result<Vec<Row>> {
         let Some(own) = table.hypertable() else { return Ok(Vec::new()) };
+        let hides_chunks = hides_statistics(&self.0.system, catalog, table.id);
         Ok(match view {
+            "hypertables" if hides_chunks => vec![self.settings_row(table)],
+            _ if view.starts_with("chunk") && hides_chunks => Vec::new(),
             "hypertables" => {
                 let count = chunks(&self.0.database, database, table).await?.len() as i64;
                 let row = vec![("num_chunks", count.into())];

@@ -56,6 +56,8 @@ pub(super) struct Relations<'a> {
     histories: Mutex<Vec<[String; 3]>>,
     /// Whether ordinary tables show `ctid`.
     has_ctid: AtomicBool,
+    /// Whether policies limit the rows of a relation that was found.
+    pub(super) has_policies: AtomicBool,
     /// Present while a stored definition is bound. That reads no rows, and needs no privileges.
     pub(super) report: Option<Mutex<Report>>,
     /// Present if the rows of the outermost materialized view are asked for.
@@ -101,6 +103,7 @@ impl<'a> Relations<'a> {
             pivots: PivotQueries::default(),
             histories: Mutex::default(),
             has_ctid: AtomicBool::new(false),
+            has_policies: AtomicBool::new(false),
             report: None,
             view_rows: None,
         }
@@ -314,6 +317,7 @@ impl Catalog for Relations<'_> {
         }
         let relation = self.named(written, Some(meta::FIRST_USER_ID))?;
         let description = restrictions::describe(session, id);
+        self.has_policies.fetch_or(filters.iter().any(|one| one.are_policies), Ordering::Relaxed);
         Ok(Some(Restricted { relation, id, description, filters, columns }))
     }
 

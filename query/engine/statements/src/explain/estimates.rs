@@ -24,6 +24,10 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
+    /// That of a query whose plan is not shown.
+    pub(super) const UNKNOWN: Self =
+        Self { rows: ROWS_UNKNOWN, width: WIDTH_UNKNOWN, cost: ROWS_UNKNOWN as f64 * ROW_COST };
+
     pub(super) fn new(plan: &Arc<dyn ExecutionPlan>) -> Self {
         let rows_of = |plan| {
             statistics(plan)
@@ -61,14 +65,14 @@ fn inputs<'n, 'p>(
 }
 
 /// Adds the estimates to a node, and to those below it that are nodes of the same plan.
-pub(super) fn add_estimates(node: &mut Value, plan: &Arc<dyn ExecutionPlan>) {
-    let Estimate { rows, width, cost } = Estimate::new(plan);
+pub(super) fn add_estimates(node: &mut Value, plan: Option<&Arc<dyn ExecutionPlan>>) {
+    let Estimate { rows, width, cost } = plan.map_or(Estimate::UNKNOWN, Estimate::new);
     node["Startup Cost"] = Value::from(0.0);
     node["Total Cost"] = Value::from((cost * 100.0).round() / 100.0);
     node["Plan Rows"] = Value::from(rows);
     node["Plan Width"] = Value::from(width);
-    for (input, plan) in inputs(node, Some(plan)) {
-        if let Some(plan) = plan {
+    for (input, plan) in inputs(node, plan) {
+        if plan.is_some() {
             add_estimates(input, plan);
         }
     }

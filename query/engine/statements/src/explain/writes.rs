@@ -12,9 +12,10 @@ use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
+use session::planning::hidden_counts::visible_plan;
 use session::state::prepared::Prepared;
 use session::write::bind::BoundStatement;
-use session::{Session, planning, write};
+use session::{Session, write};
 use sql::compound::{Part, Parts};
 use sql::statement::{Explain, Statement};
 use tokio::time::Instant;
@@ -153,7 +154,7 @@ async fn plan_lines(
     params: &[ScalarValue],
 ) -> Result<Vec<String>> {
     let Some(query) = query else { return Ok(Vec::new()) };
-    let plan = planning::physical_plan(session, query, params.to_vec()).await?;
+    let Some(plan) = visible_plan(session, query, params).await? else { return Ok(Vec::new()) };
     let text = displayable(plan.as_ref()).indent(false).to_string();
     Ok(text.lines().map(str::to_owned).collect())
 }
