@@ -87,6 +87,28 @@ class FlatCosts(Neighbours):
                     plan = str(db.execute(f"EXPLAIN ANALYZE {query}").fetchall())
                     self.assertLessEqual(int(re.search(r"FilterExec.*?selectivity=[^(]*\(\d+/(\d+)\)", plan)[1]), rows_max, plan)
 
+    def test_the_tables_of_roles_are_cached_and_follow_each_change_of_a_role(self):
+        first = self.tenant("staffed", POSTGRESQL)
+        first.execute("CREATE ROLE staff; CREATE ROLE bob LOGIN")
+        first.execute("CREATE DATABASE branch")
+        second = self.session("branch")
+        second.execute("SELECT count(*) FROM pg_class")
+        cached_before = self.metric("memory_bytes", "system_tables")
+        query = """SELECT rolcanlogin, pg_get_userbyid(oid), (SELECT count(*) FROM pg_user WHERE usename = 'bob'),
+            (SELECT count(*) FROM pg_auth_members WHERE member = 'bob'::regrole) FROM pg_roles WHERE rolname = 'bob'"""
+        second.execute("SELECT * FROM pg_roles")
+        self.assertGreater(self.metric("memory_bytes", "system_tables"), cached_before)
+        self.assertEqual(second.execute(query).fetchall(), [(True, "bob", 1, 0)])
+        first.execute("ALTER ROLE bob NOLOGIN")
+        self.assertEqual(second.execute(query).fetchall(), [(False, "bob", 0, 0)])
+        second.execute("BEGIN; GRANT staff TO bob")
+        self.assertEqual(second.execute(query).fetchall(), [(False, "bob", 0, 1)])
+        second.execute("ROLLBACK")
+        self.assertEqual(second.execute(query).fetchall(), [(False, "bob", 0, 0)])
+        (oid,) = second.execute("SELECT 'bob'::regrole::oid").fetchone()
+        stranger = self.tenant("unstaffed", POSTGRESQL)
+        self.assertEqual(stranger.execute(f"SELECT pg_get_userbyid({oid}), to_regrole('bob')").fetchone(), (f"unknown (OID={oid})", None))
+
     def test_the_idlest_tenants_lose_their_statement_statistics_when_all_have_too_many(self):
         self.server = self.enterContext(node.started(sys.argv[1], "[memory]\nbytes = 134217728\n"))
         sessions = [self.tenant(f"talking{number}") for number in range(12)]

@@ -84,7 +84,7 @@ use crate::pg_catalog::cache::CachedCatalog;
 use crate::pg_catalog::exported::{PG_CATALOG_OID, exported};
 use crate::pg_catalog::lookup::IndexedTable;
 use crate::pg_catalog::names::CatalogNames;
-use crate::pg_catalog::objects::{Objects, user_oid};
+use crate::pg_catalog::objects::{Objects, user_id, user_oid};
 use crate::pg_catalog::rows::Rows;
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
@@ -96,6 +96,9 @@ use runtime::database::QueryRuntime;
 use runtime::database::session_memory::SessionMemory;
 use runtime::database::statistics::TenantStatistics;
 use runtime::database::transaction_ids::CurrentTransaction;
+
+/// The tables of roles that are the same for every reader, and so can be cached. Those with passwords are not.
+const ROLE_TABLES: [&str; 3] = ["pg_roles", "pg_user", "pg_auth_members"];
 
 /// The settings of a session, for `pg_settings`.
 pub trait ShownSettings: Debug + Send + Sync {
@@ -281,13 +284,27 @@ impl SystemCatalog {
     }
 
     pub fn role(&self, oid: i32) -> Option<String> {
-        let user = self.users().into_iter().find(|one| one.0 == oid).map(|one| one.1);
+        let catalog = self.catalog();
+        let user = user_id(oid).and_then(|id| catalog.user_by_id(id));
+        let user = user.filter(|user| self.has_user(&catalog, user)).map(|user| user.name.clone());
         user.or_else(|| Some(self.objects().roles.iter().find(|one| one.oid == oid)?.name.clone()))
     }
 
     pub fn role_named(&self, name: &str) -> Option<i32> {
-        let user = self.users().into_iter().find(|one| one.1 == name).map(|one| one.0);
+        let catalog = self.catalog();
+        let user = catalog.user(name).filter(|user| self.has_user(&catalog, user));
+        let user = user.map(|user| user_oid(user.id));
         user.or_else(|| Some(self.objects().roles.iter().find(|one| one.name == name)?.oid))
+    }
+
+    /// Returns whether a user is among [`Self::users`].
+    fn has_user(&self, catalog: &Catalog, user: &meta::User) -> bool {
+        let tenant = self.identity.tenant;
+        let is_member =
+            || catalog.tenant_by_id(tenant).is_some_and(|one| one.members.contains_key(&user.id));
+        let instance = catalog.instance(tenant);
+        user.admin
+            || instance.map_or_else(is_member, |instance| instance.roles.contains_key(&user.id))
     }
 
     /// Returns whether the tenant answers to a name.
@@ -330,14 +347,21 @@ impl SystemCatalog {
             let all = own.into_iter().chain([made]).collect();
             Arc::new(IndexedTable::new(Arc::clone(&table.schema), all)) as Arc<dyn TableProvider>
         };
-        let mut rows = Rows::new(table);
-        if statistics::add(&mut rows, name, self)
-            || instance::add(&mut rows, name, self)?
-            || server::add(&mut rows, name, self, exported)
-        {
-            return Ok(Some(batches(None, rows.finish()?)));
+        let of_server = || -> Result<_, Error> {
+            let mut rows = Rows::new(table);
+            let is_found = statistics::add(&mut rows, name, self)
+                || instance::add(&mut rows, name, self)?
+                || server::add(&mut rows, name, self, exported);
+            Ok(if is_found { Some(batches(None, rows.finish()?)) } else { None })
+        };
+        let lists_roles = ROLE_TABLES.contains(&name);
+        if !lists_roles && let Some(rows) = of_server()? {
+            return Ok(Some(rows));
         }
         let make = |objects: &Objects| {
+            if lists_roles && let Some(rows) = of_server()? {
+                return Ok(rows);
+            }
             let (names, mut rows) = (self.names(), Rows::new(table));
             let texts = Texts::stored(&names);
             if !relations::add(&mut rows, name, objects, exported, &texts)? {

@@ -81,6 +81,9 @@ pub fn tenant_oid(id: TenantId) -> i32 {
     oid(FIRST + i64::from(id.0))
 }
 
+/// Added to the OID of a user that would be that of a predefined role.
+const DISPLACED_USERS: i64 = 1 << 29;
+
 /// Returns the OID of a user, which is a role to clients.
 pub(crate) fn user_oid(id: UserId) -> i32 {
     let own = i64::from(id.0) + i64::from(OWNER_OID) - 1;
@@ -88,10 +91,17 @@ pub(crate) fn user_oid(id: UserId) -> i32 {
         Some((role, _)) => role as i32,
         // These numbers are those of predefined roles.
         None if meta::PredefinedRole::ALL.iter().any(|(role, _)| *role as i64 == own) => {
-            oid(own + (1 << 29))
+            oid(own + DISPLACED_USERS)
         }
         None => oid(own),
     }
+}
+
+/// Returns the id that a user with an OID would have.
+pub(crate) fn user_id(oid: i32) -> Option<UserId> {
+    let own = i64::from(oid) - i64::from(OWNER_OID) + 1;
+    let ids = [own - DISPLACED_USERS, own].into_iter().filter_map(|id| id.try_into().ok());
+    ids.map(UserId).find(|id| user_oid(*id) == oid)
 }
 
 fn oid(number: i64) -> i32 {
