@@ -4,7 +4,7 @@
 //! and unseat a leader that all others hear. openraft's timer and pre-vote are off, because their
 //! times are fixed. These follow the measured speed of the node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -69,6 +69,8 @@ struct State {
     votes_due: Option<Instant>,
     /// The vote of the last lead whose heir has had its time.
     transferred: Option<Vote>,
+    /// For each follower, when this member sent the last shared heartbeat that it has confirmed.
+    confirmations: BTreeMap<u64, Instant>,
 }
 
 /// Draws from the keys of the standard library, which a simulation seeds.
@@ -92,6 +94,7 @@ impl Elections {
             images_begun: 0,
             votes_due: None,
             transferred: None,
+            confirmations: BTreeMap::new(),
         });
         Self {
             state,
@@ -173,6 +176,18 @@ impl Elections {
         state.due = after(SILENCE_MS, self.round_trip);
     }
 
+    /// Notes that this member still leads, which spares its timer a check.
+    pub(crate) fn note_quiet_lead(&self) {
+        self.wait_on(SILENCE_MS);
+    }
+
+    /// Notes that a follower has confirmed a shared heartbeat of this member.
+    pub(crate) fn note_confirmation(&self, follower: u64, sent_at: Instant) {
+        let mut state = self.state.lock();
+        let last = state.confirmations.entry(follower).or_insert(sent_at);
+        *last = sent_at.max(*last);
+    }
+
     /// Notes a granted vote: the candidate gets a whole election timeout to win and say so.
     pub(crate) fn note_vote(&self) {
         self.wait_on(SILENCE_MS);
@@ -205,9 +220,13 @@ impl Elections {
         }
         let lease = self.stretch(Duration::from_millis(LEASE_MS));
         if metrics.state.is_leader() {
-            return metrics
-                .last_quorum_acked
-                .is_some_and(|time| time.into_inner().elapsed() < lease);
+            let mut state = self.state.lock();
+            state.confirmations.retain(|_, sent_at| sent_at.elapsed() < lease);
+            let confirming = state.confirmations.keys().copied().chain([metrics.id]).collect();
+            return is_majority(&metrics.membership_config, &confirming)
+                || metrics
+                    .last_quorum_acked
+                    .is_some_and(|time| time.into_inner().elapsed() < lease);
         }
         let heard = self.state.lock().heard;
         heard.is_some_and(|heard| heard.elapsed() < lease)
@@ -227,7 +246,8 @@ impl Elections {
                 (state.due, state.is_still || state.images > 0, state.votes_due)
             };
             if Instant::now() < due {
-                if timeout_at(due, self.transfer_ended.notified()).await.is_ok() {
+                let check_at = network.heartbeats.next_check(due);
+                if timeout_at(check_at, self.transfer_ended.notified()).await.is_ok() {
                     self.take_lead_back(raft).await?;
                 }
                 continue;

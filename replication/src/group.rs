@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{GroupConfig, TERM_TIMEOUT, TIMEOUT};
 use crate::elections::{Elections, stand};
 use crate::error::{Error, Result};
+use crate::heartbeats::MemberHeartbeats;
 use crate::link::Links;
 use crate::log::{LogStore, RaftLog};
 use crate::machine::{DynMachine, Machine, Raft, RaftMachine};
@@ -54,6 +55,7 @@ pub struct Group {
     /// The index that the snapshot before the last covered: what followers lack is kept from there on.
     covered_before: Mutex<Option<u64>>,
     pub(crate) elections: Arc<Elections>,
+    pub(crate) heartbeats: Arc<MemberHeartbeats>,
 }
 
 struct Closing {
@@ -116,6 +118,7 @@ impl Group {
                 stopped: CancellationToken::new(),
             };
             let (durable, distances) = (log.durable.clone(), Arc::clone(&links.distances));
+            let writes = log.writes.clone();
             let (in_use, machine_in_use) = mpsc::channel(1);
             let view = RaftMachine::new(Arc::clone(&machine), in_use);
             let raft = Box::pin(Raft::new(member, Arc::clone(&config.raft), links, log, view));
@@ -141,6 +144,11 @@ impl Group {
             let candidate = network.clone().map(|network| {
                 tokio::spawn(take_part(raft.clone(), network, Arc::clone(&elections), was_leader))
             });
+            let heartbeats =
+                Arc::new(MemberHeartbeats::new(raft.clone(), Arc::clone(&elections), writes));
+            if let Some(network) = &network {
+                network.heartbeats.register(network, member, &heartbeats);
+            }
             Ok(Self {
                 raft,
                 machine: Arc::downgrade(&machine),
@@ -152,6 +160,7 @@ impl Group {
                     .then(|| Instant::now() + elections.stretch(REELECTION_TIMEOUT)),
                 covered_before: Mutex::new(None),
                 elections,
+                heartbeats,
             })
         })
     }

@@ -15,6 +15,7 @@
 //! | `proposer` | proposals, gathered into entries                           |
 //! | `members` | who is in a group and who leads it                          |
 //! | `elections` | when a member stands for election                         |
+//! | `heartbeats` | one message to a node for all quiet groups               |
 //! | `votes`   | majorities; reading and raising a member's vote             |
 //! | `barrier` | the confirmation of the lead before a read                  |
 //! | `vitals`  | the measured speed of logs and links, which deadlines follow |
@@ -43,6 +44,7 @@ mod elections;
 mod error;
 mod group;
 pub mod grpc;
+mod heartbeats;
 mod host;
 mod link;
 mod log;

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -100,6 +100,30 @@ impl Durable {
     }
 }
 
+/// Counts the calls that change a log and have not returned. openraft does nothing else during one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PendingWrites(Arc<AtomicU32>);
+
+/// Counts as one of them until it is dropped.
+struct PendingWrite<'a>(&'a AtomicU32);
+
+impl PendingWrites {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 0
+    }
+
+    fn begin(&self) -> PendingWrite<'_> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        PendingWrite(&self.0)
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// openraft's view of a [`LogStore`].
 #[derive(Clone)]
 pub(crate) struct RaftLog {
@@ -107,6 +131,7 @@ pub(crate) struct RaftLog {
     /// The member that owns the log; `None` in tests of the log alone.
     pub(crate) member: Option<u64>,
     pub(crate) durable: Durable,
+    pub(crate) writes: PendingWrites,
     /// The index after the last large append. A read from below it may take long.
     pub(crate) large_until: Arc<AtomicU64>,
     /// Measures the writes of a node that has peers.
@@ -123,6 +148,7 @@ impl RaftLog {
             store: Arc::new(store),
             member: None,
             durable: Durable::default(),
+            writes: PendingWrites::default(),
             large_until: Arc::default(),
             vitals: None,
         }
@@ -181,11 +207,13 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         if vote.committed && Some(vote.leader_id.node_id) == self.member {
             return Ok(());
         }
+        let _write = self.writes.begin();
         let _timer = self.vitals.as_ref().map(|vitals| vitals.time_write(0));
         self.store.save_vote(codec::encode_vote(vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let _write = self.writes.begin();
         committed.map_or(Ok(()), |log_id| self.store.save_committed(codec::encode_log_id(log_id)))
     }
 
@@ -226,14 +254,17 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             callback.io_completed(outcome);
         });
+        let _write = self.writes.begin();
         self.store.append(entries, done).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let _write = self.writes.begin();
         self.store.truncate(last.next_index()).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        let _write = self.writes.begin();
         self.store.purge(log_id.index, codec::encode_log_id(log_id)).await
     }
 }

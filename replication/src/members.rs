@@ -116,7 +116,7 @@ impl Group {
     /// Keeps the member from sending heartbeats and from standing for election, or lets it again: who is
     /// about to be closed wakes nobody.
     pub fn quiesce(&self, still: bool) {
-        self.raft.runtime_config().heartbeat(!still);
+        self.heartbeats.quiesce(still);
         self.elections.quiesce(still);
     }
 

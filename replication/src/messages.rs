@@ -28,6 +28,15 @@ pub(crate) enum AppendResponse {
     HigherVote(Vote),
 }
 
+/// The heartbeat of a quiet leader for one member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Beat {
+    pub(crate) member: u64,
+    pub(crate) vote: Vote,
+    /// The end of the leader's log.
+    pub(crate) applied: Option<LogId>,
+}
+
 /// What one member asks another.
 #[derive(Debug)]
 pub(crate) enum Message {
@@ -45,6 +54,8 @@ pub(crate) enum Message {
     HearsLeader,
     /// I still lead, although a large entry keeps me from sending heartbeats.
     Leads(Vote),
+    /// Heartbeats for several members of a node. The message itself has no target.
+    Beats(Vec<Beat>),
 }
 
 /// What is answered.
@@ -59,6 +70,8 @@ pub(crate) enum Reply {
     Done,
     /// It hears of a leader.
     Hears,
+    /// These members have refused their beats, and the others have confirmed theirs.
+    Refusers(Vec<u64>),
     /// The member cannot answer: it does not open, it failed.
     Failed(String),
 }
@@ -105,6 +118,15 @@ pub(crate) fn encode(target: u64, message: &Message) -> Bytes {
             out.put_u8(7);
             put_vote(vote, &mut out);
         }
+        Message::Beats(beats) => {
+            out.put_u8(8);
+            out.put_varint(beats.len() as u64);
+            for beat in beats {
+                out.put_varint(beat.member);
+                put_vote(&beat.vote, &mut out);
+                put_optional(beat.applied, &mut out);
+            }
+        }
     }
     out.into()
 }
@@ -147,6 +169,14 @@ pub(crate) fn decode(bytes: &Bytes) -> Decoded<(u64, Message)> {
         5 => Message::Elect,
         6 => Message::HearsLeader,
         7 => Message::Leads(take_vote(&mut reader)?),
+        8 => {
+            let mut beats = Vec::new();
+            for _ in 0..reader.count(1)? {
+                let (member, vote) = (reader.varint()?, take_vote(&mut reader)?);
+                beats.push(Beat { member, vote, applied: take_optional(&mut reader)? });
+            }
+            Message::Beats(beats)
+        }
         other => return malformed(format!("message kind {other}")),
     };
     reader.finish()?;
@@ -186,6 +216,11 @@ pub(crate) fn encode_reply(reply: &Reply) -> Bytes {
             out.put_bytes(reason.as_bytes());
         }
         Reply::Hears => out.put_u8(10),
+        Reply::Refusers(members) => {
+            out.put_u8(11);
+            out.put_varint(members.len() as u64);
+            members.iter().for_each(|member| out.put_varint(*member));
+        }
     }
     out.into()
 }
@@ -211,6 +246,10 @@ pub(crate) fn decode_reply(bytes: &Bytes) -> Decoded<Reply> {
         8 => Reply::Done,
         9 => Reply::Failed(reader.str()?.to_owned()),
         10 => Reply::Hears,
+        11 => {
+            let members = (0..reader.count(1)?).map(|_| reader.varint());
+            Reply::Refusers(members.collect::<Decoded<_>>()?)
+        }
         other => return malformed(format!("reply kind {other}")),
     };
     reader.finish()?;
@@ -252,6 +291,7 @@ mod tests {
             Message::Elect,
             Message::HearsLeader,
             Message::Leads(vote),
+            Message::Beats(vec![Beat { member: 300, vote, applied: Some(log_id) }; 2]),
         ];
         for message in messages {
             let bytes = encode(5, &message);
@@ -269,6 +309,7 @@ mod tests {
             Reply::Piece(Bytes::from_static(b"p")),
             Reply::Done,
             Reply::Hears,
+            Reply::Refusers(vec![1, 300]),
             Reply::Failed("f".to_owned()),
         ];
         for reply in replies {

@@ -10,6 +10,7 @@ use model::NodeId;
 use openraft::BasicNode;
 use tokio::time::{Instant, sleep};
 
+use crate::heartbeats::SharedHeartbeats;
 use crate::messages::{self, AppendRequest, AppendResponse, Message, Reply};
 use crate::transport::{CallError, Transport, copy_in_place};
 use crate::types::{LogId, Vote, bytes_of};
@@ -32,12 +33,14 @@ pub struct Network {
     service: &'static str,
     pub(crate) node: NodeId,
     pub(crate) vitals: Arc<Vitals>,
+    pub(crate) heartbeats: Arc<SharedHeartbeats>,
 }
 
 impl Network {
-    /// Makes the way to members by a service, for a node.
+    /// Makes the way to members by a service, for a node. Its groups and its service get clones.
     pub fn new(transport: Arc<dyn Transport>, service: &'static str, node: NodeId) -> Self {
-        Self { vitals: transport.vitals(), transport, service, node }
+        let heartbeats = Arc::new(SharedHeartbeats::new());
+        Self { vitals: transport.vitals(), transport, service, node, heartbeats }
     }
 
     pub(crate) async fn ask(

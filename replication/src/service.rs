@@ -122,6 +122,9 @@ impl RaftService {
 
     async fn answer(&self, request: &Bytes) -> Result<Reply> {
         let (member, message) = messages::decode(request).map_err(Error::stopped)?;
+        if let Message::Beats(beats) = &message {
+            return Ok(Reply::Refusers(self.network.heartbeats.receive(beats)));
+        }
         let holder = self.members.member(member).await?;
         let group = holder.group();
         group.elections.restoration.admit(&message)?;
@@ -161,6 +164,7 @@ impl RaftService {
                 let hears = group.elections.hears_leader(&group.raft.metrics().borrow());
                 if hears { Reply::Hears } else { Reply::Done }
             }
+            Message::Beats(_) => return Err(Error::Refused("beats are for a node".to_owned())),
         })
     }
 }

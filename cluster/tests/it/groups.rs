@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A machine that keeps every command.
 #[derive(Default)]
-struct CommandRecorder {
+pub(crate) struct CommandRecorder {
     state: Mutex<Option<Bytes>>,
     commands: Mutex<Vec<Bytes>>,
 }

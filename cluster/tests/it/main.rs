@@ -11,6 +11,7 @@
 
 mod flips;
 mod groups;
+mod heartbeats;
 mod node;
 mod raft_log;
 mod table_sets;
