@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """What many tenants cost each other: small operations among few and among many, and beside a noisy tenant.
 
-    bench/tenants.py CNOSDB_BINARY [--parts many noisy policy] [--tenants 10000] [--nodes 1] [--seconds 10]
+    bench/tenants.py CNOSDB_BINARY [--parts many asleep noisy policy] [--tenants 10000] [--nodes 1] [--seconds 10]
 
-`many` asks two clusters in turn, one with few tenants and one with many. `noisy` times a quiet tenant before and beside
-each noise. `policy` compares a policy on a tag with the same WHERE.
+`many` asks two clusters in turn, one with few tenants and one with many. `asleep` measures the CPU of as many tenants
+whose vnodes have closed. `noisy` times a quiet tenant before and beside each noise.
+`policy` compares a policy on a tag with the same WHERE.
 Each node has 2 GiB. With three nodes, each tenant has REPLICA 3. Times are medians by the clock. It needs psql.
 """
 
@@ -28,10 +29,13 @@ from nodes import cpu_seconds, free_port
 Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 Server = tuple[subprocess.Popen[str], int]
 
-PARTS = ["many", "noisy", "policy"]
+PARTS = ["many", "asleep", "noisy", "policy"]
 MEMORY_BYTES = 2 << 30
 FEW_TENANTS = 100
 REPEATS = 101
+SHORT_IDLE_SECONDS = 10
+# A closed vnode would open for its compaction two minutes later.
+SETTLING_SECONDS = SHORT_IDLE_SECONDS + 125
 LOADING_SESSIONS = 4
 NOISY_SESSIONS = 8
 REPORT = "SELECT k, avg(v), stddev(v) FROM d.m WHERE abs(v) >= 0 GROUP BY k"
@@ -39,10 +43,10 @@ numbers = itertools.count()
 
 
 @contextlib.contextmanager
-def started(binary: str, count: int) -> Iterator[list[Server]]:
+def started(binary: str, count: int, settings: str = "") -> Iterator[list[Server]]:
     servers: list[Server] = []
     with tempfile.TemporaryDirectory() as folder:
-        pathlib.Path(folder, "settings").write_text(f"[memory]\nbytes = {MEMORY_BYTES}\n")
+        pathlib.Path(folder, "settings").write_text(f"[memory]\nbytes = {MEMORY_BYTES}\n{settings}")
         pathlib.Path(folder, "secret").write_text("s" * 32)
         first = free_port()
         try:
@@ -134,6 +138,12 @@ def load_tenants(servers: list[Server], count: int) -> None:
     print(f"{count} tenants: {time.monotonic() - began:.0f} s, {cpu_seconds(servers):.0f} CPU-s", flush=True)
 
 
+def share_of_a_core(servers: list[Server], seconds: float) -> float:
+    before = cpu_seconds(servers)
+    time.sleep(seconds)
+    return (cpu_seconds(servers) - before) / seconds
+
+
 def many_tenants(few: list[Server], many: list[Server], count: int, seconds: float) -> None:
     few_count = min(FEW_TENANTS, max(count // 10, 2))
     load_tenants(few, few_count)
@@ -143,9 +153,7 @@ def many_tenants(few: list[Server], many: list[Server], count: int, seconds: flo
         for name in among_few:
             before, after = medians_in_turn(among_few[name], among_many[name])
             print(f"{name}: {before:.2f} ms among {few_count} tenants, {after:.2f} ms among {count} ({after / before:.2f} times)")
-    before = cpu_seconds(many)
-    time.sleep(seconds)
-    print(f"at rest, with open vnodes: {(cpu_seconds(many) - before) / seconds:.1%} of a core")
+    print(f"at rest, with open vnodes: {share_of_a_core(many, seconds):.1%} of a core")
     for process, _ in many:
         status = pathlib.Path(f"/proc/{process.pid}/status").read_text().split()
         print(f"peak memory of a node: {int(status[status.index('VmHWM:') + 1]) >> 10} MiB")
@@ -242,6 +250,11 @@ def main() -> None:
     if "many" in options.parts:
         with start() as few, start() as many:
             many_tenants(few, many, options.tenants, options.seconds)
+    if "asleep" in options.parts:
+        with start(f"[storage]\nidle_seconds = {SHORT_IDLE_SECONDS}\n") as servers:
+            load_tenants(servers, options.tenants)
+            time.sleep(SETTLING_SECONDS)
+            print(f"asleep: {share_of_a_core(servers, options.seconds):.2%} of a core")
     if "noisy" in options.parts:
         with start() as servers:
             noisy_neighbour(servers, options.rows, options.seconds)

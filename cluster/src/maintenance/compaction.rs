@@ -38,6 +38,8 @@ const COMPACT_TIMEOUT: Duration = Duration::from_secs(3_600);
 const PASSING_BYTES_MAX: u64 = 128 << 20;
 /// So many sleeping vnodes are opened for their compaction in one round.
 const WOKEN_MAX: usize = 8;
+/// A sleeping vnode with smaller files is not opened for that. It would cost more than all its reads gain.
+const WOKEN_BYTES_MIN: u64 = 64 << 10;
 
 /// What holds compactions together.
 #[derive(Debug, Default)]
@@ -185,6 +187,9 @@ pub(super) async fn pass_long_rewrite(cluster: Arc<Cluster>) {
 /// become one run. After a restart, that waits until the vnode is used.
 pub(crate) fn defer_idle_compaction(cluster: &Cluster, hosted: &HostedVnode) {
     let vnode = &hosted.replica.vnode;
+    if vnode.size().file_bytes < WOKEN_BYTES_MIN {
+        return;
+    }
     let wait = if vnode.compaction_is_due(CompactionRequest::Idle) {
         Some(Duration::ZERO)
     } else {

@@ -83,14 +83,15 @@ impl Cluster {
         }
     }
 
-    /// Moves vnodes, then leads, from the nodes that have most to those that have least.
-    pub(crate) async fn even_out(&self, seen: &mut Seen) -> Result<()> {
-        for _ in 0..STEPS_MAX {
+    /// Moves vnodes, then leads, from the nodes that have most to those that have least. Returns whether
+    /// all was even, and no move under way.
+    pub(crate) async fn even_out(&self, seen: &mut Seen) -> Result<bool> {
+        for steps_count in 0..STEPS_MAX {
             let catalog = self.meta.catalog();
             let is_quiet = catalog.replica_sets().all(|(_, set)| is_settled(set));
             let Some(step) = next_step(&catalog, seen, is_quiet) else {
                 seen.uneven.take_if(|_| is_quiet);
-                break;
+                return Ok(is_quiet && steps_count == 0);
             };
             if seen.uneven.get_or_insert_with(Instant::now).elapsed() < self.config.balance_after {
                 break;
@@ -98,7 +99,7 @@ impl Cluster {
             self.take_step(&catalog, step).await?;
             seen.recount_copies(&self.meta.catalog(), self.config.copies);
         }
-        Ok(())
+        Ok(false)
     }
 
     async fn take_step(&self, catalog: &Catalog, step: Step) -> Result<()> {

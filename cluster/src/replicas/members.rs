@@ -1,8 +1,8 @@
 //! Keeping replica sets as the catalog wants them: whoever leads a set adds, counts in and lets go its
 //! members; the node of the leading meta member has dead and draining nodes replaced.
 //!
-//! Nothing is remembered between rounds: what is wanted is in the catalog, what is there in the group,
-//! so that any node can go on where another stopped.
+//! What is wanted is in the catalog, and what is there in the group, so that any node can go on where
+//! another stopped. A round is skipped while nothing has changed since one that found no work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,6 +57,24 @@ pub(crate) struct Seen {
     pub(crate) copies: Copies,
     /// Whether a replacement has found no room in this round. Balancing then waits.
     has_backlog: bool,
+    /// The inputs of the last round, if it found nothing to replace or to even out.
+    settled: Option<RoundInputs>,
+}
+
+/// All that decides whether a round finds work.
+#[derive(Debug)]
+struct RoundInputs {
+    catalog: Arc<Catalog>,
+    silent: Silent,
+    dead: BTreeSet<NodeId>,
+    full: BTreeSet<NodeId>,
+}
+
+impl RoundInputs {
+    fn is_same(&self, other: &Self) -> bool {
+        (&self.silent, &self.dead, &self.full) == (&other.silent, &other.dead, &other.full)
+            && self.catalog.has_same_placement(&other.catalog)
+    }
 }
 
 impl Seen {
@@ -210,45 +228,63 @@ impl Cluster {
             .filter(|(_, since)| since.elapsed() >= self.config.rebuild_after)
             .map(|(node, _)| *node)
             .collect();
-        let catalog = self.meta.catalog();
+        let (silent, full) = (seen.silent.clone(), seen.full.clone());
+        let inputs = RoundInputs { catalog: self.meta.catalog(), silent, dead, full };
+        let is_known = seen.settled.take().is_some_and(|last| last.is_same(&inputs));
+        if is_known || self.search_replica_sets(&inputs, seen).await {
+            seen.settled = Some(inputs);
+        }
+    }
+
+    /// Visits all replica sets. Returns whether none needs a change.
+    async fn search_replica_sets(&self, inputs: &RoundInputs, seen: &mut Seen) -> bool {
+        let RoundInputs { catalog, dead, .. } = inputs;
+        tracing::trace!(target: LOG_TARGET, "all replica sets are searched");
         let leaving = |node: NodeId| {
             let draining = |one: &meta::Node| one.state == NodeState::Draining;
             dead.contains(&node) || catalog.node(node).is_none_or(|node| draining(node))
         };
-        seen.recount_copies(&catalog, self.config.copies);
+        seen.recount_copies(catalog, self.config.copies);
         seen.has_backlog = false;
+        let mut is_settled = true;
         for bucket in catalog.all_buckets() {
             for set in &bucket.replica_sets {
-                let replaced = self.replace_in(&catalog, (bucket, set), &leaving, seen).await;
+                let replaced = self.replace_in(catalog, (bucket, set), &leaving, seen).await;
+                is_settled &= matches!(replaced, Ok(false));
                 if let Err(error) = replaced {
                     tracing::debug!(target: LOG_TARGET, replica_set = %set.id, %error, "no vnode is replaced for now");
                 }
             }
         }
-        if !seen.has_backlog
-            && let Err(error) = self.even_out(seen).await
-        {
-            tracing::debug!(target: LOG_TARGET, %error, "nothing is evened out for now");
+        if seen.has_backlog {
+            return false;
         }
+        let is_even = self.even_out(seen).await.unwrap_or_else(|error| {
+            tracing::debug!(target: LOG_TARGET, %error, "nothing is evened out for now");
+            false
+        });
+        is_settled && is_even
     }
 
+    /// Returns whether the set needs a change, also one that must wait.
     async fn replace_in(
         &self,
         catalog: &Catalog,
         (bucket, set): (&Bucket, &ReplicaSet),
         leaving: &impl Fn(NodeId) -> bool,
         seen: &mut Seen,
-    ) -> Result<()> {
-        let Some(database) = catalog.database_by_id(bucket.database) else { return Ok(()) };
+    ) -> Result<bool> {
+        let Some(database) = catalog.database_by_id(bucket.database) else { return Ok(false) };
         let leaves = |place: &VnodePlace| place.state.leaves() || leaving(place.node);
         let going = set.vnodes.iter().find(|place| leaves(place));
         let Some(going) = going else {
             // New buckets get a raised REPLICA, but a table set is never succeeded by another.
             let is_short = set.vnodes.len() < database.options.replicas as usize;
-            if bucket.holds_tables() && is_short {
+            let grows = bucket.holds_tables() && is_short;
+            if grows {
                 self.add_replica(bucket, set, None, seen).await?;
             }
-            return Ok(());
+            return Ok(grows);
         };
         // The search for a leader would take its whole deadline, while all other sets wait.
         if lacks_majority(set, |node| {
@@ -265,7 +301,7 @@ impl Cluster {
         };
         if let Some(lost) = set.vnodes.iter().find(is_lost) {
             self.meta.submit(&Command::GiveUpVnode { vnode: lost.id }).await?;
-            return Ok(());
+            return Ok(true);
         }
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
         let replicas = (database.options.replicas as usize).min(set.vnodes.len());
@@ -277,7 +313,7 @@ impl Cluster {
             self.add_replica(bucket, set, Some(going.id), seen).await?;
             // A set that only waits for its turn may stay closed.
             if set.vnodes.iter().all(|place| place.state.stays()) {
-                return Ok(());
+                return Ok(true);
             }
         }
         // The leader does the rest, so the set must be open and have one.
@@ -287,7 +323,7 @@ impl Cluster {
         if !going.state.leaves() && waited_for >= replicas {
             self.meta.submit(&Command::LeaveVnode { vnode: going.id }).await?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Adds a vnode to a set on the best node, if there is one and the limit of copies allows it.

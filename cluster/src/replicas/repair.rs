@@ -22,6 +22,8 @@ const LOG_TARGET: &str = "cluster::repair";
 
 /// A set with a damaged file is compared again after so long at the soonest.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
+/// A search of all sets that found none due is repeated after this share of the time between comparisons.
+const SEARCHES_PER_PERIOD: u32 = 10_000;
 
 /// When replica sets were compared last.
 #[derive(Debug, Default)]
@@ -30,6 +32,8 @@ pub(crate) struct Compared {
     all: Mutex<HashMap<ReplicaSetId, Instant>>,
     /// For a damaged file.
     damaged: Mutex<HashMap<ReplicaSetId, Instant>>,
+    /// When the last search found no set that is due.
+    searched: Mutex<Option<Instant>>,
 }
 
 impl Compared {
@@ -92,12 +96,18 @@ impl Cluster {
             }
         }
         let after = self.config.compare_after.filter(|_| self.peers.is_some())?;
+        let mut searched = self.compared.searched.lock();
+        if searched.is_some_and(|at| at.elapsed() < after / SEARCHES_PER_PERIOD) {
+            return None;
+        }
         let mine = catalog.replica_sets().map(|(_, set)| set).filter(|set| {
             let first = set.vnodes.first().is_some_and(|first| first.node == self.config.node);
             // The replicas of a cold set would all download the same bytes.
             first && set.vnodes.len() > 1 && catalog.current_base(set.id).is_none()
         });
-        mine.map(|set| set.id).find(|set| self.compared.is_due(*set, after))
+        let due = mine.map(|set| set.id).find(|set| self.compared.is_due(*set, after));
+        *searched = due.is_none().then(Instant::now);
+        due
     }
 
     /// Compares the replicas of a set and has one that differs made anew, from the others. Returns that one.

@@ -10,6 +10,7 @@ mod lasting;
 mod nodes;
 mod ordinary;
 mod repeats;
+mod resting;
 mod runs;
 mod table_sets;
 

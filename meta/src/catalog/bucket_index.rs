@@ -38,6 +38,15 @@ impl Catalog {
         changed.cloned().collect()
     }
 
+    /// Returns whether another catalog has the same buckets, databases, nodes and placement policies, which decide
+    /// where replicas should be.
+    pub fn has_same_placement(&self, other: &Self) -> bool {
+        self.buckets.diff(&other.buckets).next().is_none()
+            && self.databases.diff(&other.databases).next().is_none()
+            && self.nodes == other.nodes
+            && self.policies == other.policies
+    }
+
     pub(super) fn put_bucket(&mut self, bucket: Bucket) {
         if bucket.holds_tables() {
             self.table_buckets.insert(bucket.database, bucket.id);
@@ -115,6 +124,10 @@ mod tests {
             }
             let changed = older.all_buckets().filter(|old| catalog.bucket(old.id) != Some(old));
             assert_eq!(older.buckets_changed_in(&catalog), changed.cloned().collect::<Vec<_>>());
+            assert_eq!(
+                older.has_same_placement(&catalog),
+                older.all_buckets().eq(catalog.all_buckets())
+            );
             let mut counts = BTreeMap::new();
             for (_, set) in catalog.replica_sets() {
                 *counts.entry(set.vnodes[0].node).or_default() += 1;
