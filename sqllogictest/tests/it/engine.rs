@@ -189,6 +189,10 @@ fn text_of(data_type: &Type, bytes: &[u8]) -> String {
             let us = i64::from_be_bytes(array(bytes)) - EPOCH_2000_US;
             time(&us.to_be_bytes(), "").split_off("1970-01-01 ".len())
         }
+        Type::BIT | Type::VARBIT => {
+            let bits: String = bytes[4..].iter().map(|byte| format!("{byte:08b}")).collect();
+            bits[..u32::from_be_bytes(array(&bytes[..4])) as usize].to_owned()
+        }
         Type::UUID => uuid(bytes),
         Type::JSONB => String::from_utf8_lossy(&bytes[1..]).into_owned(),
         Type::NUMERIC => numeric(bytes),
@@ -197,9 +201,42 @@ fn text_of(data_type: &Type, bytes: &[u8]) -> String {
         Type::INT2_VECTOR | Type::OID_VECTOR => {
             list(data_type, bytes).trim_matches(['{', '}']).replace(',', " ")
         }
-        _ if matches!(data_type.kind(), Kind::Array(_)) => list(data_type, bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
+        _ => match data_type.kind() {
+            Kind::Array(_) => list(data_type, bytes),
+            Kind::Range(bound) => range(bound, bytes),
+            Kind::Multirange(bound) => {
+                let ranges: Vec<_> = fields(&bytes[4..]).map(|one| range(bound, one)).collect();
+                format!("{{{}}}", ranges.join(","))
+            }
+            _ => String::from_utf8_lossy(bytes).into_owned(),
+        },
     }
+}
+
+/// Splits values that each follow their length.
+fn fields(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = bytes.split_first_chunk()?;
+        let field;
+        (field, bytes) = rest.split_at(u32::from_be_bytes(*length) as usize);
+        Some(field)
+    })
+}
+
+fn range(bound: &Type, bytes: &[u8]) -> String {
+    let [empty, has_lower, has_upper, no_lower, no_upper] =
+        [1, 2, 4, 8, 16].map(|flag| bytes[0] & flag != 0);
+    if empty {
+        return "empty".to_owned();
+    }
+    let mut bounds = fields(&bytes[1..]).map(|field| match text_of(bound, field) {
+        text if text.contains(' ') => format!("\"{text}\""),
+        text => text,
+    });
+    let [lower, upper] = [no_lower, no_upper]
+        .map(|absent| if absent { String::new() } else { bounds.next().expect("a bound") });
+    let (open, close) = (if has_lower { '[' } else { '(' }, if has_upper { ']' } else { ')' });
+    format!("{open}{lower},{upper}{close}")
 }
 
 fn uuid(bytes: &[u8]) -> String {
