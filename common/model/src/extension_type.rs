@@ -36,6 +36,10 @@ pub enum ExtensionType {
     TsQuery,
     /// A set of ranges.
     Multirange(RangeKind),
+    /// A string of bits, with its length.
+    Bit(Option<u32>),
+    /// A string of bits, with its greatest length.
+    VarBit(Option<u32>),
 }
 
 /// The type of the bounds of a range.
@@ -68,7 +72,7 @@ pub struct ShapeModifier {
 
 impl ExtensionType {
     /// All of them, without modifiers.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 25] = [
         Self::Geometry(None),
         Self::Geography(None),
         Self::Cube,
@@ -92,6 +96,8 @@ impl ExtensionType {
         Self::Multirange(RangeKind::Date),
         Self::Multirange(RangeKind::Timestamp),
         Self::Multirange(RangeKind::TimestampTz),
+        Self::Bit(None),
+        Self::VarBit(None),
     ];
 
     /// Returns whether PostgreSQL has it without any extension.
@@ -152,6 +158,8 @@ impl ExtensionType {
             Self::Multirange(RangeKind::Date) => "datemultirange",
             Self::Multirange(RangeKind::Timestamp) => "tsmultirange",
             Self::Multirange(RangeKind::TimestampTz) => "tstzmultirange",
+            Self::Bit(_) => "bit",
+            Self::VarBit(_) => "varbit",
         }
     }
 
@@ -166,6 +174,8 @@ impl ExtensionType {
             | Self::TimeTz
             | Self::Range(_)
             | Self::Multirange(_)
+            | Self::Bit(_)
+            | Self::VarBit(_)
             | Self::TsVector
             | Self::TsQuery => "",
         }
@@ -206,8 +216,15 @@ impl ShapeModifier {
 
 impl fmt::Display for ExtensionType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())?;
-        self.modifier().map_or(Ok(()), |modifier| write!(f, "({modifier})"))
+        match (self, self.modifier()) {
+            // Without quotes it would have one bit.
+            (Self::Bit(None), _) => f.write_str("\"bit\""),
+            (Self::Bit(Some(length)), _) => write!(f, "bit({length})"),
+            (Self::VarBit(None), _) => f.write_str("bit varying"),
+            (Self::VarBit(Some(length)), _) => write!(f, "bit varying({length})"),
+            (_, Some(modifier)) => write!(f, "{}({modifier})", self.name()),
+            (_, None) => f.write_str(self.name()),
+        }
     }
 }
 

@@ -194,7 +194,7 @@ pub enum ColumnType {
     Json,
     /// `jsonb`.
     Jsonb,
-    /// An array of one dimension.
+    /// An array. One of arrays holds values of two dimensions, and so on.
     Array(Box<ColumnType>),
     /// An enum or a composite type, as the catalog has it now. Values are stored as their texts.
     Enum(Box<UserType>),
@@ -242,6 +242,14 @@ pub struct Index {
     /// How its entries are computed, if it has expressions. Versions up to 0.3.0 do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_rules: Option<Box<KeyRules>>,
+    /// Whether NULLs are equal in a unique key: `NULLS NOT DISTINCT`.
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nulls_are_equal: bool,
+    /// The operator class that was written behind each key, if any was. It changes no entry.
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classes: Vec<Option<String>>,
 }
 
 /// All that decides the entries of an index with expressions, besides the rows.
@@ -508,6 +516,29 @@ impl OrdinaryTable {
 }
 
 impl Index {
+    /// Makes an index of all rows with no options.
+    pub fn new(
+        id: TableId,
+        name: String,
+        space: SpaceId,
+        kind: IndexKind,
+        keys: Vec<IndexKey>,
+    ) -> Self {
+        Self {
+            id,
+            name,
+            space,
+            kind,
+            keys,
+            predicate: None,
+            orders: Vec::new(),
+            included: Vec::new(),
+            key_rules: None,
+            nulls_are_equal: false,
+            classes: Vec::new(),
+        }
+    }
+
     /// Returns the keys with their orders, as the catalog lists them.
     pub fn ordered_keys(&self) -> impl Iterator<Item = (&IndexKey, KeyOrder)> {
         self.keys.iter().enumerate().map(|(at, key)| {
@@ -515,6 +546,11 @@ impl Index {
             let implied = KeyOrder { is_descending, has_nulls_first: is_descending };
             (key, self.orders.get(at).copied().unwrap_or(implied))
         })
+    }
+
+    /// Returns the operator class of a key, unless that is the default one.
+    pub fn class(&self, key: usize) -> Option<&str> {
+        self.classes.get(key)?.as_deref()
     }
 
     /// Returns the SQL of the expressions among its keys, and of its predicate.
@@ -537,7 +573,7 @@ impl Index {
         self.key_rules.as_ref().is_some_and(|rules| rules.has_duplicates)
     }
 
-    /// Returns whether two rows may not share a key that has no NULL.
+    /// Returns whether two rows may not share a key. One with a NULL counts only if `nulls_are_equal`.
     pub fn is_unique(&self) -> bool {
         !matches!(self.kind, IndexKind::Plain | IndexKind::Hidden | IndexKind::Exclusion(_))
     }
@@ -602,12 +638,29 @@ impl ColumnType {
         }
     }
 
-    pub(crate) fn enum_type_mut(&mut self) -> Option<&mut UserType> {
+    /// Does [`Self::enum_type`] for a change.
+    pub fn enum_type_mut(&mut self) -> Option<&mut UserType> {
         match self {
             Self::Enum(own) => Some(own),
             Self::Array(element) => element.enum_type_mut(),
             _ => None,
         }
+    }
+
+    /// Returns the type of its innermost elements, or itself if it is no array.
+    pub fn element(&self) -> &Self {
+        if let Self::Array(item) = self { item.element() } else { self }
+    }
+
+    /// Returns the dimensions of its values: 0 unless it is an array.
+    pub fn dimensions(&self) -> usize {
+        if let Self::Array(item) = self { 1 + item.dimensions() } else { 0 }
+    }
+
+    /// Returns the type of arrays of it that have some dimensions.
+    #[must_use]
+    pub fn with_dimensions(self, dimensions: usize) -> Self {
+        (0..dimensions).fold(self, |item, _| Self::Array(Box::new(item)))
     }
 
     /// Returns whether it is `smallint`, `integer` or `bigint`.

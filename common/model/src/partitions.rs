@@ -136,6 +136,7 @@ impl OrdinaryTable {
         let pair = |own: &'a Index| {
             let at = unpaired.iter().position(|other| {
                 (own.kind, &own.predicate) == (other.kind, &other.predicate)
+                    && own.nulls_are_equal == other.nulls_are_equal
                     && self.index_parts(own).eq(partition.index_parts(other))
                     && own.ordered_keys().map(|key| key.1).eq(other.ordered_keys().map(|key| key.1))
             });

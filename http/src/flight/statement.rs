@@ -250,6 +250,7 @@ fn check_stateless(statement: &Statement) -> query::Result<()> {
         Statement::Begin(..)
         | Statement::Commit
         | Statement::Chain(_)
+        | Statement::PrepareTransaction
         | Statement::Rollback
         | Statement::SetTransaction(_) => ("a transaction", DRIVER),
         Statement::Set(..) | Statement::Use(_) | Statement::SetTransactionDefaults(_) => {

@@ -225,16 +225,9 @@ mod tests {
     }
 
     fn indexed(names: &[&str]) -> Box<Relation> {
-        let index = |name: &&str| Index {
-            id: TableId(9),
-            name: (*name).to_owned(),
-            space: SpaceId(1),
-            kind: IndexKind::Plain,
-            keys: vec![IndexKey::Column(ColumnId(1), false)],
-            predicate: None,
-            orders: Vec::new(),
-            included: Vec::new(),
-            key_rules: None,
+        let index = |name: &&str| {
+            let keys = vec![IndexKey::Column(ColumnId(1), false)];
+            Index::new(TableId(9), (*name).to_owned(), SpaceId(1), IndexKind::Plain, keys)
         };
         let indexes = names.iter().map(index).collect();
         Box::new(Relation::Table(OrdinaryTable { indexes, ..OrdinaryTable::default() }))

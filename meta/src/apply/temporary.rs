@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use model::ordinary::{ColumnType, OrdinaryTable, Relation};
+use model::ordinary::{OrdinaryTable, Relation};
 use model::routine::{Routine, TRIGGER};
 use model::user_type::UserType;
 use model::{DatabaseId, TableId, TableSchema, TenantId};
@@ -150,11 +150,7 @@ impl Command {
 fn follow_enums(table: &mut OrdinaryTable, types: &[UserType]) {
     let mut renamed = Vec::new();
     for column in &mut table.columns {
-        let element = match &mut column.column_type {
-            ColumnType::Array(element) => element.as_mut(),
-            other => other,
-        };
-        let ColumnType::Enum(own) = element else { continue };
+        let Some(own) = column.column_type.enum_type_mut() else { continue };
         if own.is_new_format() {
             continue;
         }
@@ -163,7 +159,7 @@ fn follow_enums(table: &mut OrdinaryTable, types: &[UserType]) {
         let mut labels = now.labels.iter();
         if own.labels.iter().all(|label| labels.any(|other| other == label)) {
             renamed.extend((own.name != now.name).then_some(&now.name));
-            **own = now.clone();
+            *own = now.clone();
         }
     }
     // This takes the casts to the old names out of defaults.

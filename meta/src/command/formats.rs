@@ -129,8 +129,10 @@ impl Formats {
     pub const LASTING_HISTORY: u32 = 7;
     /// The first version with quotas of tables, buckets and disk, CPU weights, `MAX_SIZE` and `MAX_FUTURE`.
     pub const QUOTAS: u32 = 7;
-    /// The first version with columns of multiranges.
-    pub const MULTIRANGES: u32 = 7;
+    /// The first version with columns of multiranges, of bit strings, and of arrays of several dimensions.
+    pub const FURTHER_TYPES: u32 = 7;
+    /// The first version in which an index has `NULLS NOT DISTINCT` and operator classes.
+    pub const INDEX_OPTIONS: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

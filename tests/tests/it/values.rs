@@ -31,3 +31,8 @@ fn assignments_and_parameters_have_the_casts_of_postgresql() {
 fn multiranges_and_tables_without_columns_survive_backups_and_dumps() {
     unittest("values/rare_columns.py", &[]);
 }
+
+#[test]
+fn bit_strings_arrays_of_arrays_and_equal_nulls_survive_backups_dumps_and_copy() {
+    unittest("values/further_columns.py", &[]);
+}

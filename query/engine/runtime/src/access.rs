@@ -423,7 +423,7 @@ mod tests {
             Statement::SetTransaction(_)
             | Statement::SetTransactionDefaults(_)
             | Statement::SetConstraints { .. } => "set transaction",
-            Statement::Commit | Statement::Chain(_) => "commit",
+            Statement::Commit | Statement::Chain(_) | Statement::PrepareTransaction => "commit",
             Statement::Rollback => "rollback",
             Statement::Savepoint(_) => "savepoint",
             Statement::Prepare(..) => "prepare",

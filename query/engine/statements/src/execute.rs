@@ -77,8 +77,10 @@ pub fn execute<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
-        if let Statement::Chain(end) = statement {
-            return transaction::chain(session, end).await;
+        match statement {
+            Statement::Chain(end) => return transaction::chain(session, end).await,
+            Statement::PrepareTransaction => return transaction::refuse_two_phase(session).await,
+            _ => {}
         }
         let was_idle = !session.is_in_block();
         let output = execute_supervised(session, statement, params).await;
@@ -382,6 +384,7 @@ async fn run_by_kind(
         | Statement::Commit
         | Statement::Rollback
         | Statement::Chain(_)
+        | Statement::PrepareTransaction
         | Statement::Savepoint(_) => transaction::control(session, statement).await,
         Statement::Channel(action) => channels::run(session, action),
         Statement::Discard(tag) => Ok(discard(session, tag)),

@@ -124,7 +124,9 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
 /// Refuses columns that some node would not read.
 pub(crate) async fn require_readers(session: &Session, types: Vec<ExtensionType>) -> Result<()> {
     let needed = |ty: &ExtensionType| match ty {
-        ExtensionType::Multirange(_) => Formats::MULTIRANGES,
+        ExtensionType::Multirange(_) | ExtensionType::Bit(_) | ExtensionType::VarBit(_) => {
+            Formats::FURTHER_TYPES
+        }
         _ => Formats::EXTENSION_TYPES,
     };
     let Some(newest) = types.into_iter().rev().max_by_key(needed) else { return Ok(()) };

@@ -72,6 +72,7 @@ pub(crate) fn ends(statement: &Statement) -> bool {
         statement,
         Statement::Commit
             | Statement::Chain(_)
+            | Statement::PrepareTransaction
             | Statement::Rollback
             | Statement::Savepoint(Savepoint::BackTo(_))
     )
@@ -237,6 +238,17 @@ pub(crate) async fn chain(session: &Arc<Session>, end: &Statement) -> Result<Out
     control(session, &Statement::Begin("BEGIN", Modes::default())).await?;
     for (name, value) in modes {
         session.set(name, Some(&value?))?;
+    }
+    Ok(output)
+}
+
+/// Answers PREPARE TRANSACTION as PostgreSQL does by default. Clients rely on the end of the block.
+pub(crate) async fn refuse_two_phase(session: &Arc<Session>) -> Result<Output> {
+    let could_commit = matches!(session.transaction_state(), Explicit | Implicit);
+    let output = execute::execute(session, &Statement::Rollback, &[]).await?;
+    if could_commit {
+        return Err(Error::new("55000", "prepared transactions are disabled")
+            .hint("the transaction was rolled back: repeat it, and end it with COMMIT"));
     }
     Ok(output)
 }

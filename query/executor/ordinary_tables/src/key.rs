@@ -46,7 +46,7 @@ pub(crate) const NULL: u8 = 2;
 pub struct IndexPrefix {
     /// Table, space and values.
     pub bytes: Bytes,
-    /// Whether one of the values is NULL.
+    /// Whether one of the values is a NULL that equals no other.
     pub has_null: bool,
 }
 

@@ -1,8 +1,9 @@
 //! Assignment casts: values of any type become those of a column, or fail as in PostgreSQL.
 //!
-//! The table of `typing` decides whether there is a cast, and its method. This module takes arrays
-//! and records apart, and has the conversions of physical types and the input of each column type.
+//! The table of `typing` decides whether there is a cast, and its method. Submodules take arrays
+//! and records apart. This one has the conversions of physical types and the input of each column type.
 
+mod arrays;
 pub(super) mod lenient;
 mod records;
 pub(super) mod series;
@@ -17,10 +18,9 @@ use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float32Array, Int32Array, Int64Array,
     ListArray, PrimitiveArray, StringArray, StringBuilder, new_null_array,
 };
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
 use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Field, Float64Type, Int16Type, Int32Type, Int64Type,
+    ArrowPrimitiveType, DataType, Float64Type, Int16Type, Int32Type, Int64Type,
     IntervalMonthDayNanoType, Time64NanosecondType, TimeUnit, TimestampNanosecondType,
 };
 use datafusion::common::ScalarValue;
@@ -28,7 +28,6 @@ use expressions::functions::text_input;
 use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::time::{DAY_NS, MICROSECOND_NS};
-use values::array::parse_nested;
 use values::declared::uuid;
 use values::error::{Error, Result};
 use values::json;
@@ -254,7 +253,8 @@ fn convert(
         }
         // The text of a record has an array as its text.
         (From::Utf8, To::Array(_)) if from.is_some_and(SqlType::is_array) => {
-            convert(&lists(values.as_string(), &To::Text, zone)?, from, to, zone)
+            let texts = To::Text.with_dimensions(to.dimensions());
+            convert(&arrays::of_texts(values.as_string(), &texts, zone)?, from, to, zone)
         }
         (From::Utf8, _) if from.is_none_or(SqlType::is_array) => {
             read(values.as_string(), to, zone).map(Some)
@@ -262,12 +262,9 @@ fn convert(
         (From::LargeList(item) | From::FixedSizeList(item, _), To::Array(_)) => {
             convert(&cast(values, &From::List(Arc::clone(item)))?, from, to, zone)
         }
-        (From::List(item), To::Array(_)) if matches!(item.data_type(), From::List(_)) => {
-            Err(several_dimensions())
-        }
         (From::List(_), To::Array(element)) => {
             let item = from.and_then(|_| typed::type_of(values, from).item());
-            convert_lists(values.as_list(), item.as_ref(), element, zone)
+            arrays::of_lists(values.as_list(), item.as_ref(), element, zone)
         }
         _ => typed::apply_cast(values, &typed::type_of(values, from), to, zone),
     }
@@ -317,20 +314,6 @@ fn convert_physical(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<O
     }))
 }
 
-fn convert_lists(
-    lists: &ListArray,
-    item: Option<&SqlType>,
-    element: &ColumnType,
-    zone: &Zone,
-) -> Result<Option<ArrayRef>> {
-    let offsets = lists.value_offsets();
-    let (start, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
-    let elements = convert(&lists.values().slice(start, end - start), item, element, zone)?;
-    let Some(elements) = elements else { return Ok(None) };
-    let lengths = offsets.windows(2).map(|pair| (pair[1] - pair[0]) as usize);
-    list_of(elements, lengths.collect(), lists.nulls().cloned()).map(Some)
-}
-
 /// Reads texts as the input function of a type does.
 fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
     if zone.is_strict() && matches!(to, ColumnType::Uuid | ColumnType::Time) {
@@ -377,7 +360,7 @@ fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
             let message = format!("\"{text}\" has more digits behind the point than numeric holds");
             Err(Error::new("22003", message).hint("declare the column as numeric(p, s)"))
         }),
-        ColumnType::Array(element) => lists(texts, element, zone),
+        ColumnType::Array(_) => arrays::of_texts(texts, to, zone),
         _ => Ok(in_microseconds(text_input::read(texts, &arrow_type(to), zone)?)),
     }
 }
@@ -402,10 +385,6 @@ fn invalid(text: &str, to: &ColumnType) -> Error {
 
 fn out_of_range(to: &ColumnType) -> Error {
     Error::new("22003", format!("{} out of range", to.sql()))
-}
-
-fn several_dimensions() -> Error {
-    Error::unsupported("an array of several dimensions in a column").hint("use jsonb")
 }
 
 /// Cuts a text to a length, if only blanks are beyond it.
@@ -676,24 +655,6 @@ fn in_microseconds(values: ArrayRef) -> ArrayRef {
         }
         _ => values,
     }
-}
-
-fn lists(texts: &StringArray, element: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
-    let (mut elements, mut lengths) = (StringBuilder::new(), Vec::with_capacity(texts.len()));
-    for text in texts {
-        let array = parse_nested(text.unwrap_or("{}"))?;
-        if array.lengths.len() > 1 {
-            return Err(several_dimensions());
-        }
-        lengths.push(array.elements.len());
-        elements.extend(array.elements);
-    }
-    list_of(read(&elements.finish(), element, zone)?, lengths, texts.nulls().cloned())
-}
-
-fn list_of(elements: ArrayRef, lengths: Vec<usize>, nulls: Option<NullBuffer>) -> Result<ArrayRef> {
-    let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
-    Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), elements, nulls)?))
 }
 
 #[cfg(test)]

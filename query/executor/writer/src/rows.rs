@@ -111,7 +111,11 @@ impl Keys {
         }
         let prefixes = index_prefixes(table.schema.id, index.space, &held)?.into_iter().enumerate();
         let is_selected = |row| selected.is_none_or(|selected| selected.value(row));
-        let prefixes = prefixes.map(|(row, prefix)| is_selected(row).then_some(prefix)).collect();
+        let prefixes = prefixes.map(|(row, mut prefix)| {
+            prefix.has_null &= !index.nulls_are_equal;
+            is_selected(row).then_some(prefix)
+        });
+        let prefixes = prefixes.collect();
         Ok(Self { values, prefixes, spans: Vec::new() })
     }
     /// Returns the key of a row that no other row of a unique index may have.

@@ -177,16 +177,10 @@ fn is_sequence(schema: &TableSchema) -> Error {
 /// Adds what only a series table has: its stored key, and integers without a sign.
 fn add_storage(definition: &mut OrdinaryTable, table: &TableSchema) {
     let keys = table.columns.iter().filter(|column| is_key(column));
-    let key = (!table.keyless).then(|| Index {
-        id: table.id,
-        name: table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name)),
-        space: Default::default(),
-        kind: IndexKind::PrimaryKey,
-        keys: keys.map(|column| IndexKey::Column(column.id, false)).collect(),
-        predicate: None,
-        orders: Vec::new(),
-        included: Vec::new(),
-        key_rules: None,
+    let key = (!table.keyless).then(|| {
+        let name = table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name));
+        let keys = keys.map(|column| IndexKey::Column(column.id, false)).collect();
+        Index::new(table.id, name, Default::default(), IndexKind::PrimaryKey, keys)
     });
     definition.indexes.extend(key);
     for (column, stored) in definition.columns.iter_mut().zip(&table.columns) {

@@ -6,10 +6,12 @@
 //! | `multiranges` | sets of ranges |
 //! | `hstore`      | `hstore`       |
 //! | `ltree`       | `ltree`        |
+//! | `bits`        | bit strings    |
 //!
 //! The analyzer chooses among the signatures. A new function is a row in one of these modules, and
 //! a line in the manual. [`join_bounds`] lets joins on ranges search.
 
+mod bits;
 mod hstore;
 pub mod join_bounds;
 mod ltree;
@@ -20,5 +22,5 @@ use expressions::overloads::Function;
 
 /// Returns all signatures, the preferred ones first.
 pub fn functions() -> impl Iterator<Item = &'static Function> {
-    [ltree::ALL, ranges::ALL, multiranges::ALL, hstore::ALL].into_iter().flatten()
+    [ltree::ALL, ranges::ALL, multiranges::ALL, hstore::ALL, bits::ALL].into_iter().flatten()
 }

@@ -43,7 +43,6 @@
 //! | `texts`           | small functions of texts and bytes; computed patterns                    |
 //! | `byte_strings`    | parts, ends and bits of a `bytea`                                        |
 //! | `addresses`       | casts, functions and operators of `inet`, `cidr` and `macaddr`           |
-//! | `bits`            | the integer of a string of bits                                          |
 //! | `digests`         | SHA-1, HMAC and UUIDs of names                                           |
 //! | `degrees`         | trigonometric functions in degrees                                       |
 //! | `made_times`      | `make_date`, `make_time`, `make_timestamp`                               |
@@ -69,7 +68,6 @@ pub mod array_search;
 pub mod arrays;
 pub mod asof_match;
 mod bit_xor;
-mod bits;
 mod by_row;
 mod byte_strings;
 pub mod characters;
@@ -167,7 +165,6 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(texts::scalar());
     all.extend(byte_strings::scalar());
     all.extend(hashes::scalar());
-    all.push(by_row::function(&bits::INTEGER));
     all.extend(digests::ALL.iter().map(by_row::function));
     all.extend(uuids::scalars());
     all.extend(addresses::ALL.iter().map(by_row::function));

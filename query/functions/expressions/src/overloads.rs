@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Float32Array, Float64Array, Int32Array,
-    ListBuilder, StringArray, StringBuilder,
+    Int64Array, ListBuilder, StringArray, StringBuilder,
 };
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion::logical_expr::{
@@ -45,6 +45,7 @@ type Code<T> = fn(&Row<'_>) -> Result<Option<T>>;
 pub enum Make {
     Bool(Code<bool>),
     Integer(Code<i32>),
+    BigInt(Code<i64>),
     Real(Code<f32>),
     Double(Code<f64>),
     Bytes(Code<Vec<u8>>),
@@ -82,6 +83,7 @@ impl Function {
         match self.make {
             Make::Bool(_) => pg::BOOL,
             Make::Integer(_) => pg::INT4,
+            Make::BigInt(_) => pg::INT8,
             Make::Real(_) => pg::FLOAT4,
             Make::Double(_) => pg::FLOAT8,
             Make::Bytes(_) => pg::BYTEA,
@@ -239,6 +241,7 @@ impl ScalarUDFImpl for Implementation {
         let made: ArrayRef = match self.function.make {
             Make::Bool(code) => Arc::new(BooleanArray::from(each(&arrays, code)?)),
             Make::Integer(code) => Arc::new(Int32Array::from(each(&arrays, code)?)),
+            Make::BigInt(code) => Arc::new(Int64Array::from(each(&arrays, code)?)),
             Make::Real(code) => Arc::new(Float32Array::from(each(&arrays, code)?)),
             Make::Double(code) => Arc::new(Float64Array::from(each(&arrays, code)?)),
             Make::Bytes(code) => Arc::new(BinaryArray::from_iter(each_sized(&arrays, code)?)),

@@ -24,7 +24,9 @@ impl Deparser<'_> {
         let numbers: Vec<i32> = list.map(|one| one.trim().parse().ok()).collect::<Option<_>>()?;
         let modifier = match (ty.base, numbers.as_slice()) {
             (pg::BPCHAR, []) if text.starts_with("CHAR") => TypeModifier::Length(1),
+            (pg::BIT, []) if text.starts_with("BIT") => TypeModifier::Bits(1),
             (_, []) => ty.modifier,
+            (pg::BIT | pg::VARBIT, [length]) => TypeModifier::Bits(u32::try_from(*length).ok()?),
             (pg::BPCHAR | pg::VARCHAR, [length]) => TypeModifier::Length(*length),
             (pg::NUMERIC, [precision @ ..=1_000]) => TypeModifier::Digits(*precision, 0),
             (pg::NUMERIC, [precision @ ..=1_000, scale]) => {

@@ -33,6 +33,9 @@ impl Deparser<'_> {
             ast::Value::Boolean(truth) => {
                 self.constant(Some(&truth.to_string()), &SqlType::of(pg::BOOL))
             }
+            ast::Value::SingleQuotedByteStringLiteral(bits) => {
+                self.constant(Some(bits), &SqlType::of(pg::BIT))
+            }
             ast::Value::Null => self.constant(None, &SqlType::of(UNKNOWN)),
             ast::Value::SingleQuotedString(text)
             | ast::Value::EscapedStringLiteral(text)

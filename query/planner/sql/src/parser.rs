@@ -357,6 +357,11 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("SET", "SCHEMA") if word(p, 2).is_empty() => settings::schema(p),
         ("SET", "CONSTRAINTS") => set_constraints(p),
         ("UNLISTEN" | "LISTEN" | "NOTIFY", _) => channels::channel(p, &first),
+        ("PREPARE", "TRANSACTION") | ("COMMIT" | "ROLLBACK", "PREPARED")
+            if matches!(p.peek_nth_token_ref(2).token, Token::SingleQuotedString(_)) =>
+        {
+            transactions::two_phase(p)
+        }
         ("ABORT", _) => Ok(transactions::abort(p)),
         ("BEGIN" | "START", _) => transactions::begin(p),
         ("SET", _) if transactions::is_set(p) => transactions::set(p),

@@ -107,6 +107,8 @@ pub enum Statement {
     Rollback,
     /// One of these two with AND CHAIN.
     Chain(Box<Statement>),
+    /// PREPARE TRANSACTION, which only rolls back.
+    PrepareTransaction,
     /// SAVEPOINT, RELEASE SAVEPOINT, ROLLBACK TO SAVEPOINT.
     Savepoint(Savepoint),
     /// Keeps a statement: its name, the types of its parameters, what it is, and the text that it came in.

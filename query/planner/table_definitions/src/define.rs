@@ -64,6 +64,7 @@ use expressions::names_column;
 pub use hypertables::{indexed_tag, interval_of, not_hypertable};
 pub use like::{like_checks, like_ordinary, like_series};
 pub use series::{Additions, bare_additions, key_name};
+pub use user_types::check_one_dimension;
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);

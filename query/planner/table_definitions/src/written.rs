@@ -27,6 +27,11 @@ pub struct Writer<'a> {
     pub is_pretty: bool,
 }
 
+/// Writes the clause of a unique key that says whether its NULLs are equal.
+pub fn nulls(are_equal: bool) -> &'static str {
+    if are_equal { " NULLS NOT DISTINCT" } else { "" }
+}
+
 impl Writer<'_> {
     /// Writes a name.
     pub fn name(&self, name: &str) -> String {
@@ -53,8 +58,9 @@ impl Writer<'_> {
 
     /// Writes what follows the table's name in CREATE INDEX.
     pub fn index(&self, index: &Index) -> String {
-        let keys = index.ordered_keys().map(|(key, order)| {
+        let keys = index.ordered_keys().enumerate().map(|(at, (key, order))| {
             self.key(key)
+                + &index.class(at).map(|class| format!(" {class}")).unwrap_or_default()
                 + match (order.is_descending, order.has_nulls_first) {
                     (false, false) => "",
                     (false, true) => " NULLS FIRST",
@@ -64,7 +70,7 @@ impl Writer<'_> {
         });
         let keys: Vec<String> = keys.collect();
         let rows = index.predicate.as_ref().map(|text| format!(" WHERE {}", self.expression(text)));
-        let included = self.included(index);
+        let included = self.included(index) + nulls(index.nulls_are_equal);
         let settings = index_settings(index).map(|text| format!(" {text}")).unwrap_or_default();
         format!("USING btree ({}){included}{settings}{}", keys.join(", "), rows.unwrap_or_default())
     }
@@ -85,7 +91,9 @@ impl Writer<'_> {
             }
             IndexKind::Plain | IndexKind::Hidden | IndexKind::Unique => return None,
         };
-        Some(format!("{kind} ({}){}", self.columns(index.leading_columns()), self.included(index)))
+        let (nulls, columns) =
+            (nulls(index.nulls_are_equal), self.columns(index.leading_columns()));
+        Some(format!("{kind}{nulls} ({columns}){}", self.included(index)))
     }
 
     /// Writes a CHECK constraint.

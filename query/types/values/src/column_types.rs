@@ -4,6 +4,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use model::extension_type::ExtensionType::{Bit, VarBit};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use model::user_type::UserType;
@@ -93,6 +94,9 @@ impl SqlType {
                 return Self::of_enum(&enums::definition(own));
             }
             (ColumnType::Native(form), _) => return Self::of_form(form.clone()),
+            (ColumnType::Extension(Bit(Some(length)) | VarBit(Some(length))), _) => {
+                (TypeModifier::Bits(*length), Detail::None)
+            }
             (ColumnType::Extension(own), _) => {
                 (own.modifier().map_or(TypeModifier::None, TypeModifier::Shape), Detail::None)
             }
@@ -105,7 +109,7 @@ impl SqlType {
     }
 
     /// Undoes [`Self::of_stored`] in a database with some enums. Another enum, and a type that only
-    /// expressions have, becomes `text`. No column holds records or arrays of arrays.
+    /// expressions have, becomes `text`. It gives none for records and arrays of arrays.
     pub fn stored(&self, enums: &[UserType]) -> Option<ColumnType> {
         if let Some(item) = self.item() {
             let element = item.stored(enums).filter(|_| !item.is_array());

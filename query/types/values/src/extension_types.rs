@@ -15,7 +15,7 @@ use crate::spatial::{self, Spatial, WGS_84, ewkb, invalid};
 use crate::text_search::{Query, Vector};
 use crate::time_tz::TimeTz;
 use crate::time_zone::Zone;
-use crate::{ltree, pg_type as pg};
+use crate::{bits, ltree, pg_type as pg};
 
 /// The version that precedes the binary form of an `ltree` or an `lquery`.
 const LTREE_VERSION: u8 = 1;
@@ -32,6 +32,8 @@ pub fn oid(ty: ExtensionType) -> i32 {
         ExtensionType::Hstore => pg::HSTORE,
         ExtensionType::Point => pg::POINT,
         ExtensionType::TimeTz => pg::TIMETZ,
+        ExtensionType::Bit(_) => pg::BIT,
+        ExtensionType::VarBit(_) => pg::VARBIT,
         ExtensionType::TsVector => pg::TSVECTOR,
         ExtensionType::TsQuery => pg::TSQUERY,
         ExtensionType::Range(RangeKind::Int4) => pg::INT4RANGE,
@@ -61,6 +63,8 @@ pub fn array(ty: ExtensionType) -> (i32, &'static str) {
         ExtensionType::Hstore => "_hstore",
         ExtensionType::Point
         | ExtensionType::TimeTz
+        | ExtensionType::Bit(_)
+        | ExtensionType::VarBit(_)
         | ExtensionType::Range(_)
         | ExtensionType::Multirange(_)
         | ExtensionType::TsVector
@@ -110,6 +114,7 @@ pub fn with_arguments(ty: ExtensionType, arguments: &[String]) -> Result<Extensi
 pub fn canonical(text: &str, ty: ExtensionType, zone: &Zone) -> Result<String> {
     match ty {
         ExtensionType::Citext => Ok(text.to_owned()),
+        ExtensionType::Bit(_) | ExtensionType::VarBit(_) => bits::parse(text, ty),
         ExtensionType::Hstore => Ok(Hstore::parse(text)?.text()),
         ExtensionType::Point => Ok(Point::parse(text)?.text()),
         ExtensionType::TsVector => Vector::parse(text)?.stored(),
@@ -145,6 +150,7 @@ pub fn key(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
 pub fn to_binary(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
     match ty {
         ExtensionType::Citext => Ok(text.into()),
+        ExtensionType::Bit(_) | ExtensionType::VarBit(_) => Ok(bits::to_binary(text)),
         ExtensionType::Hstore => Ok(Hstore::parse(text)?.to_binary()),
         ExtensionType::Point => Ok(Point::parse(text)?.to_binary()),
         ExtensionType::TsVector => Ok(Vector::parse(text)?.to_binary()),
@@ -166,6 +172,7 @@ pub fn to_binary(text: &str, ty: ExtensionType) -> Result<Vec<u8>> {
 pub fn from_binary(bytes: &[u8], ty: ExtensionType) -> Option<String> {
     match ty {
         ExtensionType::Citext => utf8(bytes),
+        ExtensionType::Bit(_) | ExtensionType::VarBit(_) => bits::from_binary(bytes),
         ExtensionType::Hstore => Some(Hstore::from_binary(bytes)?.text()),
         ExtensionType::Point => Some(Point::from_binary(bytes)?.text()),
         ExtensionType::TsVector => Vector::from_binary(bytes)?.stored().ok(),

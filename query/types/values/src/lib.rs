@@ -14,7 +14,7 @@
 //! | `address`                                          | `inet`, `cidr` and `macaddr`                     |
 //! | `extension_types`, `spatial`, `cube`, `ltree`      | the types of PostGIS and of other extensions     |
 //! | `range`, `multirange`                              | ranges and their sets, held as their strings     |
-//! | `point`, `time_tz`, `hstore`, `record`             | further types that are held as their strings     |
+//! | `bits`, `point`, `time_tz`, `hstore`, `record`     | further types that are held as their strings     |
 //! | `text_search`                                      | `tsvector` and `tsquery`                         |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
@@ -31,6 +31,7 @@
 
 pub mod address;
 pub mod array;
+pub mod bits;
 pub mod bytes;
 pub mod column_types;
 pub mod cube;

@@ -15,7 +15,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Int32Type, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
-use model::extension_type::RangeKind;
+use model::extension_type::{ExtensionType, RangeKind};
 
 use crate::error::Error;
 use crate::multirange::Multirange;
@@ -78,7 +78,7 @@ pub fn reads_otherwise(type_oid: i32) -> bool {
 }
 
 fn has_instants(type_oid: i32) -> bool {
-    matches!(type_oid, pg::TSTZRANGE | pg::TSTZMULTIRANGE)
+    crate::extension_types::of_oid(type_oid).is_some_and(ExtensionType::has_instants)
 }
 
 /// Returns whether a type is that of a column with texts beside its values.

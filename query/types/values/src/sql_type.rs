@@ -202,8 +202,19 @@ impl SqlType {
     /// Returns the type of its values or their elements, if that is one of an extension.
     pub fn extension_type(&self) -> Option<ExtensionType> {
         let bare = crate::extension_types::of_oid(self.base)?;
-        let TypeModifier::Shape(modifier) = self.modifier else { return Some(bare) };
-        Some(bare.with_modifier(Some(modifier)))
+        Some(match (bare, self.modifier) {
+            (_, TypeModifier::Shape(modifier)) => bare.with_modifier(Some(modifier)),
+            (ExtensionType::Bit(_), TypeModifier::Bits(length)) => ExtensionType::Bit(Some(length)),
+            (ExtensionType::VarBit(_), TypeModifier::Bits(most)) => {
+                ExtensionType::VarBit(Some(most))
+            }
+            _ => bare,
+        })
+    }
+
+    /// Returns whether it is one `bit` or `bit varying`.
+    pub fn is_bits(&self) -> bool {
+        self.is(pg::BIT) || self.is(pg::VARBIT)
     }
 
     /// Returns whether it is one `pg_lsn`.

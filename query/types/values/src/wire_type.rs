@@ -139,8 +139,8 @@ impl WireType {
     /// Returns the type that reads the values of a table's column. A user's type lacks its OID.
     pub fn of_stored(stored: &ColumnType) -> Self {
         match stored {
-            ColumnType::Array(element) => {
-                let element = Self::of_stored(element);
+            ColumnType::Array(_) => {
+                let element = Self::of_stored(stored.element());
                 let oid = array_of(element.oid).unwrap_or(pg::TEXT_ARRAY);
                 element.array(oid)
             }

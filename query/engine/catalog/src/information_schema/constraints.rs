@@ -36,12 +36,15 @@ impl Source<'_> {
 
     fn table_constraints(&self, rows: &mut Rows<'_>, one: &Relation) {
         let mut add = |name: &str, kind: &str, timing: Timing| {
+            let is_not_distinct =
+                one.parts.indexes.iter().any(|index| index.name == name && index.nulls_are_equal);
+            let nulls_distinct = if is_not_distinct { "NO" } else { "YES" };
             let rest = [
                 ("constraint_type", kind.into()),
                 ("is_deferrable", yes_or_no(timing != Timing::NotDeferrable)),
                 ("initially_deferred", yes_or_no(timing == Timing::Deferred)),
                 ("enforced", "YES".into()),
-                ("nulls_distinct", (kind == "UNIQUE").then_some("YES").into()),
+                ("nulls_distinct", (kind == "UNIQUE").then_some(nulls_distinct).into()),
             ];
             rows.add(self.constraint(one, name).into_iter().chain(self.named(one)).chain(rest));
         };

@@ -263,9 +263,12 @@ impl Source<'_> {
         let is_text = matches!(column.type_oid, pg::TEXT | pg::VARCHAR | pg::BPCHAR);
         let length = match column.modifier {
             TypeModifier::Length(length) if is_text => Some(length),
+            TypeModifier::Bits(length) if matches!(column.type_oid, pg::BIT | pg::VARBIT) => {
+                Some(length.cast_signed())
+            }
             _ => None,
         };
-        let bytes = length.map(|length| length.saturating_mul(4)).or(is_text.then_some(1 << 30));
+        let bytes = is_text.then(|| length.map_or(1 << 30, |length| length.saturating_mul(4)));
         [
             ("column_name", (&column.name).into()),
             ("ordinal_position", (at + 1).into()),

@@ -19,26 +19,29 @@ pub(super) fn indexes(
     exported: &Exported,
     is_dump: bool,
 ) {
-    // OID, method, type, whether it is the default.
-    let classes = exported.fields("pg_opclass", [0, 1, 6, 7]);
-    let classes =
-        classes.filter(|[_, method, _, usual]| method.parse() == Ok(BTREE) && usual == "t");
-    let classes: Vec<(i32, i32)> =
-        classes.filter_map(|[oid, _, of, _]| Some((of.parse().ok()?, oid.parse().ok()?))).collect();
-    let class = |type_oid: i32| {
+    // OID, method, name, type, whether it is the default.
+    let classes = exported.fields("pg_opclass", [0, 1, 2, 6, 7]);
+    let classes: Vec<_> = classes.filter(|[_, method, ..]| method.parse() == Ok(BTREE)).collect();
+    let class = |written: Option<&str>, type_oid: i32| {
         let type_oid = if matches!(type_oid, pg::VARCHAR | pg::JSON) { pg::TEXT } else { type_oid };
-        classes.iter().find(|(of, _)| *of == type_oid).map_or(ARRAY_OPS, |(_, class)| *class)
+        let found = classes.iter().find(|[_, _, name, of, usual]| match written {
+            Some(written) => name == written,
+            None => usual == "t" && of.parse() == Ok(type_oid),
+        });
+        found.and_then(|[oid, ..]| oid.parse().ok()).unwrap_or(ARRAY_OPS)
     };
     for one in relations {
         for index in &one.parts.indexes {
             let keys = || index.keys.iter().take(index.keys.len() - index.included_count);
             let type_of = |key: &Key| one.column(key.place).map_or(pg::TEXT, |own| own.type_oid);
+            let classes = keys().map(|key| class(key.class.as_deref(), type_of(key)));
             rows.add([
                 ("indexrelid", index.oid.into()),
                 ("indrelid", one.oid.into()),
                 ("indnatts", index.keys.len().into()),
                 ("indnkeyatts", keys().len().into()),
                 ("indisunique", index.is_unique.into()),
+                ("indnullsnotdistinct", index.nulls_are_equal.into()),
                 ("indisprimary", index.is_primary.into()),
                 ("indisexclusion", one.parts.exclusion(index).is_some().into()),
                 ("indimmediate", true.into()),
@@ -48,7 +51,7 @@ pub(super) fn indexes(
                 ("indislive", true.into()),
                 ("indkey", Cell::vector(index.keys.iter().map(|key| key.place))),
                 ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
-                ("indclass", Cell::vector(keys().map(type_of).map(class))),
+                ("indclass", Cell::vector(classes)),
                 ("indoption", Cell::vector(keys().map(|key| key.options))),
                 ("indexprs", index.expressions().into()),
                 ("indpred", index.predicate.as_ref().map(|text| &text.full).into()),

@@ -215,20 +215,23 @@ fn key_place(table: &OrdinaryTable, key: &IndexKey) -> i16 {
 }
 
 fn index(table: &OrdinaryTable, index: &defined::Index) -> Index {
-    let key = |(key, order): (&IndexKey, defined::KeyOrder)| Key {
+    let key = |(at, (key, order)): (usize, (&IndexKey, defined::KeyOrder))| Key {
+        class: index.class(at).map(str::to_owned),
         place: key_place(table, key),
         options: i16::from(order.is_descending) + 2 * i16::from(order.has_nulls_first),
         text: text(table, |writer| writer.key(key)),
     };
     let unordered = defined::KeyOrder { is_descending: false, has_nulls_first: false };
-    let included = index.included.iter().map(|id| key((&IndexKey::Column(*id, false), unordered)));
+    let included: Vec<_> = index.included.iter().map(|id| IndexKey::Column(*id, false)).collect();
+    let keys = index.ordered_keys().chain(included.iter().map(|key| (key, unordered)));
     let condition = |stored: &String| text(table, |writer| writer.expression(stored));
     Index {
         oid: object_oid(index.id),
         name: index.name.clone(),
         is_unique: index.is_unique(),
         is_primary: index.kind == IndexKind::PrimaryKey,
-        keys: index.ordered_keys().map(key).chain(included).collect(),
+        nulls_are_equal: index.nulls_are_equal,
+        keys: keys.enumerate().map(key).collect(),
         included_count: index.included.len(),
         predicate: index.predicate.as_ref().map(condition),
         settings: table_definitions::written::index_settings(index),

@@ -68,7 +68,10 @@ impl DumpedTypes {
                 // A dump of `postgresql` may be restored in either dialect.
                 let form = form.filter(|form| [*form, dialect].contains(&Dialect::Postgresql));
                 let is_last = at + 1 == relation.columns.len();
-                let after = is_last.then(|| note_of(catalog, table)).flatten().unwrap_or_default();
+                let note = is_last.then(|| note_of(catalog, table)).flatten().unwrap_or_default();
+                // The name of an array's type has one pair of brackets.
+                let dimensions = defined.get(at).map_or(0, |own| own.column_type.dimensions());
+                let after = "[]".repeat(dimensions.saturating_sub(1)) + &note;
                 if form.is_some() || !after.is_empty() {
                     let (before, modifier) = (form.map_or("", mark), column.listed_type().1);
                     made.add((relation.oid, at), DumpedType { before, modifier, after });

@@ -41,6 +41,7 @@ pub struct Index {
     pub name: String,
     pub(crate) is_unique: bool,
     pub(crate) is_primary: bool,
+    pub(crate) nulls_are_equal: bool,
     /// The parts of its key, then the columns of INCLUDE.
     pub keys: Vec<Key>,
     pub(crate) included_count: usize,
@@ -57,6 +58,8 @@ pub struct Key {
     pub(crate) place: i16,
     /// As `indoption` has them: 1 for DESC, and 2 for NULLS FIRST.
     pub(crate) options: i16,
+    /// Its operator class, unless that is the default one.
+    pub(crate) class: Option<String>,
     pub text: Text,
 }
 
@@ -152,6 +155,7 @@ impl Parts {
         let key = |(place, name): (&i16, String)| Key {
             place: *place,
             options: 0,
+            class: None,
             text: Text::same(name),
         };
         let index = Index {
@@ -159,6 +163,7 @@ impl Parts {
             name: one.key_name.clone(),
             is_unique: true,
             is_primary: true,
+            nulls_are_equal: false,
             included_count: 0,
             keys: one.key.iter().zip(names).map(key).collect(),
             predicate: None,

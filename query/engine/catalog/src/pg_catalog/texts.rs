@@ -165,7 +165,8 @@ impl<'a> Texts<'a> {
     pub(crate) fn index(&self, table: &Relation, index: &Index) -> String {
         let list = |keys: &[Key]| {
             let key = |key: &Key| {
-                self.key(table, key) + DIRECTIONS[usize::from(key.options.unsigned_abs())]
+                let class = key.class.as_ref().map(|class| format!(" {class}")).unwrap_or_default();
+                self.key(table, key) + &class + DIRECTIONS[usize::from(key.options.unsigned_abs())]
             };
             keys.iter().map(key).collect::<Vec<_>>().join(", ")
         };
@@ -182,6 +183,7 @@ impl<'a> Texts<'a> {
         if !included.is_empty() {
             text += &format!(" INCLUDE ({})", list(included));
         }
+        text += table_definitions::written::nulls(index.nulls_are_equal);
         if let Some(settings) = index.settings.as_ref().filter(|_| self.dump.is_some()) {
             text += &format!(" {}", Note::Index.written(settings));
         }

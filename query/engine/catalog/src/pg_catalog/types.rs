@@ -27,7 +27,9 @@ pub fn written(exported: &Exported, oid: i32, modifier: Option<i32>) -> Option<S
         TypeModifier::Shape(shape) => format!("{name}({shape})"),
         // They follow the first word.
         TypeModifier::SecondDigits(digits) => name.replacen(' ', &format!("({digits}) "), 1),
-        _ if given >= 0 && matches!(oid, pg::BIT | pg::VARBIT) => format!("{name}({given})"),
+        TypeModifier::Bits(length) => format!("{name}({length})"),
+        // Without quotes it would have one bit.
+        TypeModifier::None if modifier.is_some() && oid == pg::BIT => "\"bit\"".to_owned(),
         TypeModifier::None => name.into_owned(),
     })
 }

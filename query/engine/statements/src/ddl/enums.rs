@@ -9,7 +9,7 @@ use model::user_type::TypeBody;
 use sql::object_names::{Name, each_name};
 use sql::statement::definition::EnumAction;
 use sql::statement::ordinary::{Ddl, NewTable};
-use table_definitions::define::has_dependents;
+use table_definitions::define::{check_one_dimension, has_dependents};
 use table_definitions::written::dump::statement_of_type;
 use values::error::{Error, Result};
 
@@ -74,6 +74,8 @@ async fn body_of(session: &Arc<Session>, written: &NewTable, is_domain: bool) ->
             Some(if at == 0 { format!("{name}_check") } else { format!("{name}_check{at}") });
     }
     let table = planned_definition(session, &Ddl::CreateTable(written)).await?;
+    let mut columns = table.columns.iter();
+    columns.try_for_each(|one| check_one_dimension(&one.name, &one.column_type))?;
     let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
     crate::extensions::require_readers(session, types.collect()).await?;
     for text in table.expressions() {

@@ -363,6 +363,14 @@ async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
         }
         let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
         crate::extensions::require_readers(session, types.collect()).await?;
+        if table.columns.iter().any(|column| column.column_type.dimensions() > 1) {
+            let feature = "a column of arrays of several dimensions";
+            crate::nodes::require_formats(session, meta::Formats::FURTHER_TYPES, feature).await?;
+        }
+        if table.indexes.iter().any(|index| index.nulls_are_equal) {
+            let feature = "NULLS NOT DISTINCT";
+            crate::nodes::require_formats(session, meta::Formats::INDEX_OPTIONS, feature).await?;
+        }
         if table.indexes.iter().any(|index| index.is_exclusion()) {
             crate::nodes::require_formats(
                 session,

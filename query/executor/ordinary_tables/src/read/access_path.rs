@@ -248,17 +248,9 @@ mod tests {
             domain: None,
             second_digits: None,
         };
-        let index = Index {
-            id: TableId(2),
-            name: "key".to_owned(),
-            space: SpaceId(1),
-            kind: IndexKind::PrimaryKey,
-            keys: vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)],
-            predicate: None,
-            orders: Vec::new(),
-            included: Vec::new(),
-            key_rules: None,
-        };
+        let keys = vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)];
+        let index =
+            Index::new(TableId(2), "key".to_owned(), SpaceId(1), IndexKind::PrimaryKey, keys);
         OrdinaryTable {
             columns: vec![column(1, "a"), column(2, "b")],
             indexes: vec![index],

@@ -12,6 +12,7 @@ use expressions::rules::levels::deepest_path;
 use expressions::rules::timestamps::INSTANT_OF;
 use expressions::walk::Walk;
 use model::sqlstate::WRONG_OBJECT_TYPE;
+use model::user_type::UserType;
 use typing::{Reach, SqlType};
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
@@ -601,21 +602,21 @@ impl Analyzer<'_> {
         if !self.is_postgresql() && value.ty.extension_type().is_none() {
             return self.implementation("pg_typeof", vec![Self::narrowed(value.clone())]);
         }
-        let name =
-            quoted_ident(&value.ty.element().name()) + if value.ty.is_array() { "[]" } else { "" };
-        let regtype = self.usual(pg::REGTYPE);
-        let name = match value.ty.labels.as_deref() {
-            None => Typed::literal(value.ty.oid()).with_type(regtype),
-            Some(own)
-                if self
-                    .catalog
-                    .user_type(&[values::enums::name(own).to_owned()])
-                    .is_some_and(|found| values::enums::definition(&found) == own) =>
-            {
-                self.convert(Typed::literal(name), &regtype)?
-            }
-            // Its name would not find an enum of another database.
-            Some(_) => Typed::literal(name),
+        let composite = self.composite_of(&value.ty);
+        let bare = composite.as_ref().map_or(value.ty.element().name(), |own| own.name.clone());
+        let name = quoted_ident(&bare) + if value.ty.is_array() { "[]" } else { "" };
+        let (regtype, labels) = (self.usual(pg::REGTYPE), value.ty.labels.as_deref());
+        let is_own = |found: UserType| match &composite {
+            Some(own) => own.body == found.body,
+            None => labels == Some(&values::enums::definition(&found)),
+        };
+        let name = if composite.is_none() && labels.is_none() {
+            Typed::literal(value.ty.oid()).with_type(regtype)
+        } else if self.catalog.user_type(&[bare]).is_some_and(is_own) {
+            self.convert(Typed::literal(name), &regtype)?
+        } else {
+            // Its name would not find a type of another database.
+            Typed::literal(name)
         };
         // The value stays in the plan, for it may be an aggregate.
         self.expand("CASE WHEN $1 IS NULL THEN $2 ELSE $2 END", vec![value.clone(), name])

@@ -64,9 +64,6 @@ impl Analyzer<'_> {
             ast::CastKind::Cast | ast::CastKind::DoubleColon => false,
             ast::CastKind::TryCast | ast::CastKind::SafeCast => true,
         };
-        if !is_try && let Some(value) = self.integer_of_bits(tree, &target.ty)? {
-            return self.cast_to(value, &target);
-        }
         let mut value = self.operand_of_cast(tree, &target)?;
         if let Some((_, result)) = super::user_types::split_mark(&value.expr) {
             value.expr = result.clone();
@@ -151,8 +148,11 @@ impl Analyzer<'_> {
     /// `type 'text'`.
     pub(super) fn typed_string(&mut self, text: Typed, written: &ast::DataType) -> Result<Typed> {
         let mut target = self.target(written)?;
-        // Only a cast gives `char` the length 1.
-        if matches!(written, ast::DataType::Char(None) | ast::DataType::Character(None)) {
+        // Only a cast gives `char` and `bit` the length 1.
+        if let ast::DataType::Char(None)
+        | ast::DataType::Character(None)
+        | ast::DataType::Bit(None) = written
+        {
             target.modifier = Modifier::None;
         }
         let value = self.cast_to(text, &target)?;
@@ -199,7 +199,8 @@ impl Analyzer<'_> {
         };
         cast.ty.reach = reach(&cast.ty);
         // The dialect `cnosdb` does not apply every modifier.
-        let is_applied = self.is_postgresql() || matches!(target.modifier, Modifier::Shape(_));
+        let is_applied = self.is_postgresql()
+            || matches!(target.modifier, Modifier::Shape(_) | Modifier::Bits(_));
         cast.ty.modifier = if is_applied { target.declared() } else { TypeModifier::None };
         if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
             cast.origin = Origin::Computed;
@@ -252,7 +253,7 @@ impl Analyzer<'_> {
         let array = self.convert(value, &ty)?;
         let is_modified = match target.modifier {
             Modifier::None | Modifier::Digits => false,
-            Modifier::FreeDigits(..) | Modifier::Shape(_) => true,
+            Modifier::FreeDigits(..) | Modifier::Shape(_) | Modifier::Bits(_) => true,
             _ => self.is_postgresql(),
         };
         if !is_modified || array.is_null() {
@@ -298,6 +299,7 @@ impl Analyzer<'_> {
         let mut ty = self.wide_enough(target.ty.clone(), &value);
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {
+            (_, Modifier::Bits(length)) => return self.cast_to_bits(value, &ty, length),
             (form, Modifier::None)
                 if form.is_decimal() || (ty.is_free() && self.is_postgresql()) =>
             {
@@ -347,7 +349,7 @@ impl Analyzer<'_> {
             Modifier::None if ty.is_free() && !self.is_postgresql() => {
                 Ok(super::numerics::freed(value))
             }
-            Modifier::None | Modifier::Address(_) => self.padded(value),
+            Modifier::None | Modifier::Address(_) | Modifier::Bits(_) => self.padded(value),
             Modifier::LogPosition => {
                 Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
             }

@@ -404,6 +404,11 @@ impl Analyzer<'_> {
             None if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
             None if self.has_blanks(&value.ty) => self.trimmed(value),
             None if value.ty.is_log_position() => self.expand(LOG_POSITION_KEY, vec![value]),
+            // Their elements count before their shapes.
+            None if value.ty.dimensions() > 1 && self.is_postgresql() => {
+                let elements = super::numerics::keyed(value);
+                Ok(Typed::of_form(order_key(elements.expr), DataType::Binary))
+            }
             None => Ok(super::numerics::keyed(value)),
         }
     }

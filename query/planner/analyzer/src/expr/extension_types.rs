@@ -27,8 +27,9 @@ pub(crate) fn check_equality<'t>(types: impl IntoIterator<Item = &'t SqlType>) -
 
 /// Refuses `<` and its like for those of these types that have no order.
 pub(super) fn check_order(values: &[Typed]) -> Result<()> {
-    let has_order =
-        |ty: &SqlType| ty.is(LTREE) || ty.extension_type().is_some_and(ExtensionType::has_keys);
+    let has_order = |ty: &SqlType| {
+        ty.is(LTREE) || ty.is_bits() || ty.extension_type().is_some_and(ExtensionType::has_keys)
+    };
     match values.iter().find(|value| is_of_extension(&value.ty) && !has_order(&value.ty)) {
         Some(value) => Err(Error::unsupported(format!("the order of type {}", value.ty.name()))
             .hint("compare its parts or its text")),
@@ -47,6 +48,9 @@ impl Analyzer<'_> {
             return Ok(Some(converted));
         }
         if let Some(converted) = self.convert_to_multirange(value, to)? {
+            return Ok(Some(converted));
+        }
+        if let Some(converted) = self.convert_bits(value, to)? {
             return Ok(Some(converted));
         }
         let has_input = to
@@ -106,6 +110,7 @@ impl Analyzer<'_> {
                 self.function(if name == "each" { "json_each_text" } else { "unnest" }, vec![array])
                     .map(Some)
             }
+            (_, [bits, ..]) if bits.ty.is_bits() => self.bits_call(name, arguments),
             (_, [_, time]) if time.ty.is(pg::TIMETZ) => self.time_tz_call(name, arguments),
             _ => match self.multirange_call(name, arguments)? {
                 None => self.range_call(name, arguments),
@@ -149,6 +154,11 @@ impl Analyzer<'_> {
             } else {
                 Ok(None)
             };
+        }
+        if (left.ty.is_bits() || right.ty.is_bits())
+            && let Some(value) = self.bits_operator(left, symbol, right)?
+        {
+            return Ok(Some(value));
         }
         if let Some(value) = self.multirange_operator(left, symbol, right)? {
             return Ok(Some(value));

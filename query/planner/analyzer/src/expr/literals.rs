@@ -70,17 +70,17 @@ impl Analyzer<'_> {
                     .filter(|start| start.line > 0 && self.is_in_own_text());
                 Ok(Typed { origin: Origin::Quoted(start), ..Typed::quoted(text) })
             }
-            ast::Value::HexStringLiteral(_) if self.is_postgresql() => {
-                Err(Error::unsupported("type bit").hint(r"write bytes as '\x1f'::bytea"))
+            ast::Value::HexStringLiteral(digits) if self.is_postgresql() => {
+                self.bits_literal('x', digits)
             }
             ast::Value::HexStringLiteral(digits) => {
                 let padding = if digits.len().is_multiple_of(2) { "" } else { "0" };
                 let bytes = values::bytes::parse_bytes(&format!("\\x{padding}{digits}"))?;
                 Ok(Typed::literal(ScalarValue::Binary(Some(bytes))))
             }
-            ast::Value::SingleQuotedByteStringLiteral(_)
-            | ast::Value::DoubleQuotedByteStringLiteral(_) => Err(Error::unsupported("type bit")),
-            ast::Value::TripleSingleQuotedString(_)
+            ast::Value::SingleQuotedByteStringLiteral(digits) => self.bits_literal('b', digits),
+            ast::Value::DoubleQuotedByteStringLiteral(_)
+            | ast::Value::TripleSingleQuotedString(_)
             | ast::Value::TripleDoubleQuotedString(_)
             | ast::Value::TripleSingleQuotedByteStringLiteral(_)
             | ast::Value::TripleDoubleQuotedByteStringLiteral(_)

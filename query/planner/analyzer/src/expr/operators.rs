@@ -381,6 +381,9 @@ impl Analyzer<'_> {
             }
             UnaryOperator::BitwiseNot => {
                 let mut value = self.expr(tree)?;
+                if value.ty.is_bits() {
+                    return self.inverted_bits(&value);
+                }
                 if value.ty.is_ip()
                     && let Some(inverse) = self.address_call("~", std::slice::from_ref(&value))?
                 {

@@ -94,7 +94,12 @@ impl Analyzer<'_> {
             self.describe_as(&bound, pg::INT4);
             self.convert(bound, &self.usual(pg::INT8))
         };
+        let several_dimensions = || {
+            Error::unsupported("an assignment to a part of an array of several dimensions")
+                .hint("assign the whole array")
+        };
         let (first, last, new) = match chain {
+            _ if array.ty.dimensions() > 1 => return Err(several_dimensions()),
             [AccessExpr::Subscript(Subscript::Index { index })] => {
                 let (at, element) = (bound(Some(index), 1)?, array.ty.element());
                 let value = self.convert(value, &element)?;
@@ -108,7 +113,7 @@ impl Analyzer<'_> {
                 bound(upper_bound.as_ref(), TO_THE_END)?,
                 self.convert(value, &array.ty)?,
             ),
-            _ => return Err(Error::unsupported("an array of several dimensions in a column")),
+            _ => return Err(several_dimensions()),
         };
         let new = Typed::new(plain_cast(new, &array.ty.form), array.ty.clone());
         self.implementation(ARRAY_WITH, vec![array, first, last, new])

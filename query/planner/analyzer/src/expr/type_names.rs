@@ -8,6 +8,7 @@ use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::{element_type, parts};
 use sql::statement::ordinary::{WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
 use typing::{BPCHAR, SqlType, TypeModifier};
+use values::bits::checked_length;
 use values::column_types::{self, LENGTH_MAX};
 use values::error::{Error, Result};
 use values::extension_types;
@@ -32,6 +33,8 @@ pub(super) enum Modifier {
     None,
     /// The most characters.
     Length(u64),
+    /// The length of a bit string.
+    Bits(u32),
     /// Those of a `numeric`, which its form has.
     Digits,
     /// Those of a `numeric` in the free form.
@@ -60,6 +63,7 @@ impl Target {
                 TypeModifier::Digits(precision.into(), scale.into())
             }
             Modifier::Precision(digits @ ..=6) => TypeModifier::SecondDigits(digits as i32),
+            Modifier::Bits(length) => TypeModifier::Bits(length),
             Modifier::Shape(shape) => TypeModifier::Shape(shape),
             _ => TypeModifier::None,
         }
@@ -98,6 +102,17 @@ impl Analyzer<'_> {
             Sql::Float(_) => (pg::FLOAT8, Modifier::None),
             Sql::Numeric(written) | Sql::Decimal(written) | Sql::Dec(written) => {
                 return self.numeric_target(written);
+            }
+            Sql::Bit(None) | Sql::VarBit(None)
+                if let path = [written.to_string().to_lowercase()]
+                    && self.catalog.user_type(&path).is_some() =>
+            {
+                return self.named_type(&path, false);
+            }
+            Sql::Bit(length) => (pg::BIT, Modifier::Bits(checked_length(length.unwrap_or(1))?)),
+            Sql::BitVarying(most) | Sql::VarBit(most) => {
+                let most = most.map(checked_length).transpose()?;
+                (pg::VARBIT, most.map_or(Modifier::None, Modifier::Bits))
             }
             Sql::String(_) => (pg::TEXT, Modifier::None),
             Sql::Char(most) | Sql::Character(most) => {

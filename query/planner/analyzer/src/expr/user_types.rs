@@ -48,18 +48,23 @@ impl Analyzer<'_> {
         Ok(ty)
     }
 
-    /// Returns the field of an answer's column that has the texts of a composite type, so that a table which is made
-    /// of it has that type. Records have no name: of types with the same fields, the first one counts.
-    pub(crate) fn composite_field(&self, name: &str, ty: &SqlType) -> Option<Field> {
-        let known = self.composites.borrow();
+    /// Returns the composite type of some records or their arrays. Records have no name: of the
+    /// statement's types with the same fields, the first one counts.
+    pub(crate) fn composite_of(&self, ty: &SqlType) -> Option<UserType> {
         let is_same =
             |other: &SqlType| other.fields == ty.fields && other.form == ty.element().form;
-        let (own, _) = known.iter().find(|(_, other)| is_same(other))?;
+        let known = self.composites.borrow();
+        known.iter().find(|(_, other)| is_same(other)).map(|(own, _)| own.clone())
+    }
+
+    /// Returns the field of an answer's column that has the texts of a composite type, so that a table which is made
+    /// of it has that type.
+    pub(crate) fn composite_field(&self, name: &str, ty: &SqlType) -> Option<Field> {
+        let own = self.composite_of(ty)?;
         let element = ColumnType::Enum(Box::new(own.clone()));
         Some(column_types::field(&OrdinaryColumn {
             name: name.to_owned(),
-            column_type: (0..ty.dimensions())
-                .fold(element, |item, _| ColumnType::Array(Box::new(item))),
+            column_type: element.with_dimensions(ty.dimensions()),
             second_digits: None,
             ..own.fields()?.first()?.clone()
         }))

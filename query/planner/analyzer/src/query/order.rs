@@ -382,7 +382,8 @@ impl Analyzer<'_> {
                 block.items[item].value.expr = ident(&name);
             }
             computed.extend(known.is_none().then(|| (key, name.clone())));
-            let form = if self.has_nested_keys(&value.ty) {
+            let has_shapes = value.ty.dimensions() > 1 && self.is_postgresql();
+            let form = if has_shapes || self.has_nested_keys(&value.ty) {
                 DataType::Binary
             } else {
                 keyed(value.clone()).ty.form

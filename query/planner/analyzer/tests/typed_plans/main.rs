@@ -74,6 +74,7 @@ fn column(field: &FieldRef) -> String {
     let name = answer_form(field).map_or_else(|| ty.name(), |sent| SqlType::of_form(sent).name());
     let modifier = match ty.modifier {
         TypeModifier::None => String::new(),
+        TypeModifier::Bits(length) => format!("({length})"),
         TypeModifier::Shape(shape) => format!("({shape})"),
         TypeModifier::Length(most) | TypeModifier::SecondDigits(most) => format!("({most})"),
         TypeModifier::Digits(precision, scale) => format!("({precision},{scale})"),

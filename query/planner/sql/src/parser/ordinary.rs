@@ -106,8 +106,11 @@ fn key(
     rule: fn(Vec<String>) -> Rule,
     column: Option<&str>,
 ) -> Parsed<Constraint> {
-    indexes::nulls_distinct(p)?;
-    let columns = column.map_or_else(|| names(p), |column| Ok(vec![column.to_owned()]))?;
+    let nulls_are_equal = indexes::nulls_are_equal(p);
+    let rule = rule(column.map_or_else(|| names(p), |column| Ok(vec![column.to_owned()]))?);
+    if nulls_are_equal && matches!(rule, Rule::PrimaryKey(_)) {
+        return Err(Error::syntax("a primary key cannot have NULLS NOT DISTINCT").into());
+    }
     let end = p.index();
     let included = indexes::included(p)?;
     indexes::storage_options(p)?;
@@ -119,7 +122,8 @@ fn key(
         return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
     }
     let (is_of_column, has_options) = (column.is_some(), p.index() > end);
-    Ok(Constraint { included, is_of_column, has_options, ..Constraint::new(name, rule(columns)) })
+    let bare = Constraint::new(name, rule);
+    Ok(Constraint { included, nulls_are_equal, is_of_column, has_options, ..bare })
 }
 
 /// Reads an expression that a comment may give a dialect.

@@ -2,9 +2,24 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use model::sqlstate::UNDEFINED_OBJECT;
+use values::error::Error;
 
 use crate::parser::{Parsed, expect, take, take_all, word};
 use crate::statement::{Access, Modes, Statement};
+
+/// Reads `PREPARE TRANSACTION 'id'`, and refuses the statements that would end such a transaction.
+pub(super) fn two_phase(p: &mut Parser<'_>) -> Parsed<Statement> {
+    let prepares = word(p, 0) == "PREPARE";
+    p.advance_token();
+    p.advance_token();
+    let id = p.parse_literal_string()?;
+    if prepares {
+        return Ok(Statement::PrepareTransaction);
+    }
+    let message = format!("prepared transaction with identifier \"{id}\" does not exist");
+    Err(Error::new(UNDEFINED_OBJECT, message).into())
+}
 
 /// Reads BEGIN or START TRANSACTION.
 pub(super) fn begin(p: &mut Parser<'_>) -> Parsed<Statement> {

@@ -178,6 +178,8 @@ pub struct Constraint {
     pub rule: Rule,
     /// The columns of a key's INCLUDE.
     pub included: Vec<String>,
+    /// NULLS NOT DISTINCT.
+    pub nulls_are_equal: bool,
     /// NOT VALID, which only ALTER TABLE heeds.
     pub is_unvalidated: bool,
     /// Whether a key stands in the definition of a column.
@@ -233,6 +235,10 @@ pub struct NewIndex {
     pub is_concurrent: bool,
     /// Columns or expressions.
     pub keys: Vec<(ast::Expr, KeyOrder)>,
+    /// The operator class behind each key.
+    pub classes: Vec<Option<String>>,
+    /// NULLS NOT DISTINCT.
+    pub nulls_are_equal: bool,
     /// The columns of INCLUDE.
     pub included: Vec<String>,
     pub predicate: Option<Box<ast::Expr>>,
@@ -451,6 +457,7 @@ impl Constraint {
             name,
             rule,
             included: Vec::new(),
+            nulls_are_equal: false,
             is_unvalidated: false,
             is_of_column: false,
             has_options: false,
@@ -575,8 +582,8 @@ pub fn is_series_geometry(written: &ast::DataType) -> bool {
 /// Returns the error of a type that no column of an ordinary table can have.
 pub fn unknown_type(name: impl fmt::Display) -> values::error::Error {
     let hint = "ordinary tables have boolean, numbers, texts, bytea, date, time, timestamp, interval, uuid, json, \
-                inet, cidr, macaddr, oid, ranges, point, geometry, geography, cube, ltree, citext, hstore, tsvector, tsquery, arrays of these, \
-                and the enums, domains and composite types of their database";
+                inet, cidr, macaddr, oid, bit, ranges, point, geometry, geography, cube, ltree, citext, hstore, tsvector, \
+                tsquery, arrays of these, and the enums, domains and composite types of their database";
     values::error::Error::unsupported(format!("type {name}")).hint(hint)
 }
 

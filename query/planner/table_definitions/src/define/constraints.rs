@@ -24,7 +24,7 @@ impl Draft<'_> {
             Rule::Unique(_) | Rule::Exclusion(_) => 2,
             Rule::ForeignKey(_) => 3,
         });
-        for Constraint { name, rule, included, .. } in without_repeated_keys(all) {
+        for Constraint { name, rule, included, nulls_are_equal, .. } in without_repeated_keys(all) {
             let table = self.table(id)?;
             if let Some(name) = &name {
                 if rule.key().is_some() {
@@ -35,10 +35,11 @@ impl Draft<'_> {
             match rule {
                 Rule::Check(condition) => self.add_check(table, name, &condition)?,
                 Rule::PrimaryKey(key) => {
-                    self.add_key(table, name, (IndexKind::PrimaryKey, &key), &included)?
+                    self.add_key(table, name, (IndexKind::PrimaryKey, &key), &included, false)?
                 }
                 Rule::Unique(key) => {
-                    self.add_key(table, name, (IndexKind::UniqueConstraint, &key), &included)?;
+                    let key = (IndexKind::UniqueConstraint, key.as_slice());
+                    self.add_key(table, name, key, &included, nulls_are_equal)?;
                 }
                 Rule::Exclusion(new) => self.add_exclusion(table, name, &new)?,
                 Rule::ForeignKey(reference) => {
@@ -185,6 +186,7 @@ impl Draft<'_> {
         name: Option<String>,
         (kind, columns): (IndexKind, &[String]),
         included: &[String],
+        nulls_are_equal: bool,
     ) -> Result<()> {
         let is_primary = kind == IndexKind::PrimaryKey;
         check_one_primary(&table, is_primary)?;
@@ -205,17 +207,8 @@ impl Draft<'_> {
         });
         let (id, space) = (self.new_id(), table.definition.new_space());
         let included = column_ids(&table, included)?;
-        table.definition.indexes.push(Index {
-            id,
-            included,
-            name,
-            space,
-            kind,
-            keys,
-            predicate: None,
-            orders: Vec::new(),
-            key_rules: None,
-        });
+        let index = Index { included, nulls_are_equal, ..Index::new(id, name, space, kind, keys) };
+        table.definition.indexes.push(index);
         self.save(table)
     }
 
@@ -312,17 +305,11 @@ impl Draft<'_> {
             }
             let index = match hidden.iter().position(|index| serves(index, &key)) {
                 Some(at) => hidden.remove(at),
-                None => Index {
-                    id: self.new_id(),
-                    name: key.name,
-                    included: Vec::new(),
-                    space: definition.new_space(),
-                    kind: IndexKind::Hidden,
-                    keys: key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect(),
-                    predicate: None,
-                    orders: Vec::new(),
-                    key_rules: None,
-                },
+                None => {
+                    let keys = key.columns.iter().map(|id| IndexKey::Column(*id, false)).collect();
+                    let (id, space) = (self.new_id(), definition.new_space());
+                    Index::new(id, key.name, space, IndexKind::Hidden, keys)
+                }
             };
             definition.indexes.push(index);
         }
@@ -475,16 +462,14 @@ impl Draft<'_> {
         let (id, space) = (self.new_id(), table.definition.new_space());
         let included = column_ids(&table, &new.included)?;
         let mut index = Index {
-            id,
-            name,
-            space,
-            kind,
-            keys,
             included,
             predicate,
-            orders: Vec::new(),
-            key_rules: None,
+            nulls_are_equal: new.nulls_are_equal && new.is_unique,
+            ..Index::new(id, name, space, kind, keys)
         };
+        if self.scope.catalog.uses_formats(meta::Formats::INDEX_OPTIONS) && new.method.is_none() {
+            index.classes = pattern_classes(&table, &index.keys, &new.classes);
+        }
         let orders = new.keys.iter().map(|(_, order)| *order);
         if self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
             && index.ordered_keys().map(|(_, order)| order).ne(orders.clone())
@@ -507,6 +492,7 @@ fn without_repeated_keys(all: Vec<Constraint>) -> Vec<Constraint> {
             matches!(constraint.rule, Rule::Unique(_))
                 && earlier.rule.key() == constraint.rule.key()
                 && earlier.included == constraint.included
+                && earlier.nulls_are_equal == constraint.nulls_are_equal
         };
         match kept.iter_mut().find(is_same) {
             Some(earlier) => earlier.name = earlier.name.take().or(constraint.name),
@@ -514,6 +500,31 @@ fn without_repeated_keys(all: Vec<Constraint>) -> Vec<Constraint> {
         }
     }
     kept
+}
+
+/// Returns the written operator classes that PostgreSQL would show: those for patterns of texts.
+fn pattern_classes(
+    table: &Table,
+    keys: &[IndexKey],
+    written: &[Option<String>],
+) -> Vec<Option<String>> {
+    let fits = |key: &IndexKey, class: &str| {
+        let column = match key {
+            IndexKey::Column(id, _) => table.definition.position(*id),
+            IndexKey::Expression(_) => None,
+        };
+        match (class, column.map(|at| &table.definition.columns[at].column_type)) {
+            ("text_pattern_ops" | "varchar_pattern_ops", own) => {
+                matches!(own, None | Some(ColumnType::Text | ColumnType::Varchar(_)))
+            }
+            ("bpchar_pattern_ops", own) => matches!(own, None | Some(ColumnType::Char(_))),
+            _ => false,
+        }
+    };
+    let kept =
+        keys.iter().zip(written).map(|(key, class)| class.clone().filter(|one| fits(key, one)));
+    let kept: Vec<_> = kept.collect();
+    if kept.iter().any(Option::is_some) { kept } else { Vec::new() }
 }
 
 fn is_constraint(index: &Index) -> bool {

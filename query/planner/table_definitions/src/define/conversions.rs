@@ -19,16 +19,21 @@ use values::sql_type::{SqlType, TypeModifier};
 /// # Errors
 /// 0A000 for a type that no column can have.
 pub fn column_of_query(field: &Field, dialect: Dialect, enums: &[UserType]) -> Result<NewColumn> {
-    let mut column = NewColumn::new(field.name().clone(), type_of(field)?);
     let ty = SqlType::of_field(field);
+    if ty.dimensions() > 1 && !ty.has_vectors() {
+        let flat = field.clone().with_data_type(ty.element().array().form);
+        let column = column_of_query(&flat, dialect, enums)?;
+        let column_type = column.column_type.clone().with_dimensions(ty.dimensions() - 1);
+        return Ok(NewColumn { column_type, ..column });
+    }
+    let mut column = NewColumn::new(field.name().clone(), type_of(field)?);
     if let Some(own) = values::column_types::composite_of(field) {
         let is_same = |one: &&UserType| (&one.name, &one.body) == (&own.name, &own.body);
         let element = enums.iter().find(is_same).cloned().map(Box::new).ok_or_else(|| {
             Error::unsupported(format!("a new column of the type {} of another schema", own.name))
                 .hint("create the table first and insert the rows, or select the fields")
         })?;
-        let array = |item, _| ColumnType::Array(Box::new(item));
-        column.column_type = (0..ty.dimensions()).fold(ColumnType::Enum(element), array);
+        column.column_type = ColumnType::Enum(element).with_dimensions(ty.dimensions());
     } else if dialect == Dialect::Postgresql && !ty.element().is_object() {
         column.column_type = ty.stored(enums).unwrap_or(column.column_type);
         if let TypeModifier::SecondDigits(digits) = ty.modifier {
@@ -44,6 +49,10 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
     let (form, is_postgresql) = (field.data_type(), dialect == Dialect::Postgresql);
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
+        // The arrays within them may differ in length.
+        (Ok(own), _) if own.dimensions() > 1 && own.extension_type().is_none() => {
+            ColumnType::Native(form.clone())
+        }
         (Ok(own), _) if own.is_address() || own.extension_type().is_some() => own,
         (_, DataType::Int32) => ColumnType::I32,
         (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
@@ -63,8 +72,7 @@ pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
     let stored = if values::pg_type::is_always_told(exact.base) {
         exact.stored(&[])
     } else if let DataType::List(item) | DataType::LargeList(item) = form {
-        let element = Some(type_of(item)?).filter(|one| !matches!(one, ColumnType::Array(_)));
-        element.map(Box::new).map(ColumnType::Array)
+        Some(type_of(item)?.with_dimensions(1))
     } else {
         let is_usual = *form == arrow_type(&ColumnType::Numeric(None));
         let modifier = if is_usual { TypeModifier::None } else { TypeModifier::of_form(form) };

@@ -31,17 +31,10 @@ impl Draft<'_> {
             .map(|one| self.expression(&table, one, Place::Predicate))
             .transpose()?;
         let names: Vec<_> = new.keys.iter().map(key_name).collect();
-        let mut index = Index {
-            id: self.new_id(),
-            name: name.unwrap_or_else(|| self.constraint_name(&table, &names, "excl")),
-            space: table.definition.new_space(),
-            kind: IndexKind::Exclusion(new.overlap),
-            keys,
-            predicate,
-            orders: Vec::new(),
-            included: Vec::new(),
-            key_rules: None,
-        };
+        let id = self.new_id();
+        let name = name.unwrap_or_else(|| self.constraint_name(&table, &names, "excl"));
+        let (space, kind) = (table.definition.new_space(), IndexKind::Exclusion(new.overlap));
+        let mut index = Index { predicate, ..Index::new(id, name, space, kind, keys) };
         index.key_rules = self.key_rules(&table, &index, None);
         table.definition.indexes.push(index);
         self.save(table)
@@ -67,6 +60,11 @@ impl Draft<'_> {
                     index.name
                 );
                 return Err(Error::unsupported(what).hint("use an ordinary table, or UNIQUE"));
+            }
+            if index.nulls_are_equal && is_series {
+                let what =
+                    format!("NULLS NOT DISTINCT in the key \"{}\" of a hypertable", index.name);
+                return Err(Error::unsupported(what).hint("declare its columns NOT NULL instead"));
             }
             for (at, key) in index.keys.iter().enumerate() {
                 let IndexKey::Column(id, _) = key else { continue };

@@ -219,8 +219,8 @@ impl Draft<'_> {
         if let Place::Generated(column) = place {
             let own = column.column_type.narrow();
             keeps_instant = is_instant(&own);
-            if let ColumnType::Array(element) = &own
-                && matches!(**element, Date | Time | Timestamp | TimestampTz)
+            if own.dimensions() > 0
+                && matches!(own.element(), Date | Time | Timestamp | TimestampTz)
                 && literal_text(expression).is_some_and(|text| text != "{}")
             {
                 return Err(Error::unsupported("a quoted array of times as a generated value")

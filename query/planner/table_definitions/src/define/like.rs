@@ -65,8 +65,11 @@ pub fn like_ordinary(
                 included,
                 ..Constraint::new(None, Rule::PrimaryKey(columns()))
             }),
-            IndexKind::UniqueConstraint => constraints
-                .push(Constraint { included, ..Constraint::new(None, Rule::Unique(columns())) }),
+            IndexKind::UniqueConstraint => constraints.push(Constraint {
+                included,
+                nulls_are_equal: index.nulls_are_equal,
+                ..Constraint::new(None, Rule::Unique(columns()))
+            }),
             IndexKind::Plain | IndexKind::Unique => indexes.push(Ddl::CreateIndex(NewIndex {
                 settings: index.key_rules.as_ref().map(|rules| rules.settings.clone()),
                 is_concurrent: false,
@@ -76,6 +79,8 @@ pub fn like_ordinary(
                 if_not_exists: false,
                 table: name.to_vec(),
                 is_unique: index.is_unique(),
+                nulls_are_equal: index.nulls_are_equal,
+                classes: index.classes.clone(),
                 keys: index.ordered_keys().map(key).collect::<Result<_>>()?,
                 predicate: index.predicate.as_deref().map(read_stored).transpose()?.map(Box::new),
             })),

@@ -30,6 +30,7 @@ pub(super) fn series_column(new: &NewColumn) -> Result<Column> {
         default,
     };
     let Some(written) = &new.written else { return into_tag(column) };
+    super::check_one_dimension(&new.name, &new.column_type)?;
     let built_in = super::conversions::built_in(&new.column_type, &[]);
     match (&written.sql, own_type(&written.sql)) {
         (DataType::Timestamp(..), _) if new.name == "time" => {

@@ -165,10 +165,7 @@ fn converted(part: &Expr) -> Option<&Expr> {
 
 /// Returns whether a type is `timestamptz` or an array of it.
 pub(super) fn is_instant(column_type: &ColumnType) -> bool {
-    match column_type.narrow() {
-        ColumnType::Array(element) => *element == ColumnType::TimestampTz,
-        other => other == ColumnType::TimestampTz,
-    }
+    column_type.element().narrow() == ColumnType::TimestampTz
 }
 
 /// Returns whether an expression is a literal that is one instant in all zones: an infinity, or a time with an offset.

@@ -42,17 +42,14 @@ impl Draft<'_> {
     ) -> Result<bool> {
         let Some(named) = column.column_type.enum_type() else { return Ok(false) };
         let Some(found) = self.user_type(table.database, named, schema)? else { return Ok(false) };
-        let is_array = matches!(column.column_type, ColumnType::Array(_));
+        let dimensions = column.column_type.dimensions();
         let Some((value, _)) = found.domain() else {
             let own = ColumnType::Enum(Box::new(found));
-            column.column_type = if is_array {
-                self.in_dialect(&ColumnType::Array(Box::new(own)), self.scope.dialect)?
-            } else {
-                own
-            };
+            column.column_type =
+                self.in_dialect(&own.with_dimensions(dimensions), self.scope.dialect)?;
             return Ok(true);
         };
-        if is_array {
+        if dimensions > 0 {
             return Err(Error::unsupported(format!("an array of the domain {}", found.name))
                 .hint("use an array of its base type"));
         }
@@ -98,6 +95,8 @@ pub(super) fn domain_default(column: &OrdinaryColumn) -> Option<ColumnDefault> {
 /// Refuses the composite columns of a hypertable that a query would not give back as they are stored,
 /// because a change of series finds its old rows by a query.
 pub(super) fn check_series_fields(table: &Table) -> Result<()> {
+    let mut columns = table.definition.columns.iter();
+    columns.try_for_each(|column| check_one_dimension(&column.name, &column.column_type))?;
     let mut fields = table.definition.user_types().filter_map(UserType::fields).flatten();
     let Some(field) = fields.find(|one| is_shown_otherwise(&one.column_type)) else {
         return Ok(());
@@ -105,6 +104,19 @@ pub(super) fn check_series_fields(table: &Table) -> Result<()> {
     let what =
         format!("the field \"{}\" of type {} in a hypertable", field.name, field.column_type.sql());
     Err(Error::unsupported(what).hint("make it a column of its own"))
+}
+
+/// Refuses arrays of several dimensions where values are stored as their texts.
+///
+/// # Errors
+/// 0A000 for such a column.
+pub fn check_one_dimension(column: &str, column_type: &ColumnType) -> Result<()> {
+    if column_type.dimensions() < 2 {
+        return Ok(());
+    }
+    let what =
+        format!("the type {} of \"{column}\" outside of an ordinary table", column_type.sql());
+    Err(Error::unsupported(what).hint("use an array of one dimension, or jsonb"))
 }
 
 fn is_shown_otherwise(field: &ColumnType) -> bool {

@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut,
 };
 use model::ColumnId;
+use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, OrdinaryTable};
 use sql::visit::{visit_expressions, visit_mut};
 use sql::written::{read_expression, written_expression};
@@ -89,6 +90,8 @@ fn unbounded(column_type: &ColumnType) -> String {
         ColumnType::Varchar(_) => ColumnType::Varchar(None).sql(),
         ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => ColumnType::Numeric(None).sql(),
         ColumnType::Char(_) => "bpchar".to_owned(),
+        ColumnType::Extension(ExtensionType::Bit(_)) => ExtensionType::Bit(None).to_string(),
+        ColumnType::Extension(ExtensionType::VarBit(_)) => ExtensionType::VarBit(None).to_string(),
         ColumnType::Array(element) => format!("{}[]", unbounded(element)),
         other => other.sql(),
     }

@@ -19,6 +19,8 @@ pub enum TypeModifier {
     Digits(i32, i32),
     /// The digits of a second in a `time` or a `timestamp`.
     SecondDigits(i32),
+    /// The length of a `bit`, or the greatest one of a `bit varying`.
+    Bits(u32),
     /// The shapes of a `geometry` or a `geography`.
     Shape(ShapeModifier),
 }
@@ -43,6 +45,7 @@ impl TypeModifier {
                 Self::Digits((counted >> 16) & 0xffff, ((counted & 0x7ff) ^ 0x400) - 0x400)
             }
             pg::TIME | pg::TIMETZ | pg::TIMESTAMP | pg::TIMESTAMPTZ => Self::SecondDigits(number),
+            pg::BIT | pg::VARBIT => Self::Bits(number.cast_unsigned()),
             pg::GEOMETRY | pg::GEOGRAPHY => Self::Shape(ShapeModifier::of_number(number)),
             _ => Self::None,
         }
@@ -55,6 +58,7 @@ impl TypeModifier {
             Self::Length(length) => length.saturating_add(HEADER),
             Self::Digits(precision, scale) => (precision << 16) + (scale & 0x7ff) + HEADER,
             Self::SecondDigits(digits) => digits,
+            Self::Bits(length) => length.cast_signed(),
             Self::Shape(shape) => shape.number(),
         }
     }

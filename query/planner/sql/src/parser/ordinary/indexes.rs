@@ -27,13 +27,15 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
     let table = object_name(p)?;
     let method = if take(p, "USING") { method(p, is_unique)? } else { None };
     p.expect_token(&Token::LParen)?;
-    let mut keys = vec![key(p)?];
-    while p.consume_token(&Token::Comma) {
-        keys.push(key(p)?);
+    let (mut keys, mut classes) = (Vec::new(), Vec::new());
+    while keys.is_empty() || p.consume_token(&Token::Comma) {
+        let (key, class, order) = key(p)?;
+        keys.push((key, order));
+        classes.push(class);
     }
     p.expect_token(&Token::RParen)?;
     let included = included(p)?;
-    nulls_distinct(p)?;
+    let nulls_are_equal = nulls_are_equal(p);
     let settings = settings(p)?;
     transaction_per_chunk(p)?;
     storage_options(p)?;
@@ -46,6 +48,8 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>, is_unique: bool) -> Parsed<S
         is_unique,
         is_concurrent,
         keys,
+        classes,
+        nulls_are_equal,
         included,
         predicate,
         settings,
@@ -154,7 +158,8 @@ fn method(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Option<String>> {
     }
 }
 
-fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
+/// Reads a key with its operator class and its order.
+fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, Option<String>, KeyOrder)> {
     let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
         let dialect = named_ahead(p);
         with_dialect(p.parse_prefix()?, dialect)
@@ -166,9 +171,9 @@ fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
     };
     collation(p)?;
     let is_word = matches!(p.peek_token_ref().token, Token::Word(_));
-    if is_word && !["ASC", "DESC", "NULLS", "WITH"].contains(&word(p, 0).as_str()) {
-        // Operator classes change nothing: texts are ordered by their bytes.
-        let class = object_name(p)?.pop().unwrap_or_default();
+    let has_class = is_word && !["ASC", "DESC", "NULLS", "WITH"].contains(&word(p, 0).as_str());
+    let class = if has_class { object_name(p)?.pop() } else { None };
+    if let Some(class) = &class {
         if !class.ends_with("_ops") {
             let message =
                 format!("operator class \"{class}\" does not exist for access method \"btree\"");
@@ -183,16 +188,12 @@ fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, KeyOrder)> {
     let is_descending = !take(p, "ASC") && take(p, "DESC");
     let has_nulls_first =
         take_all(p, &["NULLS", "FIRST"]) || (!take_all(p, &["NULLS", "LAST"]) && is_descending);
-    Ok((key, KeyOrder { is_descending, has_nulls_first }))
+    Ok((key, class, KeyOrder { is_descending, has_nulls_first }))
 }
 
-/// Takes NULLS DISTINCT, which always holds.
-pub(super) fn nulls_distinct(p: &mut Parser<'_>) -> Parsed<()> {
-    if take_all(p, &["NULLS", "NOT", "DISTINCT"]) {
-        return Err(refused("NULLS NOT DISTINCT", "make a unique index on coalesce(column, …)"));
-    }
-    take_all(p, &["NULLS", "DISTINCT"]);
-    Ok(())
+/// Reads `NULLS [NOT] DISTINCT`, if it comes next. Returns whether it has NOT.
+pub(super) fn nulls_are_equal(p: &mut Parser<'_>) -> bool {
+    !take_all(p, &["NULLS", "DISTINCT"]) && take_all(p, &["NULLS", "NOT", "DISTINCT"])
 }
 
 /// Reads `INCLUDE (column, …)`, if it comes next.

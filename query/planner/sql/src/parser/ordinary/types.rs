@@ -8,6 +8,7 @@ use datafusion::sql::sqlparser::tokenizer::{Span, Token};
 use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, SECOND_DIGITS_MAX};
 use model::user_type::UserType;
+use values::array::DIMENSIONS_MAX;
 use values::column_types::LENGTH_MAX;
 use values::error::{Error, Result};
 
@@ -100,6 +101,10 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
         Sql::Interval { fields: None, .. } => ColumnType::Interval,
         Sql::TsVector => ColumnType::Extension(ExtensionType::TsVector),
         Sql::TsQuery => ColumnType::Extension(ExtensionType::TsQuery),
+        Sql::Bit(length) => ColumnType::Extension(ExtensionType::Bit(bits(length.or(Some(1)))?)),
+        Sql::BitVarying(most) | Sql::VarBit(most) => {
+            ColumnType::Extension(ExtensionType::VarBit(bits(*most)?))
+        }
         Sql::Uuid => ColumnType::Uuid,
         Sql::JSON => ColumnType::Json,
         Sql::JSONB => ColumnType::Jsonb,
@@ -134,13 +139,17 @@ pub(in crate::parser) fn converted(written: &DataType) -> Result<ColumnType> {
     })
 }
 
-fn array_of(element: &DataType) -> Result<ColumnType> {
-    match converted(element)? {
-        ColumnType::Array(_) => {
-            Err(Error::unsupported("a column of arrays of several dimensions").hint("use jsonb"))
-        }
-        element => Ok(ColumnType::Array(Box::new(element))),
+fn array_of(item: &DataType) -> Result<ColumnType> {
+    let array = converted(item)?.with_dimensions(1);
+    if array.dimensions() > DIMENSIONS_MAX {
+        let message = format!("an array can have at most {DIMENSIONS_MAX} dimensions");
+        return Err(Error::new("54000", message));
     }
+    Ok(array)
+}
+
+fn bits(length: Option<u64>) -> Result<Option<u32>> {
+    length.map(values::bits::checked_length).transpose()
 }
 
 fn numeric(digits: &ExactNumberInfo) -> Result<ColumnType> {
