@@ -51,6 +51,8 @@ QUERIES = [
     ("SELECT encode($1, $2), s ~ $3 FROM items WHERE id = 1", "a#", "base64", r"\ms1"),
     ("SELECT $1::uuid[]", "{A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11}"),
     ("SELECT n_of($1)", "#"),
+    ("SELECT n, k.s FROM items JOIN (VALUES ($1::int, $2::text), ($1::int + 10, 'x')) k (id, s) USING (id)", "#", "a#"),
+    ("SELECT v FROM readings JOIN (VALUES ($1::text, $2::timestamptz)) k (d, t) ON device = d AND ts > t", "d#", "1970-01-01 02:#0Z"),
 ]
 ODD_VALUES = [None, "0", "-1", "2147483647", "{}", "{1,NULL}", "{1,1,2,3,5}", "decade", "20 minutes", "infinity"]
 # Changes by another session, and by the one that has the statements.

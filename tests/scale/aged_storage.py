@@ -82,7 +82,7 @@ class OneNode(unittest.TestCase):
             (16, newest.replace("k = 'a'", "v < 3")),
             (16, newest.replace("k = 'a'", "length(k) = 4")),
             (16, "SELECT k, max(time) FROM {} GROUP BY k ORDER BY k"),
-            (16, "SELECT min(time), max(time) FROM {} WHERE k = 'a'"),
+            (2, "SELECT min(time), max(time) FROM {} WHERE k = 'a'"),
         ]
         for table in tables:
             for buckets, query in cases:

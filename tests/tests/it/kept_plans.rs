@@ -107,6 +107,16 @@ fn joins_and_ors_read_only_the_ranges_of_their_keys() {
 }
 
 #[test]
+fn branches_of_filters_narrow_series_and_lose_no_row() {
+    crate::clients::unittest("plans/key_ranges.py", &["Series"]);
+}
+
+#[test]
+fn series_are_read_at_both_ends_and_indexes_in_batches() {
+    crate::clients::unittest("plans/key_ranges.py", &["Ends", "Indexes"]);
+}
+
+#[test]
 fn joins_by_newest_times_and_on_shapes_test_few_rows() {
     crate::clients::unittest("plans/lookup_joins.py", &["ManyRows", "Areas"]);
 }

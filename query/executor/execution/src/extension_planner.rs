@@ -22,6 +22,7 @@ use crate::gap_fill;
 use crate::lazy_conditions::lazy_plan;
 use crate::opaque_terms::with_opaque_terms;
 use crate::plan_nodes::PlannedPlan;
+use crate::plan_template::values_template::ValuesTemplate;
 use crate::timelines::exec as spread;
 use crate::timelines::neighbours::seek_neighbours;
 use crate::unordered_frames::with_serial_windows;
@@ -88,6 +89,9 @@ impl ExtensionPlanner for Nodes {
         }
         if let (true, [input]) = (node.as_any().is::<Barrier>(), inputs) {
             return Ok(Some(Arc::new(BarrierExec(Arc::clone(input)))));
+        }
+        if let Some(node) = node.as_any().downcast_ref::<ValuesTemplate>() {
+            return node.plan(session).map(Some);
         }
         match node.as_any().downcast_ref::<AsOfJoin>() {
             Some(node) => asof_join::plan(node, inputs, session).map(Some),

@@ -3,6 +3,7 @@
 //! | module                 | holds                                                         |
 //! |------------------------|---------------------------------------------------------------|
 //! | `table`                | a table of rows in tskv, and what of a filter storage answers |
+//! | `key_ranges`           | the values that filters leave to the columns of any table     |
 //! | `scan`                 | the leaf of every plan                                        |
 //! | `stages`               | parts of plans that the nodes do which read                   |
 //! | `rules`                | physical rules, ours and those in the place of DataFusion's   |
@@ -42,6 +43,7 @@ pub mod coalesce;
 pub mod extension_planner;
 pub mod first_rows;
 pub mod gap_fill;
+pub mod key_ranges;
 pub mod lazy_conditions;
 mod opaque_terms;
 pub mod plan_nodes;

@@ -1,11 +1,12 @@
 //! Plans in which slots stand for constants: how slots come in, what may be kept, how it is filled.
 //!
-//! Invariant: slots are only in filters, scans and the outermost projections, and no node of a kept plan has a
+//! Invariant: slots are only in filters, scans, VALUES and the outermost projections, and no node of a kept plan has a
 //! state of its own that a filled one would share.
 
 mod batch_step;
 pub mod direct;
 pub mod slot_expression;
+pub(crate) mod values_template;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ use values::parameter::placeholder;
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
 use crate::plan_template::batch_step::{BatchStep, BatchStepExec};
+use crate::plan_template::values_template::{ValuesTemplate, ValuesTemplateExec, can_have_slots};
 use crate::range_join::RangeJoinExec;
 use crate::rules::false_orders::AnyOrderExec;
 use crate::run_aggregate::StretchAggregateExec;
@@ -97,7 +99,7 @@ pub fn is_immutable(plan: &LogicalPlan) -> Result<bool> {
 pub struct ParameterPlaces {
     /// Those that shape the plan, such as the width of a time bucket. No slot can stand for them.
     pub structural: BTreeSet<usize>,
-    /// Those from which the outermost projections compute.
+    /// Those from which VALUES and the outermost projections compute.
     pub projected: BTreeSet<usize>,
     /// Those that a cast column is compared with. The optimizer moves such a cast only to a literal.
     pub beside_casts: BTreeSet<usize>,
@@ -112,8 +114,10 @@ impl ParameterPlaces {
 
     fn add_node(&mut self, node: &LogicalPlan, is_outermost: bool) -> Result<TreeNodeRecursion> {
         use LogicalPlan::{Filter, Limit, Projection, Sort, SubqueryAlias, TableScan};
+        let is_template = matches!(node, LogicalPlan::Values(rows) if can_have_slots(rows));
         node.apply_expressions(|expr| {
             match node {
+                _ if is_template => self.projected.extend(parameters_in(expr)?),
                 Filter(_) | TableScan(_) => {
                     split_conjunction(expr)
                         .into_iter()
@@ -177,6 +181,13 @@ pub fn with_slots(plan: LogicalPlan) -> Result<Option<LogicalPlan>> {
             Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, filter.input)?)))
         }
         LogicalPlan::Projection(_) => rewrite_expressions(node, slot),
+        LogicalPlan::Values(mut rows) if can_have_slots(&rows) => {
+            for cell in rows.values.iter_mut().flatten() {
+                *cell = std::mem::take(cell).transform_up(slot).data()?;
+            }
+            let node = Arc::new(ValuesTemplate(rows));
+            Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
+        }
         other => Ok(Transformed::no(other)),
     });
     plan.data().map(Some)
@@ -242,6 +253,7 @@ fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
         || node.is::<InterleaveExec>()
         || node.is::<BoundedWindowAggExec>()
         || node.is::<WindowAggExec>()
+        || node.is::<ValuesTemplateExec>()
 }
 
 fn has_slots(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
@@ -318,6 +330,9 @@ pub fn filled_by_size(
     if plan.is::<TskvScanExec>() {
         let scan = scans.next().ok_or_else(|| Error::internal("a scan for each"))?;
         return Ok(Arc::new(scan));
+    }
+    if let Some((rows, constants)) = plan.downcast_ref::<ValuesTemplateExec>().zip(constants) {
+        return rows.filled(|cell| with_constants(cell, &Schema::empty(), constants));
     }
     let children =
         plan.children().into_iter().map(|child| filled_by_size(child, scans, constants, is_small));

@@ -94,7 +94,7 @@ pub struct TskvScanExec {
     /// Whether it may leave out rows that are not at an end of their series.
     last_rows: bool,
     /// Those ends, for EXPLAIN on the node that plans.
-    ends: Option<cluster::Ends>,
+    ends: Vec<cluster::Ends>,
     /// Whether row groups that are known are not read.
     has_left_out: bool,
     /// Whether each batch has values of its own, for batches are held on to.
@@ -450,7 +450,7 @@ impl TskvScanExec {
             table: sent.table,
             request,
             limit: sent.limit,
-            ends: None,
+            ends: Vec::new(),
             is_cold: false,
             last_rows: sent.last_rows,
             has_left_out: false,
@@ -499,7 +499,7 @@ impl TskvScanExec {
             table: table.to_owned(),
             request,
             limit,
-            ends: None,
+            ends: Vec::new(),
             is_cold: scans.is_cold,
             last_rows: false,
             has_left_out: false,

@@ -11,6 +11,7 @@ mod nearest_buckets;
 pub(crate) mod pushdown;
 mod regions;
 pub mod tag_tests;
+mod terms;
 pub mod time_bounds;
 pub(crate) mod value_tests;
 
@@ -109,6 +110,12 @@ impl ReadOptions {
 
     fn transaction(&self) -> Option<&TransactionScans> {
         self.context.as_ref()?.transaction.as_ref()
+    }
+
+    /// Returns whether several scans of one table are sure to see the same commits. That holds for
+    /// those which are opened before their view is confirmed.
+    fn scans_agree(&self) -> bool {
+        self.context.as_ref().is_some_and(|context| !context.view.is_confirmed())
     }
 
     fn for_cluster(&self) -> cluster::ReadOptions<'_> {
@@ -426,7 +433,9 @@ impl TableRead {
             _ if is_sifted => {
                 Box::pin(self.sifted_scans(cluster, options, &mut request, asked)).await?
             }
-            Some(ends) => Box::pin(self.nearest_scans(cluster, options, &request, ends)).await?,
+            Some(ends) => {
+                Box::pin(self.nearest_scans(cluster, options, &request, ends, bound_values)).await?
+            }
             None => self.scans_of_regions(cluster, options, &request, bound_values).await?,
         };
         let history = self.history(cluster, options, &request, &mut scans, asked, now).await?;
@@ -457,7 +466,7 @@ impl TableRead {
             ..unused
         };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
-        Ok(Some(self.seek_ends(scan.with_state_use(states), bound_values)))
+        self.seek_ends(scan.with_state_use(states), bound_values).map(Some)
     }
 
     /// Returns what the table has only as states within the `asked` times. It takes the scans of

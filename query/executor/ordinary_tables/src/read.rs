@@ -8,7 +8,6 @@ mod build_keys;
 mod claimed;
 mod column_cache;
 pub mod compared_subqueries;
-mod constraint;
 mod ctid;
 mod demand;
 mod index_expressions;
@@ -21,7 +20,6 @@ mod scan;
 mod segments;
 pub mod sequence;
 mod terms;
-mod value_set;
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};

@@ -112,7 +112,7 @@ fn of_aggregate(aggregate: &Aggregate) -> Option<Mark> {
         match (registry::aggregate(func).state, params.args.as_slice()) {
             (PartialState::Extreme(end), [time]) => {
                 let time = place_of(input, time).filter(|at| is_time(input, *at))?;
-                demand.count_from(time, end == End::Greatest)?;
+                demand.add_extreme(time, end == End::Greatest)?;
             }
             (PartialState::Edge { is_last }, [value]) if !params.distinct => {
                 demand.order_by(input, &params.order_by, |sort| sort.asc == is_last)?;

@@ -55,6 +55,12 @@ impl TskvScanExec {
         known * 2 >= scans().map(Scan::rows_about).sum()
     }
 
+    /// Returns about how many rows an aggregate must read, because no statistics stand for them.
+    pub(crate) fn rows_unknown(&self) -> usize {
+        let scans = self.partitions.iter().flatten().filter(|_| self.may_know_groups());
+        self.rows_estimated().saturating_sub(scans.map(Scan::rows_known_about).sum())
+    }
+
     /// Returns about how many rows will come.
     pub fn rows_expected(&self) -> usize {
         self.statistics.num_rows.get_value().copied().unwrap_or(0)

@@ -2,7 +2,7 @@
 
 use cluster::Ends;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
+use datafusion::common::{Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, TableScan};
 use model::{ColumnId, ColumnKind, TableSchema, ValueType};
@@ -13,12 +13,17 @@ use crate::scan::TskvScanExec;
 /// If a query needs more rows of each series, it reads all of them.
 pub(crate) const END_ROWS_MAX: u32 = 4_096;
 
+/// Two seeks in a series take about as long as reading so many of its rows.
+const ROWS_FOR_BOTH_ENDS: usize = 256;
+
 /// The rows of a table that can matter to a query.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct NeededEnds {
     pub(crate) ends: Ends,
     /// A constant or a parameter that replaces the count of `ends`.
     pub(crate) count: Option<Expr>,
+    /// Whether the rows at the other end are needed too. The scan may then yield a row twice.
+    pub(crate) has_both_ends: bool,
     pub(crate) gain: Gain,
     /// The tags for each of whose values the rows are needed.
     pub(crate) key_tags: Vec<ColumnId>,
@@ -89,10 +94,16 @@ impl TskvTable {
 
 impl TableRead {
     /// Restricts a scan that was just opened to the ends that the query needs.
-    pub(super) fn seek_ends(&self, scan: TskvScanExec, values: &[ScalarValue]) -> TskvScanExec {
+    pub(super) fn seek_ends(
+        &self,
+        scan: TskvScanExec,
+        values: &[ScalarValue],
+    ) -> Result<TskvScanExec> {
+        let has_both_ends = self.table.ends.as_ref().is_some_and(|needed| needed.has_both_ends);
         match self.ends_for(&scan, values) {
-            Some(ends) => scan.seeking(ends.into()),
-            None => scan,
+            Some(ends) if has_both_ends => scan.seeking_both_ends(ends),
+            Some(ends) => Ok(scan.seeking(ends.into())),
+            None => Ok(scan),
         }
     }
 
@@ -108,6 +119,13 @@ impl TableRead {
         };
         let gains = match gain {
             _ if self.limit.is_some() || (ends.by.is_some() && scan.reads_little()) => false,
+            _ if needed.has_both_ends => {
+                ends.by.is_none()
+                    && !scan.is_cold
+                    && !scan.is_known()
+                    && scan.rows_unknown() > scan.series().saturating_mul(ROWS_FOR_BOTH_ENDS)
+                    && scan.times_held().is_some()
+            }
             Gain::Always => true,
             Gain::WithoutStore => !needs_store,
             Gain::UnlessKnown => !needs_store && !scan.is_known(),

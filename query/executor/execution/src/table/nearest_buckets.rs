@@ -47,7 +47,35 @@ impl TableRead {
         options: &ReadOptions,
         request: &ScanRequest,
         ends: Ends,
+        values: &[ScalarValue],
     ) -> Result<Scans> {
+        let has_both_ends = self.table.ends.as_ref().is_some_and(|needed| needed.has_both_ends);
+        let at_end = |is_backward| {
+            self.scans_of_end(cluster, options, request, Ends { is_backward, ..ends })
+        };
+        if !has_both_ends {
+            if let Some(scans) = at_end(ends.is_backward).await? {
+                return Ok(scans);
+            }
+        } else if options.scans_agree()
+            && let Some(mut scans) = at_end(false).await?
+            && let Some(newest) = at_end(true).await?
+        {
+            scans.parts.extend(newest.parts);
+            scans.buckets += newest.buckets;
+            return Ok(scans);
+        }
+        self.scans_of_regions(cluster, options, request, values).await
+    }
+
+    /// Pins a few buckets at one end, if they have those rows.
+    async fn scans_of_end(
+        &self,
+        cluster: &Cluster,
+        options: &ReadOptions,
+        request: &ScanRequest,
+        ends: Ends,
+    ) -> Result<Option<Scans>> {
         let (catalog, mut bucket_count) = (cluster.catalog(), 1);
         while let Some(times) =
             nearest_times(&catalog, self.table.database.id, request.times, ends, bucket_count)
@@ -62,11 +90,11 @@ impl TableRead {
                 break;
             }
             if has_enough_rows(&scans, ends).await? {
-                return Ok(scans);
+                return Ok(Some(scans));
             }
             bucket_count *= GROWTH;
         }
-        self.scans(cluster, options, request).await
+        Ok(None)
     }
 }
 
@@ -93,6 +121,9 @@ fn nearest_times(
 async fn has_enough_rows(scans: &Scans, ends: Ends) -> Result<bool> {
     let mut missing = ends.count as usize;
     for part in scans.parts.iter().filter(|part| part.scan.counts().series > 0) {
+        if part.scan.exact().is_some_and(|exact| exact.rows >= missing) {
+            return Ok(true);
+        }
         let mut scan = part.scan.clone();
         // Any rows prove it. The ends of a few series are the cheapest, or else the first batch.
         scan.limit(missing);

@@ -8,7 +8,7 @@ use datafusion::catalog::Session;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::{Cast, InList};
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
-use datafusion::logical_expr::utils::{conjunction, split_binary, split_conjunction};
+use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
@@ -20,8 +20,6 @@ use crate::apply::parameters::reads_parameters;
 use crate::lazy_conditions::lazy_filter;
 use crate::scan::TskvScanExec;
 use crate::table::key_filter::KeyCondition;
-use crate::table::regions::Region;
-use crate::table::time_bounds::TimeColumn;
 use crate::table::{ReadTable, declared, lookups, tag_tests, value_tests};
 
 /// With more keys on the other side of a join, all series are read.
@@ -42,20 +40,6 @@ impl PushedFilter {
     fn term(column: ColumnId, values: Vec<Option<String>>) -> Self {
         let terms = vec![(column, values)];
         Self { tags: SeriesFilter { terms, ..SeriesFilter::default() }, ..Self::default() }
-    }
-
-    /// Returns what holds where either does; `None` where that is not values of one tag.
-    fn or(self, other: Self) -> Option<Self> {
-        let (column, mut values) = self.one_term()?;
-        let (same, others) = other.one_term()?;
-        values.extend(others);
-        (column == same).then(|| Self::term(column, values))
-    }
-
-    fn one_term(mut self) -> Option<(ColumnId, Vec<Option<String>>)> {
-        let is_alone = self.times.is_none() && self.tags.tests.is_empty() && self.values.is_empty();
-        let term = self.tags.terms.pop().filter(|_| is_alone)?;
-        self.tags.terms.is_empty().then_some(term)
     }
 
     fn tests(column: ColumnId, tests: Vec<TagTest>) -> Self {
@@ -99,46 +83,16 @@ impl ReadTable {
     }
 
     pub(super) fn push(&self, filter: &Expr) -> Option<PushedFilter> {
-        let pushed = self.push_without_index(filter).or_else(|| self.push_extremes(filter));
-        let pushed = pushed.or_else(|| self.push_implied(filter));
+        let pushed = self.push_plain(filter).or_else(|| self.push_derived(filter));
         match lookups::lookup(&self.table, &self.schema, filter) {
             None => pushed,
             lookup => Some(PushedFilter { lookup, ..pushed.unwrap_or_default() }),
         }
     }
 
-    /// Returns the times and tags that a filter implies, or the range of the first column in a comparison of rows.
-    fn push_implied(&self, filter: &Expr) -> Option<PushedFilter> {
-        let (_, time) = self.schema.fields().find(self.table.time_name())?;
-        let regions = self.regions(filter, &TimeColumn(time));
-        let terms = Region::hull(&Vec::from_iter(&regions)).terms;
-        // `device = 1 OR time = …` restricts neither in all branches, but its regions are opened apart.
-        let has_regions = self.is_of_time(filter) && !regions.contains(&Region::ALL);
-        let mut pushed = match TimeColumn(time).range(filter) {
-            None if terms.is_empty() && !has_regions => {
-                let (first, op, bound) = leading_comparison(filter)?;
-                self.push_comparison(first, op, bound)?
-            }
-            times => PushedFilter { times, ..PushedFilter::default() },
-        };
-        pushed.tags.terms.extend(terms);
-        Some(PushedFilter { is_loose: true, ..pushed })
-    }
-
-    /// Returns the range between the least and the greatest of some integers that a field may equal.
-    fn push_extremes(&self, filter: &Expr) -> Option<PushedFilter> {
-        let (field, least, greatest) = value_tests::listed_extremes(filter)?;
-        let mut values = self.push_comparison(field, Operator::GtEq, least)?.values;
-        values.extend(self.push_comparison(field, Operator::LtEq, greatest)?.values);
-        (!values.is_empty()).then(|| PushedFilter { values, ..PushedFilter::default() })
-    }
-
-    pub(super) fn push_without_index(&self, filter: &Expr) -> Option<PushedFilter> {
+    /// Returns what storage answers of a comparison of a column with constants.
+    pub(super) fn push_plain(&self, filter: &Expr) -> Option<PushedFilter> {
         match filter {
-            // IN of two or three values becomes this.
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-                self.push_without_index(left)?.or(self.push_without_index(right)?)
-            }
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 match (left.as_ref(), right.as_ref()) {
                     (compared, Expr::Literal(literal, _)) => {
@@ -177,7 +131,7 @@ impl ReadTable {
     }
 
     /// Returns what storage answers of `compared op literal`.
-    fn push_comparison(
+    pub(super) fn push_comparison(
         &self,
         compared: &Expr,
         op: Operator,
@@ -245,20 +199,6 @@ impl ReadTable {
         let column = self.table.column(column.name())?;
         (column.kind == ColumnKind::Tag).then_some(column.id)
     }
-}
-
-/// Returns `a >= x` for `(a, b) > (x, y)`, which is planned as `a > x OR a = x AND b > y`.
-fn leading_comparison(filter: &Expr) -> Option<(&Expr, Operator, &ScalarValue)> {
-    let terms = split_binary(filter, Operator::Or);
-    let [Expr::BinaryExpr(first), ties @ ..] = terms.as_slice() else { return None };
-    let op = match first.op {
-        Operator::Gt => Operator::GtEq,
-        Operator::Lt => Operator::LtEq,
-        _ => return None,
-    };
-    let tie = Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, ..first.clone() });
-    let all_tie = ties.iter().all(|term| split_conjunction(term).contains(&&tie));
-    all_tie.then_some((&first.left, op, first.right.as_literal()?))
 }
 
 fn text(literal: &ScalarValue) -> Option<String> {

@@ -6,8 +6,7 @@
 use cluster::{Comparison, Number};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::utils::split_binary;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::logical_expr::Operator;
 use model::ValueType;
 
 /// Doubles hold every integer below this one, 2^53.
@@ -88,33 +87,6 @@ fn comparison(op: Operator) -> Option<Comparison> {
     })
 }
 
-/// Reads `x IN (…)` or `x = … OR x = …` of integers. Returns `x`, the least and the greatest.
-pub(super) fn listed_extremes(filter: &Expr) -> Option<(&Expr, &ScalarValue, &ScalarValue)> {
-    let mut found = None;
-    for choice in split_binary(filter, Operator::Or) {
-        let (compared, list) = match choice {
-            Expr::InList(list) if !list.negated => (&*list.expr, list.list.as_slice()),
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
-                (&**left, std::slice::from_ref(&**right))
-            }
-            _ => return None,
-        };
-        for value in list {
-            let value =
-                value.as_literal().filter(|one| one.data_type().is_integer() && !one.is_null())?;
-            let (same, least, greatest) = found.get_or_insert((compared, value, value));
-            if *same != compared {
-                return None;
-            }
-            if value.partial_cmp(*least)?.is_lt() {
-                *least = value;
-            } else if value > *greatest {
-                *greatest = value;
-            }
-        }
-    }
-    found
-}
 #[cfg(test)]
 mod tests {
     use std::cmp::Ordering;

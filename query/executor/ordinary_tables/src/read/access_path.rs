@@ -6,17 +6,18 @@
 
 use std::cmp::Reverse;
 
+use cluster::Segment;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use execution::key_ranges::constraint::{Constraint, Region};
 use model::TableId;
 use model::ordinary::Index;
 use values::error::Result;
 
 use crate::access::PAGE_ENTRIES;
-use crate::read::constraint::{Constraint, Region};
 use crate::read::demand::Demand;
 use crate::read::index_ranges::{Fit, UsableIndex};
-use crate::read::lookup::{IndexReader, Lookup, ROWS_MAX};
+use crate::read::lookup::{IndexReader, Lookup, LookupResult, ROWS_MAX};
 use crate::read::ordered_scan::{OrderedScan, ScanGoal};
 use crate::read::terms::Terms;
 use crate::row::StoredRow;
@@ -39,6 +40,8 @@ pub(super) struct AccessPaths<'a> {
 pub(super) struct IndexedRows<'a> {
     pub(super) indexes: Vec<&'a Index>,
     pub(super) rows: Vec<StoredRow>,
+    /// Takes the place of the rows, if the reader allows that.
+    pub(super) segments: Option<Vec<Segment>>,
 }
 
 #[derive(Clone, Copy)]
@@ -101,11 +104,13 @@ impl<'a> AccessPaths<'a> {
             {
                 let scan = match candidate {
                     Candidate::Lookup(lookup) => {
-                        let Some(rows) = lookup.rows(reader, budget, page_rows).await? else {
-                            continue;
+                        let (rows, segments) = match lookup.rows(reader, budget, page_rows).await? {
+                            Some(LookupResult::Rows(rows)) => (rows, None),
+                            Some(LookupResult::Segments(segments)) => (Vec::new(), Some(segments)),
+                            None => continue,
                         };
                         let indexes = lookup.indexes().filter_map(|own| self.index(own)).collect();
-                        return Ok(Some(IndexedRows { indexes, rows }));
+                        return Ok(Some(IndexedRows { indexes, rows, segments }));
                     }
                     Candidate::Costly(_) if !reader.has_large_table().await? => continue,
                     Candidate::Ordered(scan) | Candidate::Costly(scan) => scan,
@@ -247,6 +252,7 @@ mod tests {
             is_lenient: false,
             domain: None,
             second_digits: None,
+            collation: None,
         };
         let keys = vec![IndexKey::Column(ColumnId(1), false), IndexKey::Column(ColumnId(2), false)];
         let index =

@@ -2,13 +2,13 @@
 //! the next.
 
 use cluster::KeyRange;
+use execution::key_ranges::constraint::{Region, Term};
+use execution::key_ranges::value_set::{Breadth, behind, merge_overlaps};
 use model::TableId;
 use model::ordinary::{Index, IndexKey};
 
 use crate::key::space_prefix;
-use crate::read::constraint::Region;
-use crate::read::terms::{Term, Terms};
-use crate::read::value_set::{Breadth, behind, merge_overlaps};
+use crate::read::terms::Terms;
 
 /// The most ranges that the lists of one region are multiplied into.
 pub(super) const RANGES_MAX: usize = 1_024;

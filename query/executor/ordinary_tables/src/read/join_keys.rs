@@ -20,6 +20,7 @@ use datafusion::logical_expr::{
     Expr, Join, Limit, LogicalPlan, LogicalPlanBuilder, Sort, TableScan,
 };
 use datafusion::physical_plan::{ExecutionPlan, collect};
+use execution::key_ranges::constraint::TermSource;
 use execution::plan_nodes::{drops_unmatched, unaliased, with_table};
 use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;

@@ -3,10 +3,11 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cluster::KeyRange;
+use cluster::{KeyRange, Segment};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::metrics::Count;
+use execution::key_ranges::constraint::Region;
 use expressions::walk::Walk;
 use model::TableId;
 use model::sqlstate::SERIALIZATION_FAILURE;
@@ -15,8 +16,8 @@ use values::error::{Error, Result};
 use crate::access::{Access, Cursor, PAGE_ENTRIES};
 use crate::key::row_key;
 use crate::read::OrdinaryRows;
-use crate::read::constraint::Region;
 use crate::read::index_ranges::{Fit, UsableIndex};
+use crate::read::scan::Request;
 use crate::read::segments::rows_in;
 use crate::row::{RowId, StoredRow};
 
@@ -28,6 +29,10 @@ pub(super) const ROWS_AT_ONCE: usize = 1_024;
 /// An index may read so many entries, or this part of its table. Cached columns are faster beyond that.
 const ENTRIES_FEW: usize = 2_048;
 const TABLE_PART: usize = 8;
+/// Rows that are at least this part of their segments are read with those, as cached columns.
+const SEGMENT_PART: usize = 4;
+/// The fewest entries that a lookup asks for at once.
+const STEP_MIN: usize = 64;
 /// Beginning a range counts as so many entries.
 pub(super) const SEEK_COST: usize = 4;
 
@@ -54,7 +59,11 @@ pub(super) struct IndexReader<'a> {
     filters: &'a [Expr],
     /// The filters, once they are needed. `None` if they cannot be computed here.
     condition: OnceLock<Option<Option<Arc<dyn PhysicalExpr>>>>,
-    table_rows: OnceLock<Option<usize>>,
+    segments: OnceLock<Option<Vec<Segment>>>,
+    /// Present if whole segments may take the place of more than a batch of rows.
+    pub(super) segment_reader: Option<&'a Request>,
+    /// How many rows that would read without an index.
+    scanned_rows: OnceLock<usize>,
     pub(super) entries_read: Count,
     /// A lookup that finds more entries gives up.
     pub(super) entries_max: usize,
@@ -67,28 +76,56 @@ impl<'a> IndexReader<'a> {
             table,
             filters,
             condition: OnceLock::new(),
-            table_rows: OnceLock::new(),
+            segments: OnceLock::new(),
+            segment_reader: None,
+            scanned_rows: OnceLock::new(),
             entries_read: Count::new(),
             entries_max: ROWS_MAX,
         }
     }
 
     pub(super) async fn has_large_table(&self) -> Result<bool> {
-        Ok(self.table_rows().await?.is_some_and(|rows| rows > PAGE_ENTRIES))
+        Ok(self.segments().await?.is_some_and(|segments| rows_in(segments) > PAGE_ENTRIES))
     }
 
-    /// Returns whether the whole table is read sooner than the rows of so many entries.
-    pub(super) async fn prefers_scan(&self, entries: usize) -> Result<bool> {
-        Ok(entries > ENTRIES_FEW
-            && self.table_rows().await?.is_some_and(|rows| entries > rows / TABLE_PART))
+    /// Returns whether a scan of the table is done sooner than the rows of so many entries are read.
+    async fn prefers_scan(&self, entries: usize) -> Result<bool> {
+        if entries <= ENTRIES_FEW {
+            return Ok(false);
+        }
+        let Some(segments) = self.segments().await? else { return Ok(false) };
+        let rows = match self.segment_reader.filter(|_| entries > PAGE_ENTRIES) {
+            Some(request) => *self.scanned_rows.get_or_init(|| {
+                let parts = request.parts(self.access, segments, self.filters);
+                parts.iter().filter_map(|part| part.rows).sum()
+            }),
+            None => rows_in(segments),
+        };
+        Ok(entries > rows / TABLE_PART)
     }
 
-    async fn table_rows(&self) -> Result<Option<usize>> {
-        if let Some(rows) = self.table_rows.get() {
-            return Ok(*rows);
+    /// Returns the segments that have some rows, if those are many and lie close together. The ids
+    /// are in order.
+    async fn dense_segments(&self, ids: &[RowId]) -> Result<Option<Vec<Segment>>> {
+        if self.segment_reader.is_none() || ids.len() <= PAGE_ENTRIES {
+            return Ok(None);
+        }
+        let Some(segments) = self.segments().await? else { return Ok(None) };
+        let key = |id: &RowId| row_key(self.table.table.id, self.table.definition().rows, *id);
+        let has_row = |segment: &&Segment| {
+            let first = ids.partition_point(|id| key(id) < segment.range.start);
+            ids.get(first).is_some_and(|id| segment.range.contains(&key(id)))
+        };
+        let found = Vec::from_iter(segments.iter().filter(has_row).cloned());
+        Ok((rows_in(&found) <= SEGMENT_PART * ids.len()).then_some(found))
+    }
+
+    async fn segments(&self) -> Result<Option<&[Segment]>> {
+        if let Some(segments) = self.segments.get() {
+            return Ok(segments.as_deref());
         }
         let segments = self.access.segments(&self.table.all_rows()).await?;
-        Ok(*self.table_rows.get_or_init(|| segments.map(|segments| rows_in(&segments))))
+        Ok(self.segments.get_or_init(|| segments).as_deref())
     }
 
     pub(super) async fn next_entries(
@@ -102,12 +139,16 @@ impl<'a> IndexReader<'a> {
         Ok(entries)
     }
 
-    /// Returns up to `count` keys from the start of a range, and none only if it is empty.
-    pub(super) async fn first_keys(&self, range: &KeyRange, count: usize) -> Result<Vec<Bytes>> {
+    /// Returns up to `count` entries from the start of a range, and none only if it is empty.
+    pub(super) async fn first_entries(
+        &self,
+        range: &KeyRange,
+        count: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>> {
         let (mut cursor, mut step) = (self.access.cursor(range), count);
         while let Some(entries) = self.next_entries(&mut cursor, step).await? {
             if !entries.is_empty() {
-                return Ok(entries.into_iter().take(count).map(|(key, _)| key).collect());
+                return Ok(entries.into_iter().take(count).collect());
             }
             // The transaction has deleted these entries, and perhaps many more.
             step = PAGE_ENTRIES.min(4 * step);
@@ -147,6 +188,13 @@ impl<'a> IndexReader<'a> {
     }
 }
 
+/// What a lookup has found.
+pub(super) enum LookupResult {
+    Rows(Vec<StoredRow>),
+    /// The segments that have its rows.
+    Segments(Vec<Segment>),
+}
+
 /// All entries of some ranges, of one index or of several.
 pub(super) struct Lookup(Vec<(TableId, Fit, Vec<KeyRange>)>);
 
@@ -177,7 +225,7 @@ impl Lookup {
         reader: &IndexReader<'_>,
         budget: usize,
         limit: Option<usize>,
-    ) -> Result<Option<Vec<StoredRow>>> {
+    ) -> Result<Option<LookupResult>> {
         let budget = budget.min(reader.entries_max);
         let Some(mut ids) = self.row_ids(reader, budget).await? else { return Ok(None) };
         ids.sort_unstable();
@@ -186,9 +234,12 @@ impl Lookup {
             && let Some(first) = Box::pin(reader.passing_rows(&ids[..2 * limit])).await?
             && first.len() >= limit
         {
-            return Ok(Some(first));
+            return Ok(Some(LookupResult::Rows(first)));
         }
-        reader.rows(&ids).await
+        match reader.dense_segments(&ids).await? {
+            Some(segments) => Ok(Some(LookupResult::Segments(segments))),
+            None => Ok(reader.rows(&ids).await?.map(LookupResult::Rows)),
+        }
     }
 
     async fn row_ids(&self, reader: &IndexReader<'_>, budget: usize) -> Result<Option<Vec<RowId>>> {
@@ -203,9 +254,10 @@ impl Lookup {
                 return Ok(None);
             }
             for range in ranges {
-                let (mut cursor, step) =
-                    (reader.access.cursor(range), PAGE_ENTRIES.min(budget + 1));
-                while let Some(page) = reader.next_entries(&mut cursor, step).await? {
+                let mut cursor = reader.access.cursor(range);
+                // One entry beyond the budget is enough to give up.
+                let step = |read| (budget + 1).saturating_sub(read).clamp(STEP_MIN, PAGE_ENTRIES);
+                while let Some(page) = reader.next_entries(&mut cursor, step(ids.len())).await? {
                     ids.extend(page.into_iter().map(|(_, id)| id));
                     if ids.len() > budget || reader.prefers_scan(ids.len()).await? {
                         return Ok(None);

@@ -6,26 +6,31 @@
 //!
 //! Invariant: a partition lies within one group of the demand.
 
+use std::mem::take;
+
 use bytes::Bytes;
 use cluster::KeyRange;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::SortExpr;
+use execution::key_ranges::constraint::{Region, Term};
+use execution::key_ranges::value_set::{ValueSet, all_values, behind, clip, null_value};
 use values::error::{Error, Result};
 
 use crate::access::PAGE_ENTRIES;
 use crate::key::{has_known_length, leading_values};
-use crate::read::constraint::Region;
 use crate::read::demand::{Demand, Order};
 use crate::read::index_ranges::{Fit, UsableIndex};
 use crate::read::lookup::{BYTES_MAX, IndexReader, ROWS_AT_ONCE, ROWS_MAX, SEEK_COST};
-use crate::read::terms::{Term, Terms};
-use crate::read::value_set::{ValueSet, all_values, behind, clip, null_value};
+use crate::read::terms::Terms;
 use crate::row::{RowId, StoredRow};
 
 /// Skipping pays unless so many entries have three partitions or more.
 const SAMPLED_ENTRIES: usize = 512;
 /// That is tested after so many partitions, and whenever their number has grown by this factor.
 const SAMPLED_PARTITIONS: usize = 8;
+
+/// Where any row of a partition will do, the first rows of so many are fetched together.
+const PROBES_AT_ONCE: usize = 256;
 
 /// The plan of such a scan.
 #[derive(Debug)]
@@ -49,6 +54,15 @@ struct Progress {
     bytes: usize,
     /// How many more entries it may read.
     entries_left: usize,
+}
+
+impl Progress {
+    /// Returns whether the rows are still within their limits.
+    fn add(&mut self, row: StoredRow) -> bool {
+        self.bytes += row.value.len();
+        self.rows.push(row);
+        self.bytes <= BYTES_MAX && self.rows.len() <= ROWS_MAX
+    }
 }
 
 /// The part of a demand that one scan serves, in terms of the table.
@@ -167,13 +181,17 @@ impl OrderedScan<'_> {
         let entries_left = if self.is_page { budget } else { budget.min(PAGE_ENTRIES) };
         let mut progress = Progress { rows: Vec::new(), bytes: 0, entries_left };
         let (mut next, mut partitions, mut sample_at) = (0, 0, SAMPLED_PARTITIONS);
+        let needs_any_row = self.sorted_keys() == 0 && self.count == 1 && !self.with_ties;
+        let (all_ranges, mut probes) = (needs_any_row.then(|| ranges.clone()), Vec::new());
         while let Some(range) = ranges.get(next) {
-            let mut keys = vec![range.start.clone()];
+            let (mut keys, mut first_id) = (vec![range.start.clone()], None);
             if self.is_skip_scan() {
                 let is_sampled = partitions == sample_at;
                 let count = if is_sampled { SAMPLED_ENTRIES } else { 1 };
                 sample_at *= if is_sampled { SAMPLED_PARTITIONS } else { 1 };
-                keys = reader.first_keys(range, count).await?;
+                let entries = reader.first_entries(range, count).await?;
+                first_id = entries.first().map(|(_, id)| RowId::from_bytes(id)).transpose()?;
+                keys = entries.into_iter().map(|(key, _)| key).collect();
             }
             let prefixes = keys.iter().map(|key| self.prefix(key, self.partition_keys));
             let mut prefixes = prefixes.collect::<Result<Vec<_>>>()?;
@@ -183,9 +201,16 @@ impl OrderedScan<'_> {
                 continue;
             };
             progress.entries_left += 2 * self.count + 1;
-            if prefixes.len() > 2
-                || !self.read_partition(reader, prefix, &ranges[next..], &mut progress).await?
-            {
+            let goes_on = match first_id.zip(all_ranges.as_deref()) {
+                _ if prefixes.len() > 2 => false,
+                Some((id, all)) => {
+                    probes.push((id, prefix.clone()));
+                    probes.len() < PROBES_AT_ONCE
+                        || self.read_probed(reader, take(&mut probes), all, &mut progress).await?
+                }
+                None => self.read_partition(reader, prefix, &ranges[next..], &mut progress).await?,
+            };
+            if !goes_on {
                 return Ok(None);
             }
             let end = KeyRange::prefix(prefix).end;
@@ -195,7 +220,37 @@ impl OrderedScan<'_> {
             }
             partitions += 1;
         }
+        if let Some(all) = all_ranges.filter(|_| !probes.is_empty())
+            && !self.read_probed(reader, probes, &all, &mut progress).await?
+        {
+            return Ok(None);
+        }
         Ok(Some(progress.rows))
+    }
+
+    /// Adds a row of each of some partitions: that of its first entry, if it passes the filters.
+    /// Returns whether it has stayed within its limits.
+    async fn read_probed(
+        &self,
+        reader: &IndexReader<'_>,
+        mut probes: Vec<(RowId, Bytes)>,
+        ranges: &[KeyRange],
+        progress: &mut Progress,
+    ) -> Result<bool> {
+        probes.sort_unstable();
+        let ids = Vec::from_iter(probes.iter().map(|(id, _)| *id));
+        let Some(rows) = reader.passing_rows(&ids).await? else { return Ok(false) };
+        let mut rows = rows.into_iter().peekable();
+        for (id, prefix) in probes {
+            let goes_on = match rows.next_if(|row| row.id == id) {
+                Some(row) => progress.add(row),
+                None => self.read_partition(reader, &prefix, ranges, progress).await?,
+            };
+            if !goes_on {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Adds the first rows of a partition. Returns whether it has stayed within its limits.
@@ -225,9 +280,7 @@ impl OrderedScan<'_> {
                         last_values = self.prefix(key, self.types.len())?;
                     }
                     missing = missing.saturating_sub(1);
-                    progress.bytes += row.value.len();
-                    progress.rows.push(row);
-                    if progress.bytes > BYTES_MAX || progress.rows.len() > ROWS_MAX {
+                    if !progress.add(row) {
                         return Ok(false);
                     } else if missing == 0 && !self.with_ties {
                         return Ok(true);

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+use cluster::Segment;
 use cluster::census::Activity;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -129,25 +130,35 @@ impl Request {
                 demand.filter(|_| partners.is_some() && filters.len() == self.filters.len());
             let mut all = Cow::Borrowed(filters);
             if !key_filters.is_empty() {
-                all.to_mut().extend(self.key_lists(access, key_filters).await?);
+                let is_listed =
+                    |at: &usize| partners.is_some() && table.partner_filters.contains(at);
+                let others = key_filters.iter().enumerate().filter(|(at, _)| !is_listed(at));
+                let others = Vec::from_iter(others.map(|(_, filter)| filter.clone()));
+                all.to_mut().extend(self.key_lists(access, &others).await?);
                 all.to_mut().extend(partners.into_iter().flatten());
             }
-            let (paths, reader) = (table.paths(&all), IndexReader::new(access, table, &all));
+            let (paths, mut reader) = (table.paths(&all), IndexReader::new(access, table, &all));
+            // The path of a page must not depend on what is cached, or the next would not fit it.
+            let is_page = demand.is_some_and(|demand| demand.is_page);
+            reader.segment_reader = (!is_page && !self.needs_stored_rows()).then_some(self);
             let count_scan = |id, kind| table.cluster.activity.add(id, kind, 1);
             let opened = match paths.rows(&reader, demand).await? {
-                Some(IndexedRows { indexes, rows }) => {
+                Some(IndexedRows { indexes, rows, segments }) => {
                     count_scan(table.table.object_id(), Activity::IndexScans);
                     indexes.iter().for_each(|index| count_scan(index.id, Activity::IndexScans));
-                    let first = self.batches(&rows)?;
+                    let opened = match segments {
+                        Some(_) => self.open_segments(access, segments, filters).await?,
+                        None => Opened { first: self.batches(&rows)?, ..Opened::default() },
+                    };
                     let names: Vec<&str> =
                         indexes.iter().map(|index| index.name.as_str()).collect();
-                    Opened { index: Some(names.join("+")), first, ..Opened::default() }
+                    Opened { index: Some(names.join("+")), ..opened }
                 }
                 None => {
                     count_scan(table.table.object_id(), Activity::FullScans);
                     let ranges = key_filters.iter().flat_map(KeyFilter::bounds);
                     let filters: Vec<Expr> = ranges.chain(filters.iter().cloned()).collect();
-                    self.open_whole(access, &filters).await?
+                    self.open_segments(access, self.segments(access).await?, &filters).await?
                 }
             };
             Ok(Opened { index_entries: reader.entries_read.clone(), ..opened })
@@ -171,10 +182,16 @@ impl Request {
         Ok(filters.iter().flat_map(|filter| filter.narrowest(count_max)).collect())
     }
 
-    /// Begins to read the table. A page of rows is read at once, unless it is known that more follow.
-    async fn open_whole(&self, access: &Access, filters: &[Expr]) -> Result<Opened> {
+    /// Begins to read some segments, or else all stored rows. A page of rows is read at once, unless
+    /// it is known that more follow.
+    async fn open_segments(
+        &self,
+        access: &Access,
+        segments: Option<Vec<Segment>>,
+        filters: &[Expr],
+    ) -> Result<Opened> {
         let mut opened = Opened::default();
-        let mut parts = match self.segments(access).await? {
+        let mut parts = match segments {
             None => vec![Part::uncached(access.cursor(&self.table.all_rows()))],
             Some(segments) => {
                 let parts = self.parts(access, &segments, filters);
@@ -409,6 +426,9 @@ impl DisplayAs for RowScanExec {
         let table = &self.request.table;
         write!(f, "RowScanExec: table={}", table.table.name)?;
         match &self.rows {
+            Rows::Opened(Opened { index: Some(index), rest, .. }) if !rest.is_empty() => {
+                write!(f, ", index={index}, segments={}", rest.len())
+            }
             Rows::Opened(Opened { index: Some(index), first, .. }) => {
                 let rows: usize = first.iter().map(RecordBatch::num_rows).sum();
                 write!(f, ", index={index}, rows={rows}")

@@ -12,6 +12,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::metrics::Count;
+use execution::key_ranges::constraint::{Constraint, Region, Term};
+use execution::key_ranges::value_set::ValueSet;
 use model::ordinary::OrdinaryColumn;
 use model::time::MICROSECOND_NS;
 use values::error::Result;
@@ -20,10 +22,8 @@ use values::moment::is_wide;
 use crate::access::{Access, Cursor};
 use crate::key::VALUE;
 use crate::read::column_cache::ColumnKey;
-use crate::read::constraint::{Constraint, Region};
 use crate::read::scan::Request;
-use crate::read::terms::{Term, Terms};
-use crate::read::value_set::ValueSet;
+use crate::read::terms::Terms;
 use crate::read::{in_schema, next_rows};
 use crate::row::{StoredRow, decode_columns};
 
@@ -56,10 +56,15 @@ impl Part {
 }
 
 impl Request {
-    /// Returns the table's segments; `None` if the scan needs its rows as they are stored.
-    pub(super) async fn segments(&self, access: &Access) -> Result<Option<Vec<Segment>>> {
+    /// Returns whether the scan needs its rows as they are stored, so that no cached columns will do.
+    pub(super) fn needs_stored_rows(&self) -> bool {
         let columns_count = self.table.definition().columns.len();
-        if self.locking.is_some() || self.positions.iter().any(|at| *at >= columns_count) {
+        self.locking.is_some() || self.positions.iter().any(|at| *at >= columns_count)
+    }
+
+    /// Returns the table's segments, if the scan can read those.
+    pub(super) async fn segments(&self, access: &Access) -> Result<Option<Vec<Segment>>> {
+        if self.needs_stored_rows() {
             return Ok(None);
         }
         access.segments(&self.table.all_rows()).await

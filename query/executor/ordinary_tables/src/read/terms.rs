@@ -9,34 +9,22 @@ use datafusion::arrow::datatypes::{DataType, Schema, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
+use execution::key_ranges::constraint::{Restriction, Term, TermSource};
+use execution::key_ranges::value_set::{self, Breadth, ValueSet, all_values, null_value};
 use execution::table::time_bounds::TimeColumn;
 use expressions::rules::checked_arithmetic::is_unsigned_zero;
 use model::extension_type::ExtensionType;
 use model::ordinary::OrdinaryTable;
 use values::numeric::arrays::{KEY_FUNCTION, is_free};
 
-use crate::key::{VALUE, value_key};
+use crate::key::{NULL, VALUE, value_key};
 use crate::read::index_expressions::IndexExpressions;
-use crate::read::value_set::{Breadth, ValueSet, all_values, null_value};
+
+// The keys of a set are compared with those of indexes.
+const _: () = assert!(VALUE == value_set::VALUE && NULL == value_set::NULL);
 
 /// Doubles up to this size tell all integers apart.
 const EXACT_DOUBLE_MAX: f64 = (1_u64 << 50) as f64;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Term {
-    /// By its position in the table.
-    Column(usize),
-    /// By its position in [`IndexExpressions::keys`].
-    Expression(usize),
-}
-
-/// The values that a comparison leaves to a term.
-pub(super) struct Restriction {
-    pub(super) term: Term,
-    pub(super) values: ValueSet,
-    /// Whether the comparison is true for all of them.
-    pub(super) is_exact: bool,
-}
 
 /// Finds the terms of a table in the expressions of a query.
 #[derive(Clone, Copy)]
@@ -45,6 +33,30 @@ pub(super) struct Terms<'a> {
     /// The columns as the query sees them.
     pub(super) schema: &'a Schema,
     pub(super) expressions: &'a IndexExpressions,
+}
+
+impl TermSource for Terms<'_> {
+    fn restriction(self, condition: &Expr) -> Option<Restriction> {
+        let is = |operand, truth: bool| self.compare(operand, Operator::Eq, &truth.into());
+        let exactly = |operand, range, breadth| {
+            let values = ValueSet::new(vec![range], breadth);
+            Some(Restriction { term: self.find(operand)?, values, is_exact: true })
+        };
+        let direct = match condition {
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) => match right.as_literal() {
+                Some(constant) => self.compare(left, *op, constant),
+                None => self.compare(right, op.swap()?, left.as_literal()?),
+            },
+            Expr::InList(list) if !list.negated => self.among(&list.expr, &list.list),
+            Expr::IsNull(operand) => exactly(operand, null_value(), Breadth::Points),
+            Expr::IsNotNull(operand) => exactly(operand, all_values(), Breadth::Most),
+            Expr::Like(like) => self.begins_like(like),
+            Expr::IsTrue(operand) => is(operand, true),
+            Expr::IsFalse(operand) | Expr::Not(operand) => is(operand, false),
+            other => is(other, true),
+        };
+        direct.or_else(|| self.through_time_functions(condition))
+    }
 }
 
 impl<'a> Terms<'a> {
@@ -96,29 +108,6 @@ impl<'a> Terms<'a> {
             let is_citext = column.column_type.extension_type() == Some(ExtensionType::Citext);
             (is_citext && call.name() == "lower").then_some(Term::Column(position))
         })
-    }
-
-    /// Reads a condition without AND and OR.
-    pub(super) fn restriction(self, condition: &Expr) -> Option<Restriction> {
-        let is = |operand, truth: bool| self.compare(operand, Operator::Eq, &truth.into());
-        let exactly = |operand, range, breadth| {
-            let values = ValueSet::new(vec![range], breadth);
-            Some(Restriction { term: self.find(operand)?, values, is_exact: true })
-        };
-        let direct = match condition {
-            Expr::BinaryExpr(BinaryExpr { left, op, right }) => match right.as_literal() {
-                Some(constant) => self.compare(left, *op, constant),
-                None => self.compare(right, op.swap()?, left.as_literal()?),
-            },
-            Expr::InList(list) if !list.negated => self.among(&list.expr, &list.list),
-            Expr::IsNull(operand) => exactly(operand, null_value(), Breadth::Points),
-            Expr::IsNotNull(operand) => exactly(operand, all_values(), Breadth::Most),
-            Expr::Like(like) => self.begins_like(like),
-            Expr::IsTrue(operand) => is(operand, true),
-            Expr::IsFalse(operand) | Expr::Not(operand) => is(operand, false),
-            other => is(other, true),
-        };
-        direct.or_else(|| self.through_time_functions(condition))
     }
 
     /// Returns the key of a constant, if it sorts among those of a term as SQL compares them.

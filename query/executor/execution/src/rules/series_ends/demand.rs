@@ -31,6 +31,7 @@ impl Demand {
         let needed = NeededEnds {
             ends: Ends::LAST_ROW,
             count: None,
+            has_both_ends: false,
             gain: Gain::Always,
             key_tags: Vec::new(),
         };
@@ -42,7 +43,18 @@ impl Demand {
         if self.time.is_none() {
             (self.time, self.needed.ends.is_backward) = (Some(time), is_backward);
         }
-        (self.time == Some(time) && self.needed.ends.is_backward == is_backward).then_some(())
+        let is_only_end = self.needed.ends.is_backward == is_backward && !self.needed.has_both_ends;
+        (self.time == Some(time) && is_only_end).then_some(())
+    }
+
+    /// Asks for the least or the greatest time. Both can be had, because neither depends on which
+    /// of its ties comes first, or how often.
+    pub(super) fn add_extreme(&mut self, time: usize, is_greatest: bool) -> Option<()> {
+        if self.count_from(time, is_greatest).is_none() {
+            (self.time == Some(time) && !self.needed.ends.has_ties).then_some(())?;
+            self.needed.has_both_ends = true;
+        }
+        Some(())
     }
 
     /// Asks for the first rows of an order. `None` unless that has the time.

@@ -7,40 +7,86 @@
 //! device = 3  at > 50   kind in {a, b}
 //! ```
 //!
-//! Indexes and segments are both chosen from it. Invariant: each row that passes the filters lies
-//! in a region. The filters stay above the scan.
+//! Invariant: each row that passes the filters lies in a region.
 
 use std::collections::BTreeMap;
 
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
-use crate::read::terms::{Restriction, Term, Terms};
-use crate::read::value_set::ValueSet;
+use crate::key_ranges::value_set::ValueSet;
 
 /// If AND would make more regions, its side with fewer is replaced by one region around them.
 const PRODUCT_MAX: usize = 256;
 
+/// A column of a table, or an expression that it has an index of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Term {
+    /// By its position in the table.
+    Column(usize),
+    /// By its position among those expressions.
+    Expression(usize),
+}
+
+/// The values that a comparison leaves to a term.
+#[derive(Debug)]
+pub struct Restriction {
+    /// What is compared.
+    pub term: Term,
+    /// All values for which the comparison is true, and perhaps others.
+    pub values: ValueSet,
+    /// Whether the comparison is true for all of them.
+    pub is_exact: bool,
+}
+
+/// A table that finds its terms in the conditions of a query.
+pub trait TermSource: Copy {
+    /// Reads a condition without AND and OR.
+    fn restriction(self, condition: &Expr) -> Option<Restriction>;
+}
+
 /// The rows in which each of some terms has a value of its set.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Region(Vec<(Term, ValueSet)>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Region(Vec<(Term, ValueSet)>);
 
 /// The rows of any of its regions. It has at least one, which may be empty.
 #[derive(Debug)]
-pub(super) struct Constraint {
-    pub(super) regions: Vec<Region>,
+pub struct Constraint {
+    /// They may overlap.
+    pub regions: Vec<Region>,
 }
 
 impl Region {
-    pub(super) fn values(&self, term: Term) -> Option<&ValueSet> {
+    /// Returns the smallest region that includes some others; all rows if there are none.
+    pub fn hull<'a>(regions: impl Iterator<Item = &'a Self> + Clone) -> Self {
+        let in_all = |(term, _): &(Term, ValueSet)| {
+            let sets = regions.clone().map(|region| region.values(*term));
+            let mut sets = sets.collect::<Option<Vec<_>>>()?;
+            // The regions of a product share long lists.
+            sets.dedup_by_key(|values| (values.ranges.as_ptr(), values.breadth));
+            Some((*term, if let [only] = sets[..] { only.clone() } else { ValueSet::union(sets) }))
+        };
+        Self(regions.clone().take(1).flat_map(Self::sets).filter_map(in_all).collect())
+    }
+
+    /// Returns the wider region that restricts only some of the terms.
+    #[must_use]
+    pub fn filtered(&self, keeps: impl Fn(Term, &ValueSet) -> bool) -> Self {
+        Self(self.0.iter().filter(|(term, values)| keeps(*term, values)).cloned().collect())
+    }
+
+    /// Returns the values of a term; `None` if it may have any.
+    pub fn values(&self, term: Term) -> Option<&ValueSet> {
         self.0.iter().find(|(own, _)| *own == term).map(|(_, values)| values)
     }
 
-    pub(super) fn sets(&self) -> &[(Term, ValueSet)] {
+    /// Returns the terms that it restricts.
+    pub fn sets(&self) -> &[(Term, ValueSet)] {
         &self.0
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns whether no row can lie in it.
+    pub fn is_empty(&self) -> bool {
         self.0.iter().any(|(_, values)| values.ranges.is_empty())
     }
 
@@ -56,10 +102,7 @@ impl Region {
 
 impl Constraint {
     /// Derives the constraint of filters that must all be true.
-    pub(super) fn derive<'e>(
-        terms: Terms<'_>,
-        filters: impl IntoIterator<Item = &'e Expr>,
-    ) -> Self {
+    pub fn derive<'e>(terms: impl TermSource, filters: impl IntoIterator<Item = &'e Expr>) -> Self {
         let derive_one = |condition: &Expr| match condition {
             Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => {
                 Self::derive(terms, split_conjunction(condition))
@@ -112,19 +155,12 @@ impl Constraint {
     }
 
     /// Returns the smallest region that includes all.
-    pub(super) fn hull(&self) -> Region {
-        let in_all = |(term, _): &(Term, ValueSet)| {
-            let sets = self.regions.iter().map(|region| region.values(*term));
-            let mut sets = sets.collect::<Option<Vec<_>>>()?;
-            // The regions of a product share long lists.
-            sets.dedup_by_key(|values| (values.ranges.as_ptr(), values.breadth));
-            Some((*term, if let [only] = sets[..] { only.clone() } else { ValueSet::union(sets) }))
-        };
-        Region(self.regions[0].0.iter().filter_map(in_all).collect())
+    pub fn hull(&self) -> Region {
+        Region::hull(self.regions.iter())
     }
 
     /// Returns whether a condition without AND is known to be true for all its rows.
-    pub(super) fn implies(&self, terms: Terms<'_>, condition: &Expr) -> bool {
+    pub fn implies(&self, terms: impl TermSource, condition: &Expr) -> bool {
         let branches = split_binary(condition, Operator::Or).into_iter();
         let exact =
             branches.filter_map(|branch| terms.restriction(branch)).filter(|it| it.is_exact);
