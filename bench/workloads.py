@@ -182,7 +182,8 @@ def compare(ours: list[Connection], judge: Connection, queries: dict[str, str]) 
             expected, theirs = run(judge, checked).fetchall(), best_ms(functools.partial(run, judge), query)
         except psycopg.errors.QueryCanceled:
             expected, theirs = duckdb.execute(checked).fetchall(), math.inf
-        assert expected and all(agree(run(db, checked).fetchall(), expected) for db in ours), f"another answer: {checked}"
+        assert expected, f"no rows to compare at this scale: {checked}"
+        assert all(agree(run(db, checked).fetchall(), expected) for db in ours), f"another answer: {checked}"
         peers = theirs, best_ms(lambda text: duckdb.execute(text).to_arrow_table(), query)
         times = [best_ms(functools.partial(run, db), query) for db in ours]
         ratios.append([one / min(peers) for one in times])
