@@ -141,7 +141,7 @@ def load_tenants(servers: list[Server], count: int) -> None:
 def share_of_a_core(servers: list[Server], seconds: float) -> float:
     before = cpu_seconds(servers)
     time.sleep(seconds)
-    return (cpu_seconds(servers) - before) / seconds
+    return float(cpu_seconds(servers) - before) / seconds
 
 
 def many_tenants(few: list[Server], many: list[Server], count: int, seconds: float) -> None:
