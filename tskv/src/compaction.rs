@@ -300,11 +300,11 @@ impl Vnode {
     /// Returns the files that a pause would merge, once scans have lost as much time as that takes.
     /// A flush that is due goes first, because its rows may replace some in these files.
     fn pick_for_scans(&self, version: &Version) -> Option<Range<usize>> {
-        if !self.read_cost.justifies_merge(0) || self.has_costly_memcache() {
+        if !self.read_cost.justifies_merge(&[]) || self.has_costly_memcache() {
             return None;
         }
         let range = self.pick_among(version, CompactionRequest::Idle)?;
-        self.read_cost.justifies_merge(row_count(&version.files[range.clone()])).then_some(range)
+        self.read_cost.justifies_merge(&version.files[range.clone()]).then_some(range)
     }
 
     fn facts_of(&self, version: &Version, position: usize) -> FileFacts {
@@ -382,7 +382,7 @@ impl Vnode {
             bytes_written: written.as_ref().map_or(0, |one| one.file.bytes()),
         };
         self.install(inputs, written)?;
-        self.read_cost.note_merge(row_count(inputs), inputs.len() == version.files.len());
+        self.read_cost.note_merge(inputs, inputs.len() == version.files.len());
         self.totals.compacted(report.bytes_written);
         Ok(Some(report))
     }

@@ -6,6 +6,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::version::VersionFile;
+
 /// The time to fold a row where it lies in memory.
 pub(crate) const FOLDED_ROW_NS: u64 = 4;
 /// The time to read a row out of several sources, and to fold it.
@@ -18,6 +20,8 @@ const NEW_FILE_NS: u64 = 10_000_000;
 const FLUSHED_BYTE_NS: u64 = 1;
 /// The time to rewrite a row in a merge.
 const REWRITTEN_ROW_NS: u64 = 100;
+/// The same for a byte, if that comes to more. A scan reads few columns of a wide row, and a merge all.
+const REWRITTEN_BYTE_NS: u64 = 30;
 
 /// The time that one scan has lost.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,8 +59,8 @@ impl ReadCost {
         memcache_bytes > 0 && self.unflushed_ns.load(Ordering::Relaxed) >= flush_ns
     }
 
-    pub(crate) fn justifies_merge(&self, rows: u64) -> bool {
-        self.unmerged_ns.load(Ordering::Relaxed) >= merge_ns(rows)
+    pub(crate) fn justifies_merge(&self, files: &[VersionFile]) -> bool {
+        self.unmerged_ns.load(Ordering::Relaxed) >= merge_ns(files)
     }
 
     pub(crate) fn note_flush(&self) {
@@ -64,13 +68,16 @@ impl ReadCost {
     }
 
     /// A merge of the newest files leaves the causes in the older ones, so it makes up only for its own time.
-    pub(crate) fn note_merge(&self, rows: u64, is_of_all_files: bool) {
+    pub(crate) fn note_merge(&self, files: &[VersionFile], is_of_all_files: bool) {
         let lost_ns = self.unmerged_ns.load(Ordering::Relaxed);
-        let left_ns = if is_of_all_files { 0 } else { lost_ns.saturating_sub(merge_ns(rows)) };
+        let left_ns = if is_of_all_files { 0 } else { lost_ns.saturating_sub(merge_ns(files)) };
         self.unmerged_ns.store(left_ns, Ordering::Relaxed);
     }
 }
 
-fn merge_ns(rows: u64) -> u64 {
-    rows.saturating_mul(REWRITTEN_ROW_NS).saturating_add(NEW_FILE_NS)
+fn merge_ns(files: &[VersionFile]) -> u64 {
+    let rows = files.iter().flat_map(|stored| stored.file.rows_by_table()).map(|(_, rows)| rows);
+    let rows_ns = rows.sum::<u64>().saturating_mul(REWRITTEN_ROW_NS);
+    let bytes: u64 = files.iter().map(|stored| stored.file.bytes()).sum();
+    rows_ns.max(bytes.saturating_mul(REWRITTEN_BYTE_NS)).saturating_add(NEW_FILE_NS)
 }

@@ -519,12 +519,12 @@ fn scans_of_replaced_or_deleted_rows_ask_for_a_flush_and_then_for_a_merge() {
     let hit = || regular(1, (0..40).map(|window| window * 100));
     let (mut replica, query) = compacted_series();
     replica.change(&Change::Write(vec![0], hit()));
-    let is_costly = || replica.store.vnode().has_costly_memcache();
-    assert!(scans_until(&replica, &query, is_costly).unwrap() > 10);
     for change in [None, Some(Change::DeleteRows(hit()))] {
         if let Some(change) = change {
             replica.change(&change);
         }
+        let is_costly = || replica.store.vnode().has_costly_memcache();
+        assert!(scans_until(&replica, &query, is_costly).unwrap() > 10);
         replica.store.flush().unwrap();
         assert!(replica.rows_read(&query) > 3_000);
         assert!(

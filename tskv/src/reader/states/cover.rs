@@ -41,6 +41,8 @@ pub(super) struct Stored {
     /// The times that each of those covers, once that is known.
     shared_cover: Option<Vec<(usize, TimeRange)>>,
     pub(super) masks: Masks,
+    /// Whether some of the masks are in memory, where no merge sees them.
+    pub(super) has_unflushed_masks: bool,
 }
 
 /// Returns the times to read and the files with usable layers.
@@ -88,6 +90,7 @@ pub(super) fn stored(
             shared,
             shared_cover: None,
             masks: masks_of(pinned.file_masks(&one.entry, table), &fields),
+            has_unflushed_masks: !pinned.tombstones.is_empty(),
         })
     });
     (times, stored.collect(), fields)

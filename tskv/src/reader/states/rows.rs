@@ -105,6 +105,9 @@ impl StateReader {
         match stored {
             // Without deletes, these rows lie at the edges of the query's range.
             Some(file) if self.stored[file].masks.is_empty() => {}
+            Some(file) if self.stored[file].has_unflushed_masks => {
+                self.lost.unflushed_ns += merging_ns;
+            }
             Some(_) => self.lost.unmerged_ns += merging_ns,
             None => self.note_rows_without_states(&runs, folded_rows * FOLDED_ROW_NS, merging_ns),
         }
