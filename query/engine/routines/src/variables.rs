@@ -20,7 +20,7 @@ use sql::visit::{SyntaxNode, visit_mut};
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::named::{is_named, reads_otherwise};
-use values::pg_type::type_oid;
+use values::pg_type::{BIT, type_oid};
 
 use crate::cursors::is_cursor_type;
 
@@ -174,7 +174,8 @@ fn check_size(form: &DataType, depth: usize, fields_count: &mut usize) -> Result
 fn type_of(session: &Session, field: &Field) -> Option<ast::DataType> {
     let ty = SqlType::of_field(field);
     match ty.base {
-        typing::ENUM => {
+        // Without quotes, `bit` would mean one bit.
+        typing::ENUM | BIT => {
             let own = ast::DataType::Custom(vec![quoted(&ty.element().name())].into(), Vec::new());
             let array = |own| {
                 ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(Box::new(own), None))

@@ -10,8 +10,8 @@ use std::sync::LazyLock;
 use datafusion::arrow::datatypes::DataType;
 use values::export::{array_of, element_of, number, rows, type_row};
 use values::pg_type::{
-    BOOL, BPCHAR, BYTEA, CIDR, CITEXT, GEOGRAPHY, GEOMETRY, INET, INT2, NUMERIC, OID, TEXT,
-    VARCHAR, arrow_type,
+    BIT, BOOL, BPCHAR, BYTEA, CIDR, CITEXT, GEOGRAPHY, GEOMETRY, INET, INT2, NUMERIC, OID, TEXT,
+    VARBIT, VARCHAR, arrow_type,
 };
 
 use crate::signatures::STRINGS;
@@ -113,7 +113,8 @@ fn method(from: i32, to: i32) -> CastMethod {
 /// also a `uuid`, a `jsonb` or an enum, and take an OID for an integer.
 fn is_released_write(from: i32, to: i32) -> bool {
     match arrow_type(from) {
-        DataType::Utf8 => true,
+        // They had no bit strings.
+        DataType::Utf8 => !matches!(from, BIT | VARBIT),
         form => form.is_integer() && has_category(to, NUMBERS),
     }
 }

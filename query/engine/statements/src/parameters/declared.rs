@@ -132,7 +132,7 @@ pub(crate) fn with_declared_types(
         let places = match element_oid {
             pg::BPCHAR | pg::INET if may_become(&|base| base != element_oid) => CastScope::All,
             pg::JSONB if may_become(&is_string) => CastScope::All,
-            pg::BPCHAR => CastScope::Operands,
+            pg::BPCHAR | pg::BIT | pg::VARBIT => CastScope::Operands,
             _ => CastScope::Untyped,
         };
         types[at] = Some((name, places));

@@ -71,6 +71,11 @@ fn check_rectangular(mut items: ArrayRef) -> Result<()> {
             let message = "multidimensional arrays must have sub-arrays with matching dimensions";
             return Err(Error::new("2202E", message));
         }
+        // It would be a second empty array, which a unique key takes for another value.
+        if first == Some(0) {
+            return Err(Error::unsupported("an array of empty arrays in a column")
+                .hint("write the empty array as '{}'"));
+        }
         items = items_of(lists);
     }
     Ok(())

@@ -60,7 +60,7 @@ const RENAMED: [(&str, usize, &str); 20] = [
 const EXPRESSIONS: [(&str, usize, &str); 23] = [
     ("array_dims", 1, "CASE WHEN own.cardinality($1) > 0 THEN concat('[1:', array_to_string(own.array_dims($1), '][1:'), ']') END"),
     ("array_length", 1, "own.array_length($1)::integer"),
-    ("array_length", 2, "nullif(own.array_length($1, $2), 0)::integer"),
+    ("array_length", 2, "nullif(own.array_length($1, CASE WHEN own.array_length($1) > 0 THEN $2::bigint END), 0)::integer"),
     ("array_ndims", 1, "CASE WHEN own.cardinality($1) > 0 THEN own.array_ndims($1)::integer END"),
     ("array_position", 2, "own.array_position($1, $2)::integer"),
     ("array_position", 3, "own.array_position($1, $2, CASE WHEN $3 < 1 THEN 1 WHEN $3 > own.cardinality($1) THEN own.cardinality($1)::bigint + 1 ELSE $3 END)::integer"),

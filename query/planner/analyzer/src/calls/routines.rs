@@ -553,10 +553,12 @@ fn with_types(routine: &Routine, given: &[Given]) -> Option<Routine> {
         let names =
             typed.arguments.iter_mut().map(|one| &mut one.type_name).chain([&mut typed.returns]);
         for name in names.filter(|name| **name == element || **name == array) {
-            // The name `character` would mean one character.
-            let own = widest
-                .as_ref()
-                .map(|ty| if ty.oid() == pg::BPCHAR { "text".to_owned() } else { ty.name() })?;
+            // The names `character` and `bit` would mean a length of 1.
+            let own = widest.as_ref().map(|ty| match ty.base {
+                pg::BPCHAR if !ty.is_array() => "text".to_owned(),
+                pg::BIT => ty.name().replacen("bit", "\"bit\"", 1),
+                _ => ty.name(),
+            })?;
             *name = if *name == array { own + "[]" } else { own };
         }
     }

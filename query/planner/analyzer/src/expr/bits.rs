@@ -1,6 +1,6 @@
 //! Literals, casts, operators and functions of `bit` and `bit varying`.
 //!
-//! Comparisons, `length`, `substring`, `position` and `overlay` are those of their texts.
+//! Comparisons, `length`, `substring` and `overlay` are those of their texts.
 
 use model::extension_type::ExtensionType;
 use typing::SqlType;
@@ -69,6 +69,10 @@ impl Analyzer<'_> {
 
     /// Computes a function whose first argument is a bit string; `None` if it is that of a text.
     pub(super) fn bits_call(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        if let ("strpos", [whole, part]) = (name, arguments) {
+            let both = vec![untyped(whole), self.as_bits(part)?];
+            return self.function(name, both).map(Some);
+        }
         let (true, [bits, numbers @ ..]) = (FUNCTIONS.contains(&name), arguments) else {
             return Ok(None);
         };

@@ -191,6 +191,10 @@ impl Analyzer<'_> {
 
     fn array_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
         let (element, (quoted, lengths)) = (ty.element(), self.array_text(text)?);
+        // An empty one fits any dimensions.
+        if let Some(item) = ty.item().filter(|_| quoted.is_empty() && ty.dimensions() > 1) {
+            return self.array_of(Vec::new(), item);
+        }
         let elements =
             quoted.into_iter().map(|one| self.convert(one, &element)).collect::<Result<_>>()?;
         self.shaped(elements, &lengths, &element)

@@ -9,6 +9,7 @@ use catalog::pg_catalog::objects::storage_id;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use expressions::registry::{self, Role, SEQUENCE_READERS};
+use model::extension_type::ExtensionType::{Bit, VarBit};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
 use model::{Dialect, TableId};
@@ -168,6 +169,10 @@ impl Binder<'_> {
 pub(super) fn is_own_type(cast: &ast::DataType, column_type: &ColumnType) -> bool {
     if let (ast::DataType::Array(cast), ColumnType::Array(element)) = (cast, column_type) {
         return element_type(cast).is_some_and(|cast| is_own_type(cast, element));
+    }
+    // The cast takes an integer, and cuts or fills a bit string. The assignment does neither.
+    if matches!(column_type, ColumnType::Extension(Bit(_) | VarBit(_))) {
+        return false;
     }
     let written = cast.to_string().to_lowercase();
     match short_name(&written) {
