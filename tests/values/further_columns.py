@@ -7,13 +7,16 @@ import sys
 import unittest
 
 import node
+import psycopg
 from pods import main
+from postgres_mode import MODE
 
 # A backup of the tables of CREATE.
 FIXTURE = pathlib.Path(__file__).parent / "fixtures/further-columns.tar.xz"
 CREATE = """
 CREATE TABLE panels (
-  name varchar(9), site integer, flags bit(4) DEFAULT B'0001', cells integer[][], UNIQUE NULLS NOT DISTINCT (name, site)
+  name varchar(9) COLLATE "C", site integer, flags bit(4) DEFAULT B'0001', cells integer[][],
+  UNIQUE NULLS NOT DISTINCT (name, site)
 ) USING heap;
 CREATE INDEX panels_like ON panels (name varchar_pattern_ops);
 INSERT INTO panels VALUES ('a', NULL, B'1010', '{{1,2},{3,NULL}}');
@@ -36,6 +39,8 @@ class Kept(unittest.TestCase):
         self.assertEqual(db.execute("INSERT INTO panels (name) VALUES ('b') RETURNING flags").fetchall(), [("0001",)])
         (index,) = db.execute("SELECT indexdef FROM pg_indexes WHERE indexname = 'panels_like'").fetchone()
         self.assertIn("(name varchar_pattern_ops)", index)
+        collations = "SELECT DISTINCT column_name, collation_name FROM information_schema.columns WHERE table_name = 'panels'"
+        self.assertIn(("name", "C"), db.execute(collations).fetchall())
 
     def test_a_stored_backup_has_them(self):
         server, db = self.started()
@@ -50,6 +55,12 @@ class Kept(unittest.TestCase):
         dump = subprocess.check_output(["pg_dump", source.url])
         subprocess.run(["psql", "-q", "-v", "ON_ERROR_STOP=1", target.url], input=dump, check=True, stdout=subprocess.DEVNULL)
         self.check(restored)
+
+    def test_a_declared_bit_string_is_cast_as_bits_in_postgresql_mode(self):
+        server, _ = self.started(MODE)
+        db = self.enterContext(psycopg.connect(server.url.replace("/cnosdb", "/postgres"), autocommit=True))
+        db.execute("PREPARE number (bit) AS SELECT $1::integer")
+        self.assertEqual(db.execute("EXECUTE number (B'101')").fetchone(), (5,))
 
     def test_parameters_and_copy_carry_them_in_both_formats(self):
         _, db = self.started()

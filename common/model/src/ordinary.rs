@@ -106,6 +106,10 @@ pub struct OrdinaryColumn {
     /// The domain that it was declared with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Box<UserType>>,
+    /// The collation that it was declared with, unless that is the default one. All compare bytes.
+    // FORMAT: docs/formats/meta.md, version 7
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 impl OrdinaryColumn {

@@ -451,6 +451,7 @@ impl Column {
             default: self.default.clone().map(ColumnDefault::Expression),
             missing: None,
             second_digits: None,
+            collation: None,
             is_lenient: false,
             domain: None,
         }

@@ -163,6 +163,7 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
         is_lenient: false,
         domain: None,
         second_digits: None,
+        collation: None,
     })
 }
 

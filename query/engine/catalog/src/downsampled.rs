@@ -110,6 +110,7 @@ fn definition(table: &TableSchema) -> TableSchema {
         is_lenient: false,
         domain: None,
         second_digits: None,
+        collation: None,
     };
     let defined =
         OrdinaryTable { next_column: 2, columns: vec![column], ..OrdinaryTable::default() };

@@ -403,6 +403,7 @@ mod tests {
             is_lenient: false,
             domain: None,
             second_digits: None,
+            collation: None,
         };
         let defined = (1..).zip(&columns).map(column).collect();
         let table = OrdinaryTable { columns: defined, next_column: 7, ..OrdinaryTable::default() };

@@ -229,7 +229,7 @@ impl Source<'_> {
         }
     }
 
-    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 19] {
+    fn column<'a>(&'a self, at: usize, column: &'a Attribute) -> [Named<'a>; 22] {
         let found = self.exported.type_by_oid(column.type_oid);
         let own = self.objects.enum_by_oid(column.type_oid);
         let data_type = match found {
@@ -280,6 +280,9 @@ impl Source<'_> {
             ("numeric_precision_radix", radix.into()),
             ("numeric_scale", scale.into()),
             ("datetime_precision", time.into()),
+            ("collation_catalog", column.collation.as_ref().map(|_| &self.system.name).into()),
+            ("collation_schema", column.collation.as_ref().map(|_| "pg_catalog").into()),
+            ("collation_name", column.collation.as_ref().into()),
             ("udt_catalog", (&self.system.name).into()),
             ("udt_schema", own.map_or("pg_catalog", |own| &own.schema_name).into()),
             (

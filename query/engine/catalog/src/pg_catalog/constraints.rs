@@ -6,7 +6,7 @@ use values::pg_type as pg;
 use crate::pg_catalog::exported::Exported;
 use crate::pg_catalog::objects::Relation;
 use crate::pg_catalog::parts::{ConstraintKind, Key, Reference};
-use crate::pg_catalog::relations::{BTREE, collation};
+use crate::pg_catalog::relations::{BTREE, collation, default_collation};
 use crate::pg_catalog::rows::{Cell, Rows};
 
 /// The operator class of all arrays.
@@ -34,6 +34,8 @@ pub(super) fn indexes(
         for index in &one.parts.indexes {
             let keys = || index.keys.iter().take(index.keys.len() - index.included_count);
             let type_of = |key: &Key| one.column(key.place).map_or(pg::TEXT, |own| own.type_oid);
+            let of_texts = default_collation(pg::TEXT);
+            let collations = keys().map(|key| one.column(key.place).map_or(of_texts, collation));
             let classes = keys().map(|key| class(key.class.as_deref(), type_of(key)));
             rows.add([
                 ("indexrelid", index.oid.into()),
@@ -50,7 +52,7 @@ pub(super) fn indexes(
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indkey", Cell::vector(index.keys.iter().map(|key| key.place))),
-                ("indcollation", Cell::vector(keys().map(type_of).map(collation))),
+                ("indcollation", Cell::vector(collations)),
                 ("indclass", Cell::vector(classes)),
                 ("indoption", Cell::vector(keys().map(|key| key.options))),
                 ("indexprs", index.expressions().into()),

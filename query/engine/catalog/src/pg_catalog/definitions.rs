@@ -120,6 +120,7 @@ pub(super) fn attribute(
             TypeModifier::None if column.is_lenient => TypeModifier::of_form(&ty.form),
             own => own,
         },
+        collation: column.collation.clone(),
         not_null: column.not_null,
         is_generated: column.generated().is_some(),
         reads: places(

@@ -10,7 +10,7 @@ use model::user_type::UserType;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::{Attribute, schema_oid};
 use crate::pg_catalog::parts::Constraint;
-use crate::pg_catalog::relations::collation;
+use crate::pg_catalog::relations::default_collation;
 use crate::pg_catalog::rows::{Cell, Rows};
 
 /// Where their OIDs begin, between those of relations and those of defaults.
@@ -68,7 +68,7 @@ impl Enum {
             ("typbasetype", base.into()),
             ("typtypmod", modifier.into()),
             ("typnotnull", first.not_null.into()),
-            ("typcollation", collation(first.type_oid).into()),
+            ("typcollation", default_collation(first.type_oid).into()),
             ("typdefault", default.into()),
             ("typdefaultbin", default.into()),
         ]);

@@ -146,6 +146,8 @@ pub struct Relation {
 pub struct Attribute {
     /// Whether its default is the expression of a generated column.
     pub is_generated: bool,
+    /// Its collation, unless that is the default one.
+    pub(crate) collation: Option<String>,
     /// The places of the columns that it is generated from.
     pub(crate) reads: Vec<i16>,
     pub name: String,

@@ -96,10 +96,7 @@ pub(super) fn add_keys(rows: &mut Rows<'_>, objects: &Objects, catalog: &Catalog
                 ),
                 ("partattrs", Cell::vector([key])),
                 ("partclass", Cell::vector([0])),
-                (
-                    "partcollation",
-                    Cell::vector(relation.column(key).map(|one| collation(one.type_oid))),
-                ),
+                ("partcollation", Cell::vector(relation.column(key).map(collation))),
             ]);
         }
     }

@@ -258,7 +258,7 @@ fn attributes(
             ("attgenerated", if column.is_generated && is_own { "s" } else { "" }.into()),
             ("attislocal", true.into()),
             ("attacl", Cell::texts(grants.get(&column.name).filter(|_| is_own).map(Vec::as_slice))),
-            ("attcollation", collation(column.type_oid).into()),
+            ("attcollation", collation(column).into()),
         ]);
     };
     for (at, column) in columns.iter().enumerate() {
@@ -300,7 +300,16 @@ fn defaults(rows: &mut Rows<'_>, one: &Relation) {
     }
 }
 
-pub(super) fn collation(type_oid: i32) -> i32 {
+/// Returns the OID of a column's collation; 0 if its type has none.
+pub(super) fn collation(column: &Attribute) -> i32 {
+    let declared = column.collation.as_ref().and_then(|own| {
+        let mut all = exported().ok()?.fields("pg_collation", [0, 1]);
+        all.find(|[_, name]| name == own)?[0].parse().ok()
+    });
+    declared.unwrap_or_else(|| default_collation(column.type_oid))
+}
+
+pub(super) fn default_collation(type_oid: i32) -> i32 {
     let texts = [TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY, BPCHAR, BPCHAR_ARRAY];
     if texts.contains(&type_oid) { DEFAULT_COLLATION } else { 0 }
 }

@@ -306,6 +306,7 @@ impl Aggregate {
             is_lenient: false,
             domain: None,
             second_digits: None,
+            collation: None,
         };
         // A hypertable needs a column beside its time.
         let id = ColumnId(WINDOW_COLUMN.0 + 1);

@@ -367,8 +367,11 @@ async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
             let feature = "a column of arrays of several dimensions";
             crate::nodes::require_formats(session, meta::Formats::FURTHER_TYPES, feature).await?;
         }
-        if table.indexes.iter().any(|index| index.nulls_are_equal) {
-            let feature = "NULLS NOT DISTINCT";
+        if table.columns.iter().any(|column| column.collation.is_some()) {
+            crate::nodes::require_formats(session, meta::Formats::COLLATIONS, "COLLATE").await?;
+        }
+        if table.indexes.iter().any(|index| index.nulls_are_equal || !index.classes.is_empty()) {
+            let feature = "NULLS NOT DISTINCT or an operator class";
             crate::nodes::require_formats(session, meta::Formats::INDEX_OPTIONS, feature).await?;
         }
         if table.indexes.iter().any(|index| index.is_exclusion()) {

@@ -215,6 +215,7 @@ pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Option<Arc<TableSchema
         default: None,
         missing: None,
         second_digits: None,
+        collation: None,
         is_lenient: false,
         domain: None,
     });

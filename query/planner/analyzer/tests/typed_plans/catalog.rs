@@ -50,6 +50,7 @@ pub(crate) fn column(name: &str, column_type: ColumnType) -> OrdinaryColumn {
         default: None,
         missing: None,
         second_digits: None,
+        collation: None,
         is_lenient: false,
         domain: None,
     }

@@ -223,7 +223,7 @@ pub(super) fn column(
     let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
     let type_dialect = named_ahead(p);
     let (serial, (column_type, written)) = (types::serial(p), types::any_type(p)?);
-    let (is_serial, mut own_codec) = (serial.is_some(), None);
+    let (is_serial, mut own_codec, mut own_collation) = (serial.is_some(), None, None);
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
     let mut nullable = Vec::from_iter(is_serial.then_some(false));
     loop {
@@ -247,11 +247,14 @@ pub(super) fn column(
             own_codec = Some(codec(p)?);
         } else if name.is_some() {
             return Err(expected(p, "a constraint"));
-        } else if !collation(p)? {
+        } else if let Some(name) = collation(p)? {
+            own_collation = Some(name);
+        } else {
             break;
-        } else if spelling == Spelling::Neutral {
-            spelling = Spelling::Postgresql;
         }
+    }
+    if own_collation.is_some() && spelling == Spelling::Neutral {
+        spelling = Spelling::Postgresql;
     }
     let twice = |what: &str| Error::syntax(format!("{what} for column \"{column}\""));
     let not_null = nullable.contains(&false);
@@ -270,6 +273,7 @@ pub(super) fn column(
         type_schema,
         type_dialect,
         second_digits,
+        collation: own_collation,
         not_null,
         has_null_default: matches!(defaults[..], [None]),
         default: defaults.pop().flatten(),
@@ -365,13 +369,13 @@ fn is_always(p: &mut Parser<'_>) -> Parsed<bool> {
     expect(p, "ALWAYS").map(|()| true)
 }
 
-/// Takes `COLLATE name`, if it comes next.
-fn collation(p: &mut Parser<'_>) -> Parsed<bool> {
+/// Reads `COLLATE name`, if it comes next.
+fn collation(p: &mut Parser<'_>) -> Parsed<Option<String>> {
     if !take(p, "COLLATE") {
-        return Ok(false);
+        return Ok(None);
     }
     match object_name(p)?.pop().unwrap_or_default().as_str() {
-        "C" | "POSIX" | "default" | "ucs_basic" => Ok(true),
+        name @ ("C" | "POSIX" | "default" | "ucs_basic") => Ok(Some(name.to_owned())),
         other => {
             let hint = "texts are compared byte by byte: use COLLATE \"C\", or leave it out";
             Err(refused(format!("collation \"{other}\""), hint))
@@ -541,12 +545,13 @@ fn column_action(p: &mut Parser<'_>) -> Parsed<ColumnAction> {
     if take(p, "TYPE") || take_all(p, &["SET", "DATA", "TYPE"]) {
         let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
         let (column_type, written) = types::any_type(p)?;
-        collation(p)?;
+        let collation = collation(p)?;
         let using = if take(p, "USING") { Some(Box::new(p.parse_expr()?)) } else { None };
         return Ok(ColumnAction::Type(TypeChange {
             column_type,
             type_schema,
             second_digits,
+            collation,
             written,
             using,
         }));

@@ -116,6 +116,7 @@ pub struct NewColumn {
     /// The dialect that a comment before the type names.
     pub type_dialect: Option<model::Dialect>,
     pub second_digits: Option<u8>,
+    pub collation: Option<String>,
     pub not_null: bool,
     pub default: Option<NewDefault>,
     /// Whether `DEFAULT NULL` is written, which goes before the default of a domain.
@@ -153,6 +154,7 @@ pub struct TypeChange {
     /// The schema that is written before the type.
     pub type_schema: Option<String>,
     pub second_digits: Option<u8>,
+    pub collation: Option<String>,
     pub written: Box<WrittenType>,
     pub using: Option<Box<ast::Expr>>,
 }
@@ -427,6 +429,7 @@ impl NewColumn {
             type_schema: None,
             type_dialect: None,
             second_digits: None,
+            collation: None,
             not_null: false,
             default: None,
             has_null_default: false,

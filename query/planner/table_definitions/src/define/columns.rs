@@ -33,6 +33,7 @@ impl Draft<'_> {
                 column.column_type = self.in_table(id, &new.column_type, new.type_dialect)?;
                 column.second_digits = self.known_to_all(new.second_digits);
             }
+            column.collation = self.collation(&column, new.collation.as_deref());
             let is_temporary = table.database == DatabaseId::TEMPORARY;
             column.is_lenient = is_temporary && self.scope.dialect == model::Dialect::Cnosdb;
             if matches!(new.column_type, ColumnType::Native(_)) && !is_temporary {
@@ -82,8 +83,20 @@ impl Draft<'_> {
         digits.filter(|_| self.is_upgraded())
     }
 
+    /// Returns what is kept of a written collation. It changes no answer here, but may where a dump is restored.
+    fn collation(&self, column: &OrdinaryColumn, written: Option<&str>) -> Option<String> {
+        let is_kept = super::conversions::is_text(column.column_type.element())
+            && self.all_nodes_read(meta::Formats::COLLATIONS);
+        written.filter(|name| is_kept && *name != "default").map(str::to_owned)
+    }
+
     pub(super) fn is_upgraded(&self) -> bool {
-        let (catalog, needed) = (self.scope.catalog, meta::Formats::HYPERTABLES);
+        self.all_nodes_read(meta::Formats::HYPERTABLES)
+    }
+
+    /// Returns whether a version of the catalog is in use, or can be turned on.
+    pub(super) fn all_nodes_read(&self, needed: u32) -> bool {
+        let catalog = self.scope.catalog;
         catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
     }
 
@@ -249,6 +262,7 @@ impl Draft<'_> {
         if !self.with_user_type(&table, &mut column, change.type_schema.as_ref())? {
             column.column_type = self.in_table(id, &change.column_type, None)?;
         }
+        column.collation = self.collation(&column, change.collation.as_deref());
         self.renew_domain_checks(&mut table, &column)?;
         let (to, using) = (&column.column_type.clone(), change.using.as_deref());
         if let Some(other) = generated_from(&table, &old.name) {
@@ -411,6 +425,7 @@ pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
         is_lenient: false,
         domain: None,
         second_digits: None,
+        collation: None,
     }
 }
 

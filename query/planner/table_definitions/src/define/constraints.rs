@@ -467,7 +467,7 @@ impl Draft<'_> {
             nulls_are_equal: new.nulls_are_equal && new.is_unique,
             ..Index::new(id, name, space, kind, keys)
         };
-        if self.scope.catalog.uses_formats(meta::Formats::INDEX_OPTIONS) && new.method.is_none() {
+        if self.all_nodes_read(meta::Formats::INDEX_OPTIONS) && new.method.is_none() {
             index.classes = pattern_classes(&table, &index.keys, &new.classes);
         }
         let orders = new.keys.iter().map(|(_, order)| *order);

@@ -100,7 +100,7 @@ pub(super) fn built_in(written: &ColumnType, enums: &[UserType]) -> ColumnType {
     }
 }
 
-fn is_text(of: &ColumnType) -> bool {
+pub(super) fn is_text(of: &ColumnType) -> bool {
     matches!(of, ColumnType::Text | ColumnType::Varchar(_) | ColumnType::Char(_))
 }
 

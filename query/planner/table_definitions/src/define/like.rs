@@ -30,6 +30,7 @@ pub fn like_ordinary(
 ) -> Result<Vec<Ddl>> {
     let column = |column: &OrdinaryColumn| NewColumn {
         second_digits: column.second_digits,
+        collation: column.collation.clone(),
         not_null: column.not_null,
         type_schema: type_schema(catalog, home, column),
         default: column.own_default().and_then(|own| default(catalog, own, like)),

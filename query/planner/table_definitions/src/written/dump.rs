@@ -186,6 +186,9 @@ fn column_type(
         Some(_) => column.declared_type().sql(),
         None => own_spelling(&column.column_type, column.type_sql()),
     };
+    let collation =
+        column.collation.as_ref().map(|name| format!(" COLLATE {}", quoting::name(name)));
+    let written = written + &collation.unwrap_or_default();
     format!("{written}{not_null}{}", default.unwrap_or_default())
 }
 
