@@ -144,7 +144,8 @@ impl Analyzer<'_> {
         })?;
         let mut compared = self.by_length(vec![value, column], &symbol).after(tree)?;
         let (value, column) = (Box::new(compared.remove(0)), compared.remove(0));
-        if column.try_as_col().is_none() {
+        // DataFusion finds no first column in VALUES.
+        if column.try_as_col().is_none() || matches!(plan.head_output_expr(), Ok(None)) {
             plan = project(plan, [("compared", column)])?;
         }
         Ok(Typed::boolean(match (op, is_all) {
