@@ -105,8 +105,8 @@ pub use replicas::replica_set::{VnodeLogStore, VnodeMachine};
 pub use replicas::restored::catch_up_restored;
 use replicas::vnodes::Vnodes;
 pub use rowstore::{
-    Condition, Digest, Direction, KeyChange, KeyRange, Page, RowChanges, Segment, fence_key,
-    fence_value,
+    Condition, Digest, Direction, Estimate, KeyChange, KeyRange, Page, RowChanges, Segment,
+    fence_key, fence_value,
 };
 use rpc::service::RowsService;
 use rpc::{Peers, ROWS};

@@ -1,5 +1,5 @@
-//! What was read of files and decoded, of all vnodes of a node: row groups, window states, the last rows of series, and series in
-//! the order of their tags. It is kept, for neither a file nor a series ever changes. It is a cache only: what it does not know is read. What is in memory and
+//! What was read of files and decoded, of all vnodes of a node: row groups, window states, the last rows of series, series in
+//! the order of their tags, and blocks of ordinary tables. It is kept, for neither a file nor a series ever changes. It is a cache only: what it does not know is read. What is in memory and
 //! what was deleted since is none of its business: whoever asks merges the one and leaves out the other.
 
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use model::generations::Generations;
 use model::{ColumnId, TableId, TimeRange};
 use parking_lot::Mutex;
+use rowstore::{BlockCache, BlockId, DecodedBlock};
 use runs::{PackedColumn, PackedKeys, Run};
 use window_states::{FieldLayout, States};
 
@@ -32,6 +33,8 @@ pub(crate) struct FileMark(u64);
 impl FileMark {
     /// Stands for the series indexes, whose parts tell their vnode themselves.
     pub(crate) const INDEX: Self = Self(u64::MAX);
+    /// Stands for the files of ordinary tables, whose blocks tell their file themselves.
+    const ROW_FILES: Self = Self(u64::MAX - 1);
 
     /// Returns one that no other file has.
     pub(crate) fn fresh() -> Self {
@@ -57,6 +60,8 @@ pub(crate) enum Part {
     SharedKeys { table: TableId, series: u64 },
     /// The series of a row group.
     Series { group: usize },
+    /// Rows or index entries of ordinary tables.
+    Block(BlockId),
 }
 
 /// The keys that a file or a run shares with older ones.
@@ -84,6 +89,7 @@ pub(crate) enum Cached {
     Tags(Arc<SeriesAsked>, Arc<OrderedSeries>),
     SharedKeys(Arc<SharedKeys>),
     Series(Arc<Postings>),
+    Block(DecodedBlock),
 }
 
 impl Cached {
@@ -100,6 +106,7 @@ impl Cached {
                     + size_of_val(keys.series.ranges())
             }
             Self::Series(ids) => ENTRY_BYTES + size_of_val(ids.ranges()),
+            Self::Block(block) => ENTRY_BYTES + block.bytes(),
         }
     }
 }
@@ -182,6 +189,19 @@ impl DecodedCache {
         if bytes <= self.bytes_max / PARTS_MIN {
             self.generations.lock().put((file, part), cached, bytes);
         }
+    }
+}
+
+impl BlockCache for DecodedCache {
+    fn block(&self, id: BlockId) -> Option<DecodedBlock> {
+        match self.get(FileMark::ROW_FILES, Part::Block(id))? {
+            Cached::Block(block) => Some(block),
+            _ => None,
+        }
+    }
+
+    fn keep(&self, id: BlockId, block: DecodedBlock) {
+        self.put(FileMark::ROW_FILES, Part::Block(id), Cached::Block(block));
     }
 }
 

@@ -4,10 +4,12 @@
 
 pub(crate) mod files;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use model::{TimeRange, TransactionId};
 use parking_lot::MutexGuard;
-use rowstore::{CONTROL_TABLE, Direction, KeyRange, Page, Segment, Snapshot};
+use rowstore::{CONTROL_TABLE, Direction, Estimate, KeyRange, Page, Segment, Snapshot};
 
 use crate::command::Change;
 use crate::commit_times::SeenCommits;
@@ -31,6 +33,11 @@ impl RowSnapshot {
     /// See [`Snapshot::segments`].
     pub fn segments(&self, space: &KeyRange) -> Vec<Segment> {
         self.snapshot.segments(space)
+    }
+
+    /// See [`Snapshot::estimate`].
+    pub fn estimate(&self, ranges: &[KeyRange]) -> Estimate {
+        self.snapshot.estimate(ranges)
     }
 
     /// See [`Snapshot::for_each`].
@@ -78,7 +85,11 @@ impl Vnode {
         let state = self.state.lock();
         let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
         let commits = state.commits.last.of(CONTROL_TABLE, TimeRange::ALL, applied).seen_now();
-        (RowSnapshot { snapshot: state.pin_rows(), damage: self.damage.clone() }, commits)
+        (RowSnapshot { snapshot: self.cached_rows(&state), damage: self.damage.clone() }, commits)
+    }
+
+    fn cached_rows(&self, state: &State) -> Snapshot {
+        state.pin_rows().with_cache(Arc::clone(&self.decoded) as _)
     }
 
     /// Returns the prepared transactions that write to the map and may have committed already.
@@ -96,7 +107,7 @@ impl Vnode {
         if batches.is_empty() {
             return Ok(true);
         }
-        let snapshot = state.pin_rows();
+        let snapshot = self.cached_rows(state);
         MutexGuard::unlocked(state, || {
             for batch in batches {
                 if !self.damage.note(snapshot.satisfies(batch).map_err(Error::from))? {

@@ -57,6 +57,9 @@ pub(crate) enum ReadReply {
         /// Whether the node answers [`TablesRequest::Segments`], which 0.2.0 does not.
         #[serde(default)]
         has_segments: bool,
+        /// Whether it answers [`TablesRequest::Estimate`], which 0.4.0 does not.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_estimates: bool,
     },
     /// The payload is a list of values, or of keys and values.
     List {
@@ -79,6 +82,8 @@ pub(crate) enum TablesRequest {
     Scan { snapshot: u64, entries_max: usize, is_backward: bool },
     /// The segments of the space whose start and end are the payload.
     Segments { snapshot: u64 },
+    /// How many entries the ranges have whose starts and ends are the payload.
+    Estimate { snapshot: u64 },
     /// Drop it.
     Close { snapshot: u64 },
 }

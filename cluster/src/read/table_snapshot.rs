@@ -13,7 +13,7 @@ use meta::{Bucket, ReplicaSet};
 use model::{DatabaseId, NodeId};
 use parking_lot::Mutex;
 use rowstore::wire::{decode_list, encode_list};
-use rowstore::{Direction, KeyRange, Page, Segment};
+use rowstore::{Direction, Estimate, KeyRange, Page, Segment};
 use tokio::sync::oneshot;
 use tskv::{RowSnapshot, SeenCommits};
 
@@ -55,6 +55,7 @@ struct Remote {
     node: NodeId,
     snapshot: u64,
     has_segments: bool,
+    has_estimates: bool,
 }
 
 impl Cluster {
@@ -102,10 +103,16 @@ impl Cluster {
             (Some((snapshot, commits)), ..) => Ok((Source::Here(Arc::new(snapshot)), commits)),
             (
                 None,
-                Response::Reply(ReadReply::Tables { snapshot, commits, has_segments }),
+                Response::Reply(ReadReply::Tables {
+                    snapshot,
+                    commits,
+                    has_segments,
+                    has_estimates,
+                }),
                 Some(peers),
             ) => {
-                let remote = Remote { peers: peers.clone(), node, snapshot, has_segments };
+                let remote =
+                    Remote { peers: peers.clone(), node, snapshot, has_segments, has_estimates };
                 let (lease, dropped) = oneshot::channel();
                 tokio::spawn(remote.clone().keep(dropped));
                 Ok((Source::There { remote, _lease: lease }, commits))
@@ -140,6 +147,22 @@ impl TableSnapshot {
                     remote.segments(space).await.map(Some)
                 }
                 Source::There { .. } => Ok(None),
+            }
+        })
+    }
+
+    /// Estimates the entries of ranges without reading any. `None` if the leader runs a version that cannot.
+    ///
+    /// # Errors
+    /// A node that is gone.
+    pub fn estimate<'a>(
+        &'a self,
+        ranges: &'a [KeyRange],
+    ) -> BoxFuture<'a, Result<Option<Estimate>>> {
+        Box::pin(async move {
+            match &*self.0 {
+                Source::Here(snapshot) => Ok(Some(snapshot.estimate(ranges))),
+                Source::There { remote, .. } => remote.estimate(ranges).await,
             }
         })
     }
@@ -205,6 +228,17 @@ impl Remote {
         let bounds = encode_list([Some(&space.start), Some(&space.end)]);
         let (_, items) = self.ask(request, &bounds).await?;
         Segment::from_items(&items).ok_or_else(|| Error::internal("malformed segments"))
+    }
+
+    async fn estimate(&self, ranges: &[KeyRange]) -> Result<Option<Estimate>> {
+        let bounds = encode_list(ranges.iter().flat_map(|one| [Some(&one.start), Some(&one.end)]));
+        if !self.has_estimates || bounds.len() > KEYS_BYTES {
+            return Ok(None);
+        }
+        let (_, items) =
+            self.ask(TablesRequest::Estimate { snapshot: self.snapshot }, &bounds).await?;
+        let estimate = items.first().and_then(|item| Estimate::from_item(item.as_ref()?));
+        estimate.map(Some).ok_or_else(|| Error::internal("a malformed estimate"))
     }
 
     async fn get(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {

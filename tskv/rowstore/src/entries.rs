@@ -48,6 +48,7 @@ impl Entries {
             before = key;
             slots.push(Slot { key_at, key_len: key_len as u32, value_tag: value_tag as u32 });
         }
+        slots.shrink_to_fit();
         Ok(Self { bytes, slots })
     }
 

@@ -1,14 +1,13 @@
 //! A sorted file: compressed blocks of entries, a directory, a footer. Checksums cover every byte.
 //!
-//! The directory, with the filter, stays in memory. Blocks are small and are not cached: the page cache has them.
-//! Only the first one stays if it has fences, which every statement reads.
+//! The directory, with the filter, stays in memory. Blocks are small, so that a read by key decodes little.
 // FORMAT: docs/formats/rows.md, v1
 
 pub(crate) mod write;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use disk::{Disk, DiskFile};
@@ -16,6 +15,7 @@ use model::TableId;
 use model::ordinary::SpaceId;
 use model::wire::{Decoded, Reader, malformed};
 
+use crate::block_cache::{BlockCache, BlockId, DecodedBlock};
 use crate::entries::Entries;
 use crate::filter::{Filter, KeyHash};
 use crate::layout::KeySpace;
@@ -37,7 +37,6 @@ pub struct RowFile {
     file: Arc<dyn DiskFile>,
     bytes: u64,
     directory: Directory,
-    first_block: OnceLock<Entries>,
 }
 
 /// What a file holds of one space.
@@ -86,14 +85,7 @@ impl RowFile {
         let directory = read_checked(&*file, path, offset..end, crc)?;
         let directory = Directory::decode(&directory, offset)
             .map_err(|error| Error::corrupt(path, offset, error))?;
-        Ok(Self {
-            id: SourceId::fresh(),
-            path: path.to_path_buf(),
-            file,
-            bytes,
-            directory,
-            first_block: OnceLock::new(),
-        })
+        Ok(Self { id: SourceId::fresh(), path: path.to_path_buf(), file, bytes, directory })
     }
 
     /// Returns where it was opened.
@@ -145,16 +137,29 @@ impl RowFile {
         &self.directory.blocks[block].first
     }
 
+    pub(crate) fn last_key(&self, block: usize) -> &[u8] {
+        &self.directory.blocks[block].last
+    }
+
     pub(crate) fn bytes_of(&self, range: &KeyRange) -> u64 {
         self.blocks_of(range).map(|at| u64::from(self.directory.blocks[at].len)).sum()
     }
 
-    /// Returns the first block, and keeps it.
-    pub(crate) fn first_block(&self) -> Result<&Entries> {
-        match self.first_block.get() {
-            Some(entries) => Ok(entries),
-            None => self.read_block(0).map(|entries| self.first_block.get_or_init(|| entries)),
+    /// Like [`Self::read_block`], through a cache if there is one.
+    pub(crate) fn cached_block(
+        &self,
+        number: usize,
+        cache: Option<&dyn BlockCache>,
+    ) -> Result<Arc<Entries>> {
+        let id = BlockId { file: self.id, number };
+        if let Some(DecodedBlock(entries)) = cache.and_then(|cache| cache.block(id)) {
+            return Ok(entries);
         }
+        let entries = Arc::new(self.read_block(number)?);
+        if let Some(cache) = cache {
+            cache.keep(id, DecodedBlock(Arc::clone(&entries)));
+        }
+        Ok(entries)
     }
 
     /// Returns the entries of a block; there is at least one.

@@ -24,6 +24,8 @@ pub(crate) struct Run {
     pub(crate) id: SourceId,
     pub(crate) entries: Arc<Entries>,
     pub(crate) filter: Filter,
+    /// How many of the entries are deletes.
+    pub(crate) deletes: u64,
 }
 
 impl Memtable {
@@ -74,7 +76,8 @@ impl Run {
     fn new(entries: Arc<Entries>) -> Self {
         let mut filter = Filter::for_keys(entries.len());
         filter.add_all(&Vec::from_iter((0..entries.len()).map(|at| KeyHash::of(entries.key(at)))));
-        Self { id: SourceId::fresh(), entries, filter }
+        let deletes = (0..entries.len()).filter(|at| entries.value(*at).is_none()).count() as u64;
+        Self { id: SourceId::fresh(), entries, filter, deletes }
     }
 }
 

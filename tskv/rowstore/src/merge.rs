@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::block_cache::BlockCache;
 use crate::entries::Entries;
 use crate::file::RowFile;
 use crate::range::{Direction, KeyRange};
@@ -34,14 +35,16 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads only blocks that may have keys of the range, but does not stop at its last key.
+    /// Only the first goes through the cache, so that a long scan drives nothing out.
     pub(crate) fn in_file(
         file: &'a RowFile,
         range: &KeyRange,
         direction: Direction,
+        cache: Option<&dyn BlockCache>,
     ) -> Result<Option<Self>> {
         let mut blocks = file.blocks_of(range);
         let Some(first) = next_block(&mut blocks, direction) else { return Ok(None) };
-        let cursor = Self::in_memory(Arc::new(file.read_block(first)?), range, direction);
+        let cursor = Self::in_memory(file.cached_block(first, cache)?, range, direction);
         Ok(Some(Self { rest: Some((file, blocks)), ..cursor }))
     }
 

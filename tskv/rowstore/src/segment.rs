@@ -35,7 +35,7 @@ pub struct Segment {
 }
 
 /// Identifies an open file or a run. It is random, because other nodes cache by it too.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SourceId(u64);
 
 impl SourceId {

@@ -10,13 +10,15 @@ use bytes::Bytes;
 use disk::Disk;
 use model::TableId;
 
+use crate::block_cache::BlockCache;
 use crate::changes::Batch;
 use crate::condition::{Condition, Digest};
 use crate::entries::Entries;
+use crate::estimate::{Estimate, estimate};
 use crate::file::RowFile;
 use crate::file::write::FileWriter;
 use crate::filter::KeyHash;
-use crate::layout::{CONTROL_TABLE, KeySpace, renumbered_key};
+use crate::layout::{KeySpace, renumbered_key};
 use crate::memtable::{Memtable, Run};
 use crate::merge::{Cursor, Merge};
 use crate::range::{Direction, KeyRange};
@@ -35,6 +37,7 @@ pub struct Snapshot {
     /// Oldest first, and all older than the runs.
     files: Vec<Arc<RowFile>>,
     runs: Vec<Arc<Run>>,
+    cache: Option<Arc<dyn BlockCache>>,
 }
 
 /// The first entries of a range.
@@ -70,7 +73,7 @@ pub enum Deletes {
 /// Reads by key. It keeps the last block of each file, so keys in order share their blocks.
 struct Lookup<'a> {
     snapshot: &'a Snapshot,
-    blocks: Vec<Option<(usize, Entries)>>,
+    blocks: Vec<Option<(usize, Arc<Entries>)>>,
 }
 
 impl Snapshot {
@@ -87,7 +90,14 @@ impl Snapshot {
         memtables: impl IntoIterator<Item = &'a Memtable>,
     ) -> Self {
         let runs = memtables.into_iter().flat_map(|memtable| &memtable.runs);
-        Self { files: files.into_iter().collect(), runs: runs.map(Arc::clone).collect() }
+        let runs = runs.map(Arc::clone).collect();
+        Self { files: files.into_iter().collect(), runs, cache: None }
+    }
+
+    /// Lets its reads by key, and the first block of each range, use a cache.
+    #[must_use]
+    pub fn with_cache(self, cache: Arc<dyn BlockCache>) -> Self {
+        Self { cache: Some(cache), ..self }
     }
 
     /// Counts the deletes of each space that are not in a file yet.
@@ -176,6 +186,11 @@ impl Snapshot {
     /// Divides all keys of one space into segments, in order. It reads nothing.
     pub fn segments(&self, space: &KeyRange) -> Vec<Segment> {
         segments(&self.files, &self.runs, space)
+    }
+
+    /// Estimates the entries of ranges that do not overlap, each within one space. It reads nothing.
+    pub fn estimate(&self, ranges: &[KeyRange]) -> Estimate {
+        estimate(&self.files, &self.runs, ranges)
     }
 
     /// Measures each space.
@@ -304,7 +319,7 @@ impl Snapshot {
     ) -> Result<ControlFlow<()>> {
         let mut cursors = Vec::with_capacity(self.files.len() + self.runs.len());
         for file in &self.files {
-            cursors.extend(Cursor::in_file(file, range, direction)?);
+            cursors.extend(Cursor::in_file(file, range, direction, self.cache.as_deref())?);
         }
         let in_run = |run: &Arc<Run>| Cursor::in_memory(Arc::clone(&run.entries), range, direction);
         cursors.extend(self.runs.iter().map(in_run));
@@ -331,7 +346,7 @@ impl<'a> Lookup<'a> {
     }
 
     fn find<T>(&mut self, key: &[u8], map: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
-        let hash = KeyHash::of(key);
+        let (hash, cache) = (KeyHash::of(key), self.snapshot.cache.as_deref());
         let mut runs = self.snapshot.runs.iter().rev().filter(|run| run.filter.may_have(hash));
         if let Some(value) = runs.find_map(|run| run.entries.find(key)) {
             return Ok(value.map(map));
@@ -339,11 +354,8 @@ impl<'a> Lookup<'a> {
         for (file, kept) in self.snapshot.files.iter().zip(&mut self.blocks).rev() {
             let Some(block) = file.block_of(key, hash) else { continue };
             let entries = match kept {
-                _ if block == 0 && KeySpace::of(key).table == CONTROL_TABLE => {
-                    file.first_block()?
-                }
                 Some(kept) if kept.0 == block => &kept.1,
-                _ => &kept.insert((block, file.read_block(block)?)).1,
+                _ => &kept.insert((block, file.cached_block(block, cache)?)).1,
             };
             if let Some(value) = entries.find(key) {
                 return Ok(value.map(map));

@@ -78,7 +78,8 @@ impl Cluster {
                 let (pinned, commits) = pin(&*self.vnode_by_id(vnode).await?).await?;
                 let snapshot = self.held.number();
                 held.hold(snapshot, pinned)?;
-                let opened = ReadReply::Tables { snapshot, commits, has_segments: true };
+                let (has_segments, has_estimates) = (true, true);
+                let opened = ReadReply::Tables { snapshot, commits, has_segments, has_estimates };
                 return Ok((Response::Reply(opened), Bytes::new()));
             }
             (TablesRequest::Get { snapshot }, keys) => {
@@ -97,6 +98,11 @@ impl Cluster {
                 let segments = held.renew(snapshot)?.segments(&space);
                 let items: Vec<Bytes> = segments.iter().flat_map(Segment::to_items).collect();
                 (true, encode_list(items.iter().map(Some)))
+            }
+            (TablesRequest::Estimate { snapshot }, bounds) if bounds.len() % 2 == 0 => {
+                let range = |two: &[Bytes]| KeyRange { start: two[0].clone(), end: two[1].clone() };
+                let ranges = Vec::from_iter(bounds.chunks(2).map(range));
+                (true, encode_list([Some(&held.renew(snapshot)?.estimate(&ranges).to_item())]))
             }
             (TablesRequest::Close { snapshot }, []) => {
                 held.0.lock().remove(&snapshot);

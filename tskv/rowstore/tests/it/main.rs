@@ -7,6 +7,8 @@
     reason = "tests say what they want, and stop where they do not get it"
 )]
 
+mod block_cache;
 mod changes;
 mod damage;
+mod estimates;
 mod map;
