@@ -186,8 +186,8 @@ def explain_names_the_index_and_how_few_rows_it_reads(one, other):
         ("SELECT * FROM counter JOIN child ON child.id = counter.id WHERE n IN (5, 6)", "index=child_pkey, rows=2"),
         ("SELECT (SELECT count(*) FROM child WHERE id = c.n) FROM counter c WHERE id > 296", "index=child_pkey, rows=4"),
     ):
-        plan = str(rows(one, "EXPLAIN " + query))
-        assert read + "\\n" in plan, plan
+        plan = str(rows(one, "EXPLAIN ANALYZE " + query))
+        assert read + "," in plan, plan
 
 
 @scenario

@@ -111,7 +111,7 @@ class Indexes(Beside):
 
     def test_many_neighbouring_rows_are_read_with_their_segments(self):
         query = "SELECT count(*), sum(id) FROM e WHERE at BETWEEN 30000 AND 38500"
-        self.assertRegex(plan(self.ours, query), r"index=e_at_idx, segments=\d")
+        self.assertRegex(plan(self.ours, f"ANALYZE {query}"), r"index=e_at_idx, segments=\d")
         changes = "UPDATE e SET at = 30001 WHERE id = 40000", "DELETE FROM e WHERE id = 31000", "INSERT INTO e VALUES (0, 0, 30002)"
         self.both(query, query, "BEGIN", *changes, query, "ROLLBACK")
 

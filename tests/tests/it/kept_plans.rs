@@ -117,6 +117,11 @@ fn series_are_read_at_both_ends_and_indexes_in_batches() {
 }
 
 #[test]
+fn explain_reads_no_rows_and_estimates_spare_hopeless_lookups() {
+    crate::clients::unittest("plans/estimates.py", &["Estimates"]);
+}
+
+#[test]
 fn joins_by_newest_times_and_on_shapes_test_few_rows() {
     crate::clients::unittest("plans/lookup_joins.py", &["ManyRows", "Areas"]);
 }

@@ -63,6 +63,7 @@ use execution::stages;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
+use execution::table::early_reads::EarlyReads;
 use expressions::functions::characters::without_blanks;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
@@ -456,6 +457,12 @@ impl Session {
         // At most three attempts: with shuffles, with other stages, and with none.
         loop {
             let notices = scans.notices.clone();
+            if let Some(explained) = explained {
+                state.config_mut().set_extension(explained.early_reads());
+            } else if matches!(query.as_ref(), DfStatement::Explain(asked) if !asked.options.analyze)
+            {
+                state.config_mut().set_extension(EarlyReads::of_explain(false));
+            }
             let (mut plan, columns) =
                 self.consistent_plan(&mut state, (query.as_ref(), &params), scans).await?;
             if self.transaction.lock().is_on_demand {

@@ -15,6 +15,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::format::{ExplainFormat, ExplainStatementOptions};
 use datafusion::physical_plan::memory::MemoryStream;
 use datafusion::sql::parser::{ExplainStatement, Statement as DfStatement};
+use execution::table::early_reads::EarlyReads;
 use futures::TryStreamExt;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use serde_json::{Value, json};
@@ -65,7 +66,8 @@ pub(super) async fn lines(
     let mut lines = vec!["Result".to_owned()];
     if options.show_statistics != Some(false) {
         let query = Statement::Query(statement.as_ref().clone().into());
-        let planned = visible_plan(session, &query, params).await?;
+        let planned =
+            visible_plan(session, &query, params, EarlyReads::of_explain(options.analyze)).await?;
         let Estimate { rows, width, cost } =
             planned.as_ref().map_or(Estimate::UNKNOWN, Estimate::new);
         lines[0] = format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})");
@@ -103,8 +105,9 @@ async fn document(
     params: &[ScalarValue],
 ) -> Result<String> {
     let (statement, started) = (Statement::Query(query.clone().into()), Instant::now());
-    let planned = visible_plan(session, &statement, params).await?;
-    let planning_ms = started.elapsed().as_secs_f64() * 1e3;
+    let early_reads = EarlyReads::of_explain(options.analyze);
+    let planned = visible_plan(session, &statement, params, Arc::clone(&early_reads)).await?;
+    let planning_ms = started.elapsed().saturating_sub(early_reads.time()).as_secs_f64() * 1e3;
     let started = Instant::now();
     let text = last_plan(session, options, query, params).await?;
     let execution_ms = started.elapsed().as_secs_f64() * 1e3;

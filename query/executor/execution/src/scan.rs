@@ -91,6 +91,8 @@ pub struct TskvScanExec {
     limit: Option<usize>,
     /// Whether some rows lie in a cold store. It is never read by who polls, so that a cancel is noticed.
     pub is_cold: bool,
+    /// For EXPLAIN, what a run would narrow by the keys of joins and subqueries.
+    pub(crate) unknown_keys: Option<String>,
     /// Whether it may leave out rows that are not at an end of their series.
     last_rows: bool,
     /// Those ends, for EXPLAIN on the node that plans.
@@ -452,6 +454,7 @@ impl TskvScanExec {
             limit: sent.limit,
             ends: Vec::new(),
             is_cold: false,
+            unknown_keys: None,
             last_rows: sent.last_rows,
             has_left_out: false,
             is_held: false,
@@ -501,6 +504,7 @@ impl TskvScanExec {
             limit,
             ends: Vec::new(),
             is_cold: scans.is_cold,
+            unknown_keys: None,
             last_rows: false,
             has_left_out: false,
             is_held: false,
@@ -664,20 +668,21 @@ impl DisplayAs for TskvScanExec {
                 write!(f, ", rows_of_nodes=[{}]", nodes.join(", "))?;
             }
         }
+        self.unknown_keys.iter().try_for_each(|keys| write!(f, ", lookup=[{keys}]"))?;
         if let Some(limit) = self.limit {
             write!(f, ", limit={limit}")?;
         }
         if self.last_rows {
             write!(f, ", {}", self.ends_name())?;
         }
-        if self.reads_in_any_order() {
-            write!(f, ", any_order")?;
-        }
-        if self.numeric_texts {
-            write!(f, ", numeric_texts")?;
-        }
-        if self.has_left_out {
-            write!(f, ", without_known_row_groups")?;
+        for (is_set, name) in [
+            (self.reads_in_any_order(), "any_order"),
+            (self.numeric_texts, "numeric_texts"),
+            (self.has_left_out, "without_known_row_groups"),
+        ] {
+            if is_set {
+                write!(f, ", {name}")?;
+            }
         }
         if let Some(StateReading { step_ns, rows, history }) = self.states.reading {
             let step = exact_span(step_ns.map_or(Span::Infinite, Span::Ns));

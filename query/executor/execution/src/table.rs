@@ -3,6 +3,7 @@
 mod changes;
 pub mod context;
 pub(crate) mod declared;
+pub mod early_reads;
 pub(crate) mod ends;
 mod hidden_chunks;
 pub mod key_filter;
@@ -46,6 +47,7 @@ use crate::scan_by;
 use crate::stages::{read_from, stage_rows_min};
 use crate::storage_error::storage_error;
 use crate::table::context::{OpenedScan, ScanContext, StoredRows, TransactionScans};
+use crate::table::early_reads::EarlyReads;
 use crate::table::key_filter::{JoinKeys, KeyCondition, KeyFilter};
 use crate::window_states::history::{self, History};
 
@@ -95,6 +97,8 @@ pub struct ReadOptions {
     pub partitions_wanted: usize,
     /// From how many rows on other nodes work on what they read, rather than send it.
     pub stage_rows_min: usize,
+    /// Whether the plan is only shown, so that no row may be read for it.
+    pub is_only_shown: bool,
 }
 
 impl ReadOptions {
@@ -105,6 +109,7 @@ impl ReadOptions {
             from: read_from(session.options()),
             partitions_wanted: session.target_partitions(),
             stage_rows_min: stage_rows_min(session.options()),
+            is_only_shown: EarlyReads::are_barred(session),
         }
     }
 
@@ -443,6 +448,8 @@ impl TableRead {
         let bucket_times =
             scans.parts.iter().fold(TimeRange::EMPTY, |all, part| all.hull(&part.times));
         let bucket_starts = scans.parts.iter().map(|part| part.times.min).collect();
+        let shown_keys =
+            options.is_only_shown.then(|| KeyFilter::operands(&self.table.key_filters));
         let options = ScanOptions {
             tags: &tags,
             time: table.time_name(),
@@ -451,7 +458,8 @@ impl TableRead {
             partitions_wanted: options.partitions_wanted,
             stage_rows_min: options.stage_rows_min,
         };
-        let scan = TskvScanExec::new(&table.name, request, scans, options)?;
+        let mut scan = TskvScanExec::new(&table.name, request, scans, options)?;
+        scan.unknown_keys = shown_keys.flatten();
         let (is_on, unused) = (!database.options.windows_off, StateUse::default());
         let key_tags = table.columns.iter().filter(|one| one.kind == ColumnKind::Tag);
         let key_tags = (!table.keyless).then(|| key_tags.map(|one| one.id).collect());

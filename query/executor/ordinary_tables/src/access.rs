@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::{
-    Cluster, Condition, Digest, Direction, KeyRange, Segment, TableSnapshot, fence_key, fence_value,
+    Cluster, Condition, Digest, Direction, Estimate, KeyRange, Segment, TableSnapshot, fence_key,
+    fence_value,
 };
 use execution::storage_error::storage_error;
 use model::ordinary::SpaceId;
@@ -263,6 +264,18 @@ impl Access {
             return Ok(None);
         };
         snapshot.segments(space).await.map_err(storage_error)
+    }
+
+    /// Estimates the committed entries of some ranges without reading any. `None` if the leader cannot.
+    pub(crate) async fn estimate(&self, ranges: &[KeyRange]) -> Result<Option<Estimate>> {
+        let Store::Committed(snapshot) = &self.store else { return Ok(None) };
+        snapshot.estimate(ranges).await.map_err(storage_error)
+    }
+
+    /// Returns about how many entries the [segments](Self::segments) of a space have.
+    pub(crate) async fn entries_about(&self, space: KeyRange) -> Result<Option<usize>> {
+        let estimate = if self.is_checked { None } else { self.estimate(&[space]).await? };
+        Ok(estimate.map(|estimate| estimate.about as usize))
     }
 
     pub fn cursor(&self, range: &KeyRange) -> Cursor {

@@ -1,7 +1,7 @@
 //! An ordinary table as DataFusion sees it.
 //!
-//! A scan takes its snapshot when the query is planned. Rows that an index finds, and small tables, are read at once,
-//! so that the planner knows how many they are. Larger tables are read by segments. Filters stay above the scan.
+//! A scan takes its snapshot at the start of a run. Rows that an index finds, and small tables, are read at once,
+//! so that the operators are chosen by their number. Larger tables are read by segments. Filters stay above the scan.
 
 mod access_path;
 mod build_keys;
@@ -51,6 +51,7 @@ use execution::scan_by;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::context::ScanContext;
+use execution::table::early_reads::EarlyReads;
 use execution::table::key_filter::KeyFilter;
 use expressions::walk::WalkPlan;
 use futures::future::BoxFuture;
@@ -396,6 +397,7 @@ impl OrdinaryRows {
                 schema: project_schema(&self.schema, projection)?,
                 filters: filters.to_vec(),
                 locking: None,
+                is_only_shown: EarlyReads::are_barred(config),
                 build_keys: Vec::new(),
                 cache: config
                     .get_extension()
@@ -411,6 +413,7 @@ impl OrdinaryRows {
             if let (Some(locker), Some(changes), None) =
                 (&scans.locker, &scans.changes, &self.temporary)
                 && self.selection == Selection::All
+                && !request.is_only_shown
             {
                 let locked = locked();
                 let condition = self.condition(&locked)?;
@@ -427,6 +430,7 @@ impl OrdinaryRows {
             if scans.protects == Protects::Rows || is_claimed {
                 request.locking = Some((checked, self.condition(&locked())?));
             }
+            let _timed = EarlyReads::start(config);
             let rows = match config.get_extension::<OuterValues>() {
                 Some(values) if self.gains_per_run(filters, &own) => {
                     Rows::PerRun { access, values: OuterValues::clone(&values) }

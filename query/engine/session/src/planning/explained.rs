@@ -1,4 +1,5 @@
-//! The last lines of EXPLAIN ANALYZE: how long planning took, and whether the query alone is spared that.
+//! The last lines of EXPLAIN ANALYZE: how long planning took, whether the query alone is spared that, and how long
+//! the run read before its operators started.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use datafusion::common::format::ExplainFormat;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::parser::{ExplainStatement, Statement};
+use execution::table::early_reads::EarlyReads;
 use futures::StreamExt;
 use tokio::time::Instant;
 
@@ -19,7 +21,9 @@ use crate::state::Session;
 pub(super) struct Planning {
     is_cached: bool,
     began: Instant,
-    took: OnceLock<Duration>,
+    early_reads: Arc<EarlyReads>,
+    /// The time until the operators started, and that of the early reads within it.
+    took: OnceLock<(Duration, Duration)>,
 }
 
 impl Planning {
@@ -37,19 +41,29 @@ impl Planning {
                 is_cached: PlanLookup::new(session, &statement.as_ref().clone().into(), params)
                     .is_some_and(|lookup| lookup.has_plan()),
                 began: Instant::now(),
+                early_reads: EarlyReads::of_explain(true),
                 took: OnceLock::new(),
             },
         )
     }
 
+    pub(super) fn early_reads(&self) -> Arc<EarlyReads> {
+        Arc::clone(&self.early_reads)
+    }
+
     pub(super) fn end(&self) {
-        self.took.get_or_init(|| self.began.elapsed());
+        self.took.get_or_init(|| (self.began.elapsed(), self.early_reads.time()));
     }
 
     /// Appends its lines to the plan in the first row.
     pub(super) fn added_to(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
-        let ms = self.took.get().map_or(0.0, Duration::as_secs_f64) * 1e3;
-        let mut lines = format!("Planning Time: {ms:.3} ms\nPlan Cached: {}\n", self.is_cached);
+        let (all, reading) = self.took.get().copied().unwrap_or_default();
+        let [planning, reading] =
+            [all.saturating_sub(reading), reading].map(|time| time.as_secs_f64() * 1e3);
+        let mut lines = format!(
+            "Planning Time: {planning:.3} ms\nPlan Cached: {}\nLookup Time: {reading:.3} ms\n",
+            self.is_cached
+        );
         let schema = rows.schema();
         let rows = rows.map(move |batch| {
             let (schema, mut columns, _) = batch?.into_parts();

@@ -11,6 +11,7 @@ use datafusion::common::format::ExplainFormat;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::physical_plan::ExecutionPlan;
+use execution::table::early_reads::EarlyReads;
 use futures::future::BoxFuture;
 use model::sqlstate::INSUFFICIENT_PRIVILEGE;
 use sql::statement::Statement;
@@ -23,12 +24,14 @@ pub fn visible_plan<'a>(
     session: &'a Session,
     query: &'a Statement,
     params: &'a [ScalarValue],
+    early_reads: Arc<EarlyReads>,
 ) -> BoxFuture<'a, Result<Option<Arc<dyn ExecutionPlan>>>> {
     Box::pin(async move {
         let Statement::Query(query) = query else {
             return Err(Error::internal("a query was expected"));
         };
-        let (state, params) = (session.state()?, Parameters::Values(params));
+        let (mut state, params) = (session.state()?, Parameters::Values(params));
+        state.config_mut().set_extension(early_reads);
         match session.analyze_with_policies(&state, query, session.dialect(), params).await? {
             (_, true) => Ok(None),
             (analyzed, false) => Ok(Some(session.optimize(&state, analyzed).await?.0)),

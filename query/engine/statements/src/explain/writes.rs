@@ -9,6 +9,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::format::ExplainFormat;
 use datafusion::physical_plan::displayable;
 use datafusion::sql::sqlparser::ast;
+use execution::table::early_reads::EarlyReads;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -74,11 +75,14 @@ pub(super) fn explain<'a>(
         // Subplans are analyzed only when they run, so this reports their unknown names.
         let types: Vec<_> = params.iter().map(|value| Some(value.data_type())).collect();
         Box::pin(prepare_statement(session, statement.clone(), &types)).await?;
+        let analyzes = explain.options.analyze;
         let nodes = match statement {
-            Statement::Compound(query) => Box::pin(explain_parts(session, query, params)).await?,
-            single => vec![Box::pin(explain_statement(session, single, params)).await?],
+            Statement::Compound(query) => {
+                Box::pin(explain_parts(session, query, params, analyzes)).await?
+            }
+            single => vec![Box::pin(explain_statement(session, single, params, analyzes)).await?],
         };
-        let measured = match explain.options.analyze {
+        let measured = match analyzes {
             true => Some(measure(session, statement, params).await?),
             false => None,
         };
@@ -96,6 +100,7 @@ async fn explain_parts(
     session: &Arc<Session>,
     query: &ast::Query,
     params: &[ScalarValue],
+    analyzes: bool,
 ) -> Result<Vec<PlanNode>> {
     let types: Vec<_> = params.iter().map(|value| Some(value.data_type())).collect();
     let (mut parts, mut tables, mut nodes) = (Parts::of(query)?, Vec::new(), Vec::new());
@@ -106,11 +111,13 @@ async fn explain_parts(
                 let bound = Box::pin(compound::bind_merge(session, query, &merge, params)).await?;
                 nodes.push(PlanNode::new(
                     &bound,
-                    plan_lines(session, bound.source.as_ref(), params).await?,
+                    plan_lines(session, bound.source.as_ref(), params, analyzes).await?,
                 )?);
             }
             Part::Statement(statement) => {
-                nodes.push(Box::pin(explain_statement(session, &statement, params)).await?);
+                nodes.push(
+                    Box::pin(explain_statement(session, &statement, params, analyzes)).await?,
+                );
                 if position != parts.main() {
                     let columns =
                         Box::pin(prepare_statement(session, statement, &types)).await?.columns;
@@ -131,11 +138,12 @@ async fn explain_statement(
     session: &Arc<Session>,
     written: &Statement,
     params: &[ScalarValue],
+    analyzes: bool,
 ) -> Result<PlanNode> {
     if let Statement::Query(_) = written {
         return Ok(PlanNode {
             write: None,
-            source: plan_lines(session, Some(written), params).await?,
+            source: plan_lines(session, Some(written), params, analyzes).await?,
         });
     }
     let of_table = views::write_of_table(session, written)?;
@@ -145,16 +153,18 @@ async fn explain_statement(
     let bound = write::bind_statement(session, statement, params).await?;
     // A plan may show keys that it has read.
     let source = bound.source.as_ref().filter(|_| !permit.hides_rows);
-    PlanNode::new(&bound, plan_lines(session, source, params).await?)
+    PlanNode::new(&bound, plan_lines(session, source, params, analyzes).await?)
 }
 
 async fn plan_lines(
     session: &Session,
     query: Option<&Statement>,
     params: &[ScalarValue],
+    analyzes: bool,
 ) -> Result<Vec<String>> {
     let Some(query) = query else { return Ok(Vec::new()) };
-    let Some(plan) = visible_plan(session, query, params).await? else { return Ok(Vec::new()) };
+    let planned = visible_plan(session, query, params, EarlyReads::of_explain(analyzes));
+    let Some(plan) = planned.await? else { return Ok(Vec::new()) };
     let text = displayable(plan.as_ref()).indent(false).to_string();
     Ok(text.lines().map(str::to_owned).collect())
 }

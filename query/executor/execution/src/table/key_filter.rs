@@ -113,6 +113,14 @@ impl KeyFilter {
         &self.conditions
     }
 
+    /// Returns what some filters compare, as EXPLAIN lists it; `None` if that is nothing.
+    pub fn operands(filters: &[Self]) -> Option<String> {
+        let operands = filters.iter().flat_map(Self::conditions);
+        let mut names = Vec::from_iter(operands.map(|one| one.operand.to_string()));
+        names.dedup();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+
     /// Returns the condition that holds just for the rows with a partner, unless there are more
     /// than `count_max` distinct rows of keys.
     pub fn exact(&self, count_max: usize) -> Option<Expr> {

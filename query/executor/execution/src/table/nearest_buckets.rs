@@ -89,7 +89,11 @@ impl TableRead {
             {
                 break;
             }
-            if has_enough_rows(&scans, ends).await? {
+            let has_enough = match options.is_only_shown {
+                true => scans.parts.iter().any(|part| part.scan.counts().series > 0),
+                false => has_enough_rows(&scans, ends).await?,
+            };
+            if has_enough {
                 return Ok(Some(scans));
             }
             bucket_count *= GROWTH;

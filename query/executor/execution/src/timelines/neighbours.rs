@@ -29,6 +29,7 @@ use crate::plan_nodes::unaliased;
 use crate::rules::series_ends::with_ends;
 use crate::table::TskvTable;
 use crate::table::context::ScanContext;
+use crate::table::early_reads::EarlyReads;
 
 /// If more series need all their rows, all series are read.
 const DOUBTFUL_SERIES_MAX: usize = 4_096;
@@ -151,8 +152,12 @@ impl<'a> Outside<'a> {
 
     /// Returns a condition that the series pass which need all their rows; `None` if they are many.
     async fn doubtful(&self, nearest: &LogicalPlan, state: &SessionState) -> Result<Option<Expr>> {
+        if EarlyReads::are_barred(state.config()) {
+            return Ok(Some(lit(false)));
+        }
         let probe = optimized(self.probe(nearest, state)?, state)?;
         let probe = state.query_planner().create_physical_plan(&probe, state).await?;
+        let _timed = EarlyReads::start(state.config());
         // The query itself reports what fails, or tries again without stages.
         let Ok(found) = collect(interruptible(probe)?, state.task_ctx()).await else {
             return Ok(None);

@@ -1,8 +1,8 @@
 //! Chooses how a scan uses the indexes of its table.
 //!
 //! There are no statistics of values, so the candidates compete: each may read a few entries, then
-//! more, until one of them has all rows. A wrong first guess thus costs a bounded multiple of the
-//! best index. The same request in the same snapshot always finds the same rows.
+//! more, until one of them has all rows. A lookup drops out once the directories of the files show
+//! that it has too many. A wrong first guess thus costs a bounded multiple of the best index. The same request in the same snapshot always finds the same rows.
 
 use std::cmp::Reverse;
 
@@ -42,6 +42,8 @@ pub(super) struct IndexedRows<'a> {
     pub(super) rows: Vec<StoredRow>,
     /// Takes the place of the rows, if the reader allows that.
     pub(super) segments: Option<Vec<Segment>>,
+    /// Takes their place if the reader only estimates.
+    pub(super) estimate: Option<usize>,
 }
 
 #[derive(Clone, Copy)]
@@ -104,18 +106,25 @@ impl<'a> AccessPaths<'a> {
             {
                 let scan = match candidate {
                     Candidate::Lookup(lookup) => {
-                        let (rows, segments) = match lookup.rows(reader, budget, page_rows).await? {
-                            Some(LookupResult::Rows(rows)) => (rows, None),
-                            Some(LookupResult::Segments(segments)) => (Vec::new(), Some(segments)),
+                        let mut all = IndexedRows::default();
+                        match lookup.rows(reader, budget, page_rows).await? {
+                            Some(LookupResult::Rows(rows)) => all.rows = rows,
+                            Some(LookupResult::Segments(segments)) => all.segments = Some(segments),
+                            Some(LookupResult::Estimate(rows)) => all.estimate = Some(rows),
                             None => continue,
-                        };
-                        let indexes = lookup.indexes().filter_map(|own| self.index(own)).collect();
-                        return Ok(Some(IndexedRows { indexes, rows, segments }));
+                        }
+                        all.indexes.extend(lookup.indexes().filter_map(|own| self.index(own)));
+                        return Ok(Some(all));
                     }
                     Candidate::Costly(_) if !reader.has_large_table().await? => continue,
                     Candidate::Ordered(scan) | Candidate::Costly(scan) => scan,
                 };
-                let rows = Box::pin(scan.rows(reader, &self.constraint.regions, budget)).await?;
+                let rows = if reader.only_estimates {
+                    *found.estimate.get_or_insert(0) += demand.map_or(0, |demand| demand.count);
+                    Some(Vec::new())
+                } else {
+                    Box::pin(scan.rows(reader, &self.constraint.regions, budget)).await?
+                };
                 if let Some(rows) = rows {
                     found.rows.extend(rows);
                     found.indexes.extend(self.index(scan.index.index.id));

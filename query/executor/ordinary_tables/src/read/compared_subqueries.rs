@@ -1,6 +1,6 @@
-//! Computes the subquery of `column = (SELECT …)` while the query is planned, and puts its value in its place.
+//! Computes the subquery of `column = (SELECT …)` at the start of a run, and puts its value in its place.
 //!
-//! Scans are opened during planning, so only then can that value choose series, times or entries of an index.
+//! Only before the scans are opened can that value choose series, times or entries of an index.
 //! A cached plan has a slot for the value, and keeps the plan of the subquery.
 //! Invariant: a subquery that fails or reads much stays as it is, and none runs while commits wait for the statement.
 
@@ -13,16 +13,22 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder, Subquery};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, ident,
+};
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use execution::cancellation::interruptible;
+use execution::plan_nodes::{comparisons, with_table};
 use execution::plan_template::leaves;
 use execution::plan_template::scans;
 use execution::stages::has_stages;
 use execution::table::TskvTable;
 use execution::table::context::ScanContext;
+use execution::table::early_reads::EarlyReads;
+use execution::table::key_filter::{KeyCondition, KeyFilter};
 use expressions::walk::Walk;
 
+use crate::read::join_keys::narrowed_by;
 use crate::read::lookup::is_plain;
 use crate::read::{OrdinaryRows, RowScanExec, RowScans};
 
@@ -133,6 +139,32 @@ pub(super) async fn with_values(
     Ok(if values.is_empty() { None } else { replace(state, plan, &values).ok() })
 }
 
+/// Tells the scans of a plan that is only shown which of their columns such values would bound.
+pub(super) fn with_unknown_values(state: &SessionState, plan: LogicalPlan) -> Result<LogicalPlan> {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq};
+    let found = Vec::from_iter(find(state, &plan)?.into_iter().cloned());
+    let is_found =
+        |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(one) if found.contains(one)));
+    let tell = |node: LogicalPlan| {
+        let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
+        let condition = |(column, op, value): (&Expr, Operator, &Expr)| {
+            let operand = ident(column.try_as_col()?.name());
+            let data_type = column.get_type(filter.input.schema()).ok()?;
+            let is_bound =
+                matches!(op, Eq | Lt | LtEq | Gt | GtEq) && value.exists(is_found).ok()?;
+            is_bound.then_some(KeyCondition { operand, op, data_type })
+        };
+        let terms = split_conjunction(&filter.predicate).into_iter().flat_map(comparisons);
+        let conditions = Vec::from_iter(terms.filter_map(condition));
+        if conditions.is_empty() || !is_stored_table(&filter.input) {
+            return Ok(Transformed::no(node));
+        }
+        let keys = KeyFilter::new(usize::MAX, conditions);
+        with_table(node, &[0], &|table| narrowed_by(table, &keys, false)).map(Transformed::yes)
+    };
+    Ok(plan.transform_up(tell)?.data)
+}
+
 /// Returns the terms of the filters right above tables.
 fn terms_of_tables(plan: &LogicalPlan) -> Result<Vec<&Expr>> {
     let mut terms = Vec::new();
@@ -200,5 +232,6 @@ async fn value_of(state: &SessionState, subquery: &Subquery) -> Result<Option<Ex
     let plan = state.query_planner().create_physical_plan(&query, state).await?;
     let metadata =
         Some(FieldMetadata::new_from_field(query.schema().field(0))).filter(|all| !all.is_empty());
+    let _timed = EarlyReads::start(state.config());
     Ok(read_value(plan, state.task_ctx()).await?.map(|value| Expr::Literal(value, metadata)))
 }

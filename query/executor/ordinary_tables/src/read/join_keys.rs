@@ -24,6 +24,7 @@ use execution::key_ranges::constraint::TermSource;
 use execution::plan_nodes::{drops_unmatched, unaliased, with_table};
 use execution::plan_template::{filled_by_size, leaves, with_slots};
 use execution::table::TskvTable;
+use execution::table::early_reads::EarlyReads;
 use execution::table::key_filter::{KeyCondition, KeyFilter};
 use expressions::registry::{self, PartialState};
 use expressions::rules::Unoptimized;
@@ -34,11 +35,10 @@ use values::error::Error;
 
 use self::comparisons::{ComparedScan, Comparison, compared_scans};
 use crate::access::PAGE_ENTRIES;
-use crate::read::compared_subqueries::with_values;
+use crate::read::compared_subqueries::{with_unknown_values, with_values};
 use crate::read::demand::Demand;
 use crate::read::lookup::is_plain;
 use crate::read::scan::{PARTNER_KEYS_MAX, ROWS_FEW, ROWS_FOR_LOOKUP, with_parameters};
-use crate::read::segments::rows_in;
 use crate::read::{OrdinaryRows, RowScanExec, RowScans};
 
 /// A key query with more rows narrows nothing.
@@ -135,7 +135,10 @@ impl Planner<'_> {
         if Unoptimized::is_in(self.state.config_options()) {
             return self.physical(plan).await;
         }
-        if self.constants.is_none()
+        let is_only_shown = EarlyReads::are_barred(self.state.config());
+        if is_only_shown {
+            plan = with_unknown_values(self.state, plan)?;
+        } else if self.constants.is_none()
             && let Some(computed) = Box::pin(with_values(self.state, &plan)).await?
         {
             plan = computed;
@@ -154,7 +157,8 @@ impl Planner<'_> {
                         &narrowing.path[1..],
                         &|table| narrowed_by(table, &filter, narrowing.serves_demand),
                     )?);
-                    narrowed_side = self.keys.last().and_then(|keys| keys.as_ref().map(|_| side));
+                    let has_keys = is_only_shown || self.keys.last().is_some_and(Option::is_some);
+                    narrowed_side = has_keys.then_some(side);
                 }
             }
             if self.keys.len() > before {
@@ -195,7 +199,11 @@ impl Planner<'_> {
         }
         let conditions = narrowing.comparisons.iter().map(|one| one.condition.clone());
         let filter = KeyFilter::new(self.keys.len(), conditions.collect());
-        self.keys.push(read_keys(&query, self.constants, self.state.task_ctx()).await?);
+        let _timed = EarlyReads::start(self.state.config());
+        self.keys.push(match EarlyReads::are_barred(self.state.config()) {
+            true => None,
+            false => read_keys(&query, self.constants, self.state.task_ctx()).await?,
+        });
         self.key_queries.push(query);
         Ok(Some(filter.with_keys(&self.keys)))
     }
@@ -261,7 +269,7 @@ impl Planner<'_> {
         }
         let (access, _) =
             self.scans.enter(table, self.state.config().get_extension().as_deref()).await?;
-        Ok(access.segments(&table.all_rows()).await?.map(|segments| rows_in(&segments)))
+        Ok(access.entries_about(table.all_rows()).await?)
     }
 }
 
@@ -420,7 +428,7 @@ fn is_repeatable(plan: &LogicalPlan) -> bool {
         && plan.expressions().iter().all(is_plain)
 }
 
-fn narrowed_by(
+pub(super) fn narrowed_by(
     table: Arc<dyn TableProvider>,
     filter: &KeyFilter,
     serves_demand: bool,

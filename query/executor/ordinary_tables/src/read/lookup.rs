@@ -1,14 +1,16 @@
 //! Reads the entries of indexes, and the rows that they name.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use cluster::{KeyRange, Segment};
+use cluster::{Estimate, KeyRange, Segment};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::metrics::Count;
 use execution::key_ranges::constraint::Region;
 use expressions::walk::Walk;
+use futures::future::BoxFuture;
 use model::TableId;
 use model::sqlstate::SERIALIZATION_FAILURE;
 use values::error::{Error, Result};
@@ -67,6 +69,8 @@ pub(super) struct IndexReader<'a> {
     pub(super) entries_read: Count,
     /// A lookup that finds more entries gives up.
     pub(super) entries_max: usize,
+    /// Whether it only tells what it would find, from estimates.
+    pub(super) only_estimates: bool,
 }
 
 impl<'a> IndexReader<'a> {
@@ -81,11 +85,13 @@ impl<'a> IndexReader<'a> {
             scanned_rows: OnceLock::new(),
             entries_read: Count::new(),
             entries_max: ROWS_MAX,
+            only_estimates: false,
         }
     }
 
     pub(super) async fn has_large_table(&self) -> Result<bool> {
-        Ok(self.segments().await?.is_some_and(|segments| rows_in(segments) > PAGE_ENTRIES))
+        let rows = self.access.entries_about(self.table.all_rows()).await?;
+        Ok(rows.is_some_and(|rows| rows > PAGE_ENTRIES))
     }
 
     /// Returns whether a scan of the table is done sooner than the rows of so many entries are read.
@@ -193,29 +199,38 @@ pub(super) enum LookupResult {
     Rows(Vec<StoredRow>),
     /// The segments that have its rows.
     Segments(Vec<Segment>),
+    /// About how many rows it would find.
+    Estimate(usize),
 }
 
 /// All entries of some ranges, of one index or of several.
-pub(super) struct Lookup(Vec<(TableId, Fit, Vec<KeyRange>)>);
+pub(super) struct Lookup {
+    parts: Vec<(TableId, Fit, Vec<KeyRange>)>,
+    /// Most lookups find few rows, and are spared the estimate, which may need another node.
+    has_failed: AtomicBool,
+    estimate: OnceLock<Option<Estimate>>,
+}
 
 impl Lookup {
     pub(super) fn new<'a>(
         parts: impl IntoIterator<Item = (&'a UsableIndex<'a>, &'a [Region])>,
     ) -> Self {
         let parts = parts.into_iter();
-        Self(
-            parts
-                .map(|(own, regions)| (own.index.id, own.fit(regions), own.ranges(regions)))
-                .collect(),
-        )
+        let parts =
+            parts.map(|(own, regions)| (own.index.id, own.fit(regions), own.ranges(regions)));
+        Self {
+            parts: parts.collect(),
+            has_failed: AtomicBool::new(false),
+            estimate: OnceLock::new(),
+        }
     }
 
     pub(super) fn indexes(&self) -> impl Iterator<Item = TableId> {
-        self.0.iter().map(|(index, ..)| *index)
+        self.parts.iter().map(|(index, ..)| *index)
     }
 
     pub(super) fn fit(&self) -> Fit {
-        self.0.iter().map(|(_, fit, _)| *fit).min().unwrap_or_default()
+        self.parts.iter().map(|(_, fit, _)| *fit).min().unwrap_or_default()
     }
 
     /// Returns the rows in the order of the table; `None` if there are more than `budget`. With a
@@ -227,7 +242,16 @@ impl Lookup {
         limit: Option<usize>,
     ) -> Result<Option<LookupResult>> {
         let budget = budget.min(reader.entries_max);
-        let Some(mut ids) = self.row_ids(reader, budget).await? else { return Ok(None) };
+        if reader.only_estimates {
+            return Box::pin(self.estimated_rows(reader, budget)).await;
+        }
+        if self.has_failed.load(Ordering::Relaxed) && self.is_hopeless(reader, budget).await? {
+            return Ok(None);
+        }
+        let Some(mut ids) = self.row_ids(reader, budget).await? else {
+            self.has_failed.store(true, Ordering::Relaxed);
+            return Ok(None);
+        };
         ids.sort_unstable();
         ids.dedup();
         if let Some(limit) = limit.filter(|limit| 4 * limit < ids.len())
@@ -242,9 +266,45 @@ impl Lookup {
         }
     }
 
+    async fn estimate(&self, access: &Access) -> Result<Option<Estimate>> {
+        if let Some(estimate) = self.estimate.get() {
+            return Ok(*estimate);
+        }
+        let ranges = Vec::from_iter(self.parts.iter().flat_map(|(.., ranges)| ranges).cloned());
+        let estimate = access.estimate(&ranges).await?;
+        Ok(*self.estimate.get_or_init(|| estimate))
+    }
+
+    /// Returns whether it is sure to find too many entries.
+    fn is_hopeless<'a>(
+        &'a self,
+        reader: &'a IndexReader<'_>,
+        budget: usize,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let least = self.estimate(reader.access).await?.unwrap_or_default().least as usize;
+            Ok(least > budget || reader.prefers_scan(least).await?)
+        })
+    }
+
+    async fn estimated_rows(
+        &self,
+        reader: &IndexReader<'_>,
+        budget: usize,
+    ) -> Result<Option<LookupResult>> {
+        let ranges = self.parts.iter().map(|(.., ranges)| ranges.len()).sum();
+        if self.parts.iter().all(|(_, fit, _)| fit.is_unique) {
+            return Ok(Some(LookupResult::Estimate(ranges)));
+        }
+        let rows =
+            ranges.max(self.estimate(reader.access).await?.unwrap_or_default().about as usize);
+        let fits = rows.max(ranges * SEEK_COST) <= budget && !reader.prefers_scan(rows).await?;
+        Ok(fits.then_some(LookupResult::Estimate(rows)))
+    }
+
     async fn row_ids(&self, reader: &IndexReader<'_>, budget: usize) -> Result<Option<Vec<RowId>>> {
         let mut ids = Vec::new();
-        for (_, fit, ranges) in &self.0 {
+        for (_, fit, ranges) in &self.parts {
             if fit.is_unique {
                 let keys: Vec<Bytes> = ranges.iter().map(|range| range.start.clone()).collect();
                 reader.entries_read.add(keys.len());
@@ -259,7 +319,10 @@ impl Lookup {
                 let step = |read| (budget + 1).saturating_sub(read).clamp(STEP_MIN, PAGE_ENTRIES);
                 while let Some(page) = reader.next_entries(&mut cursor, step(ids.len())).await? {
                     ids.extend(page.into_iter().map(|(_, id)| id));
-                    if ids.len() > budget || reader.prefers_scan(ids.len()).await? {
+                    if ids.len() > budget
+                        || reader.prefers_scan(ids.len()).await?
+                        || (ids.len() >= PAGE_ENTRIES && self.is_hopeless(reader, budget).await?)
+                    {
                         return Ok(None);
                     }
                 }

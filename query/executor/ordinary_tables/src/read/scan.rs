@@ -1,7 +1,7 @@
 //! The scan of an ordinary table in a physical plan.
 //!
-//! It is opened when it is planned, again for each use of a kept plan, or, in a correlated subquery that an index serves,
-//! for each outer row.
+//! It is opened at the start of each run, or, in a correlated subquery that an index serves, for each outer row.
+//! For EXPLAIN it is opened without reading, and has an estimate in the place of its rows.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use datafusion::common::{Result as PlanResult, ScalarValue, Statistics};
 use datafusion::physical_plan::metrics::{Count, Metric, MetricValue, MetricsSet};
 use execution::scan::slices::in_slices;
 use execution::table::context::ScanContext;
-use execution::table::key_filter::{JoinKeys, KeyFilter};
+use execution::table::key_filter::{JoinKeys, KeyCondition, KeyFilter};
 
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
@@ -41,7 +41,7 @@ use crate::read::build_keys::BuildKeys;
 use crate::read::index_ranges::RANGES_MAX;
 use crate::read::late_lookup::LateLookup;
 use crate::read::lookup::IndexReader;
-use crate::read::segments::{Part, SegmentCounts, rows_in};
+use crate::read::segments::{Part, SegmentCounts};
 use crate::read::{ColumnCache, OrdinaryRows, RowScans};
 use crate::row::StoredRow;
 
@@ -68,6 +68,8 @@ pub(super) struct Request {
     pub(super) build_keys: Vec<BuildKeys>,
     /// Where the rows are noted that a query locks, and which they are.
     pub(super) locking: Option<(Access, Option<Arc<dyn PhysicalExpr>>)>,
+    /// Whether opening it may read no row.
+    pub(super) is_only_shown: bool,
 }
 
 /// Rows that were read, and the way to the rest.
@@ -84,6 +86,28 @@ pub(super) struct Opened {
     index_entries: Count,
     /// Present if the keys of a hash join may still replace the rest by a lookup.
     late_lookup: Option<Arc<LateLookup>>,
+    unread: Option<Arc<Unread>>,
+}
+
+/// The rows that an index would find for a scan that is only shown.
+#[derive(Debug)]
+struct Unread {
+    /// About how many they are.
+    count: usize,
+    /// Planning may run a part of the query after all, such as the bounds of `generate_series`.
+    access: Access,
+    filters: Vec<Expr>,
+}
+
+impl Opened {
+    fn unread(count: usize, access: &Access, filters: &[Expr]) -> Self {
+        let unread = Unread { count, access: access.clone(), filters: filters.to_vec() };
+        Self { unread: Some(Arc::new(unread)), ..Self::default() }
+    }
+
+    fn has_read_all(&self) -> bool {
+        self.rest.is_empty() && self.unread.is_none()
+    }
 }
 
 /// Where the rows of a scan come from.
@@ -116,11 +140,15 @@ impl Request {
     ) -> BoxFuture<'a, Result<Opened>> {
         Box::pin(async move {
             let table = &self.table;
-            let addressed = match self.positions.iter().any(|at| table.is_ctid(*at)) {
+            let has_ctid = self.positions.iter().any(|at| table.is_ctid(*at));
+            let addressed = match has_ctid && !self.is_only_shown {
                 true => Box::pin(table.addressed(access, filters, key_filters)).await?,
                 false => None,
             };
             if let Some(ids) = table.selection.ids().or(addressed.as_deref()) {
+                if self.is_only_shown {
+                    return Ok(Opened::unread(ids.len(), access, filters));
+                }
                 let first = vec![self.batch(&table.listed_rows(access, ids).await?)?];
                 return Ok(Opened { first, ..Opened::default() });
             }
@@ -141,14 +169,20 @@ impl Request {
             // The path of a page must not depend on what is cached, or the next would not fit it.
             let is_page = demand.is_some_and(|demand| demand.is_page);
             reader.segment_reader = (!is_page && !self.needs_stored_rows()).then_some(self);
-            let count_scan = |id, kind| table.cluster.activity.add(id, kind, 1);
+            reader.only_estimates = self.is_only_shown;
+            let count_scan = |id, kind| {
+                if !self.is_only_shown {
+                    table.cluster.activity.add(id, kind, 1);
+                }
+            };
             let opened = match paths.rows(&reader, demand).await? {
-                Some(IndexedRows { indexes, rows, segments }) => {
+                Some(IndexedRows { indexes, rows, segments, estimate }) => {
                     count_scan(table.table.object_id(), Activity::IndexScans);
                     indexes.iter().for_each(|index| count_scan(index.id, Activity::IndexScans));
-                    let opened = match segments {
-                        Some(_) => self.open_segments(access, segments, filters).await?,
-                        None => Opened { first: self.batches(&rows)?, ..Opened::default() },
+                    let opened = match (estimate, segments) {
+                        (Some(count), _) => Opened::unread(count, access, filters),
+                        (_, some @ Some(_)) => self.open_segments(access, some, filters).await?,
+                        (None, None) => Opened { first: self.batches(&rows)?, ..Opened::default() },
                     };
                     let names: Vec<&str> =
                         indexes.iter().map(|index| index.name.as_str()).collect();
@@ -177,8 +211,15 @@ impl Request {
         if let Some(lists) = filters.iter().map(|filter| filter.exact(KEYS_FEW)).collect() {
             return Ok(lists);
         }
-        let rows = self.segments(access).await?.map_or(usize::MAX, |segments| rows_in(&segments));
-        let count_max = keys_worth_lookups(rows);
+        if self.is_only_shown {
+            let conditions = filters.iter().flat_map(KeyFilter::conditions);
+            return Ok(conditions.filter_map(KeyCondition::sample).collect());
+        }
+        let rows = match self.needs_stored_rows() {
+            true => None,
+            false => access.entries_about(self.table.all_rows()).await?,
+        };
+        let count_max = keys_worth_lookups(rows.unwrap_or(usize::MAX));
         Ok(filters.iter().flat_map(|filter| filter.narrowest(count_max)).collect())
     }
 
@@ -201,7 +242,7 @@ impl Request {
             }
         };
 
-        if let Some(only) = parts.first().filter(|_| parts.len() == 1)
+        if let Some(only) = parts.first().filter(|_| parts.len() == 1 && !self.is_only_shown)
             && only.rows.is_none_or(|rows| rows <= PAGE_ENTRIES)
         {
             let (rows, rest) = self.read(only.clone(), &opened.counts).await?;
@@ -227,7 +268,23 @@ impl Request {
         self.table.batch(&self.positions, &self.schema, rows)
     }
 
+    fn open_when_polled(
+        self: Arc<Self>,
+        access: Access,
+        filters: Vec<Expr>,
+    ) -> BoxStream<'static, Result<RecordBatch>> {
+        let open = async move {
+            let opened = self.open(&access, &filters, &[]).await?;
+            Ok::<_, Error>(self.stream(opened))
+        };
+        stream::once(open).try_flatten().boxed()
+    }
+
     fn stream(self: Arc<Self>, mut opened: Opened) -> BoxStream<'static, Result<RecordBatch>> {
+        if let Some(unread) = opened.unread {
+            let request = Arc::new(Self { is_only_shown: false, ..Self::clone(&self) });
+            return request.open_when_polled(unread.access.clone(), unread.filters.clone());
+        }
         if let Some(lookup) = opened.late_lookup.take().filter(|_| !self.build_keys.is_empty()) {
             // A hash join asks for the first row when its build side is complete.
             let look_up = async move {
@@ -303,21 +360,26 @@ impl RowScanExec {
 
     /// Returns whether a node is such a scan, and has read all its rows, which are a batch at most.
     pub fn is_in_memory(node: &Arc<dyn ExecutionPlan>) -> bool {
-        node.downcast_ref().and_then(Self::rows_read).is_some_and(|rows| rows <= PAGE_ENTRIES)
+        let rows = |scan: &Self| match scan.request.is_only_shown {
+            true => scan.rows_expected(),
+            false => scan.rows_read(),
+        };
+        node.downcast_ref().and_then(rows).is_some_and(|rows| rows <= PAGE_ENTRIES)
     }
 
     /// Returns how many rows it gives, if all are read.
     pub fn rows_read(&self) -> Option<usize> {
         self.rows_expected()
-            .filter(|_| matches!(&self.rows, Rows::Opened(opened) if opened.rest.is_empty()))
+            .filter(|_| matches!(&self.rows, Rows::Opened(opened) if opened.has_read_all()))
     }
 
     /// Returns about how many rows it gives, if that is known.
     pub fn rows_expected(&self) -> Option<usize> {
-        let Rows::Opened(Opened { first, rest, .. }) = &self.rows else { return None };
+        let Rows::Opened(Opened { first, rest, unread, .. }) = &self.rows else { return None };
         first
             .iter()
             .map(|rows| Some(rows.num_rows()))
+            .chain(unread.iter().map(|unread| Some(unread.count)))
             .chain(rest.iter().map(|part| part.rows))
             .sum()
     }
@@ -335,8 +397,8 @@ impl RowScanExec {
 
     /// Returns its rows, if all are read and make one batch.
     pub fn only_batch(&self) -> Option<RecordBatch> {
-        let Rows::Opened(Opened { first, rest, .. }) = &self.rows else { return None };
-        (first.len() <= 1 && rest.is_empty()).then(|| {
+        let Rows::Opened(opened @ Opened { first, .. }) = &self.rows else { return None };
+        (first.len() <= 1 && opened.has_read_all()).then(|| {
             first.first().cloned().unwrap_or_else(|| RecordBatch::new_empty(self.schema()))
         })
     }
@@ -425,15 +487,15 @@ impl DisplayAs for RowScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let table = &self.request.table;
         write!(f, "RowScanExec: table={}", table.table.name)?;
-        match &self.rows {
-            Rows::Opened(Opened { index: Some(index), rest, .. }) if !rest.is_empty() => {
-                write!(f, ", index={index}, segments={}", rest.len())
-            }
-            Rows::Opened(Opened { index: Some(index), first, .. }) => {
-                let rows: usize = first.iter().map(RecordBatch::num_rows).sum();
-                write!(f, ", index={index}, rows={rows}")
-            }
-            Rows::Opened(_) | Rows::PerRun { .. } => Ok(()),
+        let Rows::Opened(Opened { index, rest, .. }) = &self.rows else { return Ok(()) };
+        if let Some(index) = index {
+            write!(f, ", index={index}")?;
+        }
+        match KeyFilter::operands(&table.key_filters).filter(|_| self.request.is_only_shown) {
+            Some(keys) => write!(f, ", lookup=[{keys}]"),
+            None if index.is_none() => Ok(()),
+            None if rest.is_empty() => write!(f, ", rows={}", self.rows_expected().unwrap_or(0)),
+            None => write!(f, ", segments={}", rest.len()),
         }
     }
 }
@@ -479,12 +541,7 @@ impl ExecutionPlan for RowScanExec {
             Rows::Opened(opened) => request.stream(opened.clone()),
             Rows::PerRun { access, values } => {
                 let filters = with_outer(&request.filters, Some(&values.get()));
-                let access = access.clone();
-                let open = async move {
-                    let opened = request.open(&access, &filters, &[]).await?;
-                    Ok::<_, Error>(request.stream(opened))
-                };
-                stream::once(open).try_flatten().boxed()
+                request.open_when_polled(access.clone(), filters)
             }
         };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.map_err(Into::into))))
@@ -495,7 +552,7 @@ impl ExecutionPlan for RowScanExec {
         let mut statistics = Statistics::new_unknown(&self.request.schema);
         if let (Some(rows), Rows::Opened(opened)) = (self.rows_expected(), &self.rows) {
             statistics.num_rows = Precision::Inexact(rows);
-            if opened.rest.is_empty() {
+            if opened.has_read_all() {
                 let bytes = opened.first.iter().map(RecordBatch::get_array_memory_size).sum();
                 statistics.total_byte_size = Precision::Inexact(bytes);
             }

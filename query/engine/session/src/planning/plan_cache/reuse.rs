@@ -52,6 +52,7 @@ impl<'a> Reuse<'a> {
             from: session.settings.lock().read_from(),
             partitions_wanted: session.database().template().config().target_partitions(),
             stage_rows_min,
+            is_only_shown: false,
         };
         Some(Self { session, lookup, values, context, options, row_scans: OnceLock::new() })
     }
