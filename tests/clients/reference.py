@@ -11,7 +11,6 @@ import pathlib
 import re
 import subprocess
 import sys
-import textwrap
 
 import psycopg
 import servers
@@ -93,51 +92,35 @@ def functions_of_extensions():
     return {name for name in names if not name.startswith(INTERNAL_PREFIXES)}
 
 
-def name_of(row):
-    return re.search(r"\w+", row[0])[0].lower()
-
-
-def functions_of_datafusion(routines):
-    """Returns a row for each function: its signature with its synonyms, and the first sentence of its description."""
-    synonyms = {}
-    for name, syntax, description in routines:
-        if syntax:
-            synonyms.setdefault((" ".join(syntax.split()), description), []).append(name)
-    rows = []
-    for (syntax, description), names in synonyms.items():
-        usual, arguments = re.fullmatch(r"(\w*)(.*)", syntax).groups()
-        first, *others = sorted(dict.fromkeys(names), key=usual.__ne__)
-        summary = re.split(r"(?<!e\.g)(?<!i\.e)\.\s|\n\s*\n", description.strip())[0].rstrip(".")
-        summary = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", " ".join(summary.split()))
-        calls = ", ".join(f"`{call}`" for call in (first + arguments, *others))
-        rows.append([cell.replace("|", "\\|") for cell in (calls, f"{summary}.")])
-    return sorted(rows, key=name_of)
-
-
-def functions(db, routines, text):
+def functions(db, text):
+    routines = db.execute(BEYOND_POSTGRESQL).fetchall()
     ours = {name for name, syntax, _ in routines if not syntax} | functions_of_extensions()
 
+    def name_of(row):
+        return re.search(r"\w+", row[0])[0].lower()
+
     def complete(rows):
-        with_example = [row for row in rows if f"{name_of(row)}(" in row[2].lower()]
-        listed = {name.lower() for row in with_example for name in re.findall(r"`(\w+)[^`]*`", row[0])}
-        missing = ours - INTERNAL - listed
-        assert not missing, f"add a row with an example for each of {sorted(missing)}, or name it in a relative's row"
+        missing = ours - INTERNAL - {name_of(row) for row in rows if f"{name_of(row)}(" in row[2].lower()}
+        assert not missing, f"add a row with an example for each of {sorted(missing)}"
         return sorted(rows, key=name_of)
 
-    def inherited(rows):
-        chosen = {name_of(row) for row in rows}
-        return [row for row in functions_of_datafusion(routines) if name_of(row) in chosen]
+    def inherited(_):
+        synonyms = {}
+        for name, syntax, description in routines:
+            if syntax:
+                synonyms.setdefault((" ".join(syntax.split()), description), []).append(name)
+        rows = []
+        for (syntax, description), names in synonyms.items():
+            usual, arguments = re.fullmatch(r"(\w*)(.*)", syntax).groups()
+            first, *others = sorted(dict.fromkeys(names), key=usual.__ne__)
+            summary = re.split(r"(?<!e\.g)(?<!i\.e)\.\s|\n\s*\n", description.strip())[0].rstrip(".")
+            summary = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", " ".join(summary.split()))
+            calls = ", ".join(f"`{call}`" for call in (first + arguments, *others))
+            rows.append([cell.replace("|", "\\|") for cell in (calls, f"{summary}.")])
+        return sorted(rows, key=name_of)
 
     text = with_results(db, with_tables(text, ["function", "result", "example", "gives"], complete))
     return with_tables(text, ["function", "description"], inherited)
-
-
-def with_names_of_datafusion(routines, text):
-    """Replaces the paragraph of names that ends the page."""
-    before, names = text.rsplit("\n\n", 1)
-    assert re.fullmatch(r"`[\w\s]+`\n", names), "the list of DataFusion's functions must end the page"
-    names = " ".join(name_of(row) for row in functions_of_datafusion(routines))
-    return f"{before}\n\n{textwrap.fill(f'`{names}`', 120)}\n"
 
 
 def defaults(binary):
@@ -191,12 +174,10 @@ def generated(binary):
     with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
         yield (path := "docs/reference/configuration.md"), settings(binary, read(path))
         yield (path := "docs/reference/system-views.md"), views(db, read(path))
-        routines = db.execute(BEYOND_POSTGRESQL).fetchall()
-        yield (path := "docs/sql/functions.md"), with_names_of_datafusion(routines, read(path))
         text = read(path := "docs/sql/function-list.md")
         for statement in re.search(r"(?s)```sql\n(.*?);\n```", text)[1].split(";\n"):
             db.execute(statement)
-        yield path, functions(db, routines, text)
+        yield path, functions(db, text)
 
 
 def main():
