@@ -6,7 +6,7 @@
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{BigDecimal, Signed, ToPrimitive, Zero};
 
-use super::short::{DIGITS_MAX, Short, count_digits};
+use super::short::{DIGITS_MAX, Short, count_digits, word_power};
 use super::{Numeric, SCALE_MAX, WHOLE_DIGITS_MAX};
 
 const NEGATIVE_INFINITY: u8 = 0;
@@ -19,6 +19,12 @@ const SCALE_BYTES: usize = 2;
 /// Begins a value of `Layout::Words`. Such values are never stored or compared.
 const WORDS: u8 = 0xFF;
 pub(super) const WORDS_BYTES: usize = 18;
+/// The least number of nine digits.
+const CHUNK: u64 = 100_000_000;
+/// The bytes of a number beside its digits: class, exponent, end of the key, and scale.
+const FRAME_BYTES: usize = 8;
+const EACH_BYTE: u64 = u64::from_le_bytes([1; 8]);
+const ZEROS: u64 = EACH_BYTE * b'0' as u64;
 
 /// Returns the key within the bytes of a value.
 pub(super) fn key(bytes: &[u8]) -> &[u8] {
@@ -75,9 +81,30 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Numeric> {
     Some(Numeric::Finite(BigDecimal::new(if mask == 0 { size } else { -size }, scale)))
 }
 
-/// Writes what [`encode`] does, eight digits at a time.
+/// Writes what [`encode`] does. Up to eight digits take one store, and no branch that depends on them.
+#[inline]
 pub(super) fn encode_short(value: Short, out: &mut Vec<u8>) {
-    const CHUNK: u64 = 100_000_000;
+    let size = value.digits.unsigned_abs();
+    if !(1..u128::from(CHUNK)).contains(&size) {
+        return encode_chunks(value, out);
+    }
+    let (lanes, mask) = (spread(size as u64), (value.digits >> 127) as u64);
+    let zeros_before = lanes.trailing_zeros() / 8;
+    let (lanes, count) = (lanes >> (8 * zeros_before), 8 - zeros_before as i32);
+    let unused_bits = lanes.leading_zeros() & !7;
+    let text = ((lanes ^ ZEROS ^ mask) << unused_bits) >> unused_bits;
+    let class = u64::from(POSITIVE) ^ (mask & u64::from(POSITIVE ^ NEGATIVE));
+    let exponent = ((count - value.scale) ^ i32::MIN ^ mask as i32).swap_bytes().cast_unsigned();
+    let end = u128::from((mask & 0xFF) | (u64::from(value.scale as u8) << 16));
+    let body = u128::from(text) | (end << (64 - unused_bits));
+    let all = u128::from(class | (u64::from(exponent) << 8)) | (body << 40);
+    let len = out.len() + FRAME_BYTES + 8 - unused_bits as usize / 8;
+    out.extend_from_slice(&all.to_le_bytes());
+    out.truncate(len);
+}
+
+/// Writes any short value, eight digits at a time.
+fn encode_chunks(value: Short, out: &mut Vec<u8>) {
     let (mut size, scale) = (value.digits.unsigned_abs(), value.scale as u8);
     if size == 0 {
         return out.extend_from_slice(&[ZERO, 0, scale]);
@@ -109,6 +136,7 @@ pub(super) fn encode_short(value: Short, out: &mut Vec<u8>) {
 
 /// Gives each of eight decimal digits a byte, the first one the lowest. Each step divides all
 /// lanes at once, by multiplying with a reciprocal.
+#[inline]
 fn spread(number: u64) -> u64 {
     let fours = (number / 10_000) | ((number % 10_000) << 32);
     let hundreds = ((fours * 5_243) >> 19) & 0x0000_007F_0000_007F;
@@ -118,7 +146,37 @@ fn spread(number: u64) -> u64 {
 }
 
 /// Reads what [`decode`] does, if that is short.
+#[inline]
 pub(super) fn decode_short(bytes: &[u8]) -> Option<Short> {
+    decode_at_once(bytes).or_else(|| decode_digits(bytes))
+}
+
+/// Reads one to eight digits without a loop, whose length the processor would mispredict.
+#[inline(always)]
+fn decode_at_once(bytes: &[u8]) -> Option<Short> {
+    let count = bytes.len().checked_sub(FRAME_BYTES).filter(|count| (1..=8).contains(count))?;
+    let first = u64::from_le_bytes(*bytes.first_chunk()?);
+    let last = u64::from_le_bytes(*bytes.last_chunk()?);
+    let class = first as u8;
+    let mask = u64::from(class == NEGATIVE).wrapping_neg();
+    let all = u128::from(first) | (u128::from(last) << (8 * count));
+    let lanes = ((all >> 40) as u64 ^ mask ^ ZEROS) << (64 - 8 * count);
+    let above_nine = (lanes | lanes.wrapping_add(6 * EACH_BYTE)) & (0xF0 * EACH_BYTE);
+    let other_end = ((last >> 40) & 0xFFFF) ^ (mask & 0xFF);
+    if above_nine | other_end | u64::from((class | (POSITIVE ^ NEGATIVE)) ^ POSITIVE) != 0 {
+        return None;
+    }
+    let twos = (lanes * 10 + (lanes >> 8)) & 0x00FF_00FF_00FF_00FF;
+    let fours = (twos * 100 + (twos >> 16)) & 0x0000_FFFF_0000_FFFF;
+    let size = (fours & 0xFFFF) * 10_000 + (fours >> 32);
+    let (exponent, scale) =
+        (((first >> 8) as i32 ^ mask as i32).swap_bytes() ^ i32::MIN, last >> 56);
+    let power = word_power(i64::from(exponent) + scale as i64 - count as i64)?;
+    let digits = (size ^ mask).wrapping_sub(mask).cast_signed();
+    Some(Short { digits: i128::from(digits) * i128::from(power), scale: scale as i32 })
+}
+
+fn decode_digits(bytes: &[u8]) -> Option<Short> {
     const WORD_DIGITS: u32 = u64::MAX.ilog10();
     let (mask, rest, scale) = match bytes {
         [ZERO, 0, scale] => return Short::new(0, (*scale).into()),

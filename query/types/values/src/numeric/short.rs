@@ -121,6 +121,14 @@ impl Short {
     #[inline]
     pub fn plus(self, other: Self) -> Option<Self> {
         let scale = self.scale.max(other.scale);
+        // Neighbouring rows often differ in their scales, so both sides are multiplied without asking.
+        let padded = |one: Self| {
+            let power = word_power((scale - one.scale).into())?;
+            Some(i128::from(i64::try_from(one.digits).ok()?) * i128::from(power))
+        };
+        if let (Some(left), Some(right)) = (padded(self), padded(other)) {
+            return Some(Self { digits: left + right, scale });
+        }
         Self::new(self.padded(scale)?.checked_add(other.padded(scale)?)?, scale)
     }
 
@@ -242,6 +250,12 @@ fn decimal_exponent(binary: i32) -> i32 {
 #[inline]
 fn power(exponent: i32) -> Option<u128> {
     POWERS.get(usize::try_from(exponent).ok()?).copied()
+}
+
+/// Returns a power of ten that fits into 64 bits.
+#[inline]
+pub(super) fn word_power(exponent: i64) -> Option<i64> {
+    (0..=i64::from(i64::MAX.ilog10())).contains(&exponent).then(|| POWERS[exponent as usize] as i64)
 }
 
 /// Factors of 64 bits take one instruction, and cannot overflow.
