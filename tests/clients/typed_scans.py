@@ -14,7 +14,7 @@ import node
 import psycopg
 import servers
 from hypertables import SEED, outcome
-from pods import PodTest, main, start
+from pods import PodTest, eventually, main, start
 
 ROUNDS = int(os.environ.get("CNOSDB_SCAN_ROUNDS", "1"))
 
@@ -96,6 +96,9 @@ class Comparison(unittest.TestCase):
     def plan(self, query):
         return self.ours.execute(f"EXPLAIN {query}").fetchall()[-1][-1]
 
+    def analyzed(self, query):
+        return "\n".join(row[-1] for row in self.ours.execute(f"EXPLAIN ANALYZE {query}"))
+
     def create(self, name, columns, tags):
         self.both(f"DROP TABLE IF EXISTS {name}")
         self.judge.execute(f"CREATE TABLE {name} ({columns})")
@@ -161,6 +164,38 @@ class OneNode(Comparison):
             insert(7, 9, 997, "ON CONFLICT (meter, ts) DO UPDATE SET kwh = excluded.kwh" * has_key)
             self.both("DELETE FROM usage WHERE meter IN (5, 7919, 16000)", "BEGIN", "INSERT INTO usage VALUES (-1, to_timestamp(99999), 50)")
             compare(SHORT)
+
+    def test_short_series_in_several_files_and_in_memory_are_tested_and_totalled(self):
+        def insert(hours, step=1, change=""):
+            values = f"g, to_timestamp(hour * 3600), nullif((g + hour) % 401, 0) / 8.0 + hour, (g * 7 + hour * {step}) % 503 / 10.0"
+            rows = f"unnest(ARRAY{hours}) hour, generate_series(1, {METERS}, {step}) g"
+            self.both(f"INSERT INTO usage SELECT {values} FROM {rows} {change}")
+
+        def compare():
+            # The third run has a cached plan.
+            self.both(totals, totals, totals, low, "SELECT * FROM usage ORDER BY kwh DESC, meter, ts LIMIT 70")
+            self.both(*(self.filled(query, hour=f"'1970-01-01 0{self.rng.randrange(1, 10)}:00Z'") for query in SHORT))
+
+        totals, low = "SELECT count(*), count(kwh), min(kwh), max(kwh), max(volts) FROM usage", LOW.format(few=2)
+        self.start()
+        self.create("usage", "meter int, ts timestamptz, kwh numeric(10, 3), volts real, PRIMARY KEY (meter, ts)", "meter")
+        insert([2, 3, 4, 5, 6])
+        self.ours.execute("COMPACT DATABASE public; ALTER DATABASE public SET MAX_MEMCACHE_SIZE '1MiB'")
+        insert([7, 8, 9])
+        eventually(lambda: "files_read=2" in self.analyzed("SELECT sum(kwh) FROM usage WHERE meter = 5"))
+        self.ours.execute("ALTER DATABASE public SET MAX_MEMCACHE_SIZE '64MiB'")
+        insert([10])
+        insert([1], 3)
+        self.assertRegex(self.analyzed(low), r"TskvScanExec.*output_rows=\d{3},")
+        # It lies within the bounds of a row group, and replaces no row.
+        self.both("INSERT INTO usage VALUES (9, to_timestamp(9000), -1, 7)")
+        compare()
+        self.assertNotIn("TskvScanExec", self.analyzed(totals))
+        self.both("BEGIN", "INSERT INTO usage VALUES (1, to_timestamp(99999), NULL, 'NaN')", totals, "ROLLBACK")
+        self.both("INSERT INTO usage VALUES (399, to_timestamp(7200), 3, 7) ON CONFLICT (meter, ts) DO UPDATE SET kwh = 3", totals)
+        insert([4, 10], 97, "ON CONFLICT (meter, ts) DO UPDATE SET volts = excluded.volts, kwh = 1")
+        self.both("DELETE FROM usage WHERE meter IN (5, 400, 16000)")
+        compare()
 
     def test_threads_take_turns_at_one_series_and_read_each_row_once(self):
         cores = os.sched_getaffinity(0)

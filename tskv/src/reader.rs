@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use self::expected::Estimate;
 use self::recent_groups::RecentGroups;
 use self::row_filter::RowFilter;
+use self::short_series::gain_by_packing;
 use self::turns::Turn;
 use crate::decoded::{DecodedCache, FileMark, GroupPart};
 use crate::error::Result;
@@ -172,11 +173,13 @@ struct Found {
     run: Arc<Run>,
     /// Where they are: (rank of the series, start, end).
     places: Vec<(u32, usize, usize)>,
+    /// Whether they are all its rows, under their ranks already. They have no places then.
+    is_ranked: bool,
 }
 
 impl Found {
     fn all(run: Run) -> Self {
-        Self { places: run.series_rows().collect(), run: Arc::new(run) }
+        Self { places: run.series_rows().collect(), run: Arc::new(run), is_ranked: false }
     }
 }
 
@@ -263,7 +266,8 @@ impl RowReader {
         let groups = files.flat_map(|file| &file.groups()[file.groups_of(self.table)]);
         let bytes =
             |group: &RowGroup| group.rows as usize * (12 + 8 * group.column_types().count());
-        Self { recent_groups: RecentGroups::with_cache(cache, groups.map(bytes).sum()), ..self }
+        let packs = cache.packs(groups.clone().map(bytes).sum()) || gain_by_packing(groups);
+        Self { recent_groups: RecentGroups::with_cache(cache, packs), ..self }
     }
 
     /// Returns the series, in visiting order.
@@ -574,7 +578,7 @@ impl RowReader {
         if rows < run.rows() / HELD_SHARE {
             return self.taken(run, &places).map(Found::all);
         }
-        (rows > 0).then(|| Found { run: Arc::clone(run), places })
+        (rows > 0).then(|| Found { run: Arc::clone(run), places, is_ranked: false })
     }
 
     /// Takes the rows of some series and times out of one run, in order of rank.

@@ -312,8 +312,17 @@ impl VnodeScan {
 
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
-        let are_all = self.request.filter.is_empty() && !self.request.tests_fields();
-        (are_all && self.states.is_none()).then(|| self.reader.exact()).flatten()
+        self.has_all_rows().then(|| self.reader.exact())?
+    }
+
+    /// Does the same for a scan that has not begun, with a look at the values in memory and at the keys of a
+    /// few row groups. Of the parts of a split scan, the first answers for all.
+    pub fn totals(&self) -> Option<ExactCounts> {
+        self.has_all_rows().then(|| self.reader.totals())?
+    }
+
+    fn has_all_rows(&self) -> bool {
+        self.request.filter.is_empty() && !self.request.tests_fields() && self.states.is_none()
     }
 
     /// Returns about how many rows lie in row groups that need perhaps not be read, of whatever series.
@@ -356,7 +365,8 @@ impl VnodeScan {
     }
 
     /// Makes a scan that has not begun yield window states of all its rows instead, in the schema of
-    /// [`StateRequest::schema`]: at most one for each series and window. Its fields and tests of values are ignored.
+    /// [`StateRequest::schema`]: at most one for each series and window, or several neighbours if they have numerics.
+    /// Its fields and tests of values are ignored.
     /// The state of a window set comes under the tags of one of its series.
     #[must_use]
     pub fn only_states(mut self, request: &StateRequest) -> Self {

@@ -16,7 +16,7 @@ mod value_index;
 mod write;
 
 pub(crate) use encodings::{Effort, VECTOR_ROWS, vector_rows};
-pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup};
+pub(crate) use footer::{ColumnStatistics, Ends, Extremes, RowGroup, fold_values};
 pub(crate) use layers::{Layer, LayerKind, TableStates};
 pub use page_list::FooterBudget;
 pub(crate) use read::TsmFile;

@@ -14,7 +14,7 @@ mod packed;
 mod run;
 mod value_test;
 
-pub use merge::{Columns, Piece, chain, merge, merge_pieces};
+pub use merge::{Columns, Piece, chain, merge, merge_pieces, merge_short};
 pub use packed::{PackedColumn, PackedKeys, SeriesRows};
 pub use run::{Place, Run, RunColumn, position_of};
 pub use value_test::{Comparison, Number, ValueTest};

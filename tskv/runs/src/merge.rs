@@ -6,7 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use arrow::array::{Array, ArrayData, BooleanBufferBuilder, MutableArrayData, make_array};
+use arrow::array::{
+    Array, ArrayData, BooleanBufferBuilder, MutableArrayData, UInt32Array, make_array,
+};
 use arrow::compute::interleave;
 use model::{ColumnId, ValueType};
 
@@ -79,11 +81,70 @@ pub fn merge(runs: &[&Run], columns: &Columns<'_>) -> Run {
     if let Some(ordered) = in_key_order(runs) {
         return join(&ordered, &wanted);
     }
+    assemble(runs, &parts(runs, all_pieces(runs)), &wanted)
+}
+
+/// Merges runs, oldest first, that have few rows of each series. It sorts rows by counting them,
+/// which takes memory for each number from the lowest series to the highest.
+pub fn merge_short(runs: &[&Run], wanted: &[(ColumnId, ValueType)]) -> Vec<Run> {
+    let keys = join(runs, &[]);
+    let Some((picks, series)) = counted_order(runs, &keys) else {
+        return merge_pieces(runs, all_pieces(runs), wanted);
+    };
+    let times = picks.iter().map(|row| keys.times[*row as usize]).collect();
+    let (parts, picks) = (whole_parts(runs), UInt32Array::from(picks));
+    let columns = columns_or_nulls(wanted, keys.rows(), |column| {
+        runs.iter().find_map(|run| run.column(column.0))?;
+        Some(assemble_column(runs, &parts, keys.rows(), column).pick(&picks))
+    });
+    vec![Run { series: series.into(), times, columns, keyless: keys.keyless }]
+}
+
+/// Returns the rows of the joined keys of runs in order, and their series; `None` if a row replaces
+/// another, or there is none.
+fn counted_order(runs: &[&Run], keys: &Run) -> Option<(Vec<u32>, Vec<u32>)> {
+    let lowest = *runs.iter().filter_map(|run| run.series.first()).min()?;
+    let highest = *runs.iter().filter_map(|run| run.series.last()).max()?;
+    // Where the next row of each series goes.
+    let mut places = vec![0_u32; (highest - lowest) as usize + 1];
+    keys.series.iter().for_each(|number| places[(number - lowest) as usize] += 1);
+    let mut before = 0;
+    for place in &mut places {
+        before += std::mem::replace(place, before);
+    }
+    let mut picks = vec![0; keys.rows()];
+    for (number, row) in keys.series.iter().zip(0_u32..) {
+        let place = &mut places[(number - lowest) as usize];
+        picks[*place as usize] = row;
+        *place += 1;
+    }
+    let (mut series, times) = (Vec::with_capacity(keys.rows()), keys.times.as_ref());
+    let time = |row: &u32| times[*row as usize];
+    for (number, end) in (lowest..=highest).zip(places) {
+        let own = &mut picks[series.len()..end as usize];
+        series.resize(end as usize, number);
+        if !own.is_sorted_by(|one, next| time(one) < time(next)) {
+            own.sort_by_key(time);
+            if !keys.keyless && own.windows(2).any(|two| time(&two[0]) == time(&two[1])) {
+                return None;
+            }
+        }
+    }
+    Some((picks, series))
+}
+
+fn all_pieces(runs: &[&Run]) -> Vec<Piece> {
     let pieces = runs.iter().enumerate().flat_map(|(number, run)| {
         let rows = run.series_rows();
         rows.map(move |(series, start, end)| Piece { series, run: number, start, end })
     });
-    assemble(runs, &parts(runs, pieces.collect()), &wanted)
+    pieces.collect()
+}
+
+/// Returns each run as one part. Columns are copied whatever the series.
+fn whole_parts(runs: &[&Run]) -> Vec<Part> {
+    let whole = |run: usize| Piece { series: 0, run, start: 0, end: runs[run].rows() };
+    (0..runs.len()).map(whole).map(Part::Whole).collect()
 }
 
 /// Merges pieces of runs, oldest first, into runs that follow one another; each has the columns wanted, NULL
@@ -127,14 +188,11 @@ pub fn chain(runs: &[Run], wanted: &[(ColumnId, ValueType)]) -> Vec<Run> {
 fn join(runs: &[&Run], wanted: &[(ColumnId, ValueType)]) -> Run {
     let rows = runs.iter().map(|run| run.rows()).sum();
     let (mut series, mut times) = (Vec::with_capacity(rows), Vec::with_capacity(rows));
-    let mut parts = Vec::with_capacity(runs.len());
-    for (number, run) in runs.iter().enumerate() {
+    for run in runs {
         series.extend_from_slice(&run.series);
         times.extend_from_slice(&run.times);
-        // Columns are copied whatever the series.
-        parts.push(Part::Whole(Piece { series: 0, run: number, start: 0, end: run.rows() }));
     }
-    let columns = assemble_columns(runs, &parts, rows, wanted);
+    let columns = assemble_columns(runs, &whole_parts(runs), rows, wanted);
     Run { series: series.into(), times: times.into(), columns, keyless: are_keyless(runs) }
 }
 
@@ -495,6 +553,8 @@ mod tests {
     use arrow::array::{AsArray, Int64Array};
     use arrow::datatypes::Int64Type;
     use model::points::PointsColumn;
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
 
     fn column(id: u32, values: Vec<Option<i64>>) -> PointsColumn {
         let values = Arc::new(Int64Array::from(values));
@@ -569,6 +629,29 @@ mod tests {
     }
 
     #[test]
+    fn short_series_merge_by_counting_as_they_do_by_pieces() {
+        let mut random = StdRng::seed_from_u64(1);
+        let fields = [1, 2, 3].map(|id| (ColumnId(id), ValueType::I64));
+        for round in 0..300 {
+            // Rows share keys in some rounds, and are only late in others.
+            let (keyless, times_max) = (round % 2 == 0, [4, 1 << 40][round / 2 % 2]);
+            let runs = [0, 1, 2].map(|at| {
+                let rows = random.random_range(1..30);
+                let series = (0..rows).map(|_| random.random_range(5..20)).collect();
+                let times = (0..rows).map(|_| random.random_range(0..times_max)).collect();
+                let values = (0..rows).map(|row| (row % 5 > 0).then_some(100 * at + row)).collect();
+                Run::arrived(series, times, &[column(1 + at as u32 % 2, values)], keyless)
+            });
+            let expected = merge(&runs.each_ref(), &Columns::These(&fields));
+            let [found] = &*merge_short(&runs.each_ref(), &fields) else { panic!("one run") };
+            assert_eq!((&found.series, &found.times), (&expected.series, &expected.times));
+            for (found, expected) in found.columns.iter().zip(&expected.columns) {
+                assert_eq!((&found.values, &found.written), (&expected.values, &expected.written));
+            }
+        }
+    }
+
+    #[test]
     fn pieces_that_share_columns_are_the_rows_of_the_merge() {
         let run = |parts: &[(u32, Range<i64>)], of: i64| {
             let (mut series, mut times) = (Vec::new(), Vec::new());
@@ -586,13 +669,9 @@ mod tests {
             run(&[(3, 9..8_000), (5, 0..8_000)], 2),
         ];
         let runs: Vec<&Run> = runs.iter().collect();
-        let pieces = runs.iter().enumerate().flat_map(|(number, run)| {
-            let rows = run.series_rows();
-            rows.map(move |(series, start, end)| Piece { series, run: number, start, end })
-        });
         let fields = [(ColumnId(1), ValueType::I64), (ColumnId(2), ValueType::F64)];
         let whole = merge(&runs, &Columns::These(&fields));
-        let parts = merge_pieces(&runs, pieces.collect(), &fields);
+        let parts = merge_pieces(&runs, all_pieces(&runs), &fields);
         assert!(parts.len() > 3, "{} parts", parts.len());
         let keys = |run: &Run| (0..run.rows()).map(|row| run.key(row)).collect::<Vec<_>>();
         assert_eq!(parts.iter().flat_map(keys).collect::<Vec<_>>(), keys(&whole));

@@ -65,6 +65,11 @@ impl RowReader {
         Some(Run { columns, keyless: packed.file.groups()[group].keyless, ..keys })
     }
 
+    /// Returns whether the keys of a row group are read in packed form.
+    pub(super) fn is_packed(&self, group: (usize, usize)) -> bool {
+        self.packed(group).is_some()
+    }
+
     fn packed(&self, (file, group): (usize, usize)) -> Option<Packed<'_>> {
         let FileSource { file, masks, .. } = &self.files[file];
         let bounds = &file.groups()[group];
@@ -188,7 +193,7 @@ impl PackedRows {
             end += count(same);
             (same[0].0, start, end)
         });
-        Found { places: in_run.collect(), run: Arc::new(run) }
+        Found { places: in_run.collect(), run: Arc::new(run), is_ranked: false }
     }
 }
 

@@ -45,9 +45,8 @@ struct RecentPart {
 
 impl RecentGroups {
     /// Makes one that leaves in a cache what it decoded, and takes from there what others did.
-    pub(super) fn with_cache(cache: Arc<DecodedCache>, table_bytes: usize) -> Self {
+    pub(super) fn with_cache(cache: Arc<DecodedCache>, packs: bool) -> Self {
         let left = AtomicUsize::new(cache.scan_bytes_max());
-        let packs = cache.packs(table_bytes);
         Self { cache: Some(cache), packs, cache_bytes_left: Arc::new(left), ..Self::default() }
     }
 

@@ -197,7 +197,7 @@ impl RowReader {
 
     fn read_in_any_order(&mut self, unit: &Unit) -> Result<Vec<Run>> {
         let rows = self.find(unit, true)?;
-        Ok(if rows.are_final { self.chained(&rows.found) } else { self.merged(&rows.found) })
+        Ok(if rows.are_final { self.chained(&rows.found) } else { self.in_order(&rows) })
     }
 
     /// Reads the rows of a unit that have some keys, as (rank, time) in order.

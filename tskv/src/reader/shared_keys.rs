@@ -126,6 +126,14 @@ impl RowReader {
         Ok(result)
     }
 
+    /// Returns whether several sources may have one key within a place. No reading may have begun.
+    pub(super) fn shares_keys(&self, Place { series, times }: Place) -> Result<bool> {
+        let ids = self.series.iter().copied().filter(|id| (series.0..=series.1).contains(id));
+        let shared_keys = KeySearches { results: Arc::default(), ..self.shared_keys };
+        let mut reader = Self { times, shared_keys, ..self.clone() };
+        Ok(!reader.find_shared_keys(&ids.collect::<Vec<_>>())?.ranges.as_slice().is_empty())
+    }
+
     /// Returns the cached results, and for each source the search that it needs.
     fn plan_searches(&self, ids: &Postings) -> (Vec<Arc<SharedKeys>>, Vec<Option<SourceSearch>>) {
         let files = self.files.iter().map(|source| {

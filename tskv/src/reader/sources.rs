@@ -1,10 +1,10 @@
 //! Finds the rows of a unit in each of its row groups and runs, and merges them.
 
 use model::TimeRange;
-use runs::{Piece, Run, merge_pieces};
+use runs::{Piece, Run, merge_pieces, merge_short};
 
 use super::short_series::is_one_file;
-use super::{Found, RowReader, Unit, Wanted};
+use super::{Found, RowReader, RunSource, Unit, Wanted};
 use crate::error::Result;
 use crate::fill::filled;
 
@@ -15,24 +15,41 @@ pub(super) struct UnitRows {
     pub(super) are_final: bool,
     /// Whether the sources may follow each other, too.
     are_chained: bool,
+    /// Whether the sources have few rows of each series.
+    are_short: bool,
 }
 
 impl RowReader {
     /// Reads the rows of a unit out of all sources.
     pub(super) fn read(&mut self, unit: &Unit) -> Result<Vec<Run>> {
         let rows = self.find(unit, false)?;
-        Ok(if rows.are_chained { self.chained(&rows.found) } else { self.merged(&rows.found) })
+        Ok(if rows.are_chained { self.chained(&rows.found) } else { self.in_order(&rows) })
+    }
+
+    /// Merges the rows of a unit whose sources may not just follow each other.
+    pub(super) fn in_order(&self, rows: &UnitRows) -> Vec<Run> {
+        if !rows.are_short {
+            return self.merged(&rows.found);
+        }
+        merge_short(&Vec::from_iter(&self.ranked_runs(&rows.found)), &self.fields)
     }
 
     /// Finds the rows of a unit in each source. Without tests it learns that they are final only if it `asks_final`.
     pub(super) fn find(&mut self, unit: &Unit, asks_final: bool) -> Result<UnitRows> {
         let ids = self.ids_of(unit);
         let (groups, with_memory) = self.groups_of_unit(unit, &ids);
-        let in_memory = if with_memory { self.in_memory(&ids, unit.times) } else { Vec::new() };
+        let ranks = self.ranks_if_short(unit, &ids, &groups);
+        let (are_short, times) = (ranks.is_some(), unit.times);
+        let mut in_memory = match &ranks {
+            _ if !with_memory => Vec::new(),
+            Some(ranks) => self.ranked_in_memory(ranks, (&ids, times)),
+            None => self.in_memory(&ids, times),
+        };
         let has_tests = !self.tests.is_empty() || self.sought.column().is_some();
         let are_chained = self.needs_no_merge(ids.len(), &groups, &in_memory);
-        // Tests of several sources cost more than they save, unless the scan has wide rows or a bound.
-        let is_asked = self.row_filter.is_some() && (has_tests || asks_final);
+        // Tests of several sources cost more than they save, unless the scan has wide rows, a bound or short series.
+        let is_asked =
+            (self.row_filter.is_some() && (has_tests || asks_final)) || (are_short && has_tests);
         let are_final = are_chained
             || is_one_file(&groups, &in_memory)
             || (is_asked && self.are_final(&groups, &in_memory));
@@ -44,18 +61,28 @@ impl RowReader {
             if are_tested && self.tests.iter().any(|test| group.fails(test)) {
                 continue;
             }
-            if are_chained
-                && !has_tests
+            if (are_chained || are_short)
+                && !are_tested
                 && let Some(run) = self.alike_rows((file, number), unit)
             {
                 self.recent_groups.groups += usize::from(run.rows() > 0);
-                found.extend(Found::for_chain(run));
+                found.extend(Found::ranked(run));
                 continue;
             }
-            self.add_rows((file, number), (&ids, unit.times), are_tested, &mut found)?;
+            if let Some(ranks) = ranks.as_ref().filter(|_| !are_tested)
+                && let Some(run) = self.ranked_group((file, number), ranks, times)?
+            {
+                found.extend(Found::ranked(run));
+                continue;
+            }
+            self.add_rows((file, number), (&ids, times), are_tested, &mut found)?;
+        }
+        // The bound of a row filter may need the NULLs in memory, which pass no test.
+        if are_tested && self.row_filter.is_none() {
+            in_memory = in_memory.into_iter().filter_map(|rows| self.tested(rows)).collect();
         }
         found.extend(in_memory);
-        Ok(UnitRows { found, are_final, are_chained })
+        Ok(UnitRows { found, are_final, are_chained, are_short })
     }
 
     /// Returns the series of a unit, ascending.
@@ -77,11 +104,18 @@ impl RowReader {
     /// Finds the rows of some series and times in memory.
     pub(super) fn in_memory(&self, ids: &[u32], times: TimeRange) -> Vec<Found> {
         let runs = self.runs.iter().filter(|one| one.extent.times.overlaps(&times));
-        let found = runs.filter_map(|one| {
-            let found = self.found(&one.run, &one.masks, ids, times)?;
-            Some(Found { run: filled(found.run, &one.masks), ..found })
-        });
-        found.collect()
+        runs.filter_map(|source| self.in_run(source, ids, times)).collect()
+    }
+
+    /// Finds them in one run.
+    pub(super) fn in_run(
+        &self,
+        source: &RunSource,
+        ids: &[u32],
+        times: TimeRange,
+    ) -> Option<Found> {
+        let found = self.found(&source.run, &source.masks, ids, times)?;
+        Some(Found { run: filled(found.run, &source.masks), ..found })
     }
 
     /// Adds the rows that a row group has of some series and times.

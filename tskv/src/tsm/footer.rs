@@ -230,6 +230,18 @@ fn greatest(value_type: ValueType, a: u64, b: u64) -> u64 {
     if least(value_type, a, b) == a { b } else { a }
 }
 
+/// Like [`RowGroup::fold_column`], for values in memory.
+pub(crate) fn fold_values(
+    values: &ArrayRef,
+    value_type: ValueType,
+    (nulls, range): (usize, Option<(u64, u64)>),
+) -> Option<(usize, Option<(u64, u64)>)> {
+    let own = extremes(values, value_type).map(|found| (found.min, found.max));
+    let has_nan =
+        own.is_none() && value_type == ValueType::F64 && values.null_count() < values.len();
+    (!has_nan).then(|| (nulls + values.null_count(), hull(value_type, range, own)))
+}
+
 /// Computes a page's statistics.
 pub(super) fn extremes(values: &ArrayRef, value_type: ValueType) -> Option<Extremes> {
     match value_type {

@@ -27,6 +27,8 @@ pub struct PackedKeys {
     spans: Vec<Span>,
     /// All times, if they are irregular. Each span is then a whole series, and has no step.
     times: Option<ScalarBuffer<i64>>,
+    /// The neighbouring spans that have the same times; none if too few are alike.
+    blocks: Vec<Range<usize>>,
 }
 
 /// Evenly spaced rows of one series.
@@ -64,6 +66,19 @@ impl PackedKeys {
         Self::even(run).or_else(|| Self::irregular(run))
     }
 
+    fn of_spans(spans: Vec<Span>) -> Self {
+        let (mut blocks, mut end) = (Vec::new(), 0);
+        for block in spans.chunk_by(Span::is_repeated_by) {
+            if blocks.len() == spans.len() / ALIKE_SPANS_MIN {
+                blocks = Vec::new();
+                break;
+            }
+            blocks.push(end..end + block.len());
+            end += block.len();
+        }
+        Self { spans, times: None, blocks }
+    }
+
     fn irregular(run: &Run) -> Option<Self> {
         let span = |(series, start, end): SeriesRows| Span {
             series,
@@ -72,8 +87,11 @@ impl PackedKeys {
             step: 0,
         };
         let spans: Vec<Span> = run.series_rows().map(span).collect();
-        (spans.len() < run.rows() / SPAN_ROWS_MIN)
-            .then(|| Self { spans, times: Some(run.times.clone()) })
+        (spans.len() < run.rows() / SPAN_ROWS_MIN).then(|| Self {
+            spans,
+            times: Some(run.times.clone()),
+            blocks: Vec::new(),
+        })
     }
 
     fn even(run: &Run) -> Option<Self> {
@@ -89,7 +107,7 @@ impl PackedKeys {
             }
         }
         spans.shrink_to_fit();
-        (spans.len() < run.rows() / SPAN_ROWS_MIN).then_some(Self { spans, times: None })
+        (spans.len() < run.rows() / SPAN_ROWS_MIN).then(|| Self::of_spans(spans))
     }
 
     /// Packs series and times that are evenly spaced; `None` unless each stretch of times is one series.
@@ -100,7 +118,7 @@ impl PackedKeys {
             is_one.then_some(Span { series, rows, first, step })
         };
         let spans = series.iter().zip(times).map(span).collect::<Option<_>>();
-        spans.filter(|_| series.len() == times.len()).map(|spans| Self { spans, times: None })
+        spans.filter(|_| series.len() == times.len()).map(Self::of_spans)
     }
 
     /// Returns where the rows of some series, which ascend, are within some times.
@@ -144,13 +162,12 @@ impl PackedKeys {
         first_number: u32,
         within: TimeRange,
     ) -> Option<(Run, Vec<Range<usize>>)> {
-        if self.times.is_some() {
+        if self.blocks.is_empty() {
             return None;
         }
         let (mut series, mut times, mut rows) = (Vec::new(), Vec::new(), Vec::new());
-        let mut blocks = self.spans.chunk_by(Span::is_repeated_by);
         let mut end = 0;
-        for block in blocks.by_ref().take(self.spans.len() / ALIKE_SPANS_MIN) {
+        for block in self.blocks.iter().map(|block| &self.spans[block.clone()]) {
             let (span, stride, start) = (&block[0], block[0].rows as usize, end);
             end += block.len() * stride;
             let from = span.rows_while(None, |time| time < within.min);
@@ -177,7 +194,7 @@ impl PackedKeys {
             }
         }
         let keys = Run { series: series.into(), times: times.into(), ..Run::default() };
-        blocks.next().is_none().then_some((keys, rows))
+        Some((keys, rows))
     }
 
     /// Returns a run without columns.
@@ -233,6 +250,7 @@ impl PackedKeys {
 
     pub fn bytes(&self) -> usize {
         size_of_val(self.spans.as_slice())
+            + size_of_val(self.blocks.as_slice())
             + self.times.as_deref().map_or(0, size_of_val)
             + ENTRY_BYTES
     }

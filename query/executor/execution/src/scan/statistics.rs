@@ -9,6 +9,26 @@ use datafusion::common::{ScalarValue, Statistics};
 use expressions::functions::stored::from_stored;
 use model::ValueType;
 
+use super::TskvScanExec;
+
+impl TskvScanExec {
+    /// Returns the scan with exact statistics, if rows in memory or a few overlaps were in their way.
+    /// It reads those, so it is for plans that statistics answer.
+    pub(crate) fn with_totals(&self) -> Option<Self> {
+        let is_whole = self.limit.is_none() && !self.last_rows && !self.has_left_out;
+        if !is_whole || self.is_of_states() || self.is_known() || self.is_small() {
+            return None;
+        }
+        let totals = self.partitions.iter().flatten().map(|scan| match scan {
+            Scan::Here(scan) => scan.totals(),
+            _ => None,
+        });
+        let totals: Vec<ExactCounts> = totals.collect::<Option<_>>()?;
+        let statistics = exact_statistics(&self.request, &self.schema, &totals);
+        Some(Self { statistics, ..self.clone() })
+    }
+}
+
 /// Tells what is exactly known of all rows, so that counts and extremes need no reading; else about how
 /// many rows there are, so that few are not given to many threads.
 pub(super) fn statistics(
@@ -27,6 +47,15 @@ pub(super) fn statistics(
         }
         return Arc::new(statistics);
     };
+    exact_statistics(request, schema, &exact)
+}
+
+fn exact_statistics(
+    request: &ScanRequest,
+    schema: &SchemaRef,
+    exact: &[ExactCounts],
+) -> Arc<Statistics> {
+    let mut statistics = Statistics::new_unknown(schema);
     let rows = exact.iter().map(|one| one.rows).sum();
     statistics.num_rows = Precision::Exact(rows);
     let mut field = 0;
