@@ -63,6 +63,13 @@ class Series(Beside):
         self.assertIn("series=8,", self.scan("site > 'a' AND id < 500 OR site = 'b'"))
         self.assertRegex(self.scan("n < -3 OR n = 0 AND id > 9"), r"values=\[n <= 0\]")
 
+    def test_a_range_of_a_tag_narrows_the_times_that_no_other_branch_has(self):
+        late = f"{START} + interval '195 hours'"
+        for condition, rows_max in (f"device > 10 OR time >= {late}", 150), (f"site > 'a' AND time < {late} OR time >= {late} AND device IS NULL", 350):
+            query = f"SELECT id FROM m WHERE {condition} ORDER BY 1"
+            self.both(query, query, query)
+            self.assertLessEqual(read_by_us(self.ours, query), rows_max, query)
+
     def test_a_cached_plan_keeps_a_filter_that_equal_constants_made_needless(self):
         for second in 2, 2, 2, 9:
             self.both(f"SELECT count(*) FROM m WHERE device = 2 OR device = {second} AND id < 100")

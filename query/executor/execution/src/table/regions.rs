@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cluster::{Cluster, ScanRequest, Scans};
+use cluster::{Cluster, ScanRequest, Scans, SeriesFilter};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use model::TimeRange;
@@ -29,7 +29,7 @@ const SERIES_MAX: usize = 2_048;
 #[derive(Clone, Debug)]
 struct Slice {
     times: TimeRange,
-    /// Lists of tags.
+    /// Lists and ranges of tags.
     series: Region,
 }
 
@@ -76,7 +76,7 @@ impl ReadTable {
     fn slices(&self, regions: &[Region], within: TimeRange) -> Option<Vec<Slice>> {
         let mut slices = Vec::new();
         for region in regions.iter().filter(|region| !region.is_empty()) {
-            let series = region.filtered(|term, values| self.is_list_of_tag(term, values));
+            let series = region.filtered(|term, _| self.is_tag(term));
             let ranges = self.times_of(region).into_iter().map(|times| times.intersect(&within));
             for times in ranges.filter(|times| !times.is_empty()) {
                 slices.push(Slice { times, series: series.clone() });
@@ -119,7 +119,9 @@ impl TableRead {
             let (next, rest) = ranges.split_at(if series > SERIES_MAX { ranges.len() } else { 1 });
             let Slice { times, series: listed } = Slice::hull(next);
             let mut narrowed = ScanRequest { times, ..request.clone() };
-            narrowed.filter.terms.extend(self.table.push_region(&listed).tags.terms);
+            let SeriesFilter { terms, tests } = self.table.push_region(&listed).tags;
+            narrowed.filter.terms.extend(terms);
+            narrowed.filter.tests.extend(tests);
             let mut scans = self.scans(cluster, options, &narrowed).await?;
             for mut part in std::mem::take(&mut scans.parts) {
                 buckets.insert(part.times.min);

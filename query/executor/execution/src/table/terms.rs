@@ -46,8 +46,7 @@ impl ReadTable {
             && split_binary(filter, Operator::Or).into_iter().all(is_exact);
         // `device = 1 OR time = …` restricts neither in all branches, but its regions are opened apart.
         let is_narrow = |region: &Region| {
-            let mut sets = region.sets().iter();
-            sets.any(|(term, values)| self.is_time(*term) || self.is_list_of_tag(*term, values))
+            region.sets().iter().any(|(term, _)| self.is_time(*term) || self.is_tag(*term))
         };
         let is_of_use = pushed.times.is_some()
             || !pushed.tags.is_empty()
@@ -93,9 +92,12 @@ impl ReadTable {
         }
     }
 
-    pub(super) fn is_list_of_tag(&self, term: Term, values: &ValueSet) -> bool {
-        values.breadth == Breadth::Points
-            && self.column_of(term).is_some_and(|column| column.kind == ColumnKind::Tag)
+    fn is_list_of_tag(&self, term: Term, values: &ValueSet) -> bool {
+        values.breadth == Breadth::Points && self.is_tag(term)
+    }
+
+    pub(super) fn is_tag(&self, term: Term) -> bool {
+        self.column_of(term).is_some_and(|column| column.kind == ColumnKind::Tag)
     }
 
     fn is_time(&self, term: Term) -> bool {
