@@ -147,8 +147,39 @@ class Statements(random.Random):
             f"SELECT id FROM d WHERE {self.choice(['', 'NOT'])} EXISTS (SELECT FROM {rows} WHERE device = d.id)",
         ])
 
+    def first_rows(self):
+        """Returns a query that needs only the first rows of an order, of either kind of table, as `r (id, device, key, v)`."""
+        key = self.choice(["at", "at", "ts", "v", "n", "name", "time", "time"])
+        table = "m" if key == "time" else "e"
+        condition = self.choice([self.series_range, lambda: "true", lambda: "v > 90"] if table == "m" else [self.selective, self.wide, self.wide, self.wide])
+        rows = lambda: f"(SELECT {'item' if table == 'm' else 'id'}, device, {key}, v FROM {table} WHERE {condition()}) r (id, device, key, v)"
+        devices = self.choice(["true", "id > 5", "id % 4 = 1", f"name = 'd{self.constant('device')}'", "name LIKE '%x'"])
+        devices = f"(SELECT id, name FROM d WHERE {devices}) d (number, label)"
+        on = self.choice(["device = number"] * 3 + ["device = number AND id % 5 < number % 4", "device > number + 7", "id % 50 = number"])
+        joined = self.choice([
+            f"{rows()} {self.choice(['', '', 'LEFT', 'RIGHT', 'FULL' if '>' not in on else ''])} JOIN {devices} ON {on}",
+            f"{rows()} LEFT JOIN {devices} ON {on} WHERE {self.choice(['label IS NULL', 'coalesce(number, 1) + id % 3 < 4'])}",
+            f"{rows()} WHERE {self.choice(['', 'NOT', 'v > 480 OR'])} EXISTS (SELECT FROM {devices} WHERE {on})",
+        ])
+        order, extreme = self.order(self.choice([["key"], ["key"], ["device", "key"]])), self.choice(["min", "max"])
+        limit = f"LIMIT {self.choice([1, 3, 20])} OFFSET {self.choice([0, 0, 2])}"
+        windows = {"at": ["key / 7", "key / 7 * 7"], "ts": ["date_trunc('day', key)"], "time": ["date_bin('1 day', key, '2000-01-01Z')"]}
+        window, way = self.choice(["key", *windows.get(key, [])]), self.choice(["", " DESC", " DESC NULLS LAST"])
+        rank = f"{self.choice(['row_number', 'rank'])}() OVER ({self.choice(['', 'PARTITION BY device'])} ORDER BY {order})"
+        return self.choice([
+            f"SELECT id FROM {joined} ORDER BY {order} {limit}",
+            f"SELECT id FROM {joined} ORDER BY {order} {limit}",
+            f"SELECT {extreme}(key)::text{self.choice(['', ', min(key)::text, max(id)'])} FROM {joined}",
+            f"SELECT count(*), sum(id), max(v) FROM {self.choice([rows(), joined])} GROUP BY {window} ORDER BY {window}{way} {limit}",
+            f"SELECT DISTINCT ON (device) id FROM {joined} ORDER BY device, {self.order(['key'])}",
+            f"SELECT id, place FROM (SELECT id, {rank} place FROM {rows()}) q WHERE place <= {self.values.randrange(5)}",
+            f"SELECT id FROM {rows()} WHERE (device, key) IN (SELECT device, {extreme}(key) FROM {rows()} GROUP BY 1)",
+            f"SELECT id FROM (SELECT * FROM {rows()} UNION ALL SELECT id, device, key, v FROM {joined}) q ORDER BY {order} {limit}",
+            f"SELECT number FROM {devices} WHERE EXISTS (SELECT FROM {rows()} WHERE device = number AND id {self.choice('<>')} number * 999)",
+        ])
+
     def query(self):
-        return self.choice([self.ordinary_query, self.ordinary_query, self.join, self.series_query])()
+        return self.choice([self.ordinary_query, self.ordinary_query, self.join, self.series_query, self.first_rows])()
 
     def ordinary_query(self):
         condition, column = self.choice([self.selective, self.wide, self.wide])(), self.choice(["id", "at", "v", "name"])

@@ -122,6 +122,11 @@ fn explain_reads_no_rows_and_estimates_spare_hopeless_lookups() {
 }
 
 #[test]
+fn the_first_rows_of_an_order_need_few_rows_of_either_kind_of_table() {
+    crate::clients::unittest("plans/first_rows.py", &["FirstRows"]);
+}
+
+#[test]
 fn joins_by_newest_times_and_on_shapes_test_few_rows() {
     crate::clients::unittest("plans/lookup_joins.py", &["ManyRows", "Areas"]);
 }

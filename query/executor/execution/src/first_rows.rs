@@ -2,7 +2,7 @@
 //! key.
 //!
 //! DataFusion makes of a DISTINCT ON an aggregation with a `first_value` for each column, which is right where
-//! rows are many. Where only the newest row of each series is read (`series_ends`), rows are few, and what
+//! rows are many. Where only the newest row of each series is read (`demand`), rows are few, and what
 //! costs is the aggregation: there the rows are sorted instead, and those that begin a key kept.
 
 pub mod exec;
@@ -34,7 +34,7 @@ pub struct FirstRows {
     pub(crate) input: LogicalPlan,
     pub(crate) order: Vec<SortExpr>,
     /// So many of the order are the keys.
-    keys: usize,
+    pub(crate) keys: usize,
 }
 
 impl UserDefinedLogicalNodeCore for FirstRows {

@@ -4,6 +4,7 @@
 //! |------------------------|---------------------------------------------------------------|
 //! | `table`                | a table of rows in tskv, and what of a filter storage answers |
 //! | `key_ranges`           | the values that filters leave to the columns of any table     |
+//! | `demand`               | the rows of any table that can affect a result                |
 //! | `scan`                 | the leaf of every plan                                        |
 //! | `stages`               | parts of plans that the nodes do which read                   |
 //! | `rules`                | physical rules, ours and those in the place of DataFusion's   |
@@ -18,7 +19,7 @@
 //! | `range_join`           | joins of a value with the ranges that hold it                 |
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
-//! | `widening`             | the first rows by time, from as few times as possible         |
+//! | `widening`             | the first rows of an order, from growing parts of a scan      |
 //! | `lazy_conditions`      | AND and OR that keep rows from a term which would fail        |
 //! | `barrier`              | what keeps filters from the rows that a policy hides          |
 //! | `opaque_terms`         | terms of filters that the physical planner must not look into |
@@ -40,6 +41,7 @@ mod async_methods;
 pub mod barrier;
 pub mod cancellation;
 pub mod coalesce;
+pub mod demand;
 pub mod extension_planner;
 pub mod first_rows;
 pub mod gap_fill;

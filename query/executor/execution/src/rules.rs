@@ -19,7 +19,6 @@ pub mod ordered_unions;
 pub mod requirements;
 pub mod retained_batches;
 pub mod sequence_order;
-pub mod series_ends;
 pub mod series_partitions;
 pub mod slot_estimates;
 pub mod sorts_and_exchanges;

@@ -11,6 +11,7 @@ mod seeks;
 pub mod slices;
 pub(crate) mod states;
 mod statistics;
+mod steps;
 pub mod turns;
 pub(crate) mod typed;
 

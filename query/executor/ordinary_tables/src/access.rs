@@ -10,6 +10,7 @@ use cluster::{
     Cluster, Condition, Digest, Direction, Estimate, KeyRange, Segment, TableSnapshot, fence_key,
     fence_value,
 };
+use datafusion::execution::memory_pool::UnboundedMemoryPool;
 use execution::storage_error::storage_error;
 use model::ordinary::SpaceId;
 use model::{DatabaseId, TableId, TableSchema};
@@ -135,6 +136,19 @@ impl Access {
     pub(crate) fn committed_only(&self, table: TableId) -> Option<Self> {
         let ends = [0, u32::MAX].map(|space| space_prefix(table, SpaceId(space)));
         (!self.changes.has_written_among(self.database, &ends)).then(|| self.clone().before(0))
+    }
+
+    /// Returns a view of a table that later writes of the transaction cannot change. It has a copy of the earlier ones.
+    pub(crate) fn frozen(&self, table: TableId) -> Result<Self> {
+        let [first, last] =
+            [0, u32::MAX].map(|it| KeyRange::prefix(&space_prefix(table, SpaceId(it))));
+        let own = self.changes.written_in(self.database, &KeyRange { end: last.end, ..first });
+        let changes = Arc::new(Changes::new(&(Arc::new(UnboundedMemoryPool::default()) as _)));
+        for own in own.into_iter().filter_map(|own| self.visible(own)) {
+            changes.write(self.database, own)?;
+        }
+        let read_set = Some(Arc::clone(self.read_set.as_ref().unwrap_or(&self.changes)));
+        Ok(Self { changes, earlier: None, read_set, ..self.clone() })
     }
 
     /// Keeps the conditions of its reads apart from those of the commit.

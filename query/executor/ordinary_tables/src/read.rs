@@ -9,13 +9,13 @@ mod claimed;
 mod column_cache;
 pub mod compared_subqueries;
 mod ctid;
-mod demand;
 mod index_expressions;
 mod index_ranges;
 pub mod join_keys;
 mod late_lookup;
 mod lookup;
 mod ordered_scan;
+mod ordered_table;
 mod scan;
 mod segments;
 pub mod sequence;
@@ -45,6 +45,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, T
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::physical_plan::ExecutionPlan;
 use execution::apply::parameters::{OuterValues, reads_parameters};
+use execution::demand::Demand;
 use execution::lazy_conditions::may_fail;
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
@@ -65,7 +66,6 @@ use crate::access::{Access, Cursor};
 use crate::changes::Changes;
 use crate::key::{row_key, space_prefix};
 use crate::read::access_path::AccessPaths;
-use crate::read::demand::Demand;
 use crate::read::index_expressions::{IndexExpressions, IndexedTable};
 use crate::read::lookup::IndexReader;
 use crate::read::scan::{Request, Rows, with_outer, with_parameters};
@@ -76,7 +76,6 @@ use crate::temporary::TemporaryRows;
 pub use build_keys::with_build_keys;
 pub use claimed::{Selection, depend_on_claimed};
 pub use column_cache::{ColumnCache, ColumnKey};
-pub use demand::read_first_rows_by_index;
 pub use lookup::is_plain;
 pub use scan::RowScanExec;
 
@@ -253,8 +252,8 @@ pub struct OrdinaryRows {
     bound: BoundValues,
     /// Set if the query needs only some of the rows that pass its filters.
     demand: Option<Demand>,
-    /// The positions of the `key_filters` that come from the demand's `partner_joins`.
-    partner_filters: Vec<usize>,
+    /// Set if the first rows of the whole table may be enough, but the nodes above decide how many.
+    stepwise: Option<Demand>,
     /// Set by the first scan that may have a use for them.
     expressions: Arc<OnceLock<IndexExpressions>>,
     /// The mode of its tenant, in which those expressions are analyzed.
@@ -279,7 +278,7 @@ impl OrdinaryRows {
             cluster,
             bound,
             demand: None,
-            partner_filters: Vec::new(),
+            stepwise: None,
             expressions: Arc::default(),
             is_postgres_mode: false,
             selection: Selection::All,
@@ -372,7 +371,7 @@ impl OrdinaryRows {
             let all = with_outer(filters, None);
             let paths = self.paths(&all);
             self.demand.as_ref().is_some_and(|demand| {
-                demand.groups.is_empty() && demand.partner_joins.is_empty() && paths.serve(demand)
+                demand.groups.is_empty() && paths.ordered_index(demand).is_some()
             }) || paths.fit() > self.paths(own).fit()
         }
     }
@@ -387,7 +386,7 @@ impl OrdinaryRows {
         Box::pin(async move {
             let (config, values) = (state.config(), self.bound.known().unwrap_or_default());
             let scans = RowScans::of(config)?;
-            if !filters.is_empty() || self.demand.is_some() {
+            if !filters.is_empty() || self.demand.is_some() || self.stepwise.is_some() {
                 self.analyze_indexes(state);
             }
             let all = 0..self.schema.fields().len();
@@ -435,7 +434,7 @@ impl OrdinaryRows {
                 Some(values) if self.gains_per_run(filters, &own) => {
                     Rows::PerRun { access, values: OuterValues::clone(&values) }
                 }
-                _ => Rows::Opened(request.open(&access, &own, &self.key_filters).await?),
+                _ => Rows::Opened(request.open(&access, &own, &self.key_filters, values).await?),
             };
             Ok(Arc::new(RowScanExec::new(request, rows)) as Arc<dyn ExecutionPlan>)
         })

@@ -21,15 +21,19 @@ use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_optimizer::output_requirements::OutputRequirements;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
+use execution::demand::{pass_demands, table_kind};
 use execution::lazy_conditions::joins::OnTheirOwnSide;
 use execution::range_join::implied_bounds::add_bounds;
 use execution::rules::false_orders::FalseOrders;
 use execution::rules::filters_first::FiltersFirst;
 use execution::rules::guarded::{self, Only};
+use execution::scan::TskvScanExec;
+use execution::table::TskvTable;
+use execution::widening::{scan_kind, widen_scans};
 use execution::window_states::history::KeepAggregates;
 use expressions::rules;
 use expressions::rules::guarded::{PushFiltersDown, SingleDistinct};
-use ordinary_tables::read::RowScanExec;
+use ordinary_tables::read::{OrdinaryRows, RowScanExec};
 
 use self::functions::{Logical, Physical, once};
 use self::listed::{faster, needed, unoptimized};
@@ -123,16 +127,9 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         // After the rules that unwrap casts.
         needed(Logical("lossy_casts", Some(BottomUp), rules::opaque_casts::hide_casts)),
         // After filters and limits have been pushed down.
-        faster(Logical(
-            "first_rows_by_index",
-            None,
-            ordinary_tables::read::read_first_rows_by_index,
-        )),
-        faster(Logical(
-            "last_rows",
-            Some(BottomUp),
-            execution::rules::series_ends::seek_series_ends,
-        )),
+        faster(Logical("demands", None, |plan, _| {
+            pass_demands(plan, &[table_kind::<TskvTable>, table_kind::<OrdinaryRows>])
+        })),
     ]
 }
 
@@ -209,7 +206,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         // After the rules that look for DataFusion's joins.
         faster(Physical("range_joins", |plan, _| execution::range_join::search_ranges(plan))),
         faster(Physical("widening", |plan, _| {
-            execution::widening::widen_scans(plan, RowScanExec::is_in_memory)
+            widen_scans(plan, &[scan_kind::<TskvScanExec>, scan_kind::<RowScanExec>])
         })),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),

@@ -95,7 +95,7 @@ impl UserDefinedLogicalNodeCore for ValuesTemplate {
 
 /// The physical node. It never runs, because [`Self::filled`] takes its place.
 #[derive(Debug)]
-pub(super) struct ValuesTemplateExec {
+pub(crate) struct ValuesTemplateExec {
     rows: Vec<Vec<Expression>>,
     properties: Arc<PlanProperties>,
 }

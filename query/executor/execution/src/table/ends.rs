@@ -1,13 +1,18 @@
 //! What a table tells the rules and operators that read only the ends of its series.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use cluster::Ends;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{Result, ScalarValue};
+use datafusion::catalog::TableProvider;
+use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, TableScan};
-use model::{ColumnId, ColumnKind, TableSchema, ValueType};
+use model::{ColumnId, ColumnKind, TableId, TableSchema, ValueType};
 
-use super::{ReadTable, TableRead, TskvTable, bound, declared};
+use super::{ReadTable, TableRead, TskvTable, declared};
+use crate::demand::{Demand, OrderedTable, Source, count_of};
 use crate::scan::TskvScanExec;
 
 /// If a query needs more rows of each series, it reads all of them.
@@ -32,13 +37,7 @@ pub(crate) struct NeededEnds {
 impl NeededEnds {
     /// Returns how many rows are needed, unless they are too many for a seek.
     pub(super) fn row_count(&self, values: &[ScalarValue]) -> Option<u32> {
-        let count = match &self.count {
-            Some(count) => {
-                let count = bound(count, values).ok()?.as_literal()?.cast_to(&DataType::UInt32);
-                u32::try_from(count.ok()?).ok()?
-            }
-            None => self.ends.count,
-        };
+        let count = self.count.as_ref().map_or(Some(self.ends.count), |it| count_of(it, values))?;
         (1..=END_ROWS_MAX).contains(&count).then_some(count)
     }
 }
@@ -57,7 +56,70 @@ pub(crate) enum Gain {
     IfColdOrFewSeries,
 }
 
+impl OrderedTable for TskvTable {
+    fn rows_id(&self) -> Option<TableId> {
+        Some(self.definition().id)
+    }
+
+    fn tests_filters(&self) -> bool {
+        false
+    }
+
+    /// It keeps the first ends that it gets, because the query of a summary's neighbours relies on them.
+    fn serving(&self, demands: &[Demand]) -> Option<Arc<dyn TableProvider>> {
+        let mut demands = demands.iter().filter(|_| self.table.ends.is_none());
+        let needed = demands.find_map(|demand| self.needed_ends(demand.clone()))?;
+        Some(Arc::new(self.clone().with_ends(Some(needed))))
+    }
+}
+
 impl TskvTable {
+    /// Returns the seek for a demand. Series are an index on the tags, perhaps one field, and the time.
+    fn needed_ends(&self, mut demand: Demand) -> Option<NeededEnds> {
+        let is_time = |expr: &Expr| expr.try_as_col().is_some_and(|it| it.name == self.time_name());
+        for order in demand.orders.iter_mut().filter(|order| !order.keys.is_empty()) {
+            let time = order.keys.iter().position(|key| is_time(&key.expr))?;
+            demand.groups.extend(order.keys.drain(..time).map(|key| key.expr));
+            order.with_ties |= order.keys.len() > 1;
+        }
+        let Demand { source, groups, orders, count, count_input, .. } = demand.settled(&is_time)?;
+        let goes = |asc| orders.iter().any(|it| it.keys.first().is_some_and(|key| key.asc == asc));
+        let (has_time, has_both_ends) = (goes(true) || goes(false), goes(true) && goes(false));
+        let has_ties = orders.iter().any(|order| order.with_ties);
+        // Both ends can be had for extremes, which depend neither on ties nor on how often a row comes.
+        if has_ties && (has_both_ends || orders.iter().any(|order| order.keys.is_empty())) {
+            return None;
+        }
+        let time_type = self.table.schema.field_with_name(self.time_name()).ok()?.data_type();
+        let gain = match source {
+            Source::Limit | Source::Step => return None,
+            Source::Sort { .. } if !has_time => return None,
+            Source::Sort { is_joined: true } => Gain::IfColdOrFewSeries,
+            Source::Sort { is_joined: false } => Gain::IfCold,
+            Source::Totals if !has_ties && matches!(time_type, DataType::Timestamp(..)) => {
+                Gain::UnlessKnown
+            }
+            Source::Totals | Source::Groups => Gain::WithoutStore,
+            Source::Other => Gain::Always,
+        };
+        let names: BTreeSet<_> =
+            groups.iter().flat_map(Expr::column_refs).map(Column::name).collect();
+        let columns = names.into_iter().map(|name| self.definition().column(name));
+        let columns = columns.collect::<Option<Vec<_>>>()?.into_iter();
+        let (tags, others): (Vec<_>, Vec<_>) = columns.partition(|it| it.kind == ColumnKind::Tag);
+        let by = match others[..] {
+            [] => None,
+            // Any field may be asked for its distinct values; only an index suggests that it is a key.
+            [field] => Some(
+                self.dividing_field(&field.name).filter(|id| has_time || self.has_index(*id))?,
+            ),
+            _ => return None,
+        };
+        let ends = Ends { is_backward: !goes(true), count: count.try_into().ok()?, has_ties, by };
+        let key_tags = tags.iter().map(|tag| tag.id).collect();
+        Some(NeededEnds { ends, count: count_input, has_both_ends, gain, key_tags })
+    }
+
     /// Returns the table of a scan, if it is a series table.
     pub fn of_scan(scan: &TableScan) -> Option<Self> {
         source_as_provider(&scan.source).ok()?.downcast_ref::<Self>().cloned()
@@ -66,10 +128,6 @@ impl TskvTable {
     /// Returns what the catalog has of it.
     pub fn definition(&self) -> &TableSchema {
         &self.table.table
-    }
-
-    pub(crate) fn needs_all_rows(&self) -> bool {
-        self.table.ends.is_none()
     }
 
     pub(crate) fn with_ends(self, ends: Option<NeededEnds>) -> Self {
@@ -82,7 +140,7 @@ impl TskvTable {
         matches!(column.kind, ColumnKind::Field(of) if of != ValueType::F64).then_some(column.id)
     }
 
-    pub(crate) fn has_index(&self, field: ColumnId) -> bool {
+    fn has_index(&self, field: ColumnId) -> bool {
         self.definition().hypertable().is_some_and(|one| one.indexed_fields().contains(&field))
     }
 

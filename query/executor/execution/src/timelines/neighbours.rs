@@ -25,8 +25,8 @@ use timelines::run::Rule;
 
 use crate::apply::parameters::OuterValues;
 use crate::cancellation::interruptible;
+use crate::demand::{Demand, table_kind, with_demand};
 use crate::plan_nodes::unaliased;
-use crate::rules::series_ends::with_ends;
 use crate::table::TskvTable;
 use crate::table::context::ScanContext;
 use crate::table::early_reads::EarlyReads;
@@ -129,11 +129,9 @@ impl<'a> Outside<'a> {
         // The input of a nested summary is narrowed by itself.
         let is_unfit = self.needs_all_rows
             || self.node.input.exists(|node| Ok(matches!(node, LogicalPlan::Extension(_))))?;
-        let nearest = with_ends(
-            &self.node.input,
-            &self.keys,
-            self.time.clone().sort(self.side == Side::After, false),
-        );
+        let order = self.time.clone().sort(self.side == Side::After, false);
+        let demand = Demand::first_of_groups(&self.keys, &[order]);
+        let nearest = with_demand(&self.node.input, demand, &[table_kind::<TskvTable>]);
         let Some(nearest) = nearest.filter(|_| !is_unfit) else { return Ok(None) };
         let Some(is_doubtful) = self.doubtful(&nearest, state).await? else { return Ok(None) };
         let summed_up = |input: Arc<LogicalPlan>, condition| {

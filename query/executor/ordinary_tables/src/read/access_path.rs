@@ -9,13 +9,13 @@ use std::cmp::Reverse;
 use cluster::Segment;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use execution::demand::{Demand, Source};
 use execution::key_ranges::constraint::{Constraint, Region};
 use model::TableId;
 use model::ordinary::Index;
 use values::error::Result;
 
 use crate::access::PAGE_ENTRIES;
-use crate::read::demand::Demand;
 use crate::read::index_ranges::{Fit, UsableIndex};
 use crate::read::lookup::{IndexReader, Lookup, LookupResult, ROWS_MAX};
 use crate::read::ordered_scan::{OrderedScan, ScanGoal};
@@ -44,6 +44,8 @@ pub(super) struct IndexedRows<'a> {
     pub(super) segments: Option<Vec<Segment>>,
     /// Takes their place if the reader only estimates.
     pub(super) estimate: Option<usize>,
+    /// Whether a lookup has found them. Unless they are a page, they are then all that pass the filters.
+    pub(super) is_lookup: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -80,13 +82,15 @@ impl<'a> AccessPaths<'a> {
         self.indexes.first().map(|(fit, _)| *fit).unwrap_or_default()
     }
 
-    /// Returns whether indexes have all orders of a demand, without a search for partitions.
-    pub(super) fn serve(&self, demand: &Demand) -> bool {
+    /// Returns the index of a demand's first order, if all orders have one without a search for partitions.
+    pub(super) fn ordered_index(&self, demand: &Demand) -> Option<&Index> {
         let hull = self.constraint.hull();
-        let is_served = |scans: &Vec<OrderedScan<'_>>| {
-            scans.iter().any(|scan| scan.sorted_keys() > 0 && !scan.is_skip_scan())
+        let index = |scans: &Vec<OrderedScan<'_>>| {
+            let scan = scans.iter().find(|scan| scan.sorted_keys() > 0 && !scan.is_skip_scan())?;
+            self.index(scan.index.index.id)
         };
-        self.ordered_scans(demand, &hull).is_some_and(|all| all.iter().all(is_served))
+        let all = self.ordered_scans(demand, &hull)?.iter().map(index).collect::<Option<Vec<_>>>();
+        all?.first().copied()
     }
 
     /// Returns the rows that pass the filters, or the demanded ones, and perhaps others. `None` if
@@ -106,7 +110,7 @@ impl<'a> AccessPaths<'a> {
             {
                 let scan = match candidate {
                     Candidate::Lookup(lookup) => {
-                        let mut all = IndexedRows::default();
+                        let mut all = IndexedRows { is_lookup: true, ..IndexedRows::default() };
                         match lookup.rows(reader, budget, page_rows).await? {
                             Some(LookupResult::Rows(rows)) => all.rows = rows,
                             Some(LookupResult::Segments(segments)) => all.segments = Some(segments),
@@ -198,6 +202,8 @@ impl<'a> AccessPaths<'a> {
         let scans = |order| {
             let goal = ScanGoal::new(demand, order, self.terms, hull)?;
             let scans = self.indexes.iter().filter_map(|(fit, index)| goal.scan_of(index, *fit));
+            // Each step would read its rows of every partition again.
+            let scans = scans.filter(|scan| demand.source != Source::Step || !scan.is_skip_scan());
             let mut scans = Vec::from_iter(scans);
             scans.sort_by_key(|it| (it.is_skip_scan(), Reverse((it.fit.equal, it.sorted_keys()))));
             scans.truncate(if goal.is_unordered() { 1 } else { CANDIDATES_MAX });

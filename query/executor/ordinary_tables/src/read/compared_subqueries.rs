@@ -160,7 +160,7 @@ pub(super) fn with_unknown_values(state: &SessionState, plan: LogicalPlan) -> Re
             return Ok(Transformed::no(node));
         }
         let keys = KeyFilter::new(usize::MAX, conditions);
-        with_table(node, &[0], &|table| narrowed_by(table, &keys, false)).map(Transformed::yes)
+        with_table(node, &[0], &|table| narrowed_by(table, &keys)).map(Transformed::yes)
     };
     Ok(plan.transform_up(tell)?.data)
 }

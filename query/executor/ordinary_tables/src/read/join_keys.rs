@@ -36,9 +36,8 @@ use values::error::Error;
 use self::comparisons::{ComparedScan, Comparison, compared_scans};
 use crate::access::PAGE_ENTRIES;
 use crate::read::compared_subqueries::{with_unknown_values, with_values};
-use crate::read::demand::Demand;
 use crate::read::lookup::is_plain;
-use crate::read::scan::{PARTNER_KEYS_MAX, ROWS_FEW, ROWS_FOR_LOOKUP, with_parameters};
+use crate::read::scan::{ROWS_FEW, ROWS_FOR_LOOKUP, with_parameters};
 use crate::read::{OrdinaryRows, RowScanExec, RowScans};
 
 /// A key query with more rows narrows nothing.
@@ -66,8 +65,6 @@ struct Narrowing {
     outer: LogicalPlan,
     /// Whether `outer` lacks a LIMIT of that side, and so may have further keys.
     is_loose: bool,
-    /// Whether the scan has a demand that counts only the rows with a partner in this join.
-    serves_demand: bool,
 }
 
 struct Planner<'a> {
@@ -155,7 +152,7 @@ impl Planner<'_> {
                     *input = Arc::new(with_table(
                         LogicalPlan::clone(input),
                         &narrowing.path[1..],
-                        &|table| narrowed_by(table, &filter, narrowing.serves_demand),
+                        &|table| narrowed_by(table, &filter),
                     )?);
                     let has_keys = is_only_shown || self.keys.last().is_some_and(Option::is_some);
                     narrowed_side = has_keys.then_some(side);
@@ -240,24 +237,22 @@ impl Planner<'_> {
             return Ok(None);
         }
         let (before, after) = (fit(&[]), fit(all));
-        let demand = table.demand.as_ref().filter(|_| narrowing.serves_demand);
-        let is_ordered = demand.is_some_and(|demand| table.paths(&with(all)).serve(demand));
         let has_index = after > before && !before.is_unique;
         let may_skip =
             !before.narrows() && all.iter().any(|one| one.condition.data_type.is_signed_integer());
         let is_filtered = narrowing.is_filtered()?;
-        if !(is_filtered || is_ordered || (has_index && after.is_unique)) {
+        if !(is_filtered || (has_index && after.is_unique)) {
             return Ok(None);
         }
         Ok(match self.rows_of(table).await? {
-            // Most keys of a whole table have partners, so they spare only what an order or a unique key does.
-            rows if !is_filtered => rows
-                .filter(|rows| *rows > PAGE_ENTRIES)
-                .map(|rows| if is_ordered { PARTNER_KEYS_MAX } else { rows / ROWS_FOR_LOOKUP }),
+            // Most keys of a whole table have partners, so they spare only what a unique key does.
+            rows if !is_filtered => {
+                rows.filter(|rows| *rows > PAGE_ENTRIES).map(|rows| rows / ROWS_FOR_LOOKUP)
+            }
             None => has_index.then_some(JOINS_MAX * PAGE_ENTRIES),
 
             Some(rows) if rows <= PAGE_ENTRIES => has_index.then_some(rows + ROWS_FEW),
-            Some(rows) => (has_index || may_skip || is_ordered).then_some(rows),
+            Some(rows) => (has_index || may_skip).then_some(rows),
         })
     }
 
@@ -311,12 +306,7 @@ impl Narrowing {
     fn is_filtered(&self) -> Result<bool> {
         self.outer.exists(|node| {
             Ok(match node {
-                LogicalPlan::TableScan(scan) => {
-                    !scan.filters.is_empty()
-                        || demand_of(scan).is_some_and(|demand| {
-                            demand.orders.iter().all(|order| !order.keys.is_empty())
-                        })
-                }
+                LogicalPlan::TableScan(scan) => !scan.filters.is_empty() || yields_first_rows(scan),
                 other => matches!(other, LogicalPlan::Values(_) | LogicalPlan::EmptyRelation(_)),
             })
         })
@@ -365,15 +355,10 @@ fn narrowings(join: &Join) -> Result<Vec<Narrowing>> {
         }
         let is_loose = unlimited.transformed;
         for ComparedScan { path, scan, comparisons } in compared_scans(join, side) {
-            let level = 1 + joins_on_path(inputs[side], &path[1..]);
-            let serves_demand = !is_loose
-                && demand_of(scan).is_some_and(|demand| demand.partner_joins.contains(&level));
             let (scan, outer) = (scan.clone(), unlimited.data.clone());
-            found.push(Narrowing { path, scan, comparisons, outer, is_loose, serves_demand });
+            found.push(Narrowing { path, scan, comparisons, outer, is_loose });
         }
     }
-    // Only one side is narrowed.
-    found.sort_by_key(|narrowing| !narrowing.serves_demand);
     Ok(found)
 }
 
@@ -381,13 +366,12 @@ fn is_ordinary(scan: &TableScan) -> bool {
     source_as_provider(&scan.source).is_ok_and(|table| table.is::<OrdinaryRows>())
 }
 
-fn demand_of(scan: &TableScan) -> Option<Demand> {
-    source_as_provider(&scan.source).ok()?.downcast_ref::<OrdinaryRows>()?.demand.clone()
-}
-
-fn joins_on_path(plan: &LogicalPlan, path: &[usize]) -> usize {
-    let Some((input, rest)) = path.split_first() else { return 0 };
-    usize::from(matches!(plan, LogicalPlan::Join(_))) + joins_on_path(plan.inputs()[*input], rest)
+/// Returns whether a scan is asked for the first rows of an order, and counts them itself.
+fn yields_first_rows(scan: &TableScan) -> bool {
+    let Ok(table) = source_as_provider(&scan.source) else { return false };
+    let table = table.downcast_ref::<OrdinaryRows>().filter(|table| table.stepwise.is_none());
+    let demand = table.and_then(|table| table.demand.as_ref());
+    demand.is_some_and(|demand| demand.orders.iter().all(|order| !order.keys.is_empty()))
 }
 
 /// Removes the sorts and limits at the top of a plan, which may choose other rows in each run. The
@@ -431,13 +415,11 @@ fn is_repeatable(plan: &LogicalPlan) -> bool {
 pub(super) fn narrowed_by(
     table: Arc<dyn TableProvider>,
     filter: &KeyFilter,
-    serves_demand: bool,
 ) -> Arc<dyn TableProvider> {
     if let Some(series) = table.downcast_ref::<TskvTable>() {
         return Arc::new(series.narrowed_by(filter.clone()));
     }
     let Some(mut ordinary) = table.downcast_ref::<OrdinaryRows>().cloned() else { return table };
-    ordinary.partner_filters.extend(serves_demand.then_some(ordinary.key_filters.len()));
     ordinary.key_filters.push(filter.clone());
     Arc::new(ordinary)
 }

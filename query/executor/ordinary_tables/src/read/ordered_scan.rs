@@ -12,13 +12,13 @@ use bytes::Bytes;
 use cluster::KeyRange;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::SortExpr;
+use execution::demand::{Demand, Order};
 use execution::key_ranges::constraint::{Region, Term};
 use execution::key_ranges::value_set::{ValueSet, all_values, behind, clip, null_value};
 use values::error::{Error, Result};
 
 use crate::access::PAGE_ENTRIES;
 use crate::key::{has_known_length, leading_values};
-use crate::read::demand::{Demand, Order};
 use crate::read::index_ranges::{Fit, UsableIndex};
 use crate::read::lookup::{BYTES_MAX, IndexReader, ROWS_AT_ONCE, ROWS_MAX, SEEK_COST};
 use crate::read::terms::Terms;

@@ -3,6 +3,8 @@
 //! It is opened at the start of each run, or, in a correlated subquery that an index serves, for each outer row.
 //! For EXPLAIN it is opened without reading, and has an estimate in the place of its rows.
 
+mod steps;
+
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fmt;
@@ -35,6 +37,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use values::error::{Error, Result};
 
+use self::steps::{LOOKUP_ENTRIES_MAX, Steps};
 use crate::access::{Access, PAGE_ENTRIES};
 use crate::read::access_path::IndexedRows;
 use crate::read::build_keys::BuildKeys;
@@ -51,8 +54,6 @@ pub(super) const ROWS_FEW: usize = 256;
 pub(super) const KEYS_FEW: usize = 16;
 /// The same for a table of more than one page.
 const KEYS_OF_LARGE_TABLE: usize = 64;
-/// The most keys of a join by which an ordered scan tests its rows.
-pub(super) const PARTNER_KEYS_MAX: usize = 8_192;
 /// One lookup takes about as long as a scan of so many cached rows.
 pub(super) const ROWS_FOR_LOOKUP: usize = 1_024;
 
@@ -87,6 +88,8 @@ pub(super) struct Opened {
     /// Present if the keys of a hash join may still replace the rest by a lookup.
     late_lookup: Option<Arc<LateLookup>>,
     unread: Option<Arc<Unread>>,
+    /// Present if it has read nothing, because the query may need only its first steps.
+    steps: Option<Arc<Steps>>,
 }
 
 /// The rows that an index would find for a scan that is only shown.
@@ -106,7 +109,7 @@ impl Opened {
     }
 
     fn has_read_all(&self) -> bool {
-        self.rest.is_empty() && self.unread.is_none()
+        self.rest.is_empty() && self.unread.is_none() && self.steps.is_none()
     }
 }
 
@@ -137,6 +140,7 @@ impl Request {
         access: &'a Access,
         filters: &'a [Expr],
         key_filters: &'a [KeyFilter],
+        values: &'a [ScalarValue],
     ) -> BoxFuture<'a, Result<Opened>> {
         Box::pin(async move {
             let table = &self.table;
@@ -152,20 +156,20 @@ impl Request {
                 let first = vec![self.batch(&table.listed_rows(access, ids).await?)?];
                 return Ok(Opened { first, ..Opened::default() });
             }
-            let partners = self.partner_lists(key_filters);
-            let demand = table.demand.as_ref();
-            let demand =
-                demand.filter(|_| partners.is_some() && filters.len() == self.filters.len());
+            let demand = table.demand_with(values).filter(|_| filters.len() == self.filters.len());
+            let mut demand = demand.as_deref();
             let mut all = Cow::Borrowed(filters);
             if !key_filters.is_empty() {
-                let is_listed =
-                    |at: &usize| partners.is_some() && table.partner_filters.contains(at);
-                let others = key_filters.iter().enumerate().filter(|(at, _)| !is_listed(at));
-                let others = Vec::from_iter(others.map(|(_, filter)| filter.clone()));
-                all.to_mut().extend(self.key_lists(access, &others).await?);
-                all.to_mut().extend(partners.into_iter().flatten());
+                all.to_mut().extend(self.key_lists(access, key_filters).await?);
             }
             let (paths, mut reader) = (table.paths(&all), IndexReader::new(access, table, &all));
+            let step_index = self.step_index(access, &paths).await?;
+            if let Some(stepwise) = table.stepwise.as_ref().filter(|_| step_index.is_some()) {
+                // The steps serve that demand with fewer rows.
+                demand.take_if(|demand| demand.source == stepwise.source);
+                // What a lookup reads in vain would be a condition of the commit.
+                reader.entries_max = if access.is_checked() { 0 } else { LOOKUP_ENTRIES_MAX };
+            }
             // The path of a page must not depend on what is cached, or the next would not fit it.
             let is_page = demand.is_some_and(|demand| demand.is_page);
             reader.segment_reader = (!is_page && !self.needs_stored_rows()).then_some(self);
@@ -176,7 +180,7 @@ impl Request {
                 }
             };
             let opened = match paths.rows(&reader, demand).await? {
-                Some(IndexedRows { indexes, rows, segments, estimate }) => {
+                Some(IndexedRows { indexes, rows, segments, estimate, .. }) => {
                     count_scan(table.table.object_id(), Activity::IndexScans);
                     indexes.iter().for_each(|index| count_scan(index.id, Activity::IndexScans));
                     let opened = match (estimate, segments) {
@@ -188,6 +192,11 @@ impl Request {
                         indexes.iter().map(|index| index.name.as_str()).collect();
                     Opened { index: Some(names.join("+")), ..opened }
                 }
+                None if let Some((index, rows)) = step_index => {
+                    let steps =
+                        Steps::new(self, access, [filters, &all], key_filters, values, rows)?;
+                    Opened { index: Some(index), steps: Some(steps), ..Opened::default() }
+                }
                 None => {
                     count_scan(table.table.object_id(), Activity::FullScans);
                     let ranges = key_filters.iter().flat_map(KeyFilter::bounds);
@@ -197,13 +206,6 @@ impl Request {
             };
             Ok(Opened { index_entries: reader.entries_read.clone(), ..opened })
         })
-    }
-
-    /// Returns the keys of all joins in which the demanded rows need partners, if they are known.
-    fn partner_lists(&self, filters: &[KeyFilter]) -> Option<Vec<Expr>> {
-        let (demand, positions) = (self.table.demand.as_ref()?, &self.table.partner_filters);
-        let lists = positions.iter().map(|at| filters.get(*at)?.exact(PARTNER_KEYS_MAX));
-        (positions.len() == demand.partner_joins.len()).then(|| lists.collect())?
     }
 
     /// Returns the keys of joins, as far as an index would find them sooner than a scan.
@@ -274,13 +276,16 @@ impl Request {
         filters: Vec<Expr>,
     ) -> BoxStream<'static, Result<RecordBatch>> {
         let open = async move {
-            let opened = self.open(&access, &filters, &[]).await?;
+            let opened = self.open(&access, &filters, &[], &[]).await?;
             Ok::<_, Error>(self.stream(opened))
         };
         stream::once(open).try_flatten().boxed()
     }
 
     fn stream(self: Arc<Self>, mut opened: Opened) -> BoxStream<'static, Result<RecordBatch>> {
+        if let Some(steps) = opened.steps.take() {
+            return steps.all_rows(&self, opened);
+        }
         if let Some(unread) = opened.unread {
             let request = Arc::new(Self { is_only_shown: false, ..Self::clone(&self) });
             return request.open_when_polled(unread.access.clone(), unread.filters.clone());
@@ -358,15 +363,6 @@ impl RowScanExec {
             .is_some()
     }
 
-    /// Returns whether a node is such a scan, and has read all its rows, which are a batch at most.
-    pub fn is_in_memory(node: &Arc<dyn ExecutionPlan>) -> bool {
-        let rows = |scan: &Self| match scan.request.is_only_shown {
-            true => scan.rows_expected(),
-            false => scan.rows_read(),
-        };
-        node.downcast_ref().and_then(rows).is_some_and(|rows| rows <= PAGE_ENTRIES)
-    }
-
     /// Returns how many rows it gives, if all are read.
     pub fn rows_read(&self) -> Option<usize> {
         self.rows_expected()
@@ -375,11 +371,14 @@ impl RowScanExec {
 
     /// Returns about how many rows it gives, if that is known.
     pub fn rows_expected(&self) -> Option<usize> {
-        let Rows::Opened(Opened { first, rest, unread, .. }) = &self.rows else { return None };
+        let Rows::Opened(Opened { first, rest, unread, steps, .. }) = &self.rows else {
+            return None;
+        };
         first
             .iter()
             .map(|rows| Some(rows.num_rows()))
             .chain(unread.iter().map(|unread| Some(unread.count)))
+            .chain(steps.iter().map(|steps| Some(steps.table_rows)))
             .chain(rest.iter().map(|part| part.rows))
             .sum()
     }
@@ -452,7 +451,7 @@ impl RowScanExec {
             let request = &self.request;
             let (access, _) = scans.enter(&request.table, Some(context)).await?;
             let filters = with_parameters(&request.filters, values)?;
-            let opened = request.open(&access, &filters, &self.key_filters(keys)).await?;
+            let opened = request.open(&access, &filters, &self.key_filters(keys), values).await?;
             Ok(Self { rows: Rows::Opened(opened), ..self.clone() })
         })
     }
@@ -478,7 +477,7 @@ impl RowScanExec {
             && (&own.table.demand, &own.positions, &own.schema)
                 == (&other.table.demand, &other.positions, &other.schema)
             && own.table.selection == other.table.selection
-            && own.table.partner_filters == other.table.partner_filters
+            && own.table.stepwise == other.table.stepwise
             && own.filters == other.filters
     }
 }
@@ -487,13 +486,14 @@ impl DisplayAs for RowScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let table = &self.request.table;
         write!(f, "RowScanExec: table={}", table.table.name)?;
-        let Rows::Opened(Opened { index, rest, .. }) = &self.rows else { return Ok(()) };
+        let Rows::Opened(Opened { index, rest, steps, .. }) = &self.rows else { return Ok(()) };
         if let Some(index) = index {
             write!(f, ", index={index}")?;
         }
         match KeyFilter::operands(&table.key_filters).filter(|_| self.request.is_only_shown) {
             Some(keys) => write!(f, ", lookup=[{keys}]"),
             None if index.is_none() => Ok(()),
+            None if steps.is_some() => write!(f, ", in steps"),
             None if rest.is_empty() => write!(f, ", rows={}", self.rows_expected().unwrap_or(0)),
             None => write!(f, ", segments={}", rest.len()),
         }

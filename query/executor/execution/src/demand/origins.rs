@@ -1,10 +1,8 @@
 //! Traces a column through the nodes that hand it on unchanged.
 
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
-use model::ColumnKind;
 
 use crate::plan_nodes::{unaliased, unwidened};
-use crate::table::TskvTable;
 
 /// A column of the node that makes it.
 pub(super) struct Origin<'a> {
@@ -21,7 +19,7 @@ impl Origin<'_> {
 }
 
 /// Returns the place of the column that an expression is.
-pub(super) fn place_of(plan: &LogicalPlan, expr: &Expr) -> Option<usize> {
+fn place_of(plan: &LogicalPlan, expr: &Expr) -> Option<usize> {
     plan.schema().maybe_index_of_column(unaliased(expr).try_as_col()?)
 }
 
@@ -33,8 +31,14 @@ pub(super) fn source_of(plan: &LogicalPlan, at: usize) -> Option<(usize, usize)>
         LogicalPlan::Projection(list) => Some((0, place_of(&list.input, &list.expr[at])?)),
         LogicalPlan::Join(join) => {
             match (join.join_type, at.checked_sub(join.left.schema().fields().len())) {
-                (JoinType::RightSemi | JoinType::RightAnti, _) => Some((1, at)),
-                (JoinType::LeftMark | JoinType::RightMark, _) => None,
+                (JoinType::LeftMark | JoinType::RightMark, _)
+                    if at + 1 == plan.schema().fields().len() =>
+                {
+                    None
+                }
+                (JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark, _) => {
+                    Some((1, at))
+                }
                 (_, Some(at)) => Some((1, at)),
                 (_, None) => Some((0, at)),
             }
@@ -43,14 +47,16 @@ pub(super) fn source_of(plan: &LogicalPlan, at: usize) -> Option<(usize, usize)>
     }
 }
 
-/// Returns whether a column is the time of a series table.
-pub(super) fn is_time(plan: &LogicalPlan, at: usize) -> bool {
-    if let LogicalPlan::TableScan(scan) = plan {
-        let name = plan.schema().field(at).name();
-        let kind = TskvTable::of_scan(scan).and_then(|table| table.kind_of(name));
-        return kind == Some(ColumnKind::Time);
+pub(super) fn column_at(plan: &LogicalPlan, at: usize) -> Expr {
+    plan.schema().qualified_field(at).into()
+}
+
+/// Returns the first node of a plan that does more than compute or name columns.
+pub(super) fn below_projections(mut plan: &LogicalPlan) -> &LogicalPlan {
+    while matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) {
+        plan = plan.inputs()[0];
     }
-    source_of(plan, at).is_some_and(|(input, at)| is_time(plan.inputs()[input], at))
+    plan
 }
 
 /// Returns columns that are equal to an expression in each row where their node has a row.
