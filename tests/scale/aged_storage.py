@@ -24,8 +24,8 @@ KINDS = "series", "keyed", "keyless"
 
 
 def counted(db, name, query):
-    """Returns a number that EXPLAIN shows for the scan of a query."""
-    return int(re.search(rf"TskvScanExec.*?\b{name}=(\d+)", str(db.execute(f"EXPLAIN {query}").fetchall()))[1])
+    """Returns a number that EXPLAIN ANALYZE shows for the scan of a query."""
+    return int(re.search(rf"TskvScanExec.*?\b{name}=(\d+)", str(db.execute(f"EXPLAIN ANALYZE {query}").fetchall()))[1])
 
 
 class OneNode(unittest.TestCase):
