@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::Entity;
 use crate::error::{Error, Result};
-use crate::machine::{catalog_of, decode_row, encode_image, encode_row, keyed};
+use crate::machine::{catalog_of, encode_image, encode_row, entities_of, keyed};
 use crate::store::MetaStore;
 
 const VERSION: u32 = 1;
@@ -114,7 +114,7 @@ pub fn restore(folder: &Path, node: NodeId, dump: &mut impl BufRead) -> Result<u
     if catalog.node(node).is_none() {
         return Err(Error::not_found("node", &node.to_string()));
     }
-    let rows = rows.iter().map(|row| decode_row(row).map(beyond));
-    begin_alone(folder, node, &rows.collect::<io::Result<Vec<_>>>().map_err(damaged)?)?;
+    let rows: Vec<_> = entities_of(&rows).map_err(damaged)?.into_iter().map(beyond).collect();
+    begin_alone(folder, node, &rows)?;
     Ok(header.version)
 }

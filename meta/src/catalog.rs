@@ -26,6 +26,7 @@ mod rows;
 mod scheduled_jobs;
 mod schedules;
 mod securables;
+pub(crate) mod shared_maps;
 mod snapshots;
 mod ttl_grace;
 pub(crate) mod uses;
@@ -86,10 +87,11 @@ pub struct Tenant {
     /// What people say of it.
     pub comment: String,
     /// Who may enter, and as what.
-    pub members: BTreeMap<UserId, Role>,
+    #[serde(with = "shared_maps")]
+    pub members: OrdMap<UserId, Role>,
     /// Its own roles, by name.
-    #[serde(default)]
-    pub roles: BTreeMap<String, CustomRole>,
+    #[serde(default, with = "shared_maps")]
+    pub roles: OrdMap<String, CustomRole>,
     /// How long a dropped tenant is kept where DROP says nothing, nanoseconds.
     #[serde(default)]
     pub drop_after_ns: Option<i64>,

@@ -222,13 +222,14 @@ impl Excerpt {
                 publication.tables =
                     tables.filter_map(|mut id| renumber(&mut id).ok().map(|()| id)).collect();
             }
-        }
-        for role in self.tenants.iter_mut().flat_map(|tenant| tenant.roles.values_mut()) {
-            role.dropped_tables.clear();
-            role.grants.retain_mut(|grant| match &mut grant.object {
-                GrantObject::Table(id) => renumber(id).is_ok(),
-                GrantObject::Database(_) => true,
-            });
+            for (name, mut role) in std::mem::take(&mut tenant.roles) {
+                role.dropped_tables.clear();
+                role.grants.retain_mut(|grant| match &mut grant.object {
+                    GrantObject::Table(id) => renumber(id).is_ok(),
+                    GrantObject::Database(_) => true,
+                });
+                tenant.roles.insert(name, role);
+            }
         }
         Ok(())
     }

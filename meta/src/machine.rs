@@ -1,6 +1,7 @@
 //! The catalog's state machine over its store: applies commands, keeps the cache, makes images.
 
 mod entry;
+mod split_rows;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,12 +14,14 @@ use replication::{Image, Machine};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, watch};
 
-use crate::catalog::{Catalog, Change, Entity, Key};
+use crate::catalog::{Catalog, Change, Entity};
 use crate::command::{self, Reply};
 use crate::error::{Error, Result};
 use crate::journal::{JournalAnswer, JournalQuery};
 use crate::store::MetaStore;
 use entry::{Entry, SideState};
+pub(crate) use split_rows::PARTS_MIN;
+use split_rows::{Assembly, SplitRows};
 
 /// Changes that who follows the catalog may lag behind.
 const CHANGES_KEPT: usize = 1_024;
@@ -96,7 +99,8 @@ impl MetaMachine {
 
     fn apply_all(&self, raft_state: &[u8], commands: &[Bytes]) -> io::Result<Vec<Bytes>> {
         let mut side = self.applying.lock();
-        let mut entry = Entry::new(Arc::clone(&self.catalog.borrow()), &mut side);
+        let before = Arc::clone(&self.catalog.borrow());
+        let mut entry = Entry::new(Arc::clone(&before), &mut side);
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
             let (ticket, command) = command::decode(command).map_err(damaged)?;
@@ -104,9 +108,11 @@ impl MetaMachine {
         }
         let beside = entry.finish();
         let Entry { catalog, changes, .. } = entry;
-        let mut rows = changes.iter().chain(&beside).map(row_of).collect::<io::Result<Vec<_>>>()?;
+        let mut rows = side.split_rows.rows_of(&changes, &before, &catalog)?;
+        let cached_count = rows.len();
+        rows.extend(beside.iter().map(row_of).collect::<io::Result<Vec<_>>>()?);
         self.store.apply(&rows, raft_state)?;
-        rows.truncate(changes.len());
+        rows.truncate(cached_count);
         let version = catalog.version();
         if !rows.is_empty() {
             self.catalog.send_replace(catalog);
@@ -125,28 +131,42 @@ pub(crate) fn catalog_of(rows: &[Bytes]) -> io::Result<Catalog> {
     Ok(state_of(rows)?.0)
 }
 
+/// Returns the whole entities of some stored rows.
+pub(crate) fn entities_of(rows: &[Bytes]) -> io::Result<Vec<Entity>> {
+    let mut entities = Vec::new();
+    read_rows(rows, |entity| entities.push(entity))?;
+    Ok(entities)
+}
+
+fn read_rows(rows: &[Bytes], mut take: impl FnMut(Entity)) -> io::Result<SplitRows> {
+    let mut assembly = Assembly::default();
+    for row in rows {
+        assembly.put(row)?.into_iter().for_each(&mut take);
+    }
+    let split_rows = assembly.split_rows();
+    assembly.finish(&Catalog::default())?.into_iter().for_each(take);
+    Ok(split_rows)
+}
+
 fn state_of(rows: &[Bytes]) -> io::Result<(Catalog, SideState)> {
     let (mut catalog, mut side) = (Catalog::default(), SideState::default());
-    for row in rows {
-        let entity = decode_row(row)?;
+    side.split_rows = read_rows(rows, |entity| {
         side.commits.put(&entity);
         match entity {
             Entity::Journal(row) => side.journal.load(row),
             Entity::Receipt(receipt) => side.receipts.load(receipt),
             entity => catalog.put(entity),
         }
-    }
+    })?;
     Ok((catalog, side))
 }
 
 /// Applies the commands of log entries to rows, in memory. Returns the catalog and all its rows.
-pub(crate) fn replay(
-    rows: Vec<Bytes>,
-    entries: &[Bytes],
-) -> io::Result<(Arc<Catalog>, Vec<Entity>)> {
-    let (catalog, mut side) = state_of(&rows)?;
+pub(crate) fn replay(rows: &[Bytes], entries: &[Bytes]) -> io::Result<(Arc<Catalog>, Vec<Entity>)> {
+    let (catalog, mut side) = state_of(rows)?;
     let mut catalog = Arc::new(catalog);
-    let mut rows: BTreeMap<_, _> = keyed(rows)?.into_iter().collect();
+    let entities = entities_of(rows)?.into_iter();
+    let mut entities: BTreeMap<_, _> = entities.map(|one| (one.key().bytes(), one)).collect();
     for logged in entries {
         let mut entry = Entry::new(catalog, &mut side);
         for command in replication::commands_of(logged).map_err(damaged)? {
@@ -155,27 +175,28 @@ pub(crate) fn replay(
             drop(entry.apply_once(ticket, command));
         }
         let beside = entry.finish();
-        for change in entry.changes.iter().chain(&beside) {
-            match row_of(change)? {
-                (key, Some(row)) => rows.insert(key, row.into()),
-                (key, None) => rows.remove(&key),
+        for change in entry.changes.into_iter().chain(beside) {
+            match change {
+                Change::Put(entity) => entities.insert(entity.key().bytes(), *entity),
+                Change::Delete(key) => entities.remove(&key.bytes()),
             };
         }
         catalog = entry.catalog;
     }
-    Ok((catalog, rows.values().map(|row| decode_row(row)).collect::<io::Result<_>>()?))
+    Ok((catalog, entities.into_values().collect()))
 }
 
 /// Returns a catalog with some rows changed.
 pub(crate) fn changed(catalog: &Catalog, rows: &[Row]) -> io::Result<Catalog> {
-    let mut catalog = catalog.clone();
+    let (mut catalog, mut assembly) = (catalog.clone(), Assembly::default());
     for (key, row) in rows {
         let change = match row {
-            Some(row) => Change::Put(Box::new(decode_row(row)?)),
-            None => Change::Delete(Key::from_bytes(key).ok_or_else(|| damaged("a row's key"))?),
+            Some(row) => assembly.put(row)?.map(|entity| Change::Put(Box::new(entity))),
+            None => assembly.delete(key)?.map(Change::Delete),
         };
-        catalog.absorb(&change);
+        change.iter().for_each(|change| catalog.absorb(change));
     }
+    assembly.finish(&catalog)?.into_iter().for_each(|entity| catalog.put(entity));
     Ok(catalog)
 }
 
@@ -191,13 +212,9 @@ pub(crate) fn encode_row(entity: &Entity) -> io::Result<Vec<u8>> {
     serde_json::to_vec(entity).map_err(damaged)
 }
 
-pub(crate) fn decode_row(row: &[u8]) -> io::Result<Entity> {
-    serde_json::from_slice(row).map_err(damaged)
-}
-
 /// Returns rows with their keys.
 pub(crate) fn keyed(rows: Vec<Bytes>) -> io::Result<Vec<(Vec<u8>, Bytes)>> {
-    rows.into_iter().map(|row| Ok((decode_row(&row)?.key().bytes(), row))).collect()
+    rows.into_iter().map(|row| Ok((split_rows::key_of(&row)?, row))).collect()
 }
 
 fn encode_answer(answer: &Answer) -> io::Result<Bytes> {

@@ -50,7 +50,7 @@ impl SurvivingCatalog {
             applied.transpose().map_err(damaged)?.flatten().map_or(0, |(index, _)| index + 1);
         let unapplied = store.read(next, u64::MAX, usize::MAX).map_err(damaged)?;
         let (catalog, rows) =
-            replay(store.rows().map_err(damaged)?, &unapplied).map_err(damaged)?;
+            replay(&store.rows().map_err(damaged)?, &unapplied).map_err(damaged)?;
         let survivor = catalog.nodes().find(|node| node.identity == identity);
         let survivor = Node::clone(survivor.ok_or_else(|| Error::not_found("node", identity))?);
         let (mut commits, mut participants) = (Commits::default(), BTreeMap::new());

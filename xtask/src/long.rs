@@ -122,6 +122,7 @@ const RUNS: &[&str] = &[
     "health/long_runs.py Upgrade",
     "health/mixed_releases.py",
     "tenants/quotas.py Upgrade",
+    "tenants/roles.py Upgrade",
     "clients/guarantees.py RollingUpgrade",
     "clients/encryption.py Upgrade",
     "clients/logins.py Upgrade",

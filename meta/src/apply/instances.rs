@@ -7,6 +7,7 @@ use super::databases::{check_count, check_limits, check_options, options_within}
 use super::tenants::tenant_of;
 use super::users::{create_user, user_of};
 use super::{Changes, FIRST_DATABASE, apply_all, check_free, check_limit, check_name};
+use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
     Acl, AclChange, AclItem, Catalog, Database, DefaultPrivileges, Entity, FIRST_USER_ID,
     InstanceRole, PUBLIC_ROLE, PostgresMode, PredefinedRole, Privileges, Securable, SecurableKind,
@@ -209,9 +210,8 @@ pub(super) fn forget_role(tenant: &mut Tenant, id: UserId) {
     let Some(mode) = &mut tenant.postgres else { return };
     mode.roles.remove(&id);
     mode.settings.remove(&id);
-    for role in mode.roles.values_mut() {
-        role.member_of.remove(&id);
-    }
+    let is_member = |role: &InstanceRole| role.member_of.contains_key(&id);
+    change_values(&mut mode.roles, is_member, |role| _ = role.member_of.remove(&id));
 }
 
 /// Removes the default privileges of schemas that are dropped.

@@ -15,6 +15,7 @@ use model::{
 use super::databases::{check_limits, check_options, define_database};
 use super::tenants::tenant_of;
 use super::{Changes, FIRST_DATABASE, scheduled_jobs};
+use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
     Bucket, Catalog, Database, Entity, GrantObject, Key, Schedule, Table, Tenant, User, View,
 };
@@ -269,12 +270,16 @@ fn restore_cluster(
         let members = tenant.members.iter().map(|(user, role)| (user_id(*user), role.clone()));
         let mut tenant =
             Tenant { id: tenant_id(tenant.id), members: members.collect(), ..tenant.clone() };
-        for role in tenant.roles.values_mut() {
-            role.grants.retain_mut(|grant| match &mut grant.object {
-                GrantObject::Database(id) => ids.get(id).map(|new| *id = *new).is_some(),
-                GrantObject::Table(_) => true,
-            });
-        }
+        change_values(
+            &mut tenant.roles,
+            |role| !role.grants.is_empty(),
+            |role| {
+                role.grants.retain_mut(|grant| match &mut grant.object {
+                    GrantObject::Database(id) => ids.get(id).map(|new| *id = *new).is_some(),
+                    GrantObject::Table(_) => true,
+                });
+            },
+        );
         if let Some(mode) = &mut tenant.postgres {
             owners::restore_mode(catalog, mode, &ids);
             mode.schema_options

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use model::{ErrorKind, TableId, TenantId};
 
+use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
     Catalog, CustomRole, Entity, Grant, GrantObject, Level, Role, Securable, SystemRole, Tenant,
 };
@@ -85,9 +86,9 @@ pub(super) fn forget_objects(catalog: &Catalog, objects: &[GrantObject], changes
                 tenant.note_dropped(*table);
             }
         }
-        for role in tenant.roles.values_mut() {
+        change_values(&mut tenant.roles, granted, |role| {
             role.grants.retain(|grant| !objects.contains(&grant.object));
-        }
+        });
         changes.put(Entity::Tenant(tenant));
     }
 }
@@ -113,11 +114,13 @@ pub(super) fn copy_grants(
         if Some(tenant.id) == owner {
             tenant.replace_table(old, new);
         }
-        for role in tenant.roles.values_mut() {
+        let names_either =
+            |role: &CustomRole| role.grants.iter().any(|grant| [from, to].contains(&grant.object));
+        change_values(&mut tenant.roles, names_either, |role| {
             let copied = level(role).map(|level| Grant { object: to, level });
             role.grants.retain(|grant| grant.object != to);
             role.grants.extend(copied);
-        }
+        });
         changes.put(Entity::Tenant(tenant));
     }
 }

@@ -1,7 +1,6 @@
 //! What concerns tenants.
 
-use std::collections::BTreeMap;
-
+use imbl::OrdMap;
 use model::{ErrorKind, TenantId};
 
 use crate::catalog::{Catalog, Entity, Key, Role, Tenant};
@@ -64,8 +63,8 @@ pub(super) fn new_tenant(
         id,
         name,
         comment,
-        members: BTreeMap::new(),
-        roles: BTreeMap::new(),
+        members: OrdMap::new(),
+        roles: OrdMap::new(),
         drop_after_ns,
         limits,
         rates,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use model::{DatabaseId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,8 @@ pub struct PostgresMode {
     /// The first tenant of its instance; `None` if it is that one.
     pub first: Option<TenantId>,
     /// The roles of the instance. Only its first tenant has them.
-    pub roles: BTreeMap<UserId, InstanceRole>,
+    #[serde(with = "super::shared_maps")]
+    pub roles: OrdMap<UserId, InstanceRole>,
     /// The administrator that the cluster was founded with, beside the first user.
     pub founder: Option<UserId>,
     /// `CONNECTION LIMIT`.
@@ -133,7 +135,7 @@ pub struct Instance<'a> {
     /// Its options.
     pub mode: &'a PostgresMode,
     /// The roles. An administrator need not be among them.
-    pub roles: &'a BTreeMap<UserId, InstanceRole>,
+    pub roles: &'a OrdMap<UserId, InstanceRole>,
 }
 
 impl Catalog {

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use model::{DatabaseId, ScheduleId, TableId, TenantId, UserId};
+use model::{BaseId, DatabaseId, ScheduleId, TableId, TenantId, UserId};
 
-use super::{Catalog, Key, Schedule, ScheduleKind, ScheduledJob, Table, Tenant, User, View};
+use super::{Base, Catalog, Key, Schedule, ScheduleKind, ScheduledJob, Table, Tenant, User, View};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Lookups {
@@ -20,6 +20,8 @@ pub(super) struct Lookups {
     /// The rows that name each user: tenants, views, schedules and lists of grants.
     user_rows: OrdSet<(UserId, Key)>,
     table_copies: OrdSet<TableId>,
+    sequences: OrdSet<TableId>,
+    store_bases: OrdSet<(String, BaseId)>,
     database_views: OrdSet<(DatabaseId, TableId)>,
     materialized_views: OrdSet<TableId>,
     /// Each view with a window set, after the table of that set.
@@ -192,11 +194,42 @@ impl Catalog {
         entries.filter_map(|(_, id)| self.schedules.get(id)?.with_job())
     }
 
-    /// Changes the entries for the present state of a row, if there is that row.
-    pub(super) fn index_row(&mut self, key: Key, change: IndexChange) {
-        for user in self.users_named_by(key) {
-            change.apply(&mut self.lookups.user_rows, (user, key));
+    /// Returns the newest base of each cold store.
+    pub fn newest_bases(&self) -> impl Iterator<Item = &Arc<Base>> {
+        let index = &self.lookups.store_bases;
+        let lasts = std::iter::successors(index.get_max(), move |(store, _)| {
+            index.get_prev(&(store.clone(), BaseId(0))).filter(|(other, _)| other != store)
+        });
+        lasts.filter_map(|(_, id)| self.bases.get(id))
+    }
+
+    /// Returns how many objects there are of each kind. It visits none of them.
+    pub fn object_counts(&self) -> [(&'static str, usize); 7] {
+        let (copies, sequences) = (self.lookups.table_copies.len(), self.lookups.sequences.len());
+        [
+            ("tenant", self.tenants.len()),
+            ("user", self.users.len()),
+            ("database", self.databases.len()),
+            ("table", self.tables.len() - copies - sequences),
+            ("table_copy", copies),
+            ("bucket", self.buckets.len()),
+            ("node", self.nodes.len()),
+        ]
+    }
+
+    /// Changes the entries of the users that a row has begun or ceased to name.
+    pub(super) fn index_users(&mut self, key: Key, named_before: &BTreeSet<UserId>) {
+        let named = self.users_named_by(key);
+        for user in named_before.difference(&named) {
+            self.lookups.user_rows.remove(&(*user, key));
         }
+        for user in named.difference(named_before) {
+            self.lookups.user_rows.insert((*user, key));
+        }
+    }
+
+    /// Changes all other entries for the present state of a row, if there is that row.
+    pub(super) fn index_row(&mut self, key: Key, change: IndexChange) {
         let lookups = &mut self.lookups;
         match key {
             Key::Tenant(id) => {
@@ -215,6 +248,8 @@ impl Catalog {
                 let Some(table) = self.tables.get(&id) else { return };
                 if table.is_copy() {
                     change.apply(&mut lookups.table_copies, id);
+                } else if table.sequence().is_some() {
+                    change.apply(&mut lookups.sequences, id);
                 }
                 let sets = (id, TableId(0))..=(id, TableId(u32::MAX));
                 for (_, view) in lookups.table_sets.range(sets) {
@@ -233,6 +268,10 @@ impl Catalog {
                     change.apply(&mut lookups.database_sets, (table.database, id));
                 }
             }
+            Key::Base(id) => {
+                let Some(base) = self.bases.get(&id) else { return };
+                change.apply(&mut lookups.store_bases, (base.store.clone(), id));
+            }
             Key::Schedule(id) => {
                 let Some(schedule) = self.schedules.get(&id) else { return };
                 change.apply(&mut lookups.tenant_schedules, (schedule.definition.tenant, id));
@@ -247,7 +286,7 @@ impl Catalog {
         }
     }
 
-    fn users_named_by(&self, key: Key) -> BTreeSet<UserId> {
+    pub(super) fn users_named_by(&self, key: Key) -> BTreeSet<UserId> {
         let mut users = BTreeSet::new();
         match key {
             Key::Tenant(id) => {

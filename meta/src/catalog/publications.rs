@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{ColumnId, DatabaseId, TableId, TableSchema, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::{GrantObject, TableRole, Tenant};
+use super::shared_maps::change_values;
+use super::{CustomRole, GrantObject, TableRole, Tenant};
 
 /// How many replacements of tables a tenant remembers. One cut must not have more.
 const REPLACEMENTS_MAX: usize = 256;
@@ -152,12 +153,12 @@ impl Tenant {
         if self.publications.is_empty() {
             return;
         }
-        for role in self.roles.values_mut() {
-            if role.grants.iter().any(|grant| grant.object == GrantObject::Table(table)) {
-                role.dropped_tables.insert(0, table);
-                role.dropped_tables.truncate(DROPPED_TABLES_MAX);
-            }
-        }
+        let object = GrantObject::Table(table);
+        let is_granted = |role: &CustomRole| role.grants.iter().any(|grant| grant.object == object);
+        change_values(&mut self.roles, is_granted, |role| {
+            role.dropped_tables.insert(0, table);
+            role.dropped_tables.truncate(DROPPED_TABLES_MAX);
+        });
     }
 
     /// Returns the tenant with the new names of a table's columns, if its publications name any.

@@ -189,15 +189,19 @@ impl Catalog {
     pub(crate) fn put(&mut self, entity: Entity) {
         let key = entity.key();
         self.renew_versions_for(&entity);
+        let named = self.users_named_by(key);
         self.remove_row(key);
         self.insert_row(entity);
         self.index_row(key, IndexChange::Insert);
+        self.index_users(key, &named);
         self.renew_versions(key);
     }
 
     pub(super) fn delete(&mut self, key: Key) {
         self.renew_versions_without(key);
+        let named = self.users_named_by(key);
         self.remove_row(key);
+        self.index_users(key, &named);
     }
 
     fn insert_row(&mut self, entity: Entity) {

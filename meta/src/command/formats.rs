@@ -135,6 +135,8 @@ impl Formats {
     pub const INDEX_OPTIONS: u32 = 7;
     /// The first version in which a column has a collation.
     pub const COLLATIONS: u32 = 7;
+    /// The first version that stores the roles of a large tenant, and long lists of grants, in parts.
+    pub const SPLIT_ROWS: u32 = 7;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

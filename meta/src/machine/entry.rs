@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::split_rows::SplitRows;
 use crate::apply::ownership::OwnershipCommand;
 use crate::apply::standby::{RoleCommand, check_allowed};
 use crate::catalog::{Catalog, Change, ClusterRole, Counters, Entity, Key, LogState};
@@ -18,6 +19,7 @@ pub(super) struct SideState {
     pub(super) commits: Commits,
     pub(super) journal: Journal,
     pub(super) receipts: Receipts,
+    pub(super) split_rows: SplitRows,
 }
 
 /// An entry that is being applied.

@@ -36,3 +36,8 @@ fn the_costs_of_a_tenant_do_not_grow_with_the_others() {
 fn policies_quotas_and_sizes_hold_after_a_restore_and_a_promotion() {
     unittest("tenants/copies.py", &[]);
 }
+
+#[test]
+fn a_change_of_one_among_many_roles_writes_only_that_role() {
+    unittest("tenants/roles.py", &["OneNode", "Nodes"]);
+}

@@ -83,14 +83,15 @@ pub(super) fn restore_mode(catalog: &Catalog, mode: &mut PostgresMode, ids: &Dat
     mode.first = mode.first.map(|id| restored_tenant(catalog, id));
     mode.founder = mode.founder.map(|id| restored_user(catalog, id));
     rekey(catalog, &mut mode.settings);
-    rekey(catalog, &mut mode.roles);
+    let roles = std::mem::take(&mut mode.roles);
     // The id of a dropped creator may be handed out again in this cluster.
-    let existing: Vec<UserId> = mode.roles.keys().copied().collect();
-    for role in mode.roles.values_mut() {
+    let existing: Vec<UserId> = roles.keys().map(|id| restored_user(catalog, *id)).collect();
+    for (id, mut role) in roles {
         let creator = role.creator.map(|id| restored_user(catalog, id));
         role.creator =
             creator.map(|id| if existing.contains(&id) { id } else { crate::FIRST_USER_ID });
         rekey(catalog, &mut role.member_of);
+        mode.roles.insert(restored_user(catalog, id), role);
     }
     mode.default_privileges.retain_mut(|one| {
         one.acl = restored_acl(catalog, &one.acl);

@@ -85,6 +85,9 @@ impl Session {
             if self.catalog().may_need_higher_limits(&commands) {
                 self.database.cluster().enable_formats(meta::Formats::HIGHER_LIMITS).await;
             }
+            if self.catalog().would_split_rows(self.identity().tenant, &commands) {
+                self.database.cluster().enable_formats(meta::Formats::SPLIT_ROWS).await;
+            }
             if commands.iter().any(defines_retention_policy) {
                 let needed = meta::Formats::RETENTION_POLICIES;
                 self.check_all_read(|reads| reads.catalog >= needed).await?;
