@@ -68,6 +68,7 @@ pub use coordination::table_locks::{Confirmation, ListedTableLock, TableLock, Ta
 pub use coordination::table_queues::{LockedTable, TableRequest};
 pub use error::{Error, Result, SentFailure};
 pub use health::{Ailment, Health};
+pub use maintenance::agenda::{Agenda, TenantObject};
 use maintenance::disk_space;
 use maintenance::disk_space::DiskSpace;
 pub use maintenance::disk_space::make_room_to_start;
@@ -93,7 +94,7 @@ pub use replicas::balance::stranded_replicas;
 pub use replicas::change_queue::ChangeScope;
 pub use replicas::copies::CopyLimits;
 pub use replicas::eviction::{OpenLimits, VnodeBudget};
-pub use replicas::growth::{grow_sets, short_sets};
+pub use replicas::growth::{grow_sets, short_sets_count};
 use replicas::host::VnodeMembers;
 pub use replicas::lacks_majority;
 use replicas::lost_entries;
@@ -215,7 +216,6 @@ pub struct Cluster {
     pub(crate) size_limits: maintenance::size_limit::SizeLimits,
     /// Answers the questions of other nodes about usage.
     pub usage_source: census::UsageSource,
-    pub(crate) compared: replicas::repair::Compared,
     pub(crate) open_times: Arc<read::read_any::OpenTimes>,
     pub(crate) hand_off: Arc<HandOff>,
     pub(crate) coordination: Coordination,
@@ -308,7 +308,6 @@ impl ClusterNode {
                 disk_quotas: quotas::DiskQuotas::default(),
                 size_limits: maintenance::size_limit::SizeLimits::default(),
                 usage_source: census::UsageSource::default(),
-                compared: replicas::repair::Compared::default(),
                 open_times: Arc::default(),
                 hand_off: Arc::new(hand_off),
                 coordination,

@@ -1,6 +1,8 @@
 //! Background work of a node: flushes, compactions, expiry and the care of its disk.
 //!
 //! - `upkeep`: the tasks and their rounds
+//! - `agenda`: which objects a periodic task must visit
+//! - `deadlines`: what the catalog's leader drops, expires and creates when its time comes
 //! - `flushes`: which vnodes are flushed when
 //! - `early_flush`: the flush of a vnode that is about to be measured
 //! - `removal`: the vnodes that were dropped
@@ -25,8 +27,10 @@
 //! - `health`: what the probes of a node measure
 //! - `stopping`: the hand-over of leads before a stop
 
+pub(crate) mod agenda;
 mod auto_shards;
 pub(crate) mod compaction;
+mod deadlines;
 pub(crate) mod deferred_sync;
 pub(crate) mod disk_space;
 pub(crate) mod early_flush;

@@ -16,6 +16,8 @@ use crate::service::HoldsGroup;
 /// How long a group that failed stays closed, first time and at most.
 const BACK_OFF_FIRST: Duration = Duration::from_millis(200);
 const BACK_OFF_MOST: Duration = Duration::from_secs(30);
+/// The map of slots keeps room for so many, and for twice those that it has.
+const SLOTS_MIN: usize = 64;
 
 /// All groups of this process, by member id. `T` is what the owner keeps beside a group.
 #[derive(Debug)]
@@ -109,19 +111,27 @@ impl<T: Send + Sync + 'static> RaftHost<T> {
         opened.await.unwrap_or_else(|panicked| Err(Error::Stopped(panicked.to_string())))
     }
 
-    /// Returns the members that were ever opened.
+    /// Returns the members that are open or have failed, and perhaps some that have closed.
     pub fn members(&self) -> Vec<u64> {
         self.slots.lock().keys().copied().collect()
     }
 
     /// Returns the groups that are open now; those that are being opened or closed are left out.
     pub fn open_groups(&self) -> Vec<(u64, Arc<Hosted<T>>)> {
-        let slots = self.slots.lock();
-        let open = slots.iter().filter_map(|(member, slot)| {
-            let slot = slot.try_lock().ok()?;
-            slot.open.as_ref().map(|hosted| (*member, Arc::clone(hosted)))
+        let (mut slots, mut open) = (self.slots.lock(), Vec::new());
+        // This runs several times a second, so it must not meet a sleeping member twice.
+        slots.retain(|member, shared| {
+            // Only the lock of the map hands out a slot.
+            let is_awaited = Arc::strong_count(shared) > 1;
+            let Ok(slot) = shared.try_lock() else { return true };
+            open.extend(slot.open.as_ref().map(|hosted| (*member, Arc::clone(hosted))));
+            is_awaited || slot.open.is_some() || slot.failures > 0
         });
-        open.collect()
+        let needed = SLOTS_MIN.max(2 * slots.len());
+        if slots.capacity() > 4 * needed {
+            slots.shrink_to(needed);
+        }
+        open
     }
 
     /// Returns the members that do not open, for what they hold is damaged.
@@ -200,6 +210,19 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
+
+    #[tokio::test]
+    async fn closed_members_are_forgotten_unless_they_have_failed_or_are_awaited() {
+        let host = RaftHost::<()>::new(GroupConfig::alone());
+        for member in 0..10_000 {
+            assert!(host.close(member).await);
+        }
+        assert!(host.get(1, |_| async { Err(Error::Damaged("a file".to_owned())) }).await.is_err());
+        let _awaited = host.slot(2);
+        assert!(host.open_groups().is_empty());
+        assert_eq!((host.members().len(), host.damaged()), (2, vec![1]));
+        assert!(host.slots.lock().capacity() < 4 * SLOTS_MIN);
+    }
 
     #[tokio::test]
     async fn an_opening_goes_on_where_whoever_asked_for_it_is_gone() {

@@ -49,7 +49,7 @@ impl Epochs {
             return;
         }
         let used: BTreeMap<_, _> =
-            catalog.bases().map(|base| (&base.store, &base.prefix)).collect();
+            catalog.newest_bases().map(|base| (&base.store, &base.prefix)).collect();
         let unused: Vec<_> = self.0.extract_if(.., |store, _| !used.contains_key(store)).collect();
         for (store, epoch) in unused {
             if !epoch.own.is_empty()

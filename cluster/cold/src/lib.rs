@@ -205,6 +205,10 @@ impl ColdTier {
 
     /// Returns the node that works on a replica set, or on the bases of dropped ones.
     fn steward(&self, set: Option<&ReplicaSet>) -> NodeId {
+        self.steward_among(set, &self.living_nodes())
+    }
+
+    fn steward_among(&self, set: Option<&ReplicaSet>, living: &[NodeId]) -> NodeId {
         let nodes = match set {
             Some(set) => set
                 .vnodes
@@ -214,8 +218,12 @@ impl ColdTier {
                 .collect(),
             None => self.data_nodes(),
         };
-        let living = nodes.iter().find(|node| self.is_living(**node));
-        living.or(nodes.first()).copied().unwrap_or(self.cluster.node())
+        let first_living = nodes.iter().find(|node| living.contains(node));
+        first_living.or(nodes.first()).copied().unwrap_or(self.cluster.node())
+    }
+
+    fn living_nodes(&self) -> Vec<NodeId> {
+        self.meta.catalog().nodes().map(|node| node.id).filter(|id| self.is_living(*id)).collect()
     }
 
     fn data_nodes(&self) -> Vec<NodeId> {

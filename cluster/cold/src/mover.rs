@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Error, Result};
+use cluster::{Agenda, Error, Result};
 use futures::future::join_all;
-use meta::{Base, BaseState, Catalog, ColdCommand, VnodePlace};
+use meta::{Base, BaseState, Catalog, ColdCommand, ReplicaSet, VnodePlace};
 use model::time::DAY_NS;
-use model::{BaseId, ReplicaSetId};
+use model::{BaseId, NodeId, ReplicaSetId};
 use tokio::time::Instant;
 use tskv::cold::CutReport;
 
@@ -37,6 +37,18 @@ const DOUBLINGS_MAX: u32 = 5;
 pub(crate) enum Goal {
     Store(String),
     Disks,
+}
+
+/// The sets that this node works on, and those that will get a goal.
+#[derive(Default)]
+struct Mover {
+    /// When a set becomes cold, by the time by which rows grow old.
+    goals: Agenda<ReplicaSetId, i64>,
+    /// The times of `visits`, in order.
+    next_visits: Agenda<ReplicaSetId, Instant>,
+    visits: BTreeMap<ReplicaSetId, Visit>,
+    /// They decide which node works on a set.
+    living: Vec<NodeId>,
 }
 
 /// When a set is visited next. A change of its goal or its replicas brings that forward.
@@ -81,51 +93,71 @@ pub(crate) fn goal(catalog: &Catalog, set: ReplicaSetId, now_ns: i64) -> Option<
 }
 
 pub(crate) async fn run(tier: Arc<ColdTier>) {
-    let mut visits: BTreeMap<ReplicaSetId, Visit> = BTreeMap::new();
-    let quiet = seconds(tier.config.quiet_seconds).max(tier.round());
+    let mut mover = Mover::default();
     loop {
         tokio::time::sleep(tier.round()).await;
-        let (catalog, mut earlier) = (tier.meta.catalog(), std::mem::take(&mut visits));
-        let sets: Vec<_> = catalog.replica_sets().map(|(_, set)| set).collect();
-        for set in sets {
-            let goal = goal(&catalog, set.id, tier.cluster.old_by_ns());
-            let Some(goal) = goal.filter(|_| tier.steward(Some(set)) == tier.cluster.node()) else {
-                continue;
-            };
-            let seen = (goal, set.vnodes.clone());
-            let mut visit = earlier.remove(&set.id).unwrap_or_else(|| {
-                // A start must not wake all cold sets at once.
-                let periods = if looks_settled(&tier, &catalog, set.id, &seen.0) {
-                    set.id.0 % PERIODS_MAX
-                } else {
-                    0
-                };
-                Visit {
-                    seen: seen.clone(),
-                    due: Instant::now() + quiet * periods,
-                    waiting: Waiting::default(),
-                }
-            });
-            if visit.seen != seen || visit.due <= Instant::now() {
-                let pause = match Box::pin(visit_set(&tier, set.id, Some(&mut visit.waiting))).await
-                {
-                    Ok(true) => {
-                        visit.waiting = Waiting::default();
-                        quiet * PERIODS_MAX
-                    }
-                    Ok(false) => quiet,
-                    Err(error) => {
-                        tracing::warn!(replica_set = %set.id, %error, "a move to or from cold storage is put off");
-                        let doublings = visit.waiting.failures.min(DOUBLINGS_MAX);
-                        visit.waiting.failures = doublings + 1;
-                        tier.round() * (RETRY_ROUNDS << doublings)
-                    }
-                };
-                (visit.seen, visit.due) = (seen, Instant::now() + pause);
-            }
-            visits.insert(set.id, visit);
+        Box::pin(mover.round(&tier)).await;
+        tier.errors.lock().moves.retain(|set, _| mover.visits.contains_key(set));
+    }
+}
+
+impl Mover {
+    async fn round(&mut self, tier: &ColdTier) {
+        let (catalog, now_ns) = (tier.meta.catalog(), tier.cluster.old_by_ns());
+        if std::mem::replace(&mut self.living, tier.living_nodes()) != self.living {
+            self.goals.review_all();
         }
-        tier.errors.lock().moves.retain(|set, _| visits.contains_key(set));
+        self.goals.follow(&catalog, now_ns);
+        let mut due = BTreeSet::from_iter(self.goals.due(now_ns));
+        due.extend(self.next_visits.due(Instant::now()));
+        for id in due {
+            let (found, goal) = (catalog.replica_set(id), goal(&catalog, id, now_ns));
+            let cold_from = found.filter(|_| goal.is_none()).and_then(|(bucket, _)| {
+                Some(catalog.database_by_id(bucket.database)?.cold.due(bucket)?.1)
+            });
+            self.goals.set(id, cold_from);
+            let is_own = |set| tier.steward_among(Some(set), &self.living) == tier.cluster.node();
+            match found.map(|(_, set)| set).filter(|set| is_own(*set)).zip(goal) {
+                Some((set, goal)) => self.visit_if_due(tier, &catalog, set, goal).await,
+                None => _ = self.visits.remove(&id),
+            }
+            self.next_visits.set(id, self.visits.get(&id).map(|visit| visit.due));
+        }
+    }
+
+    async fn visit_if_due(
+        &mut self,
+        tier: &ColdTier,
+        catalog: &Catalog,
+        set: &ReplicaSet,
+        goal: Goal,
+    ) {
+        let quiet = seconds(tier.config.quiet_seconds).max(tier.round());
+        let seen = (goal, set.vnodes.clone());
+        let visit = self.visits.entry(set.id).or_insert_with(|| {
+            // A start must not wake all cold sets at once.
+            let is_settled = looks_settled(tier, catalog, set.id, &seen.0);
+            let periods = if is_settled { set.id.0 % PERIODS_MAX } else { 0 };
+            let due = Instant::now() + quiet * periods;
+            Visit { seen: seen.clone(), due, waiting: Waiting::default() }
+        });
+        if visit.seen == seen && Instant::now() < visit.due {
+            return;
+        }
+        let pause = match Box::pin(visit_set(tier, set.id, Some(&mut visit.waiting))).await {
+            Ok(true) => {
+                visit.waiting = Waiting::default();
+                quiet * PERIODS_MAX
+            }
+            Ok(false) => quiet,
+            Err(error) => {
+                tracing::warn!(replica_set = %set.id, %error, "a move to or from cold storage is put off");
+                let doublings = visit.waiting.failures.min(DOUBLINGS_MAX);
+                visit.waiting.failures = doublings + 1;
+                tier.round() * (RETRY_ROUNDS << doublings)
+            }
+        };
+        (visit.seen, visit.due) = (seen, Instant::now() + pause);
     }
 }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::Result;
+use cluster::{Agenda, Result};
 use meta::BaseState::{Current, Removing, Retired, Sending, Unused};
 use meta::{Base, Catalog, ColdCommand, ReplicaSet};
 use model::BaseId;
@@ -25,9 +25,33 @@ const SENDING_AGE_NS_MAX: i64 = 7 * DAY_NS;
 /// An unfinished base is kept no longer than this, for requests that are still under way.
 const UNFINISHED_KEPT_NS: i64 = 10 * MINUTE_NS;
 
+/// Knows the bases that are not yet, or no longer, current and wanted. Only they have a next step.
+#[derive(Default)]
+struct UnsettledBases {
+    agenda: Agenda<BaseId, ()>,
+    catalog: Arc<Catalog>,
+}
+
+impl UnsettledBases {
+    fn of<'a>(&mut self, catalog: &'a Arc<Catalog>) -> Vec<&'a Arc<Base>> {
+        self.agenda.follow(catalog, ());
+        // A base without a replica set belongs to no tenant.
+        let older = std::mem::replace(&mut self.catalog, Arc::clone(catalog));
+        older.bases_changed_in(catalog).into_iter().for_each(|id| self.agenda.make_due(id));
+        let mut unsettled = Vec::new();
+        for id in self.agenda.due(()) {
+            match catalog.base(id).filter(|it| it.state != Current || !is_wanted(catalog, it)) {
+                Some(base) => unsettled.push(base),
+                None => self.agenda.set(id, None),
+            }
+        }
+        unsettled
+    }
+}
+
 pub(crate) async fn run(tier: Arc<ColdTier>) {
     let mut put_off: BTreeMap<BaseId, Instant> = BTreeMap::new();
-    let mut epochs = Epochs::default();
+    let (mut epochs, mut unsettled) = (Epochs::default(), UnsettledBases::default());
     loop {
         tokio::time::sleep(tier.round()).await;
         Box::pin(epochs.renew(&tier)).await;
@@ -36,7 +60,7 @@ pub(crate) async fn run(tier: Arc<ColdTier>) {
         let is_own =
             |base: &&Arc<Base>| tier.steward(set_of(&catalog, base)) == tier.cluster.node();
         let own: BTreeMap<_, _> =
-            catalog.bases().filter(is_own).map(|base| (base.id, base)).collect();
+            unsettled.of(&catalog).into_iter().filter(is_own).map(|base| (base.id, base)).collect();
         tier.errors.lock().removals.retain(|id, _| own.contains_key(id));
         for (id, base) in own {
             let may_be_shared = base.state == Removing && epochs.is_in_doubt(&base.store);

@@ -1,7 +1,7 @@
 //! What a node does for the records of its vnodes: it turns recording on, reports and serves them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,9 +58,16 @@ pub(crate) struct Probe {
     pub(super) settled_at: Option<u64>,
 }
 
-/// The gauges of the vnodes that were opened since the start. A vnode may sleep with uncut records.
+/// The gauges of the open vnodes, and of those that have gone to sleep with records.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecordGauges(Arc<Mutex<BTreeMap<VnodeId, (ReplicaSetId, LogGauge)>>>);
+pub(crate) struct RecordGauges(Arc<Mutex<BTreeMap<VnodeId, WatchedVnode>>>);
+
+#[derive(Debug)]
+struct WatchedVnode {
+    set: ReplicaSetId,
+    gauge: LogGauge,
+    open: Weak<Vnode>,
+}
 
 /// A vnode that keeps records.
 pub(super) struct KeptRecords {
@@ -70,9 +77,9 @@ pub(super) struct KeptRecords {
 }
 
 impl RecordGauges {
-    pub(crate) fn watch(&self, set: ReplicaSetId, vnode: &Vnode) {
-        let gauge = vnode.log_gauge();
-        self.0.lock().insert(vnode.id(), (set, gauge));
+    pub(crate) fn watch(&self, set: ReplicaSetId, vnode: &Arc<Vnode>) {
+        let watched = WatchedVnode { set, gauge: vnode.log_gauge(), open: Arc::downgrade(vnode) };
+        self.0.lock().insert(vnode.id(), watched);
     }
 
     pub(crate) fn forget(&self, vnode: VnodeId) {
@@ -80,13 +87,16 @@ impl RecordGauges {
     }
 
     pub(super) fn kept(&self) -> Vec<KeptRecords> {
-        let gauges = self.0.lock();
-        let all = gauges.iter().map(|(vnode, (set, gauge))| KeptRecords {
-            vnode: *vnode,
-            set: *set,
-            extent: gauge.extent(),
+        let mut kept = Vec::new();
+        self.0.lock().retain(|vnode, WatchedVnode { set, gauge, open }| {
+            // In this order, because only the gauge of a closed vnode is final.
+            let is_open = open.strong_count() > 0;
+            let extent = gauge.extent();
+            let has_records = extent.releasable_at.is_some();
+            kept.extend(has_records.then_some(KeptRecords { vnode: *vnode, set: *set, extent }));
+            is_open || has_records
         });
-        all.filter(|one| one.extent.releasable_at.is_some()).collect()
+        kept
     }
 }
 

@@ -45,6 +45,8 @@ pub(super) struct Round {
     pub(super) is_urgent: bool,
     /// The databases whose readers need not get this cut.
     pub(super) spared: BTreeSet<DatabaseId>,
+    /// Whether that holds for all databases.
+    pub(super) spares_all: bool,
     /// The sets with uncut changes that did not answer the last attempt.
     pub(super) left_out: BTreeSet<ReplicaSetId>,
     /// The databases that the journal knew as stalled then.
@@ -75,12 +77,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             continue;
         }
         let wait = if number.is_multiple_of(LONG_WAIT_ROUNDS) { LONG_WAIT } else { SHORT_WAIT };
-        let mut round =
-            Round { spared: databases_of(&cluster.catalog()).collect(), ..Round::default() };
+        let mut round = Round { spares_all: true, ..Round::default() };
         let (outcome, catalog) = (round.run(&cluster, Some(wait)).await, cluster.catalog());
         let (stalled, reason) = match (outcome, round.left_out.first()) {
             (Ok(Some(_)), None) => (BTreeSet::new(), String::new()),
-            (Err(error), _) => (round.spared, format!("no cuts are made: {error}")),
+            (Err(error), _) => {
+                (databases_of(&catalog).collect(), format!("no cuts are made: {error}"))
+            }
             (Ok(_), Some(set)) if wait == LONG_WAIT => {
                 let found = round.left_out.iter().filter_map(|set| catalog.replica_set(*set));
                 (found.map(|(bucket, _)| bucket.database).collect(), describe_wait(&catalog, *set))
@@ -240,7 +243,7 @@ impl Round {
         cluster
             .catalog()
             .replica_set(set)
-            .is_some_and(|(bucket, _)| self.spared.contains(&bucket.database))
+            .is_some_and(|(bucket, _)| self.spares_all || self.spared.contains(&bucket.database))
     }
 }
 

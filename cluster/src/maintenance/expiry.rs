@@ -20,6 +20,7 @@ use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::change_log::expiry::{admit, note_hold};
 use crate::error::{Error, Result};
+use crate::maintenance::agenda::Agenda;
 use crate::replicas::waits::APPLY_TIMEOUT;
 
 /// The name of these messages in `log.filter`.
@@ -33,6 +34,11 @@ impl ThinVnodes {
     /// Returns whether a vnode is known to have no rows.
     pub(crate) fn has(&self, vnode: VnodeId) -> bool {
         self.0.lock().contains_key(&vnode)
+    }
+
+    /// Forgets a vnode that has left this node.
+    pub(super) fn forget(&self, vnode: VnodeId) {
+        self.0.lock().remove(&vnode);
     }
 }
 
@@ -150,22 +156,28 @@ impl Cluster {
     }
 
     /// Makes this node's vnodes of downsampled buckets thin. After a start, each is opened once to see whether it is.
-    pub(crate) async fn thin_vnodes(&self) {
+    /// A database stays due until all of them are.
+    pub(super) async fn thin_vnodes(&self, agenda: &mut Agenda<DatabaseId, ()>) {
         let catalog = self.meta.catalog();
-        self.thin.0.lock().retain(|vnode, _| catalog.replica_set_of(*vnode).is_some());
-        let thin = catalog.all_buckets().filter(|bucket| bucket.thin.is_some());
-        let thin: Vec<_> = thin.cloned().collect();
-        self.thin_buckets(&thin).await;
-    }
-
-    /// Does that for some buckets.
-    pub(super) async fn thin_buckets(&self, buckets: &[Arc<Bucket>]) {
-        for bucket in buckets {
-            self.thin_bucket(bucket).await;
+        agenda.follow(&catalog, ());
+        for database in agenda.due(()) {
+            if self.thin_buckets(&catalog.buckets(database, TimeRange::ALL)).await {
+                agenda.set(database, None);
+            }
         }
     }
 
-    async fn thin_bucket(&self, bucket: &Bucket) {
+    /// Does that for some buckets. Returns whether nothing is left to do.
+    pub(super) async fn thin_buckets(&self, buckets: &[Arc<Bucket>]) -> bool {
+        let mut is_done = true;
+        for bucket in buckets {
+            is_done &= self.thin_bucket(bucket).await;
+        }
+        is_done
+    }
+
+    async fn thin_bucket(&self, bucket: &Bucket) -> bool {
+        let mut is_done = true;
         for set in &bucket.replica_sets {
             let here = set.vnodes.iter().find(|place| place.node == self.config.node);
             let (Some(kept), Some(place)) = (&bucket.thin, here) else { continue };
@@ -173,13 +185,15 @@ impl Cluster {
                 continue;
             }
             match Box::pin(self.thin_vnode((bucket, set), kept)).await {
-                Err(Error::ReadOnly) => {}
+                Err(Error::ReadOnly) => is_done = false,
                 Ok(()) => drop(self.thin.0.lock().insert(place.id, kept.clone())),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, vnode = %place.id, %error, "downsampling is put off")
+                    tracing::warn!(target: LOG_TARGET, vnode = %place.id, %error, "downsampling is put off");
+                    is_done = false;
                 }
             }
         }
+        is_done
     }
 
     async fn thin_vnode(

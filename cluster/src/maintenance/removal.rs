@@ -118,6 +118,7 @@ fn remove_empty(disk: &dyn tskv::disk::Disk, directories: &BTreeSet<PathBuf>) {
 
 async fn remove_closed(cluster: &Cluster, vnode: VnodeId, directory: PathBuf) -> Result<()> {
     cluster.records.forget(vnode);
+    cluster.thin.forget(vnode);
     cluster.vnodes.sizes.forget(vnode);
     cluster.vnodes.budget.take_carryover(vnode);
     cluster.compactions.deferred.lock().remove(&vnode);

@@ -6,8 +6,9 @@
 //! 2. It moves the *horizon* in the ledger over the oldest buckets, until the others fit. Earlier rows
 //!    count as past the TTL, so `expiry` removes them once views and readers have them.
 //!
-//! Writers ask for rounds, and wait for them, so an idle database costs one round a minute. Rounds of
-//! several nodes may overlap. Invariant: the horizon never passes the present or the newest bucket.
+//! Writers ask for rounds, and wait for them. Besides, a database in use has a round each minute, and
+//! any other each hour. Rounds of several nodes may overlap.
+//! Invariant: the horizon never passes the present or the newest bucket.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use meta::{Bucket, Catalog, Command, Database, ExpiryCommand};
 use model::size::bytes_in_words;
-use model::{BucketId, DatabaseId, ReplicaSetId};
+use model::{BucketId, DatabaseId, ReplicaSetId, VnodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -55,6 +56,8 @@ const ROUNDS_MAX: usize = 8;
 pub(crate) struct SizeLimits {
     paces: Mutex<HashMap<DatabaseId, Pace>>,
     due: Mutex<BTreeSet<DatabaseId>>,
+    /// The databases whose round has failed, until they get the next.
+    failed: Mutex<BTreeSet<DatabaseId>>,
     round_wanted: Notify,
     round_ended: Notify,
 }
@@ -137,6 +140,20 @@ impl SizeLimits {
     }
 }
 
+/// Asks for a round of each database that has unmeasured rows, a failed round, or a vnode that
+/// leads here. Rows also grow by other ways than those of writers, but not in a sleeping vnode.
+pub(super) fn request_rounds_in_use(cluster: &Cluster) {
+    let (limits, catalog) = (&cluster.size_limits, cluster.catalog());
+    let mut databases = std::mem::take(&mut *limits.failed.lock());
+    databases.extend(limits.paces.lock().keys());
+    for (member, hosted) in cluster.vnodes.open_now() {
+        let led = catalog.replica_set_of(VnodeId(member)).filter(|_| hosted.group.leads());
+        databases.extend(led.map(|(bucket, _)| bucket.database));
+    }
+    databases.retain(|database| size_of_database(&catalog, *database).is_some());
+    databases.into_iter().for_each(|database| limits.request_round(database));
+}
+
 /// Runs the rounds that are asked for.
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let (limits, mut catalogs) = (&cluster.size_limits, cluster.meta.watch());
@@ -213,6 +230,7 @@ async fn run_round(
     let bytes_before: u64 = history.bucket_bytes.values().sum();
     let outcome = Box::pin(history.keep_size(cluster, database)).await.unwrap_or_else(|error| {
         tracing::warn!(%database, %error, "a database may exceed its MAX_SIZE for now");
+        limits.failed.lock().insert(database);
         Outcome::default()
     });
     if history.bucket_bytes.values().sum::<u64>() < bytes_before {

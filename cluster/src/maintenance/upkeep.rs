@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::Command;
-use model::time::MINUTE_NS;
+use model::DatabaseId;
 use replication::Purge;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -17,20 +16,20 @@ use tokio::task::JoinHandle;
 use crate::Cluster;
 use crate::change_log::{self, retention};
 use crate::error::Result;
+use crate::maintenance::agenda::Agenda;
 use crate::maintenance::auto_shards::FullBuckets;
+use crate::maintenance::deadlines::Deadlines;
 use crate::maintenance::reclaim::GarbageSurveys;
-use crate::maintenance::{LOG_TARGET, compaction, deferred_sync, flushes, removal};
+use crate::maintenance::{LOG_TARGET, compaction, deferred_sync, flushes, removal, size_limit};
 use crate::replicas::eviction;
 use crate::replicas::members::Seen;
+use crate::replicas::repair::Comparisons;
 use crate::transaction::view_stores;
 
 /// How often upkeep looks around by itself.
 const ROUND: Duration = Duration::from_secs(1);
 /// Rounds between two looks for replica sets whose lead may go back.
 const BALANCE_ROUNDS: u32 = 3;
-/// The next bucket is made when this share of the last is left, or less time.
-const AHEAD_SHARE: i64 = 10;
-const AHEAD_MAX_NS: i64 = 10 * MINUTE_NS;
 /// Rounds between two looks for expired buckets, and for those that soon end.
 const EXPIRY_ROUNDS: u32 = 60;
 
@@ -62,6 +61,9 @@ struct Chores {
     seen: Arc<tokio::sync::Mutex<Seen>>,
     surveys: Arc<tokio::sync::Mutex<GarbageSurveys>>,
     full_buckets: Arc<tokio::sync::Mutex<FullBuckets>>,
+    deadlines: Arc<tokio::sync::Mutex<Deadlines>>,
+    downsampling: Arc<tokio::sync::Mutex<Agenda<DatabaseId, ()>>>,
+    comparisons: Arc<tokio::sync::Mutex<Comparisons>>,
 }
 
 impl Chores {
@@ -83,13 +85,15 @@ impl Chores {
             self.begin_one("balance", cluster, |node| async move { node.balance_leaders().await });
         }
         if rounds >= EXPIRY_ROUNDS {
+            let deadlines = Arc::clone(&self.deadlines);
             self.begin_one("expire", cluster, |node| async move {
-                if node.look_at_clock().await && !node.catalog().is_read_only() {
-                    node.drop_expired().await;
-                }
-                node.make_buckets_ahead().await;
+                deadlines.lock().await.run(&node).await;
+                size_limit::request_rounds_in_use(&node);
             });
-            self.begin_one("thin", cluster, |node| async move { node.thin_vnodes().await });
+            let agenda = Arc::clone(&self.downsampling);
+            self.begin_one("thin", cluster, |node| async move {
+                node.thin_vnodes(&mut *agenda.lock().await).await;
+            });
         }
     }
 
@@ -108,7 +112,7 @@ impl Chores {
         }
     }
 
-    /// Begins those that walk all replica sets, which is too much for each change of the catalog.
+    /// Begins those that are too costly for each change of the catalog.
     fn begin_surveys(&mut self, cluster: &Arc<Cluster>) {
         let seen = Arc::clone(&self.seen);
         self.begin_one("replace", cluster, |node| async move {
@@ -127,7 +131,10 @@ impl Chores {
             |node| async move { surveys.lock().await.run(&node).await },
         );
         self.begin_one("view stores", cluster, view_stores::remove_unused);
-        self.begin_one("compare", cluster, |node| async move { node.compare_due().await });
+        let comparisons = Arc::clone(&self.comparisons);
+        self.begin_one("compare", cluster, |node| async move {
+            comparisons.lock().await.run(&node).await;
+        });
     }
 
     fn begin_compactions(&mut self, cluster: &Arc<Cluster>) {
@@ -182,7 +189,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
     let mut catalogs = cluster.meta.watch();
     let mut known = cluster.meta.catalog();
     let mut round = tokio::time::interval(ROUND);
-    let mut rounds = 0_u32;
+    let (mut rounds, mut tidied_version) = (0_u32, known.version());
     // The tasks that change files are awaited at the end, and the other chores are aborted.
     let (mut chores, mut writers) = (Chores::default(), Chores::default());
     let (stop_writers, stopped) = watch::channel(());
@@ -192,7 +199,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
             removal::run(node, Arc::clone(&known), stopped.clone())
         });
         chores.begin_one("evict", &cluster, eviction::run);
-        chores.begin_one("size", &cluster, super::size_limit::run);
+        chores.begin_one("size", &cluster, size_limit::run);
         tokio::select! {
             _ = &mut stop => break,
             _ = round.tick() => {
@@ -228,7 +235,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
         chores.begin(&cluster, rounds);
         if rounds >= EXPIRY_ROUNDS {
             rounds = 0;
-            cluster.activity.forget_dropped(&known);
+            if std::mem::replace(&mut tidied_version, known.version()) != known.version() {
+                cluster.activity.forget_dropped(&known);
+            }
         }
     }
     drop(stop_writers);
@@ -238,57 +247,6 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
 }
 
 impl Cluster {
-    async fn drop_for_good(&self, command: &Command) {
-        if let Err(error) = self.meta.submit(command).await {
-            tracing::warn!(target: LOG_TARGET, %error, "what was dropped stays for now");
-        }
-    }
-
-    async fn drop_expired(&self) {
-        let catalog = self.meta.catalog();
-        let now = self.old_by_ns();
-        let due = |drop_at: Option<i64>| drop_at.filter(|at| *at <= now);
-        for tenant in catalog.tenants() {
-            if let Some(drop_at) = due(tenant.drop_at) {
-                tracing::info!(target: LOG_TARGET, tenant = tenant.name, "a dropped tenant's time is over");
-                self.drop_for_good(&Command::DropHiddenTenant { tenant: tenant.id, drop_at }).await;
-            }
-        }
-        for database in catalog.all_databases() {
-            if let Some(drop_at) = due(database.drop_at) {
-                tracing::info!(target: LOG_TARGET, database = database.name, "a dropped database's time is over");
-                let drop = Command::DropHiddenDatabase { database: database.id, drop_at };
-                self.drop_for_good(&drop).await;
-            }
-        }
-        for database in catalog.all_databases() {
-            if let Err(error) = self.expire_buckets(database.id).await {
-                tracing::warn!(target: LOG_TARGET, database = database.name, %error, "an expired bucket stays for now");
-            }
-        }
-    }
-
-    /// Makes the next bucket of databases that are written to now, where this one soon ends: else all
-    /// writers would wait for it at once.
-    async fn make_buckets_ahead(&self) {
-        let leads = self.meta.nodes().await.is_ok_and(|(leader, _)| leader == self.config.node);
-        let (catalog, now) = (self.meta.catalog(), self.clock.now_ns());
-        for database in catalog.all_databases().filter(|one| leads && one.drop_at.is_none()) {
-            let Some(bucket) = catalog.bucket_of(database.id, now) else { continue };
-            let ahead = (database.options.vnode_duration_ns / AHEAD_SHARE).min(AHEAD_MAX_NS);
-            let time = bucket.times.max.saturating_add(1);
-            let soon = time.saturating_sub(now) <= ahead;
-            if !soon || catalog.bucket_of(database.id, time).is_some() {
-                continue;
-            }
-            let create =
-                Command::CreateBucket { database: database.id, time, nodes: Vec::new(), now };
-            if let Err(error) = self.meta.submit(&create).await {
-                tracing::debug!(target: LOG_TARGET, database = database.name, %error, "no bucket is made ahead");
-            }
-        }
-    }
-
     /// Returns what the open vnodes of this node hold.
     pub fn local_size(&self) -> BoxFuture<'_, LocalSize> {
         Box::pin(async move {

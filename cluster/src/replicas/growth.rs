@@ -19,11 +19,12 @@ use crate::replicas::members::Seen;
 
 const ROUND: Duration = Duration::from_millis(250);
 
-/// Returns the replica sets with fewer filled replicas than their database asks for.
-pub fn short_sets(catalog: &Catalog) -> impl Iterator<Item = (&Arc<Bucket>, &ReplicaSet)> {
-    catalog.replica_sets().filter(|(bucket, set)| {
-        set.vnodes.iter().filter(|place| place.state.counts()).count() < wanted(catalog, bucket)
-    })
+/// Counts the replica sets of a database that have fewer filled replicas than it asks for.
+pub fn short_sets_count(catalog: &Catalog, database: DatabaseId) -> usize {
+    let count = |bucket: &Arc<Bucket>| {
+        bucket.replica_sets.iter().filter(|set| is_short(catalog, bucket, set)).count()
+    };
+    catalog.database_buckets(database).iter().map(count).sum()
 }
 
 /// Grows the short sets of one database, or of all, and waits until their new replicas vote.
@@ -37,8 +38,8 @@ pub fn grow_sets(cluster: &Cluster, only: Option<DatabaseId>) -> BoxFuture<'_, R
         loop {
             let catalog = cluster.catalog();
             let is_wanted = |bucket: &Bucket| only.is_none_or(|id| id == bucket.database);
-            let short: Vec<_> =
-                short_sets(&catalog).filter(|(bucket, _)| is_wanted(bucket)).collect();
+            let mut short: Vec<_> = catalog.replica_sets().collect();
+            short.retain(|(bucket, set)| is_wanted(bucket) && is_short(&catalog, bucket, set));
             survey_nodes(cluster, &mut seen).await;
             let mut stuck = BTreeSet::new();
             for (bucket, set) in &short {
@@ -52,6 +53,10 @@ pub fn grow_sets(cluster: &Cluster, only: Option<DatabaseId>) -> BoxFuture<'_, R
             sleep(ROUND).await;
         }
     })
+}
+
+fn is_short(catalog: &Catalog, bucket: &Bucket, set: &ReplicaSet) -> bool {
+    set.vnodes.iter().filter(|place| place.state.counts()).count() < wanted(catalog, bucket)
 }
 
 fn wanted(catalog: &Catalog, bucket: &Bucket) -> usize {

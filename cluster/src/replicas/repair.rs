@@ -5,16 +5,17 @@
 //! damaged. What is wrong is told from what the replicas answer alone, never from who leads.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{Catalog, Command};
-use model::{ErrorKind, ReplicaSetId, VnodeId};
-use parking_lot::Mutex;
+use model::{ErrorKind, NodeId, ReplicaSetId, VnodeId};
 use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::maintenance::agenda::Agenda;
 use crate::replicas::members::ReplicaChecksum;
 
 /// The name of these messages in `log.filter`.
@@ -22,55 +23,32 @@ const LOG_TARGET: &str = "cluster::repair";
 
 /// A set with a damaged file is compared again after so long at the soonest.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
-/// A search of all sets that found none due is repeated after this share of the time between comparisons.
-const SEARCHES_PER_PERIOD: u32 = 10_000;
+/// The catalog is followed so often in the time between two comparisons of a set.
+const FOLLOWS_PER_PERIOD: u32 = 10_000;
 
-/// When replica sets were compared last.
+/// When replica sets were compared last, and which is next.
 #[derive(Debug, Default)]
-pub(crate) struct Compared {
-    /// Or first seen.
-    all: Mutex<HashMap<ReplicaSetId, Instant>>,
-    /// For a damaged file.
-    damaged: Mutex<HashMap<ReplicaSetId, Instant>>,
-    /// When the last search found no set that is due.
-    searched: Mutex<Option<Instant>>,
+pub(crate) struct Comparisons {
+    agenda: Agenda<ReplicaSetId, Instant>,
+    followed_at: Option<Instant>,
+    /// Or first seen. It has the sets that this node is first in.
+    compared_at: HashMap<ReplicaSetId, Instant>,
+    /// The sets that were compared for a damaged file within [`RETRY_DELAY`].
+    damaged_at: HashMap<ReplicaSetId, Instant>,
 }
 
-impl Compared {
-    /// Returns whether a set was not compared for so long; one that is new is not.
-    fn is_due(&self, set: ReplicaSetId, after: Duration) -> bool {
-        self.all.lock().entry(set).or_insert_with(Instant::now).elapsed() >= after
-    }
-
-    /// Returns whether a set with a damaged file is to be compared now.
-    fn begin_damaged(&self, set: ReplicaSetId) -> bool {
-        let mut damaged = self.damaged.lock();
-        let due = damaged.get(&set).is_none_or(|at| at.elapsed() >= RETRY_DELAY);
-        if due {
-            damaged.insert(set, Instant::now());
-        }
-        due
-    }
-
-    /// Notes that a set is compared now; forgets those that are gone.
-    fn note(&self, set: ReplicaSetId, catalog: &Catalog) {
-        for compared in [&self.all, &self.damaged] {
-            compared.lock().retain(|set, _| catalog.replica_set(*set).is_some());
-        }
-        self.all.lock().insert(set, Instant::now());
-    }
-}
-
-impl Cluster {
-    /// Compares the replicas of one set, where one is due.
-    pub(crate) async fn compare_due(&self) {
-        if self.peers.is_none() {
+impl Comparisons {
+    /// Compares the replicas of one set, if one is due.
+    pub(crate) async fn run(&mut self, cluster: &Cluster) {
+        if cluster.peers.is_none() {
             return;
         }
-        let catalog = self.meta.catalog();
-        let Some(set) = self.due(&catalog).await else { return };
-        self.compared.note(set, &catalog);
-        match Box::pin(self.repair_replicas(set)).await {
+        let (catalog, now) = (cluster.meta.catalog(), Instant::now());
+        let due = self.take_damaged(cluster, &catalog, now).or_else(|| {
+            self.take_due(&catalog, cluster.node(), cluster.config.compare_after?, now)
+        });
+        let Some(set) = due else { return };
+        match Box::pin(cluster.repair_replicas(set)).await {
             Ok(None) => {
                 tracing::debug!(target: LOG_TARGET, replica_set = %set, "replicas were compared")
             }
@@ -83,33 +61,64 @@ impl Cluster {
         }
     }
 
-    async fn due(&self, catalog: &Catalog) -> Option<ReplicaSetId> {
-        let open = self.vnodes.open_now();
+    fn take_damaged(
+        &mut self,
+        cluster: &Cluster,
+        catalog: &Catalog,
+        now: Instant,
+    ) -> Option<ReplicaSetId> {
+        self.damaged_at.retain(|_, at| now.duration_since(*at) < RETRY_DELAY);
+        let open = cluster.vnodes.open_now();
         let in_use = open.iter().filter(|(_, hosted)| hosted.replica.vnode.is_damaged());
-        let in_use = in_use.map(|(member, _)| *member);
-        for member in in_use.chain(self.vnodes.damaged()) {
-            let set = catalog.replica_set_of(VnodeId(member)).map(|(_, set)| set);
-            if let Some(set) = set.filter(|set| set.vnodes.len() > 1)
-                && self.compared.begin_damaged(set.id)
-            {
-                return Some(set.id);
-            }
-        }
-        let after = self.config.compare_after.filter(|_| self.peers.is_some())?;
-        let mut searched = self.compared.searched.lock();
-        if searched.is_some_and(|at| at.elapsed() < after / SEARCHES_PER_PERIOD) {
-            return None;
-        }
-        let mine = catalog.replica_sets().map(|(_, set)| set).filter(|set| {
-            let first = set.vnodes.first().is_some_and(|first| first.node == self.config.node);
-            // The replicas of a cold set would all download the same bytes.
-            first && set.vnodes.len() > 1 && catalog.current_base(set.id).is_none()
-        });
-        let due = mine.map(|set| set.id).find(|set| self.compared.is_due(*set, after));
-        *searched = due.is_none().then(Instant::now);
-        due
+        let members = in_use.map(|(member, _)| *member).chain(cluster.vnodes.damaged());
+        let (_, set) = members
+            .filter_map(|member| catalog.replica_set_of(VnodeId(member)))
+            .find(|(_, set)| set.vnodes.len() > 1 && !self.damaged_at.contains_key(&set.id))?;
+        self.damaged_at.insert(set.id, now);
+        self.compared_at.entry(set.id).and_modify(|at| *at = now);
+        Some(set.id)
     }
 
+    /// Returns a set that was not compared for a period, and counts it as compared. A new one waits.
+    fn take_due(
+        &mut self,
+        catalog: &Arc<Catalog>,
+        node: NodeId,
+        period: Duration,
+        now: Instant,
+    ) -> Option<ReplicaSetId> {
+        if self.followed_at.is_none_or(|at| now.duration_since(at) >= period / FOLLOWS_PER_PERIOD) {
+            self.followed_at = Some(now);
+            self.agenda.follow(catalog, now);
+        }
+        while let Some(id) = self.agenda.first_due(now) {
+            if !is_compared_by(catalog, id, node) {
+                self.compared_at.remove(&id);
+                self.agenda.set(id, None);
+                continue;
+            }
+            let compared_at = self.compared_at.entry(id).or_insert(now);
+            let is_due = now.duration_since(*compared_at) >= period;
+            if is_due {
+                *compared_at = now;
+            }
+            self.agenda.set(id, compared_at.checked_add(period));
+            if is_due {
+                return Some(id);
+            }
+        }
+        None
+    }
+}
+
+fn is_compared_by(catalog: &Catalog, id: ReplicaSetId, node: NodeId) -> bool {
+    catalog.replica_set(id).is_some_and(|(_, set)| {
+        // The replicas of a cold set would all download the same bytes.
+        set.vnodes.len() > 1 && set.vnodes[0].node == node && catalog.current_base(id).is_none()
+    })
+}
+
+impl Cluster {
     /// Compares the replicas of a set and has one that differs made anew, from the others. Returns that one.
     ///
     /// # Errors
@@ -153,10 +162,40 @@ fn differing(replicas: &[ReplicaChecksum]) -> Option<VnodeId> {
 
 #[cfg(test)]
 mod tests {
-    use model::NodeId;
+    use model::TenantId;
     use tskv::VnodeChecksum;
 
     use super::*;
+    use crate::maintenance::agenda::tests::{apply, with_tenants};
+
+    #[test]
+    fn each_set_is_compared_once_in_a_period_by_one_node_and_is_not_visited_in_between() {
+        let (mut catalog, start) = (with_tenants(50, 2), Instant::now());
+        let mut nodes = [1, 2].map(|node| (NodeId(node), Comparisons::default()));
+        let mut compared_within = |catalog: &Arc<Catalog>, seconds: std::ops::Range<u64>| {
+            let mut sets = Vec::new();
+            for second in seconds {
+                let now = start + Duration::from_secs(second);
+                for (node, own) in &mut nodes {
+                    sets.extend(own.take_due(catalog, *node, Duration::from_secs(100), now));
+                    assert!(
+                        (100..300).contains(&second) && second % 100 < 50
+                            || own.agenda.due(now).is_empty()
+                    );
+                }
+            }
+            sets.sort_unstable();
+            sets
+        };
+        let all = |catalog: &Catalog| Vec::from_iter(catalog.replica_sets().map(|(_, set)| set.id));
+        assert!(compared_within(&catalog, 0..100).is_empty());
+        assert_eq!(compared_within(&catalog, 100..200), all(&catalog));
+        // A change of all tenants moves no deadline.
+        apply(&mut catalog, &Command::EnableFormats(7));
+        apply(&mut catalog, &Command::DropTenant { tenant: TenantId(9) });
+        assert_eq!(compared_within(&catalog, 200..300), all(&catalog));
+        assert_eq!(nodes.iter().map(|(_, own)| own.compared_at.len()).sum::<usize>(), 49);
+    }
 
     /// Makes replicas 1, 2, …: of a hash, damaged, or without an answer.
     fn replicas(answers: &[std::result::Result<u64, ErrorKind>]) -> Vec<ReplicaChecksum> {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use model::{BaseId, ReplicaSetId};
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +103,15 @@ impl Catalog {
     /// Returns all bases, oldest first.
     pub fn bases(&self) -> impl Iterator<Item = &Arc<Base>> {
         self.bases.values()
+    }
+
+    /// Returns the bases that another catalog has added, changed or removed. It visits no other.
+    pub fn bases_changed_in(&self, other: &Self) -> Vec<BaseId> {
+        let ids = self.bases.diff(&other.bases).map(|item| match item {
+            DiffItem::Add(id, _) | DiffItem::Remove(id, _) => *id,
+            DiffItem::Update { new: (id, _), .. } => *id,
+        });
+        ids.collect()
     }
 
     /// Returns a base by id.

@@ -6,11 +6,11 @@ use std::fmt;
 
 use model::time::{DAY_NS, SECOND_NS};
 use model::time::{Span, exact_span, parse_span};
-use model::windows::{KeptStates, WindowSet, WindowWishes};
-use model::{DatabaseId, TableId, TableSchema};
+use model::windows::{KeptStates, WindowSet, WindowWishes, window_of};
+use model::{DatabaseId, TableId, TableSchema, TimeRange};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Bucket, Catalog, Change, Entity};
+use crate::catalog::{Bucket, Catalog, Change, Database, Entity};
 use crate::command::Formats;
 
 /// The most steps of a database.
@@ -298,6 +298,27 @@ impl Catalog {
     pub fn has_thin_buckets(&self, database: DatabaseId) -> bool {
         let ends = self.bucket_ends.range((database, i64::MIN)..=(database, i64::MAX));
         ends.filter_map(|(_, id)| self.buckets.get(id)).any(|bucket| bucket.thin.is_some())
+    }
+
+    /// Returns the first time from `now` on at which [`Self::expiry`] may find something due in a
+    /// database, unless the catalog changes. Change both together.
+    pub fn next_expiry(&self, database: &Database, now: i64) -> Option<i64> {
+        let passes = |last: i64, age: Span| match age {
+            Span::Ns(age_ns) => Some(last.saturating_add(age_ns).saturating_add(1)),
+            Span::Infinite => None,
+        };
+        let (first_kept, retained) = (database.ttl_start(now), self.retained(database.id));
+        let mut kept = self.bucket_ends(database.id, TimeRange { min: first_kept, max: i64::MAX });
+        let mut next = kept.next().and_then(|last| passes(last, database.options.ttl));
+        for bucket in self.buckets(database.id, TimeRange { min: i64::MIN, max: first_kept }) {
+            if self.expiry(&bucket, now).is_some() {
+                return Some(now);
+            }
+            let last = window_of(bucket.times.max, DAY_NS).max;
+            let ends = retained.iter().filter_map(|one| passes(last, one.keep));
+            next = ends.filter(|end| *end > now).chain(next).min();
+        }
+        next
     }
 
     /// Returns what is due for a bucket at `now`; `None` if it stays as it is.

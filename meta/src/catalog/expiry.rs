@@ -100,6 +100,12 @@ pub struct FormerTable {
 }
 
 impl ExpiryLedger {
+    /// Returns all that holds back expiry: for the policy of a table, or else for the TTL.
+    pub fn holds(&self) -> impl Iterator<Item = (Option<TableId>, &ExpiryHold)> {
+        let tables = self.tables.keys().copied().map(Some).chain([None]);
+        tables.filter_map(|table| Some((table, self.hold(table)?)))
+    }
+
     /// Returns whether nothing is noted.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -258,16 +264,6 @@ impl Catalog {
     /// Returns the stamp that a table gives its late rows, if it has hidden chunks.
     pub fn late_stamp(&self, table: TableId) -> Option<Stamp> {
         self.database_by_id(self.table_by_id(table)?.database)?.expired.stamp(table)
-    }
-
-    /// Returns all that holds back expiry: for the policy of a table, or else for the TTL.
-    pub fn expiry_holds(
-        &self,
-    ) -> impl Iterator<Item = (&Arc<Database>, Option<TableId>, &ExpiryHold)> {
-        self.all_databases().flat_map(|database| {
-            let tables = database.expired.tables.keys().copied().map(Some).chain([None]);
-            tables.filter_map(move |table| Some((database, table, database.expired.hold(table)?)))
-        })
     }
 
     /// Returns the regular Iceberg copies of a database that may keep expired rows.

@@ -64,6 +64,18 @@ fn each_step_goes_when_the_whole_bucket_is_older_than_it_is_kept() {
 }
 
 #[test]
+fn the_deadlines_of_expiry_are_the_first_times_at_which_something_is_due() {
+    let (mut day, mut now, mut visits) = (OneDay::new("10d", "5m:20d, 1h:30d"), 0, Vec::new());
+    while let Some(next) = day.0.next_expiry(day.0.database_by_id(DATABASE).unwrap(), now) {
+        let bucket = day.0.bucket(BUCKET).unwrap();
+        assert!(day.0.expiry(bucket, next - 1).is_none() && day.0.expiry(bucket, next).is_some());
+        visits.push(format!("{}: {}", next / DAY_NS, day.on(next / DAY_NS)));
+        now = next;
+    }
+    assert_eq!(visits, ["11: 5m 1h", "21: 1h", "31: nothing"]);
+}
+
+#[test]
 fn asking_for_finer_or_other_steps_keeps_what_is_left() {
     for steps in ["5m:100d", "90m:100d", "1m:50d, 2h:100d"] {
         let mut day = OneDay::new("10d", "1h:30d");

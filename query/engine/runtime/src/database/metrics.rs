@@ -82,23 +82,12 @@ impl QueryRuntime {
     /// Measures this node.
     pub fn measures(&self) -> BoxFuture<'_, Vec<Metric>> {
         Box::pin(async move {
-            let catalog = self.catalog();
-            let count = |kind: &str, count: usize| {
+            let mut measures = Vec::from(self.catalog().object_counts().map(|(kind, count)| {
                 Metric::gauge("catalog_objects", "Objects of the catalog", count as f64)
                     .with("kind", kind)
-            };
-            let databases: Vec<_> = catalog.all_databases().cloned().collect();
-            let relations = databases.iter().flat_map(|database| catalog.relations(database.id));
-            let tables = relations.filter(|one| one.sequence().is_none()).count();
+            }));
             let pool = &self.template().runtime_env().memory_pool;
-            let mut measures = vec![
-                count("tenant", catalog.tenants().count()),
-                count("user", catalog.users().count()),
-                count("database", databases.len()),
-                count("table", tables),
-                count("table_copy", catalog.copies().count()),
-                count("bucket", catalog.all_buckets().count()),
-                count("node", catalog.nodes().count()),
+            measures.extend([
                 Metric::gauge(
                     "clock_in_doubt",
                     "Whether the clock took a step that nobody confirmed: what seems old is kept",
@@ -109,7 +98,7 @@ impl QueryRuntime {
                     "Statements that run now",
                     self.running().count() as f64,
                 ),
-            ];
+            ]);
             let storage = self.cluster().storage_memory();
             let columns = self.template().config().get_extension::<ColumnCache>();
             measures.extend(

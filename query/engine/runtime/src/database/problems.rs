@@ -4,14 +4,14 @@
 //! Invariant: a subsystem that does not answer gives a row too, so an empty list means that all is well.
 
 pub(super) mod findings;
+pub(super) mod suspects;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster::{Ailment, KeyRange};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use meta::{Catalog, MissedName, NodeReport, ReaderReport, ReaderState};
+use meta::{Catalog, Database, MissedName, NodeReport, ReaderReport, ReaderState};
 use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TableSchema, TenantId};
 use ordinary_tables::key::space_prefix;
@@ -33,6 +33,8 @@ const FINDING_AGE_MAX: Duration = Duration::from_secs(6 * 3_600);
 const LAG_NS_MAX: i64 = 15 * MINUTE_NS;
 /// A sender cannot see whether its rejects were applied, so it reports them for this long.
 const REJECTED_AGE_NS_MAX: i64 = HOUR_NS;
+/// The table in which a subscription keeps the changes that it could not apply.
+const CHANGES_REJECTS: &str = "cnosdb_changes_rejects";
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,19 +127,20 @@ impl Problem {
 async fn find(runtime: &QueryRuntime, timeout: Duration, age_max: Duration) -> Vec<Problem> {
     let catalog = runtime.catalog();
     let search = Search::new(runtime, &catalog, age_max);
+    let suspects = runtime.suspects.of(&catalog);
     let subsystems = [
         ask("node", timeout, of_nodes(runtime).boxed()),
         ask("reader", timeout, of_readers(runtime).boxed()),
         ask("hand-off", timeout, of_queues(runtime, &catalog).map(Ok).boxed()),
-        ask("rejects", timeout, of_rejects(runtime, &catalog, &search).boxed()),
+        ask("rejects", timeout, of_rejects(runtime, &catalog, &suspects, &search).boxed()),
         ask("rejects", timeout, of_late_rows(runtime, &catalog, &search).boxed()),
         ask("materialized view", timeout, of_views(runtime, &catalog, &search).map(Ok).boxed()),
-        ask("cold storage", timeout, of_cold_storage(runtime, &catalog).map(Ok).boxed()),
+        ask("cold storage", timeout, of_cold_storage(runtime, &catalog, &suspects).map(Ok).boxed()),
     ];
     let asked = join_all(subsystems).await.into_iter().flatten();
     asked
         .chain(of_health(runtime))
-        .chain(of_short_sets(&catalog))
+        .chain(suspects.iter().flat_map(|database| of_database(&catalog, database)))
         .chain(of_catalog(&catalog, runtime.now_ns()))
         .collect()
 }
@@ -170,11 +173,6 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
             all.push(Problem { tenant: Some(it.tenant), ..problem.within(it.database) });
         }
     }
-    for (database, table, hold) in catalog.expiry_holds() {
-        let option = if database.options.max_size_bytes.is_some() { "MAX_SIZE" } else { "TTL" };
-        let name = table.and_then(|id| catalog.table_by_id(id)).map_or(option, |it| &it.name);
-        all.push(Problem::new("expiry", name, State::Held, &hold.reason).within(Some(database.id)));
-    }
     if let Some(standby) = catalog.standby() {
         let failure = standby.error.clone().map(|error| (State::Failing, error));
         let trouble = failure.or_else(|| lag(now_ns, standby.time_ns));
@@ -197,15 +195,20 @@ fn of_health(runtime: &QueryRuntime) -> impl Iterator<Item = Problem> {
     })
 }
 
-fn of_short_sets(catalog: &Catalog) -> impl Iterator<Item = Problem> {
-    let mut counts = BTreeMap::<DatabaseId, usize>::new();
-    for (bucket, _) in cluster::short_sets(catalog) {
-        *counts.entry(bucket.database).or_default() += 1;
+/// Lists what holds up the expiry of a database, and its short replica sets.
+fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (table, hold) in database.expired.holds() {
+        let option = if database.options.max_size_bytes.is_some() { "MAX_SIZE" } else { "TTL" };
+        let name = table.and_then(|id| catalog.table_by_id(id)).map_or(option, |it| &it.name);
+        all.push(Problem::new("expiry", name, State::Held, &hold.reason));
     }
-    counts.into_iter().map(|(database, count)| {
+    let count = cluster::short_sets_count(catalog, database.id);
+    if count > 0 {
         let detail = format!("{count} replica sets have too few replicas: run REPLICA GROW");
-        Problem::new("replicas", "REPLICA", State::Behind, detail).within(Some(database))
-    })
+        all.push(Problem::new("replicas", "REPLICA", State::Behind, detail));
+    }
+    all.into_iter().map(|problem| problem.within(Some(database.id))).collect()
 }
 
 async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
@@ -280,11 +283,12 @@ async fn of_queues(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
 async fn of_rejects(
     runtime: &QueryRuntime,
     catalog: &Catalog,
+    suspects: &[&Database],
     search: &Search<'_>,
 ) -> cluster::Result<Vec<Problem>> {
     let (mut tables, mut all) = (Vec::new(), Vec::new());
-    for database in catalog.all_databases() {
-        let table = catalog.relation(database.id, "cnosdb_changes_rejects");
+    for database in suspects {
+        let table = catalog.relation(database.id, CHANGES_REJECTS);
         tables.extend(
             table.map(|table| (table, "correct their cause and run APPLY REJECTS, or delete them")),
         );
@@ -341,9 +345,12 @@ async fn of_rejected_keys(
     }))
 }
 
-async fn of_cold_storage(runtime: &QueryRuntime, catalog: &Catalog) -> Vec<Problem> {
-    if catalog.bases().next().is_none() && catalog.all_databases().all(|it| it.cold.store.is_none())
-    {
+async fn of_cold_storage(
+    runtime: &QueryRuntime,
+    catalog: &Catalog,
+    suspects: &[&Database],
+) -> Vec<Problem> {
+    if catalog.bases().next().is_none() && suspects.iter().all(|it| it.cold.store.is_none()) {
         return Vec::new();
     }
     let errors = runtime.cold().last_errors().await;

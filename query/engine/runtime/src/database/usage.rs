@@ -89,15 +89,22 @@ impl Counted {
 
 /// The counters of one key.
 #[derive(Debug, Default)]
-pub struct Counters([AtomicU64; COUNTED.len()]);
+pub struct Counters {
+    counts: [AtomicU64; COUNTED.len()],
+    /// That of their [`Usage`].
+    additions: Arc<AtomicU64>,
+}
 
 impl Counters {
     pub fn add(&self, what: Counted, by: u64) {
-        self.0[what as usize].fetch_add(by, Ordering::Relaxed);
+        if by > 0 {
+            self.counts[what as usize].fetch_add(by, Ordering::Relaxed);
+            self.additions.fetch_add(1, Ordering::Release);
+        }
     }
 
     pub fn get(&self, what: Counted) -> u64 {
-        self.0[what as usize].load(Ordering::Relaxed)
+        self.counts[what as usize].load(Ordering::Relaxed)
     }
 }
 
@@ -125,7 +132,10 @@ impl RouteUsage {
 
 /// All counters of this node.
 #[derive(Clone, Debug, Default)]
-pub struct Usage(Arc<RwLock<HashMap<UsageKey, Arc<Counters>>>>);
+pub struct Usage {
+    counters: Arc<RwLock<HashMap<UsageKey, Arc<Counters>>>>,
+    additions: Arc<AtomicU64>,
+}
 
 /// Counts the writes of a user under the databases that they go to.
 #[derive(Clone, Debug)]
@@ -153,38 +163,40 @@ impl WriteUsage {
 impl Usage {
     /// Returns the counters of a key, to be kept by who counts often.
     pub fn of(&self, key: UsageKey) -> Arc<Counters> {
-        if let Some(found) = self.0.read().get(&key) {
+        if let Some(found) = self.counters.read().get(&key) {
             return Arc::clone(found);
         }
-        Arc::clone(self.0.write().entry(key).or_default())
+        Arc::clone(self.counters.write().entry(key).or_insert_with(|| self.new_counters()))
     }
 
     /// Returns all there is, in order.
     pub fn all(&self) -> Vec<(UsageKey, Arc<Counters>)> {
-        let counters = self.0.read();
+        let counters = self.counters.read();
         let mut all: Vec<_> =
             counters.iter().map(|(key, counters)| (key.clone(), Arc::clone(counters))).collect();
         all.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         all
     }
 
-    /// Returns a number that changes whenever something is counted.
-    pub(crate) fn total(&self) -> u64 {
-        let all = self.0.read();
-        let counts = all.values().flat_map(|counters| COUNTED.map(|what| counters.get(what)));
-        counts.fold(0, u64::wrapping_add)
+    /// Returns a number that grows whenever something is counted. The counters show all that it covers.
+    pub(crate) fn additions_count(&self) -> u64 {
+        self.additions.load(Ordering::Acquire)
+    }
+
+    fn new_counters(&self) -> Arc<Counters> {
+        Arc::new(Counters { counts: Default::default(), additions: Arc::clone(&self.additions) })
     }
 
     /// Moves what was counted under one key to another; `None` forgets it. Returns whether any has changed.
     pub(crate) fn rename(&self, name: impl Fn(&UsageKey) -> Option<UsageKey>) -> bool {
-        let mut all = self.0.write();
+        let mut all = self.counters.write();
         let old: Vec<_> =
             all.keys().filter(|key| name(key).as_ref() != Some(*key)).cloned().collect();
         let has_changed = !old.is_empty();
         for key in old {
             let Some(counters) = all.remove(&key) else { continue };
             if let Some(renamed) = name(&key) {
-                let sum = all.entry(renamed).or_default();
+                let sum = all.entry(renamed).or_insert_with(|| self.new_counters());
                 COUNTED.into_iter().for_each(|what| sum.add(what, counters.get(what)));
             }
         }

@@ -77,6 +77,8 @@ pub(super) struct DailyUsage {
     today: Day,
     /// The sums of each tenant's counters that some day has already.
     added: HashMap<TenantId, [u64; BILLED.len()]>,
+    /// How often something had been counted before these sums were taken.
+    additions_count: u64,
     /// The catalog of the last update, which still names a tenant that was dropped since.
     catalog: Arc<Catalog>,
     is_changed: bool,
@@ -114,6 +116,7 @@ impl DailyUsage {
         let now_ns = runtime.now_ns();
         let daily = Arc::new(tokio::sync::Mutex::new(Self {
             today: read_day(runtime, now_ns.div_euclid(DAY_NS)).await,
+            additions_count: runtime.usage().additions_count(),
             added: sums_by_tenant(runtime.usage()),
             catalog: runtime.catalog(),
             is_changed: false,
@@ -142,7 +145,23 @@ impl DailyUsage {
 
     async fn update(&mut self, runtime: &QueryRuntime) {
         let catalog = runtime.catalog();
-        let sums = sums_by_tenant(runtime.usage());
+        let additions_count = runtime.usage().additions_count();
+        if std::mem::replace(&mut self.additions_count, additions_count) != additions_count {
+            self.add_growth(&catalog, sums_by_tenant(runtime.usage()));
+        }
+        for (tenant, cpu_ns) in runtime.watchdog().take_cpu_ns() {
+            self.add(&catalog, tenant, TenantUsage { cpu_ns, ..TenantUsage::default() });
+        }
+        self.catalog = catalog;
+
+        let number = runtime.now_ns().div_euclid(DAY_NS);
+        if number != self.today.number {
+            self.write(runtime).await;
+            (self.today, self.measured_ns) = (read_day(runtime, number).await, i64::MIN);
+        }
+    }
+
+    fn add_growth(&mut self, catalog: &Catalog, sums: HashMap<TenantId, [u64; BILLED.len()]>) {
         for (tenant, sum) in &sums {
             let before = self.added.get(tenant).copied().unwrap_or_default();
             let [rows_written, bytes_written, rows_read, bytes_read]: [u64; BILLED.len()] =
@@ -154,18 +173,9 @@ impl DailyUsage {
                 bytes_read,
                 ..TenantUsage::default()
             };
-            self.add(&catalog, *tenant, growth);
+            self.add(catalog, *tenant, growth);
         }
-        for (tenant, cpu_ns) in runtime.watchdog().take_cpu_ns() {
-            self.add(&catalog, tenant, TenantUsage { cpu_ns, ..TenantUsage::default() });
-        }
-        (self.added, self.catalog) = (sums, catalog);
-
-        let number = runtime.now_ns().div_euclid(DAY_NS);
-        if number != self.today.number {
-            self.write(runtime).await;
-            (self.today, self.measured_ns) = (read_day(runtime, number).await, i64::MIN);
-        }
+        self.added = sums;
     }
 
     fn add(&mut self, catalog: &Catalog, tenant: TenantId, mut growth: TenantUsage) {
@@ -273,7 +283,7 @@ async fn answer(
 
 fn sums_by_tenant(usage: &Usage) -> HashMap<TenantId, [u64; BILLED.len()]> {
     let mut sums = HashMap::<TenantId, [u64; BILLED.len()]>::new();
-    for (key, counters) in usage.0.read().iter() {
+    for (key, counters) in usage.counters.read().iter() {
         for (sum, counted) in sums.entry(key.tenant).or_default().iter_mut().zip(BILLED) {
             *sum = sum.saturating_add(counters.get(counted));
         }

@@ -84,24 +84,31 @@ impl QueryRuntime {
 }
 
 async fn keep(database: &QueryRuntime, daily: &SharedDailyUsage, stop: &CancellationToken) {
-    let (mut total, mut version) = (database.usage().total(), None);
+    let (mut additions_count, mut version) = (database.usage().additions_count(), None);
+    let mut statements_count = 0_u64;
     let (mut is_changed, mut intervals_to_skip) = (false, 0_usize);
     loop {
         let last = tokio::time::timeout(INTERVAL, stop.cancelled()).await.is_ok();
         database.running().slow.save(database.cluster()).await;
-        database.statistics.keep_within_memory();
-        let earlier_total = std::mem::replace(&mut total, database.usage().total());
-        is_changed |= total != earlier_total;
+        let ended_count = database.running().ended().values().map(|ended| ended.count).sum();
+        if std::mem::replace(&mut statements_count, ended_count) != ended_count {
+            database.statistics.keep_within_memory();
+        }
+        let earlier = std::mem::replace(&mut additions_count, database.usage().additions_count());
+        is_changed |= additions_count != earlier;
+        let may_write = last || intervals_to_skip == 0;
         {
             // The day gets the last counts of a dropped tenant, and sees no counter that is being moved.
             let mut daily = daily.lock().await;
             let catalog = database.catalog();
             daily.keep(database, last).await;
-            if version.replace(catalog.version()) != Some(catalog.version()) || is_changed {
+            if version.replace(catalog.version()) != Some(catalog.version())
+                || (is_changed && may_write)
+            {
                 is_changed |= forget_dropped(database, &catalog);
             }
         }
-        if is_changed && (last || intervals_to_skip == 0) {
+        if is_changed && may_write {
             let bytes = encode(database.usage());
             intervals_to_skip = (bytes.len() / BYTES_PER_INTERVAL).min(SKIPPED_INTERVALS_MAX);
             match database.cluster().replace_own_file(FILE, bytes).await {
