@@ -129,6 +129,7 @@ class Statements(random.Random):
             f"time BETWEEN {time} AND {time} + interval '{self.choice([-1, 0, 2, 30])} hours'",
             f"time IN ({time}, {self.constant('time')}, {self.constant('time')}, {self.constant('time')})",
             f"device IS NULL AND time > {time} AND v < 500",
+            self.choice([f"device = {device}", f"(device, time) {self.choice(['>', '<='])} ({device}, {time})", f"item IN ({device}, 700) AND v < 900"]),
         ])
 
     def series_query(self):

@@ -95,6 +95,15 @@ class Ends(Beside):
             f"SELECT min(time), max(time) FROM m JOIN (VALUES (1, {START} + interval '1 day')) k (id, since) ON device = id AND time > since",
         )
 
+    def test_below_a_filter_both_ends_are_read_in_steps(self):
+        self.create("f", "time timestamptz, device int, v int", time="time", segment_by="device")
+        self.both(f"INSERT INTO f SELECT {START} + i * interval '1 second', i % 10, i FROM generate_series(0, 49999) i")
+        query = "SELECT min(time), max(time) FROM f WHERE {}"
+        # Each end, or both, may have no row that passes.
+        for condition in "v % 1000 = 7", "v % 40000 = 7", "v % 50000 > 30000", "v % 50000 = 25000", "v % 2 = 5":
+            self.both(*[query.format(condition)] * 3)
+        self.assertLess(read_by_us(self.ours, query.format("v % 1000 = 7 OR device = 3")), 10_000)
+
     def test_they_open_only_the_buckets_at_both_ends(self):
         self.ours.execute("CREATE DATABASE days WITH VNODE_DURATION '1d'")
         self.ours.execute("USE days")
