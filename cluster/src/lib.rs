@@ -120,10 +120,10 @@ pub use transaction::write_set::{RowChange, UncommittedChange};
 pub use tskv::records::Record;
 pub use tskv::wal::WalTotals;
 pub use tskv::{
-    Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, Probes, RecordedChange,
-    RowCondition, RowFilter, RowGroupStatistics, ScanColumn, ScanRequest, Seek, SeriesFilter,
-    StatePart, StateRequest, TagTest, TopTimes, Turn, ValueBound, ValueHash, ValueTest, VnodeScan,
-    join_ranges,
+    Comparison, Ends, ExactCounts, FieldStatistics, Fill, Lookup, Number, NumericPart, Probes,
+    RecordedChange, RowCondition, RowFilter, RowGroupStatistics, ScanColumn, ScanRequest, Seek,
+    SeriesFilter, StatePart, StateRequest, TagTest, TopTimes, Turn, ValueBound, ValueHash,
+    ValueTest, VnodeScan, join_ranges,
 };
 pub use write::Consistency;
 use write::hand_off::HandOff;

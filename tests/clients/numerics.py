@@ -94,6 +94,54 @@ class BesidePostgres(unittest.TestCase):
                 self.compare(query.format(series))
             self.assertEqual("numeric_texts" in str(answer(self.db, "EXPLAIN " + query.format("> 0"))), takes_texts, query)
 
+    def test_window_states_of_stored_texts_keep_digits_and_scales(self):
+        def explained(query):
+            return str(answer(self.db, f"EXPLAIN ANALYZE {query}"))
+
+        self.compare("CREATE TABLE billed (at timestamptz NOT NULL, k int NOT NULL, n int, v numeric, PRIMARY KEY (k, at))")
+        self.db.execute("SELECT create_hypertable('billed', 'at')")
+        # By series: mixed scales, sums beyond 128 bits, long values, values that are no numbers, and none at all.
+        values = f"""CASE g % 5 WHEN 0 THEN round((g * 7919 % 100003 - 50000) / 997.0, g % 7) WHEN 1 THEN {"9" * 37} - g
+            WHEN 2 THEN CASE WHEN g % 400 = 2 THEN g * 1e-45 WHEN g % 9000 = 7 THEN g * -1e60 WHEN g % 3 > 0 THEN g END
+            WHEN 3 THEN CASE WHEN g = 8 THEN 'NaN' WHEN g IN (8003, 16003) THEN 'inf' WHEN g IN (8008, 23003) THEN '-inf' ELSE g * 0.5 END END"""
+        self.compare(f"INSERT INTO billed SELECT to_timestamp(g / 5 * 60), g % 5, g, {values} FROM generate_series(0, 29999) g")
+        for db in self.db, self.judge:
+            with db.cursor().copy("COPY billed FROM STDIN") as copy:
+                for k, text in enumerate(["1e2", " +.50 ", "-0.000", "007.", "nan", "-inf", "1E-3"], 5):
+                    copy.write(f"1970-01-02 00:00Z\t{k}\t0\t{text}\n")
+        self.db.execute("COMPACT DATABASE public")
+        daily = "SELECT k, at::date, count(v), sum(v), avg(v), min(v), max(v), max(n) FROM billed GROUP BY 1, 2"
+        queries = [
+            daily,
+            "SELECT date_trunc('day', at), avg(v) FILTER (WHERE v IS NOT NULL) FROM billed WHERE k < 3 GROUP BY 1",
+            "SELECT k, sum(v), max(v) FROM billed WHERE at >= '1970-01-01 07:30Z' AND at < '1970-01-04 01:00Z' GROUP BY 1",
+            "SELECT avg(v), min(v) FROM billed WHERE k IN (0, 2, 4)",
+        ]
+        for query in queries:
+            self.assertIn("window_states", explained(query))
+        self.assertIn("row_groups_read=0", explained(daily))
+        self.assertNotIn("window_states", explained("SELECT at::date, stddev(v) FROM billed GROUP BY 1"))
+        for change in (
+            "SELECT 1",
+            "INSERT INTO billed VALUES ('1970-01-02 03:00:30Z', 0, 0, 1e-9), ('1970-01-09Z', 4, 0, 2.50)",
+            "UPDATE billed SET v = 77.7700000001 WHERE k = 0 AND at = '1970-01-03 03:00Z'",
+            "DELETE FROM billed WHERE k = 3 AND v IN ('NaN', '-inf')",
+            "ALTER TABLE billed DROP v; ALTER TABLE billed ADD v numeric DEFAULT 0.10",
+        ):
+            for statement in change, *queries:
+                self.compare(statement)
+
+    def test_stored_texts_do_not_outlive_their_rows_as_doubles_do(self):
+        with psycopg.connect(self.url, autocommit=True) as db:
+            db.execute(f"{DIALECT}; CREATE DATABASE aged WITH TTL '30d' DOWNSAMPLE '1h:1y'")
+            db.execute("USE aged")
+            db.execute("CREATE TABLE t (at timestamptz NOT NULL, v numeric, f float8) WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day')")
+            db.execute("INSERT INTO t SELECT date_trunc('day', now()) - g * interval '1 minute', 0.5, 0.5 FROM generate_series(1, 2880) g")
+            db.execute("COMPACT DATABASE aged")
+            db.execute("SELECT drop_chunks('t', older_than => (SELECT min(at) + interval '1 day' FROM t))")
+            sums = [[str(row[0]) for row in db.execute(f"SELECT sum({name}) FROM t GROUP BY time_bucket('1 day', at)")] for name in "vf"]
+            self.assertEqual(sums, [["720.0"], ["720.0", "720.0"]])
+
     def test_parameters_and_binary_results_keep_every_digit(self):
         self.compare("CREATE TABLE sent (id serial PRIMARY KEY, x numeric)")
         for text in "1.50", "-0.000", "NaN", "-Infinity", "1" * 70 + ".25", "1e-60":

@@ -137,4 +137,6 @@ pub use snapshot::Snapshot;
 pub use tsm::{FooterBudget, Lookup, ValueHash};
 pub use vnode::{MemcacheGauge, Progress, Vnode, VnodeConfig, VnodeSize};
 pub use wal;
-pub use window_states::{Distinct, Percentiles, StatePart, StateRequest, States as StateList};
+pub use window_states::{
+    Distinct, NumericPart, Percentiles, StatePart, StateRequest, States as StateList,
+};

@@ -2,6 +2,7 @@
 //!
 //! Invariant: each row counts exactly once. Where sources share a key, the rows of all of them are merged. In all other
 //! times each file counts by itself: `cover` chooses those that are read from its layers, and `rows` folds the rest.
+//! No layer has the parts of numerics. For those, the cached states of row groups take the place of its groups.
 //! Memory: one unit of states, a few decoded state groups, and what the reading of rows takes.
 
 mod cover;
@@ -33,6 +34,8 @@ const UNIT_STATES: Range<usize> = 256..65_536;
 const WINDOWS_FEW: usize = 16;
 /// The same for its rows in memory, where counting them takes a search of each run.
 const MEMORY_WINDOWS_FEW: usize = 64;
+/// A unit has about so many rows at most if its row groups may have to be folded, so that a query can stop.
+const FOLDED_ROWS_MAX: usize = 1 << 20;
 /// Decoded state groups that are kept, for series that share them.
 const GROUPS_AT_HAND: usize = 8;
 
@@ -77,7 +80,8 @@ pub(crate) struct StateReader {
     state_rows: usize,
 }
 
-/// A state group: the numbers of its file among those with states, of its layer, and its own.
+/// A state group: the numbers of its file among those with states, of its layer, and its own. With
+/// numerics, that is the number of a row group.
 type GroupPlace = (usize, usize, usize);
 
 /// The series of a unit: ascending ids, and the place of each in the order of the reading.
@@ -87,6 +91,11 @@ struct UnitSeries {
 }
 
 impl StateQuery {
+    /// Returns whether it wants parts that only rows have.
+    fn has_numerics(&self) -> bool {
+        self.layout.iter().any(|field| field.numerics().next().is_some())
+    }
+
     /// Returns whether windows of a step lie within those that are wanted.
     fn takes_step(&self, step_ns: i64) -> bool {
         self.step_ns.is_none_or(|wanted| wanted % step_ns == 0)
@@ -98,6 +107,7 @@ impl StateQuery {
             None => field.sketches().next().is_none(),
             Some(set) => {
                 set.fields.contains(&(field.id, field.value_type))
+                    && field.numerics().next().is_none()
                     && field.sketches().all(|kind| set.sketches.contains(&(field.id, kind)))
             }
         };
@@ -241,20 +251,34 @@ impl StateReader {
         if self.times.is_empty() {
             return None;
         }
-        let (most, mut states) = (self.query.unit_states(), 0);
+        let (most, mut states, mut rows) = (self.query.unit_states(), 0, 0);
         while !self.unread.is_empty() && self.unread.start - start < UNIT_SERIES_MAX {
-            let more = self.states_about(self.series[self.unread.start]);
-            if self.unread.start > start && states + more > most {
+            let id = self.series[self.unread.start];
+            let more = (states + self.states_about(id), rows + self.rows_to_fold(id));
+            if self.unread.start > start && (more.0 > most || more.1 > FOLDED_ROWS_MAX) {
                 break;
             }
-            states += more;
+            (states, rows) = more;
             self.unread.start += 1;
+        }
+        if rows > FOLDED_ROWS_MAX {
+            let parts = rows.div_ceil(FOLDED_ROWS_MAX);
+            self.slices = self.rows.slices(self.series[start], parts).into();
+            return self.next_unit();
         }
         if states > most {
             self.slices = self.slices_of(&[self.series[start]]).into();
             return self.next_unit();
         }
         (self.unread.start > start).then_some((start..self.unread.start, self.times))
+    }
+
+    /// Returns about how many rows of a series are folded for their numerics, unless the cache has the states.
+    fn rows_to_fold(&self, id: u32) -> usize {
+        if !self.query.has_numerics() {
+            return 0;
+        }
+        self.rows.groups_of(id).map(|group| (group.rows / group.series_count.max(1)) as usize).sum()
     }
 
     /// Returns about how many states a series has, rather too many.
@@ -360,6 +384,11 @@ impl StateReader {
         let of_layer = self.stored[file].layer(layer);
         let mut asked: Vec<(usize, usize, TimeRange)> = Vec::new();
         for (number, times) in wanted {
+            if self.query.has_numerics() {
+                let groups = self.stored[file].row_groups_with(unit.ids[*number], *times);
+                asked.extend(groups.map(|group| (group, *number, *times)));
+                continue;
+            }
             let groups = of_layer.groups_with(unit.ids[*number]);
             let groups = groups.filter(|(_, group)| group.times.overlaps(times));
             asked.extend(groups.map(|(group, _)| (group, *number, *times)));
@@ -395,7 +424,7 @@ impl StateReader {
     }
 
     /// Takes a state group out of the cache, or decodes it. Sketches are not cached: their size is not known.
-    fn decoded(&self, (file, layer, group): GroupPlace) -> Result<Arc<States>> {
+    fn decoded(&mut self, (file, layer, group): GroupPlace) -> Result<Arc<States>> {
         let (stored, wanted) = (&self.stored[file], self.query.layout.as_slice());
         let layout = BuildHasherDefault::<DefaultHasher>::default().hash_one(wanted);
         let part =
@@ -407,7 +436,16 @@ impl StateReader {
             return Ok(states);
         }
         let layer = stored.layer(layer);
-        let states = Arc::new(stored.file.read_states(layer, &layer.groups()[group], wanted)?);
+        let states = Arc::new(if self.query.has_numerics() {
+            self.rows.recent_groups.groups += 1;
+            let run = stored.file.read(&stored.file.groups()[group], &self.rows.fields)?;
+            let mut states = States::new(Some(layer.step_ns), wanted);
+            let values = |id| run.column(id).map(|column| &column.values);
+            states.add_rows((&run.series, &run.times), |id| id, values);
+            states
+        } else {
+            stored.file.read_states(layer, &layer.groups()[group], wanted)?
+        });
         if wanted.iter().all(|field| field.sketches().next().is_none()) {
             let cached = Cached::States(wanted.into(), Arc::clone(&states));
             self.rows.recent_groups.offer(&stored.file, part, cached, 0);

@@ -365,6 +365,7 @@ impl Query {
             StatePart::Sum => Part::Value(values().reduce(Value::plus).unwrap()),
             StatePart::Min => Part::Value(values().min().unwrap()),
             StatePart::Max => Part::Value(values().max().unwrap()),
+            StatePart::Numeric(_) => unreachable!("the model has no numerics"),
             StatePart::First | StatePart::FirstTime => self.end(part, timed[0]),
             StatePart::Last | StatePart::LastTime => self.end(part, timed[timed.len() - 1]),
             StatePart::Sketch(SketchKind::Percentiles) => Part::Weight(
@@ -452,6 +453,7 @@ impl Query {
                 }
                 StatePart::Min => Part::Value(values().min().unwrap()),
                 StatePart::Max => Part::Value(values().max().unwrap()),
+                StatePart::Numeric(_) => unreachable!("the model has no numerics"),
                 StatePart::First => self.end(*part, timed().min().unwrap()),
                 StatePart::Last => self.end(*part, timed().max().unwrap()),
                 StatePart::FirstTime => Part::End(there().map(time_of).min().unwrap(), None),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, Decimal128Array, Float64Array, Int64Array, NullArray,
-    TimestampNanosecondArray, UInt64Array,
+    StringArray, TimestampNanosecondArray, UInt64Array,
 };
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
@@ -13,6 +13,7 @@ use model::{ColumnId, ValueType};
 
 use crate::field::FieldStates;
 use crate::list::States;
+use crate::numerics::Numeric;
 use crate::request::StatePart;
 
 impl States {
@@ -62,6 +63,10 @@ impl FieldStates {
                 let sketches = sketches.iter_mut().zip(&self.counts);
                 let bytes = sketches.map(|(sketch, count)| (*count > 0).then(|| sketch.encode()));
                 Arc::new(bytes.collect::<BinaryArray>())
+            }
+            StatePart::Numeric(part) => {
+                let all = self.numerics_of(part)?.iter();
+                Arc::new(all.map(|one| one.as_ref().map(Numeric::to_text)).collect::<StringArray>())
             }
         })
     }

@@ -5,12 +5,13 @@
 
 use std::ops::Range;
 
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
 use model::windows::SketchKind;
 use model::{ColumnId, ValueType};
 
+use crate::numerics::{Numeric, NumericPart};
 use crate::request::{FieldLayout, StatePart};
 use crate::sketches::Sketch;
 
@@ -34,6 +35,7 @@ pub(crate) struct FieldStates {
     pub(crate) first: Option<Vec<(i64, u64)>>,
     pub(crate) last: Option<Vec<(i64, u64)>>,
     pub(crate) sketches: Vec<(SketchKind, Vec<Sketch>)>,
+    pub(crate) numerics: Vec<(NumericPart, Vec<Option<Numeric>>)>,
 }
 
 /// A type of values that have an order.
@@ -137,10 +139,11 @@ impl FieldStates {
             first: (has(StatePart::First) || has(StatePart::FirstTime)).then(Vec::new),
             last: (has(StatePart::Last) || has(StatePart::LastTime)).then(Vec::new),
             sketches: layout.sketches().map(|kind| (kind, Vec::new())).collect(),
+            numerics: layout.numerics().map(|part| (part, Vec::new())).collect(),
         }
     }
 
-    /// Returns the bytes of one state, without its sketches.
+    /// Returns the bytes of one state, without its sketches and numerics.
     pub(crate) fn state_bytes(&self) -> usize {
         fn of<T>(column: Option<&Vec<T>>) -> usize {
             column.map_or(0, |_| size_of::<T>())
@@ -148,6 +151,12 @@ impl FieldStates {
         let sums = of(self.float_sums.as_ref()) + of(self.integer_sums.as_ref());
         let ends = of(self.first.as_ref()) + of(self.last.as_ref());
         size_of::<u64>() + sums + of(self.min.as_ref()) + of(self.max.as_ref()) + ends
+    }
+
+    /// Returns the bytes of the numerics of all states.
+    pub(crate) fn numeric_bytes(&self) -> usize {
+        let all = self.numerics.iter().flat_map(|(_, all)| all);
+        all.map(|one| size_of_val(one) + one.as_ref().map_or(0, Numeric::long_bytes)).sum()
     }
 
     /// Appends states without values, up to this many.
@@ -165,6 +174,7 @@ impl FieldStates {
         for (kind, sketches) in &mut self.sketches {
             sketches.resize_with(len, || Sketch::new(*kind));
         }
+        self.numerics.iter_mut().for_each(|(_, all)| all.resize(len, None));
     }
 
     /// Removes the first states and returns them.
@@ -172,7 +182,7 @@ impl FieldStates {
         fn take<T>(column: &mut Option<Vec<T>>, len: usize) -> Option<Vec<T>> {
             column.as_mut().map(|column| column.drain(..len).collect())
         }
-        let sketches = self.sketches.iter_mut();
+        let (sketches, numerics) = (self.sketches.iter_mut(), self.numerics.iter_mut());
         Self {
             id: self.id,
             value_type: self.value_type,
@@ -184,6 +194,7 @@ impl FieldStates {
             first: take(&mut self.first, len),
             last: take(&mut self.last, len),
             sketches: sketches.map(|(kind, all)| (*kind, all.drain(..len).collect())).collect(),
+            numerics: numerics.map(|(part, all)| (*part, all.drain(..len).collect())).collect(),
         }
     }
 
@@ -209,6 +220,17 @@ impl FieldStates {
                     let nulls = nulls.map(|nulls| nulls.slice(items.start, items.len()));
                     let nulls = nulls.map_or(0, |nulls| nulls.null_count());
                     self.counts[*target] += (items.len() - nulls) as u64;
+                }
+                self.add_numerics(values.as_string(), spans);
+            }
+        }
+    }
+
+    fn add_numerics(&mut self, texts: &StringArray, spans: &[Span]) {
+        for (part, all) in &mut self.numerics {
+            for Span { target, items } in spans {
+                for row in items.clone().filter(|row| texts.is_valid(*row)) {
+                    part.add(&mut all[*target], Numeric::parse(texts.value(row)));
                 }
             }
         }
@@ -289,6 +311,13 @@ impl FieldStates {
         for (kind, sketches) in &mut self.sketches {
             copy(Some(sketches), other.sketches_of(*kind), spans);
         }
+        for (part, all) in &mut self.numerics {
+            copy(Some(all), other.numerics_of(*part), spans);
+        }
+    }
+
+    pub(crate) fn numerics_of(&self, part: NumericPart) -> Option<&Vec<Option<Numeric>>> {
+        self.numerics.iter().find(|(other, _)| *other == part).map(|(_, all)| all)
     }
 
     fn sketches_of(&self, kind: SketchKind) -> Option<&Vec<Sketch>> {
@@ -319,6 +348,12 @@ impl FieldStates {
         for (kind, sketches) in &mut self.sketches {
             let more = other.sketches_of(*kind).expect("the source has the parts of the target");
             moves.iter().for_each(|(target, item, _)| sketches[*target].merge(&more[*item]));
+        }
+        for (part, all) in &mut self.numerics {
+            let more = other.numerics_of(*part).expect("the source has the parts of the target");
+            for (target, item, _) in &moves {
+                more[*item].iter().for_each(|value| part.add(&mut all[*target], value.clone()));
+            }
         }
     }
 

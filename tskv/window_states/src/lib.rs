@@ -7,6 +7,7 @@
 //! | `request`  | which parts of states a query wants                    |
 //! | `list`     | states in columns, and which rows belong to which      |
 //! | `field`    | the states of one field: folding and merging           |
+//! | `numerics` | exact sums and extremes of texts that spell numbers    |
 //! | `sketches` | percentiles and distinct counts in little space        |
 //! | `arrays`   | states as Arrow arrays                                 |
 //! | `pages`    | states as bytes                                        |
@@ -16,11 +17,13 @@
 mod arrays;
 mod field;
 mod list;
+mod numerics;
 mod pages;
 mod request;
 mod sketches;
 
 pub use list::{States, Stretch};
 pub use model::windows::SketchKind;
+pub use numerics::NumericPart;
 pub use request::{FieldLayout, StatePart, StateRequest, states_within};
 pub use sketches::{Distinct, Percentiles};

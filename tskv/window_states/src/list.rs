@@ -63,7 +63,8 @@ impl States {
     /// Returns about how many bytes they take, without their sketches.
     pub fn bytes_about(&self) -> usize {
         let of_fields: usize = self.fields.iter().map(FieldStates::state_bytes).sum();
-        self.len() * (size_of::<(u32, i64, i64, u64)>() + of_fields) + size_of::<Self>()
+        let numerics: usize = self.fields.iter().map(FieldStates::numeric_bytes).sum();
+        self.len() * (size_of::<(u32, i64, i64, u64)>() + of_fields) + numerics + size_of::<Self>()
     }
 
     /// Returns the series of each state.

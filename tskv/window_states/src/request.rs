@@ -8,6 +8,8 @@ use model::windows::{SketchKind, WindowSet};
 use model::{ColumnId, ValueType};
 use serde::{Deserialize, Serialize};
 
+use crate::numerics::NumericPart;
+
 /// About how many bytes of memory a state takes without fields, for a field, and for a sketch.
 const KEY_BYTES: usize = 28;
 const FIELD_BYTES: usize = 72;
@@ -34,6 +36,8 @@ pub enum StatePart {
     LastTime,
     /// The bytes of a [`crate::Percentiles`] or a [`crate::Distinct`].
     Sketch(SketchKind),
+    /// A part of the numerics that texts spell. It is neither stored nor sent to another node.
+    Numeric(NumericPart),
 }
 
 /// Asks a scan for states instead of rows.
@@ -74,6 +78,7 @@ impl StatePart {
         match (self, of) {
             (Self::Count, _) => Some(DataType::Int64),
             (Self::Sketch(SketchKind::Distinct), _) => Some(DataType::Binary),
+            (Self::Numeric(_), _) => (of == ValueType::Str).then_some(DataType::Utf8),
             (_, ValueType::Str) | (Self::Sum | Self::Sketch(_), ValueType::Bool) => None,
             (Self::Sketch(_), _) => Some(DataType::Binary),
             (Self::Sum, ValueType::F64) => Some(DataType::Float64),
@@ -144,6 +149,14 @@ impl FieldLayout {
     /// Returns whether it has the first or last value, which depend on the order of rows with one time.
     pub fn depends_on_order(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, StatePart::First | StatePart::Last))
+    }
+
+    /// Returns its parts of numerics.
+    pub fn numerics(&self) -> impl Iterator<Item = NumericPart> {
+        self.parts.iter().filter_map(|part| match part {
+            StatePart::Numeric(part) => Some(*part),
+            _ => None,
+        })
     }
 
     /// Returns its sketches.

@@ -81,6 +81,7 @@ pub(super) fn part_name(part: StatePart) -> &'static str {
         StatePart::LastTime => "last_ns",
         StatePart::Sketch(SketchKind::Percentiles) => "percentiles",
         StatePart::Sketch(SketchKind::Distinct) => "distinct",
+        StatePart::Numeric(_) => "numeric",
     }
 }
 

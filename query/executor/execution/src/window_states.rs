@@ -9,6 +9,7 @@
 //! | `grain`     | the windows within which an expression does not change |
 //! | `functions` | the partial results of aggregate functions             |
 //! | `digests`   | stored t-digests as DataFusion's partial results       |
+//! | `numerics`  | sums and extremes of numerics that are stored as texts |
 //! | `history`   | what outlives the TTL                                  |
 //! | `joins`     | states that pass through joins with other tables       |
 
@@ -17,6 +18,7 @@ mod functions;
 pub(crate) mod grain;
 pub mod history;
 mod joins;
+mod numerics;
 
 use std::sync::Arc;
 
@@ -113,7 +115,7 @@ impl Rollup {
         }
         // The newest rows, the index and the statistics of row groups answer these with less.
         let is_cheap = !functions.iter().any(StateFunction::needs_all_rows)
-            || (!functions.iter().any(StateFunction::is_sketch)
+            || (!functions.iter().any(StateFunction::lacks_statistics)
                 && ((keys.is_empty() && scan.is_known())
                     || (input.filters.is_empty() && scan.may_know_groups())));
         if !scan.can_yield_states() || (!grain.is_of_time() && is_cheap) {

@@ -55,6 +55,9 @@ pub(super) fn stored(
     mut times: TimeRange,
     query: &StateQuery,
 ) -> (TimeRange, Vec<Stored>, Vec<(ColumnId, ValueType)>) {
+    if query.has_numerics() && pinned.closed.is_some() {
+        return (TimeRange::EMPTY, Vec::new(), Vec::new());
+    }
     let kept = pinned.closed.as_ref().map(|kept| kept.of(table));
     let (part, only) = kept.as_ref().and_then(|kept| query.partial_set(kept)).unzip();
     let query = part.as_ref().unwrap_or(query);
@@ -103,6 +106,14 @@ impl Stored {
 
     pub(super) fn layers(&self) -> impl Iterator<Item = &Layer> {
         (0..self.layers.len()).map(|number| self.layer(number))
+    }
+
+    /// Returns the numbers of the row groups that may have rows of a series within some times.
+    pub(super) fn row_groups_with(&self, id: u32, times: TimeRange) -> impl Iterator<Item = usize> {
+        let (groups, of_table) = (self.file.groups(), self.file.groups_of(self.table));
+        let before = groups[of_table.clone()].partition_point(|group| group.series.1 < id);
+        let numbers = of_table.skip(before).take_while(move |at| groups[*at].series.0 <= id);
+        numbers.filter(move |at| groups[*at].times.overlaps(&times))
     }
 
     /// Returns about how many rows lie in whole windows within some times.

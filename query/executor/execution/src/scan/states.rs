@@ -50,6 +50,13 @@ pub(crate) struct StateQuery {
     pub(crate) parts: Vec<FieldPart>,
 }
 
+impl StateQuery {
+    /// Returns whether it has parts that storage folds from rows, and only for its own node.
+    fn has_numerics(&self) -> bool {
+        self.parts.iter().any(|(.., part)| matches!(part, StatePart::Numeric(_)))
+    }
+}
+
 /// What a scan knows about the use of states.
 #[derive(Clone, Debug)]
 pub(crate) struct StateUse {
@@ -183,6 +190,10 @@ impl TskvScanExec {
     /// Returns the scan of states if these spare half of the rows or there is history to read; else the scan of rows.
     pub(crate) fn for_states(mut self, query: Arc<StateQuery>) -> Result<Self> {
         self.states.query = Some(Arc::clone(&query));
+        let is_here = self.partitions.iter().flatten().all(|scan| matches!(scan, Scan::Here(_)));
+        if query.has_numerics() && (self.states.history.is_some() || !is_here) {
+            return Ok(self);
+        }
         let history =
             self.states.history.as_ref().filter(|history| history.is_open && query.has_windows);
         let times = self.states.bucket_times.intersect(&self.request.times);
@@ -223,7 +234,8 @@ impl TskvScanExec {
 
     /// Returns the window set that would answer the aggregation above, if that is by windows of time.
     pub(crate) fn window_set(&self) -> Option<(TableId, WindowSet)> {
-        let query = self.states.query.as_ref().filter(|query| query.has_windows)?;
+        let query = self.states.query.as_ref();
+        let query = query.filter(|query| query.has_windows && !query.has_numerics())?;
         let step_ns = gcd(query.grain.step_within(WINDOW_SET_TIMES)?, DAY_NS);
         (step_ns >= WINDOW_SET_STEP_MIN_NS)
             .then(|| (self.request.table, self.set_for(query, step_ns)))

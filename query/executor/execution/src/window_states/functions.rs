@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::{ScanColumn, StatePart};
+use cluster::{NumericPart, ScanColumn, StatePart};
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::Result;
 use datafusion::logical_expr::Operator;
@@ -19,7 +19,7 @@ use values::error::Error;
 
 use crate::scan::states::{FieldPart, StateColumn};
 use crate::table::declared::as_stored;
-use crate::window_states::{Expression, Input, digests};
+use crate::window_states::{Expression, Input, digests, numerics};
 
 type Field = (ColumnId, ValueType);
 
@@ -33,6 +33,8 @@ pub(super) enum StateFunction {
     Mean(Field),
     /// The mean of a `numeric`, whose partial sum is exact.
     DecimalMean(Field),
+    /// A sum or a mean, or else an extreme, of a `numeric` without a precision.
+    Numeric(Field, NumericPart),
     /// The value of a field in the first or the last row, or in that which has one.
     Edge {
         field: Field,
@@ -79,6 +81,9 @@ impl StateFunction {
         let (state, arguments) =
             (registry::aggregate(function.fun()).state, function.expressions());
         let argument = input.over_scan(arguments.first()?)?;
+        if let Some((field, part)) = numerics::part_for(function, &argument, input.scan) {
+            return Self::Numeric(field, part).with_clauses(function, filter, input);
+        }
         let (argument, declared) = as_stored(&argument, input.scan)?;
         let column = |expr: &Expression| {
             input.scan.request().columns.get(expr.downcast_ref::<Column>()?.index())
@@ -140,12 +145,22 @@ impl StateFunction {
             }
             _ => return None,
         };
-        let found = match filter {
-            _ if function.is_distinct() => return None,
-            None => found,
-            Some(filter) => found.filtered(filter, input)?,
-        };
+        let found = found.with_clauses(function, filter, input)?;
         found.gives_results_of(function, declared).then_some(found)
+    }
+
+    /// Returns the function with the `DISTINCT` and the `FILTER` of a call.
+    fn with_clauses(
+        self,
+        function: &AggregateFunctionExpr,
+        filter: Option<&Expression>,
+        input: &Input<'_>,
+    ) -> Option<Self> {
+        match filter {
+            _ if function.is_distinct() => None,
+            None => Some(self),
+            Some(filter) => self.filtered(filter, input),
+        }
     }
 
     /// Returns whether states have the partial results of a function over a field with a `declared` type.
@@ -210,6 +225,7 @@ impl StateFunction {
             Self::Part(field, _)
             | Self::Mean(field)
             | Self::DecimalMean(field)
+            | Self::Numeric(field, _)
             | Self::Percentile(field) => (field == tested).then_some(self),
             Self::Key { .. } => None,
         }
@@ -241,8 +257,12 @@ impl StateFunction {
         )
     }
 
-    pub(super) fn is_sketch(&self) -> bool {
-        matches!(self, Self::Percentile(_) | Self::Part(_, StatePart::Sketch(_)))
+    /// Returns whether the statistics of row groups never answer it.
+    pub(super) fn lacks_statistics(&self) -> bool {
+        matches!(
+            self,
+            Self::Percentile(_) | Self::Numeric(..) | Self::Part(_, StatePart::Sketch(_))
+        )
     }
 
     /// Returns the parts that it needs.
@@ -253,6 +273,7 @@ impl StateFunction {
             Self::Mean(field) | Self::DecimalMean(field) => {
                 (field, vec![StatePart::Count, StatePart::Sum])
             }
+            Self::Numeric(field, part) => (field, vec![StatePart::Count, StatePart::Numeric(part)]),
             Self::Edge { field, is_last: false, .. } => {
                 (field, vec![StatePart::First, StatePart::FirstTime])
             }
@@ -305,6 +326,7 @@ impl StateFunction {
                 let is_set = if needs_time { is_not_null(Arc::clone(&edge))? } else { lit(true) };
                 vec![only_if(Arc::new(is_at_edge), Arc::clone(value))?, edge, is_set]
             }
+            (Self::Numeric(_, part), [count, text]) => numerics::partial_result(part, count, text)?,
             (Self::Percentile(_), [sketch]) => digests::partial_result(sketch, schema)?,
             _ => return Err(Error::internal("a part of the states was not asked for").into()),
         })

@@ -141,7 +141,8 @@ impl Kernel {
         self.call(vec![left, right])
     }
 
-    pub(crate) fn is(self, function: &ScalarUDF) -> bool {
+    /// Returns whether a function computes it.
+    pub fn is(self, function: &ScalarUDF) -> bool {
         function.inner().downcast_ref::<Function>().is_some_and(|own| own.kernel == self)
     }
 
@@ -149,7 +150,8 @@ impl Kernel {
         function.inner().downcast_ref::<Function>().map(|own| (own.kernel, own.layout))
     }
 
-    pub(super) fn function(self, layout: Layout) -> ScalarUDF {
+    /// Returns it as a function whose results have a layout.
+    pub fn function(self, layout: Layout) -> ScalarUDF {
         let mut name = match self {
             Self::Listed(at) => format!("__numeric_{}", LISTED[at].0),
             Self::Float(operation) => format!("__float_{operation:?}").to_lowercase(),

@@ -156,6 +156,9 @@ impl GroupSums {
         let (sums, squares) = (NumericReader::new(&states[1])?, NumericReader::new(&states[2])?);
         for (row, count) in states[0].as_primitive::<Int64Type>().iter().enumerate() {
             let (group, count) = (&mut self.groups[group_of(row)], count.unwrap_or(0));
+            if count == 0 {
+                continue;
+            }
             let short = sums.short(row).zip(squares.short(row));
             if short.and_then(|(sum, squares)| group.merge(count, sum, squares)).is_none() {
                 let state: Vec<_> = states.iter().map(|part| part.slice(row, 1)).collect();
