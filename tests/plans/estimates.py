@@ -12,7 +12,7 @@ from series_operators import plan
 ROWS = 60_000
 
 
-class Estimates(unittest.TestCase):
+class Tables(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.node = cls.enterClassContext(node.started(sys.argv[1]))
@@ -30,6 +30,8 @@ class Estimates(unittest.TestCase):
         ]:
             cls.db.execute(statement)
 
+
+class Explain(Tables):
     def cached_bytes(self):
         """Returns a number that grows with each block or segment that is read for the first time."""
         metrics = requests.get(self.node.http + "/metrics", auth=("root", "")).text
@@ -54,6 +56,10 @@ class Estimates(unittest.TestCase):
             self.assertGreater(self.cached_bytes(), before, query)
             self.assertIn(re.match(r"[\w=]+", path)[0], run, query)
 
+    def test_explain_expects_no_more_rows_than_a_range_has_whatever_the_limit(self):
+        shown = plan(self.db, f"SELECT * FROM e WHERE id > {ROWS - 10} ORDER BY id LIMIT 500")
+        self.assertLess(int(re.search(r"index=e_pkey, rows=(\d+)", shown)[1]), 250)
+
     def test_explain_shows_what_the_keys_of_a_run_would_narrow(self):
         query = "SELECT v FROM m JOIN d USING (name) WHERE id < 3"
         self.assertRegex(plan(self.db, query), r"series=200, lookup=\[name\]")
@@ -68,10 +74,17 @@ class Estimates(unittest.TestCase):
             self.assertEqual(other.execute(scans).fetchall(), before)
             self.assertEqual(other.execute("SELECT id FROM d WHERE id = 1 FOR UPDATE NOWAIT").fetchall(), [(1,)])
 
+
+class Lookups(Tables):
     def test_a_page_of_a_wide_range_reads_few_entries(self):
         query = "SELECT id FROM e WHERE at < 55000 LIMIT 100"
         self.assertLess(int(re.search(r"index_entries=(\d+),", plan(self.db, f"ANALYZE {query}"))[1]), 400)
         self.assertEqual(len(set(self.db.execute(query).fetchall())), 100)
+
+    def test_an_ordered_scan_gives_way_to_a_lookup_of_a_few_hundred_rows(self):
+        query = "SELECT device, max(at) FROM e WHERE id BETWEEN 100 AND 400 GROUP BY device"
+        entries, unit = re.search(r"index_entries=([\d.]+) ?(K?)", plan(self.db, f"ANALYZE {query}")).groups()
+        self.assertLess(float(entries) * (1000 if unit else 1), 3000)
 
     def test_a_range_whose_rows_were_deleted_is_still_read_by_its_index(self):
         self.db.execute("CREATE TABLE q (id int PRIMARY KEY, state int); CREATE INDEX ON q (state)")

@@ -76,6 +76,12 @@ class FirstRows(Beside):
             self.check(query, ROWS + FEW)
             self.assertRegex(plan(self.ours, f"ANALYZE {query}"), r"in steps.*index_entries=[12]\.\d+ K")
 
+    def test_a_filter_that_leaves_few_rows_spares_most_of_a_large_partner(self):
+        self.both("CREATE TABLE b (id int PRIMARY KEY)", "INSERT INTO b SELECT generate_series(1, 30000)")
+        query = "SELECT e.id FROM e JOIN b ON b.id = device WHERE at > 39800 ORDER BY at DESC LIMIT 10"
+        self.check(query, FEW)
+        self.assertNotRegex(plan(self.ours, f"ANALYZE {query}"), r"table=b,.*output_rows=30.00 K")
+
     def test_a_cached_plan_takes_the_rank_of_each_run(self):
         for rank in 1, 1, 1, 3, 0, 2:
             self.both(OF_DEVICES[0].format(table="e", key="at").replace("<= 2", f"<= {rank}"))

@@ -118,7 +118,7 @@ fn series_are_read_at_both_ends_and_indexes_in_batches() {
 
 #[test]
 fn explain_reads_no_rows_and_estimates_spare_hopeless_lookups() {
-    crate::clients::unittest("plans/estimates.py", &["Estimates"]);
+    crate::clients::unittest("plans/estimates.py", &["Explain", "Lookups"]);
 }
 
 #[test]

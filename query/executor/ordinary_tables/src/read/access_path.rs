@@ -2,7 +2,9 @@
 //!
 //! There are no statistics of values, so the candidates compete: each may read a few entries, then
 //! more, until one of them has all rows. A lookup drops out once the directories of the files show
-//! that it has too many. A wrong first guess thus costs a bounded multiple of the best index. The same request in the same snapshot always finds the same rows.
+//! that it has too many, and otherwise limits what its rivals may waste. A wrong first guess thus
+//! costs a bounded multiple of the best index. The same request in the same snapshot always finds
+//! the same rows.
 
 use std::cmp::Reverse;
 
@@ -106,7 +108,8 @@ impl<'a> AccessPaths<'a> {
         let page_rows = demand.filter(|demand| demand.is_page).map(|demand| demand.count);
         let mut found = IndexedRows::default();
         'orders: for scans in &scans.unwrap_or_else(|| vec![Vec::new()]) {
-            for (candidate, budget) in attempts(&lookups, scans, demand, reader.access.is_checked())
+            for (candidate, mut budget) in
+                attempts(&lookups, scans, demand, reader.access.is_checked())
             {
                 let scan = match candidate {
                     Candidate::Lookup(lookup) => {
@@ -124,9 +127,17 @@ impl<'a> AccessPaths<'a> {
                     Candidate::Ordered(scan) | Candidate::Costly(scan) => scan,
                 };
                 let rows = if reader.only_estimates {
-                    *found.estimate.get_or_insert(0) += demand.map_or(0, |demand| demand.count);
+                    let ranges = scan.index.ranges(&self.constraint.regions);
+                    let entries = Box::pin(reader.access.estimate(&ranges)).await?;
+                    let most = entries.map_or(usize::MAX, |entries| entries.about.max(1) as usize);
+                    let count = demand.map_or(0, |demand| demand.count.min(most));
+                    *found.estimate.get_or_insert(0) += count;
                     Some(Vec::new())
                 } else {
+                    for lookup in lookups.iter().filter(|_| page_rows.is_none()) {
+                        let worthwhile = lookup.rival_budget(reader.access).await?;
+                        budget = budget.min(worthwhile.max(BUDGETS[0]));
+                    }
                     Box::pin(scan.rows(reader, &self.constraint.regions, budget)).await?
                 };
                 if let Some(rows) = rows {

@@ -275,6 +275,15 @@ impl Lookup {
         Ok(*self.estimate.get_or_init(|| estimate))
     }
 
+    /// Returns how many entries a rival may read in vain before this lookup would have been cheaper.
+    pub(super) async fn rival_budget(&self, access: &Access) -> Result<usize> {
+        let estimate = match self.has_failed.load(Ordering::Relaxed) {
+            true => Box::pin(self.estimate(access)).await?,
+            false => None,
+        };
+        Ok(estimate.map_or(usize::MAX, |estimate| estimate.about as usize))
+    }
+
     /// Returns whether it is sure to find too many entries.
     fn is_hopeless<'a>(
         &'a self,

@@ -193,6 +193,10 @@ impl Request {
                     Opened { index: Some(names.join("+")), ..opened }
                 }
                 None if let Some((index, rows)) = step_index => {
+                    let mut estimator = IndexReader::new(access, table, &all);
+                    estimator.only_estimates = true;
+                    let found = Box::pin(paths.rows(&estimator, None)).await?;
+                    let rows = [rows, found.and_then(|found| found.estimate).unwrap_or(rows)];
                     let steps =
                         Steps::new(self, access, [filters, &all], key_filters, values, rows)?;
                     Opened { index: Some(index), steps: Some(steps), ..Opened::default() }
@@ -378,7 +382,7 @@ impl RowScanExec {
             .iter()
             .map(|rows| Some(rows.num_rows()))
             .chain(unread.iter().map(|unread| Some(unread.count)))
-            .chain(steps.iter().map(|steps| Some(steps.table_rows)))
+            .chain(steps.iter().map(|steps| Some(steps.rows_expected)))
             .chain(rest.iter().map(|part| part.rows))
             .sum()
     }

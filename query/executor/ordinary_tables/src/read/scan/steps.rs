@@ -55,7 +55,9 @@ pub(super) struct Steps {
     /// The filters and the keys of joins that an index is given.
     conditions: Vec<Expr>,
     values: Vec<ScalarValue>,
-    pub(super) table_rows: usize,
+    table_rows: usize,
+    /// About how many rows it has without steps. Joins choose their sides by that.
+    pub(super) rows_expected: usize,
 }
 
 impl Request {
@@ -85,7 +87,7 @@ impl Steps {
         [filters, conditions]: [&[Expr]; 2],
         key_filters: &[KeyFilter],
         values: &[ScalarValue],
-        table_rows: usize,
+        [table_rows, rows_expected]: [usize; 2],
     ) -> Result<Arc<Self>> {
         Ok(Arc::new(Self {
             access: access.frozen(request.table.table.id)?,
@@ -94,6 +96,7 @@ impl Steps {
             conditions: conditions.to_vec(),
             values: values.to_vec(),
             table_rows,
+            rows_expected,
         }))
     }
 
