@@ -116,13 +116,14 @@ class Conditions(Beside):
     def test_a_page_by_tag_and_time_begins_at_its_series(self):
         for op in OPERATORS:
             self.both(f"SELECT k, ts FROM instants WHERE (k, ts, n) {op} (101, '2024-10-06', 0) ORDER BY 1, 2")
-        self.assertEqual(self.planned("SELECT n FROM instants WHERE (k, ts) > (101, '2024-10-27') AND ts > '2024-10-20'", "series"), 3)
+        # Two series are opened for the times up to that of the page, and three for the later ones.
+        self.assertEqual(self.planned("SELECT n FROM instants WHERE (k, ts) > (101, '2024-10-27') AND ts > '2024-10-20'", "series"), 2 + 3)
 
     def test_the_value_of_a_subquery_chooses_series_and_times(self):
         for since in "(SELECT since FROM names WHERE id = 1)", "(SELECT max(ts) FROM instants) - interval '2 days'":
             query = f"SELECT ts, n FROM instants WHERE k = (SELECT id FROM names WHERE name = 'n19') AND ts > {since} ORDER BY 1"
             self.both(*[query] * 3)
-            self.assertEqual((self.planned(query, "buckets"), self.planned(query, "series")), (1, 1))
+            self.assertEqual([self.planned(f"ANALYZE {query}", figure) for figure in ("buckets", "series")], [1, 1])
 
     def test_a_subquery_keeps_its_meaning_with_any_number_of_rows(self):
         values = "id FROM names WHERE id < 0", "id FROM names WHERE id < 3", "NULL::int FROM names LIMIT 1", "1 / (id - 1) FROM names WHERE id = 1"
