@@ -5,7 +5,7 @@
 
 It prints the best of five runs in milliseconds, of the slower dialect. A `!` marks a form that takes more than twice the
 time of the fastest, and more than 6 ms. All forms of a question must have the same answer. The forms `pg` are
-in PostgreSQL mode. All tables are compacted.
+in PostgreSQL mode.
 """
 
 import dataclasses
@@ -106,8 +106,6 @@ def load(db: Connection, form: Form, rows: int, devices: int) -> None:
     for first in range(0, rows, ROWS_OF_INSERT):
         numbers = f"generate_series({first}, {min(first + ROWS_OF_INSERT, rows) - 1}) AS g(i)"
         run(db, f"INSERT INTO t (time, k, v) SELECT {values} FROM {numbers} JOIN devices ON n = i % {devices}")
-    # Otherwise the bytes of a form's rows would decide whether they are flushed, and so have window states.
-    run(db, "COMPACT DATABASE public")
 
 
 def measure(db: Connection, query: str, answers: list[list[float | decimal.Decimal]]) -> float:
