@@ -12,7 +12,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::lit;
-use expressions::numeric::{Kernel, aggregate_name};
+use expressions::numeric::Kernel;
 use expressions::registry::{self, PartialState};
 use model::{ColumnId, ValueType};
 use values::numeric::arrays::{free_form, is_free};
@@ -29,11 +29,8 @@ pub(super) fn part_for(
     argument: &Expression,
     scan: &TskvScanExec,
 ) -> Option<((ColumnId, ValueType), NumericPart)> {
-    let is_mean = || aggregate_name("avg") == Some(function.fun().name());
     let (column, part) = match registry::aggregate(function.fun()).state {
-        PartialState::NumericMoments { is_sum } if is_sum || is_mean() => {
-            (argument, NumericPart::Sum)
-        }
+        PartialState::NumericMoments { needs_squares: false, .. } => (argument, NumericPart::Sum),
         PartialState::Extreme(end) => {
             let call = argument.downcast_ref::<ScalarFunctionExpr>();
             let call = call.filter(|call| Kernel::ToBytes.is(call.fun()))?;

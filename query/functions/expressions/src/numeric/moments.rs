@@ -66,15 +66,15 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
 
 impl Statistic {
     fn properties(self) -> AggregateProperties {
-        let is_sum = self == Self::Sum;
+        let (is_sum, needs_squares) = (self == Self::Sum, matches!(self, Self::Spread { .. }));
         AggregateProperties {
-            state: PartialState::NumericMoments { is_sum },
+            state: PartialState::NumericMoments { is_sum, needs_squares },
             merge: if is_sum {
                 Merge::Repeat
             } else {
                 Merge::FromMeasures { measures, merger: None }
             },
-            allows_unordered_scan: matches!(self, Self::Sum | Self::Mean),
+            allows_unordered_scan: !needs_squares,
             ..AggregateProperties::ORDERLESS
         }
     }

@@ -47,7 +47,7 @@ pub enum PartialState {
     Edge { is_last: bool },
     /// The exact count, sum and sum of squares of numerics. The aggregate reads its argument with a
     /// `NumericReader`, so it also takes stored texts and machine words.
-    NumericMoments { is_sum: bool },
+    NumericMoments { is_sum: bool, needs_squares: bool },
     /// The sketch of distinct values that window states store.
     DistinctSketch,
     /// DataFusion's t-digest. It has the stored size in a call with so many arguments.
@@ -114,7 +114,7 @@ impl AggregateProperties {
     pub const ORDERLESS: Self = Self { order: RowOrder::Irrelevant, ..Self::UNKNOWN };
 
     fn is_sum(self) -> bool {
-        matches!(self.state, PartialState::Sum | PartialState::NumericMoments { is_sum: true })
+        matches!(self.state, PartialState::Sum | PartialState::NumericMoments { is_sum: true, .. })
     }
 }
 
