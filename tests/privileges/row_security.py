@@ -69,6 +69,11 @@ def output(program, db, *arguments):
     return re.sub(r"(?m)^\\(un)?restrict .*", "", done.stdout)
 
 
+def with_sorted_rows(dump):
+    """Buckets are read at the same time, so their rows come in any order."""
+    return re.sub(r"(?ms)(?<=FROM stdin;\n).*?(?=^\\\.$)", lambda rows: "".join(sorted(rows[0].splitlines(keepends=True))), dump)
+
+
 class Generator:
     """Makes policies and statements over `t`. Rows whose `s` is no number are hidden from all."""
 
@@ -376,7 +381,7 @@ class OwnFeatures(unittest.TestCase):
         run(db, "GRANT USAGE ON SCHEMA second TO PUBLIC")
         copy = NODES[0].connect(dbname="restored")
         output("psql", copy, "-v", "ON_ERROR_STOP=1", "-f", file)
-        self.assertEqual(output("pg_dump", copy), file.read_text())
+        self.assertEqual(with_sorted_rows(output("pg_dump", copy)), with_sorted_rows(file.read_text()))
         places = [(db.info.dbname, "public"), (db.info.dbname, "second"), ("restored", "public")]
         NODES[0].stop()
         NODES[0].start()
