@@ -6,9 +6,8 @@
 use std::sync::Arc;
 
 use cluster::{NumericPart, ScanColumn};
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::Result;
-use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::lit;
@@ -58,7 +57,8 @@ pub(super) fn partial_result(
         return Ok(vec![Arc::clone(count), value, from_stored(lit("0"), &field(free_form()))?]);
     }
     let function = Arc::new(Kernel::ToBytes.function(Layout::Sortable));
-    let (name, options) = (function.name().to_owned(), Arc::new(ConfigOptions::default()));
-    let bytes = field(DataType::Binary);
-    Ok(vec![Arc::new(ScalarFunctionExpr::new(&name, function, vec![value], bytes, options))])
+    // The argument is a call, which knows its type without a schema.
+    let bytes =
+        ScalarFunctionExpr::try_new(function, vec![value], &Schema::empty(), Arc::default());
+    Ok(vec![Arc::new(bytes?)])
 }
