@@ -34,8 +34,8 @@ MEMORY_BYTES = 2 << 30
 FEW_TENANTS = 100
 REPEATS = 101
 SHORT_IDLE_SECONDS = 10
-# A closed vnode would open for its compaction two minutes later.
-SETTLING_SECONDS = SHORT_IDLE_SECONDS + 125
+# A closed vnode would open for its compaction two minutes later. Each is also surveyed for garbage once, 32 in a second.
+SETTLING_SECONDS = SHORT_IDLE_SECONDS + 320
 LOADING_SESSIONS = 4
 NOISY_SESSIONS = 8
 REPORT = "SELECT k, avg(v), stddev(v) FROM d.m WHERE abs(v) >= 0 GROUP BY k"
