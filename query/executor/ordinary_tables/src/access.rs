@@ -10,7 +10,6 @@ use cluster::{
     Cluster, Condition, Digest, Direction, Estimate, KeyRange, Segment, TableSnapshot, fence_key,
     fence_value,
 };
-use datafusion::execution::memory_pool::UnboundedMemoryPool;
 use execution::storage_error::storage_error;
 use model::ordinary::SpaceId;
 use model::{DatabaseId, TableId, TableSchema};
@@ -138,17 +137,16 @@ impl Access {
         (!self.changes.has_written_among(self.database, &ends)).then(|| self.clone().before(0))
     }
 
-    /// Returns a view of a table that later writes of the transaction cannot change. It has a copy of the earlier ones.
-    pub(crate) fn frozen(&self, table: TableId) -> Result<Self> {
+    /// Returns a view of a table that later writes of the transaction cannot change. It has a copy of the earlier
+    /// ones; `None` if there is no memory for that.
+    pub(crate) fn frozen(&self, table: TableId) -> Option<Self> {
         let [first, last] =
             [0, u32::MAX].map(|it| KeyRange::prefix(&space_prefix(table, SpaceId(it))));
         let own = self.changes.written_in(self.database, &KeyRange { end: last.end, ..first });
-        let changes = Arc::new(Changes::new(&(Arc::new(UnboundedMemoryPool::default()) as _)));
-        for own in own.into_iter().filter_map(|own| self.visible(own)) {
-            changes.write(self.database, own)?;
-        }
+        let visible = own.into_iter().filter_map(|own| self.visible(own));
+        let changes = Arc::new(self.changes.copy_of(self.database, visible)?);
         let read_set = Some(Arc::clone(self.read_set.as_ref().unwrap_or(&self.changes)));
-        Ok(Self { changes, earlier: None, read_set, ..self.clone() })
+        Some(Self { changes, earlier: None, read_set, ..self.clone() })
     }
 
     /// Keeps the conditions of its reads apart from those of the commit.

@@ -80,6 +80,17 @@ impl Changes {
         Self(Mutex::new(State { databases: BTreeMap::new(), undo: None, bytes: 0, memory }))
     }
 
+    /// Returns changes that have only these writes, and take memory of the same pool; `None` if it has too little.
+    pub(crate) fn copy_of(
+        &self,
+        database: DatabaseId,
+        mut writes: impl Iterator<Item = Written>,
+    ) -> Option<Self> {
+        let copy = Self::within(self.0.lock().memory.new_empty());
+        writes.try_for_each(|written| copy.write(database, written)).ok()?;
+        Some(copy)
+    }
+
     /// Replaces a condition on keys that the transaction has changed by a commit of its own.
     pub fn renew(&self, database: DatabaseId, Condition { range, digest }: Condition) {
         self.0.lock().databases.entry(database).or_default().conditions.insert(range, digest);
@@ -306,6 +317,16 @@ mod tests {
                 .sqlstate,
             "40001"
         );
+    }
+
+    #[test]
+    fn a_copy_takes_memory_of_the_same_pool_until_it_is_dropped() {
+        let changes = changes(STEP_BYTES);
+        let copy = || changes.copy_of(DATABASE, [written("k", None)].into_iter());
+        let first = copy().unwrap();
+        assert!(copy().is_none());
+        drop(first);
+        assert!(copy().is_some());
     }
 
     #[test]

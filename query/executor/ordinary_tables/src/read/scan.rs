@@ -192,13 +192,14 @@ impl Request {
                         indexes.iter().map(|index| index.name.as_str()).collect();
                     Opened { index: Some(names.join("+")), ..opened }
                 }
-                None if let Some((index, rows)) = step_index => {
+                None if let Some((index, rows)) = step_index
+                    && let Some(frozen) = access.frozen(table.table.id) =>
+                {
                     let mut estimator = IndexReader::new(access, table, &all);
                     estimator.only_estimates = true;
                     let found = Box::pin(paths.rows(&estimator, None)).await?;
                     let rows = [rows, found.and_then(|found| found.estimate).unwrap_or(rows)];
-                    let steps =
-                        Steps::new(self, access, [filters, &all], key_filters, values, rows)?;
+                    let steps = Steps::new(frozen, [filters, &all], key_filters, values, rows);
                     Opened { index: Some(index), steps: Some(steps), ..Opened::default() }
                 }
                 None => {

@@ -80,24 +80,23 @@ impl Request {
 }
 
 impl Steps {
-    /// Keeps the arguments of [`Request::open`].
+    /// Keeps the arguments of [`Request::open`]. The access must be frozen.
     pub(super) fn new(
-        request: &Request,
-        access: &Access,
+        access: Access,
         [filters, conditions]: [&[Expr]; 2],
         key_filters: &[KeyFilter],
         values: &[ScalarValue],
         [table_rows, rows_expected]: [usize; 2],
-    ) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self {
-            access: access.frozen(request.table.table.id)?,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            access,
             filters: filters.to_vec(),
             key_filters: key_filters.to_vec(),
             conditions: conditions.to_vec(),
             values: values.to_vec(),
             table_rows,
             rows_expected,
-        }))
+        })
     }
 
     /// Reads as a scan without steps does, and counts in the metrics of the `waiting` one.
