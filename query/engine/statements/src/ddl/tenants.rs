@@ -1,6 +1,7 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
 use meta::{Command, Formats, ObjectLimits, Rates, TenantChange};
+use model::sqlstate;
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
 
@@ -14,6 +15,7 @@ use crate::output::Output;
 use crate::roles::role_named;
 use runtime::access::Need;
 use session::Session;
+use session::state::notice::Notice;
 
 pub(super) async fn define_tenant(session: &Session, definition: &Definition) -> Result<Output> {
     match definition {
@@ -119,14 +121,32 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         }
         TenantAction::RemoveUser(user) => TenantChange::RemoveMember(user_id(session, user)?),
     };
-    let tenant = tenant.id;
+    let (tenant, old_limits) = (tenant.id, tenant.limits);
     let mut commands = vec![Command::AlterTenant { tenant, change }];
     if let TenantAction::Set(TenantOptions { dialect: Some(dialect), .. }) = action {
         require_formats(session, Formats::DIALECTS, "a tenant's dialect").await?;
         commands.push(Command::AlterTenant { tenant, change: TenantChange::Dialect(*dialect) });
     }
     session.submit_all(commands).await?;
+    if let TenantAction::Set(TenantOptions { limits: Some(new_limits), .. }) = action {
+        warn_of_removed_limits(session, name, &old_limits, new_limits);
+    }
     Ok(Output::Done("ALTER TENANT"))
+}
+
+/// A list of limits replaces the old one, although it reads like a change of those that it names.
+fn warn_of_removed_limits(session: &Session, tenant: &str, old: &ObjectLimits, new: &ObjectLimits) {
+    let is_kept = |name| new.named().any(|(own, limit)| own == name && limit.is_some());
+    let removed = old.named().filter(|(name, _)| !is_kept(*name));
+    let removed =
+        Vec::from_iter(removed.filter_map(|(name, limit)| Some(format!("{name} = {}", limit?))));
+    if !removed.is_empty() {
+        let message = format!(
+            "tenant \"{tenant}\" no longer has the limits {}; to keep a limit, name it again",
+            removed.join(" ")
+        );
+        session.notice(Notice::warning(sqlstate::WARNING, message));
+    }
 }
 
 async fn drop_tenant(
