@@ -585,7 +585,9 @@ pub async fn store(database: &QueryRuntime, target: &Target, points: Vec<Points>
             }
             let message = format!("the first {number} batches of rows are kept: {}", error.message);
             let hint = match target.table.keyless {
-                false => "repeating the statement is harmless",
+                false => {
+                    "repeating the statement replaces them, if it gives the same times and tags"
+                }
                 true => "the table has no key: repeating the statement stores these rows again",
             };
             return Err(Error::new("40003", message).hint(hint));
