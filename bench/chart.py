@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Draws the manual's tables of whole workloads as a chart: bench/chart.py
+"""Draws the manual's table of whole workloads as a chart: bench/chart.py
 
-The tables are the source of its figures. Run this after you change one.
+The table is the source of its figures. Run this after you change it.
 """
 
 import math
@@ -11,21 +11,15 @@ from xml.sax.saxutils import escape
 
 PAGE = pathlib.Path(__file__).resolve().parents[1] / "docs/reference/performance.md"
 CHART = PAGE.with_name("workloads.svg")
-# The headings of the tables, and the state of their data.
-SECTIONS = {"Whole workloads": "compacted", "Access paths": "as written"}
-WIDTH, LEFT, RIGHT, TOP, ROW = 720, 230, 690, 56, 26
+WIDTH, LEFT, RIGHT, TOP, ROW = 720, 160, 690, 56, 26
 FASTER, SLOWER, INK, GRID = "#2b7a78", "#c8553d", "#222", "#ddd"
 
 
 def ratios(page: str) -> list[tuple[str, float]]:
-    """Returns the name of each workload that has queries, with its ratio, the best first."""
-    found = []
-    for heading, state in SECTIONS.items():
-        section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        for description, ratio in re.findall(r"^\| ([^|]+) \| (\d+(?:\.\d+)?)\b", section, re.MULTILINE):
-            name = re.split(r"[:,] | with | at ", re.sub(r"^(a|the) ", "", description))[0]
-            found.append((f"{name}, {state}", float(ratio)))
-    return sorted(found, key=lambda row: row[1])
+    """Returns the name of each workload with its ratio, the best first."""
+    section = page.split("\n## Whole workloads\n")[1].split("\n## ")[0]
+    rows = re.findall(r"^\| (?:a )?([^|:]+):[^|]+ \| (\d+(?:\.\d+)?) ", section, re.MULTILINE)
+    return sorted(((name, float(ratio)) for name, ratio in rows), key=lambda row: row[1])
 
 
 def text(x: float, y: float, anchor: str, content: str) -> str:
@@ -43,7 +37,7 @@ def drawn(rows: list[tuple[str, float]]) -> str:
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {bottom + 30}" font-family="sans-serif" font-size="13">',
         '<rect width="100%" height="100%" fill="white"/>',
-        text(x(1), 20, "middle", "CnosDB's time over that of the faster peer (geometric mean)"),
+        text(x(1), 20, "middle", "CnosDB's time over that of the fastest peer (geometric mean)"),
         text(x(1) - 12, TOP - 10, "end", "← faster"),
         text(x(1) + 12, TOP - 10, "start", "slower →"),
     ]

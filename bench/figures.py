@@ -97,6 +97,8 @@ COMMANDS = {
     "tenants-cluster": "tenants.py {binary} --parts many --nodes 3 --tenants 1000 --seconds 4",
     "tenants": "tenants.py {binary} --parts many --seconds 4",
     "tenants-asleep": "tenants.py {binary} --parts asleep --seconds 60",
+    "devops-4000-hosts": "tsbs.py 4000 3 --runs 3 compacted={cnosdb}",
+    "series-ten-million": "series.py --binary {binary} --series 10000000",
 }
 
 
