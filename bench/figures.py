@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures all figures of docs/reference/performance.md in one run, with a file of output for each.
+"""Measures the figures of docs/reference/performance.md in one run, with a file of output for each.
 
     bench/figures.py CNOSDB_BINARY FOLDER --inputs INPUTS [--cgroup CGROUP] [--only NAME ...]
 
@@ -13,7 +13,8 @@ INPUTS is a folder with what no package has:
     questdb.jar                                   the Maven artifact org.questdb:questdb
     last                                          the binary of the last release
 
-CGROUP is that of beyond_memory.py.
+CGROUP is that of beyond_memory.py; the manual has 256 MiB. Set CNOSDB_MINIO as cold.py says, or `cold` measures moto.
+`ss` and `java` must be on the path.
 """
 
 import argparse
@@ -166,7 +167,6 @@ class Arguments(contextlib.ExitStack):
         return url
 
     def influxdb(self) -> str:
-        os.environ["INFLUXDB_DATA_INDEX_VERSION"] = "tsi1"
         return with_pid(self.enter_context(servers.influxdb()))
 
     def victoriametrics(self) -> str:
@@ -220,8 +220,13 @@ def main() -> None:
     parser.add_argument("--cgroup", type=path)
     parser.add_argument("--only", nargs="+", choices=COMMANDS, default=list(COMMANDS), metavar="NAME")
     wanted = parser.parse_args()
+    # Some scripts start their own InfluxDB, which must have the same index.
+    os.environ["INFLUXDB_DATA_INDEX_VERSION"] = "tsi1"
     wanted.folder.mkdir(parents=True, exist_ok=True)
-    names = [name for name in wanted.only if not (wanted.folder / name).exists() and (wanted.cgroup or "{cgroup}" not in COMMANDS[name])]
+    names = [name for name in wanted.only if not (wanted.folder / name).exists()]
+    if "beyond-memory" in names and not wanted.cgroup:
+        print("beyond-memory: skipped without --cgroup", flush=True)
+        names.remove("beyond-memory")
     failed = [name for name in names if not measure(name, wanted)]
     if failed:
         sys.exit(f"failed: {' '.join(failed)}")
