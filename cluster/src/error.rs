@@ -115,6 +115,12 @@ pub enum Error {
         /// Which.
         bucket: BucketId,
     },
+    /// The bucket has left the catalog since the caller looked it up.
+    #[error("bucket {bucket} expired or was dropped meanwhile: run the statement again")]
+    BucketDropped {
+        /// Which.
+        bucket: BucketId,
+    },
     /// The bucket keeps window states instead of rows. Nothing was changed.
     #[error("bucket {bucket} is downsampled: its rows cannot be written or changed")]
     Downsampled {
@@ -202,6 +208,7 @@ impl Error {
             | Self::Busy
             | Self::CommitUnknown(_)
             | Self::Ended { .. }
+            | Self::BucketDropped { .. }
             | Self::Unanswered(_) => ErrorKind::Unavailable,
             Self::Downsampled { .. } => ErrorKind::InvalidInput,
             Self::ReaderLost(_) | Self::ReadOnly | Self::ConditionFailed | Self::JobUndone => {

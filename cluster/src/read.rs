@@ -32,6 +32,7 @@ mod written_times;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -64,6 +65,8 @@ use crate::transaction::write_set::{NO_ID, UncommittedChange};
 
 /// Replica sets whose scans are opened at once.
 const OPENED_AT_ONCE: usize = 16;
+/// How often a scan begins again because one of its buckets has expired.
+const REOPENINGS_MAX: u32 = 32;
 /// So few series are found sooner than another thread begins.
 const SERIES_FEW: usize = 10_000;
 /// The same for decoding held changes.
@@ -420,28 +423,49 @@ impl Cluster {
             if request.filter.is_empty() { Activity::FullScans } else { Activity::IndexScans };
         self.activity.add(self.meta.catalog().object_id(request.table), kind, 1);
         Box::pin(async move {
-            let (catalog, held) = match options.held {
-                [] => (self.meta.catalog(), Default::default()),
-                held => Box::pin(self.place_for_scan(held, request)).await?,
-            };
-            let mut wanted = Wanted { database, request, from: options.from, catalog, held };
-            if let Some(view) = options.view {
-                if !view.is_confirmed() {
-                    return self.open_scans(&wanted, wanted.buckets(), view).await;
-                }
-                if let Some(scans) = Box::pin(self.open_while_running(&wanted, view)).await? {
-                    return Ok(scans);
-                }
-            }
-            let view = self.read_view();
+            let mut reopenings = 0;
             loop {
-                wanted.catalog = self.meta.catalog();
-                let scans = self.open_scans(&wanted, wanted.buckets(), &view).await?;
-                if view.confirm().await? {
-                    return Ok(scans);
+                match self.scan_current_buckets(database, request, options).await {
+                    // Without its database, it would look like an empty table.
+                    Err(Error::BucketDropped { .. })
+                        if reopenings < REOPENINGS_MAX
+                            && self.meta.catalog().database_by_id(database).is_some() =>
+                    {
+                        reopenings += 1;
+                    }
+                    scans => return scans,
                 }
             }
         })
+    }
+
+    async fn scan_current_buckets(
+        &self,
+        database: DatabaseId,
+        request: &ScanRequest,
+        options: ReadOptions<'_>,
+    ) -> Result<Scans> {
+        let (catalog, held) = match options.held {
+            [] => (self.meta.catalog(), Default::default()),
+            held => Box::pin(self.place_for_scan(held, request)).await?,
+        };
+        let mut wanted = Wanted { database, request, from: options.from, catalog, held };
+        if let Some(view) = options.view {
+            if !view.is_confirmed() {
+                return self.open_scans(&wanted, wanted.buckets(), view).await;
+            }
+            if let Some(scans) = Box::pin(self.open_while_running(&wanted, view)).await? {
+                return Ok(scans);
+            }
+        }
+        let view = self.read_view();
+        loop {
+            wanted.catalog = self.meta.catalog();
+            let scans = self.open_scans(&wanted, wanted.buckets(), &view).await?;
+            if view.confirm().await? {
+                return Ok(scans);
+            }
+        }
     }
 
     /// Opens scans at the moments of a view that is confirmed; a replica set without one gets it now.
@@ -512,7 +536,8 @@ impl Cluster {
                 former.map(|one| Box::new(ScanRequest { table: one.id, ..request.clone() }));
             let asked = SetScan { request: of_former.as_deref().unwrap_or(request), held };
             let open_now = self.open_scan((bucket, replica_set), asked, from);
-            let mut scan = moments.open(replica_set.id, asked, Box::pin(open_now)).await?;
+            let opened = pin!(moments.open(replica_set.id, asked, Box::pin(open_now)));
+            let mut scan = self.unless_dropped(bucket.id, opened).await?;
             if let Some(former) = former
                 && let Some(table) = catalog.table_by_id(request.table)
             {

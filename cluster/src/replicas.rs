@@ -5,6 +5,7 @@
 //! - `leader`: finding and calling the leader of a replica set
 //! - `messages`, `host`: the requests about a replica, and their answers
 //! - `waits`: waits for applied entries and resolved transactions
+//! - `dropped`: work on a bucket that expires or is dropped meanwhile
 //! - `change_queue`: the order of writes and change locks at a leader
 //! - `members`: replica sets as the catalog wants them
 //! - `balance`: vnodes and leaders spread evenly over nodes
@@ -20,6 +21,7 @@
 pub(crate) mod balance;
 pub(crate) mod change_queue;
 pub(crate) mod copies;
+pub(crate) mod dropped;
 pub(crate) mod eviction;
 pub(crate) mod growth;
 pub(crate) mod host;

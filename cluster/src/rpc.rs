@@ -187,6 +187,8 @@ pub(crate) fn failed<T: Debug>(error: &Error) -> Response<T> {
             | replication::Error::NotReady(_)
             | replication::Error::Damaged(_)),
         ) => Response::Unknown { reason: error.to_string() },
+        // The caller's catalog may still have it.
+        Error::BucketDropped { .. } => Response::Unknown { reason: error.to_string() },
         other => Response::refusal(other),
     }
 }

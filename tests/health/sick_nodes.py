@@ -5,6 +5,7 @@
 Each test prints how long after the fault the nodes had written and read all tables.
 """
 
+import concurrent.futures
 import contextlib
 import signal
 import subprocess
@@ -114,6 +115,20 @@ class Sessions(ThreeNodes):
             self.assertEqual(other.execute("SELECT pg_try_advisory_lock(%s)", [key]).fetchone(), (False,))
             self.assertEqual(holder.execute("SELECT pg_advisory_unlock(%s)", [key]).fetchone(), (True,))
             other.execute("SELECT pg_advisory_lock(%s)", [key])
+
+    def test_a_query_stops_waiting_for_a_leader_when_its_database_is_dropped(self):
+        db, reader, query = self.a.connect(), self.b.connect(), "SELECT sum(n) FROM pairs.m"
+        db.execute("CREATE DATABASE pairs WITH REPLICA 2 SHARD 3; CREATE TABLE pairs.m (n BIGINT, TAGS(k))")
+        db.execute("INSERT INTO pairs.m (time, k, n) SELECT now(), 'k' || n, n FROM generate_series(1, 30) AS g(n)")
+        self.c.stop()
+        self.serve(self.a, self.b)
+        waits = "SELECT 1 FROM pg_stat_activity WHERE query = %s AND state = 'active' AND now() - query_start > '1 s'"
+        with concurrent.futures.ThreadPoolExecutor() as pool, self.b.connect() as observer:
+            answer = pool.submit(reader.execute, query)
+            eventually(lambda: answer.done() or observer.execute(waits, [query]).fetchone())
+            db.execute("DROP DATABASE pairs")
+            # The search for a leader would last 15 s.
+            self.assertRegex(str(answer.exception(timeout=8)), "dropped meanwhile|does not exist")
 
 
 main()

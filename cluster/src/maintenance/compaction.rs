@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::VnodePlace;
+use meta::{Bucket, VnodePlace};
 use model::{DatabaseId, VnodeId};
 use parking_lot::Mutex;
 use replication::Purge;
@@ -294,21 +294,27 @@ impl Cluster {
                 Box::pin(self.close_expired(database)).await?;
             }
             for bucket in self.meta.catalog().database_buckets(database) {
-                for set in &bucket.replica_sets {
-                    let wanted = |place: &&VnodePlace| only.is_none_or(|only| only == place.id);
-                    for place in set.vnodes.iter().filter(wanted) {
-                        if place.node == self.config.node {
-                            self.compact_whole(&*self.vnode(&bucket, set).await?).await?;
-                        } else if let Some(peers) = &self.peers {
-                            let request = MaintenanceRequest::Compact { vnode: place.id };
-                            let asked = peers.ask(place.node, &request, &[], COMPACT_TIMEOUT).await;
-                            done(asked.map_err(|error| not_answered(&error))?.0)?;
-                        }
-                    }
-                }
+                let compacted = Box::pin(self.compact_bucket(&bucket, only));
+                self.skip_if_dropped(bucket.id, compacted).await?;
             }
             Ok(())
         })
+    }
+
+    async fn compact_bucket(&self, bucket: &Bucket, only: Option<VnodeId>) -> Result<()> {
+        for set in &bucket.replica_sets {
+            let wanted = |place: &&VnodePlace| only.is_none_or(|only| only == place.id);
+            for place in set.vnodes.iter().filter(wanted) {
+                if place.node == self.config.node {
+                    self.compact_whole(&*self.vnode(bucket, set).await?).await?;
+                } else if let Some(peers) = &self.peers {
+                    let request = MaintenanceRequest::Compact { vnode: place.id };
+                    let asked = peers.ask(place.node, &request, &[], COMPACT_TIMEOUT).await;
+                    done(asked.map_err(|error| not_answered(&error))?.0)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn compact_whole(&self, hosted: &HostedVnode) -> Result<()> {

@@ -148,8 +148,11 @@ impl Cluster {
         for bucket in self.meta.catalog().buckets(database, TimeRange::ALL) {
             let Some(kept) = &bucket.thin else { continue };
             for set in &bucket.replica_sets {
-                let index = self.close((&bucket, set), kept).await?;
-                self.wait_for_all((&bucket, set), index).await?;
+                let closed = Box::pin(async {
+                    let index = self.close((&bucket, set), kept).await?;
+                    self.wait_for_all((&bucket, set), index).await
+                });
+                self.skip_if_dropped(bucket.id, closed).await?;
             }
         }
         Ok(())

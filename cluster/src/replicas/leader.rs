@@ -59,9 +59,17 @@ impl<'a> Search<'a> {
     /// Returns the member to ask next.
     ///
     /// # Errors
-    /// What the last one said, where time is up; a vnode of this node that does not open.
+    /// What the last one said, where time is up; a vnode of this node that does not open; a dropped bucket.
     pub(crate) async fn next(&mut self) -> Result<Leader> {
         loop {
+            if self.failed.is_some()
+                && let Err(dropped) = self.cluster.check_not_dropped(self.bucket.id)
+            {
+                return Err(match self.may_be_done {
+                    true => Error::Unanswered(dropped.to_string()),
+                    false => dropped,
+                });
+            }
             if Instant::now() >= self.deadline {
                 let why = self.failed.take().map(|error| format!(": {error}")).unwrap_or_default();
                 let (set, all) = (self.set.id, self.set.vnodes.len());

@@ -250,6 +250,7 @@ impl Cluster {
         bucket: &Bucket,
         replica_set: &ReplicaSet,
     ) -> Result<Arc<HostedVnode>> {
+        self.check_not_dropped(bucket.id)?;
         let here = replica_set.vnodes.iter().find(|place| place.node == self.config.node);
         let Some(place) = here else {
             let message = format!("replica set {} has no vnode on this node", replica_set.id);
@@ -280,13 +281,10 @@ impl Cluster {
         set: &ReplicaSet,
         vnode: VnodeId,
     ) -> Result<PathBuf> {
-        let catalog = self.meta.catalog();
-        let database = catalog.database_by_id(bucket.database);
-        let database = database.ok_or_else(|| Error::internal("the database was dropped"))?;
         // A statement may hold an older catalog: what was dropped must not come to life again.
-        if catalog.bucket(bucket.id).is_none() {
-            return Err(Error::internal("the bucket was dropped"));
-        }
+        let catalog = self.meta.catalog();
+        let database = catalog.bucket(bucket.id).and(catalog.database_by_id(bucket.database));
+        let database = database.ok_or(Error::BucketDropped { bucket: bucket.id })?;
         Ok(folder(
             &self.config,
             [

@@ -8,6 +8,7 @@ pub(crate) mod host;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,9 +132,13 @@ impl Cluster {
                 }
             };
             let limit = timeout.unwrap_or(Duration::MAX);
-            let locked = tokio::time::timeout(limit, locked).await;
-            lock.sets
-                .insert(set.id, locked.map_err(|_| Error::Locked { seconds: limit.as_secs() })??);
+            let locked = pin!(locked);
+            let locked = tokio::time::timeout(limit, self.unless_dropped(bucket.id, locked)).await;
+            match locked.map_err(|_| Error::Locked { seconds: limit.as_secs() })? {
+                // It has no rows left to read.
+                Err(Error::BucketDropped { .. }) if !written.contains_key(&set.id) => {}
+                locked => drop(lock.sets.insert(set.id, locked?)),
+            }
         }
         Ok(lock)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use model::BucketId;
 use replication::transport::transfer_time;
 use replication::{Bounds, told};
@@ -239,8 +240,11 @@ impl Cluster {
             let gone = |_| Err(replication::Error::Stopped("the proposal broke off".to_owned()));
             proposed.map(|proposed| proposed.unwrap_or_else(gone))
         } else {
-            let proposed = hosted.group.propose_within(command, bounds);
-            tokio::time::timeout(patience, proposed).await
+            let proposed = hosted.group.propose_within(command, bounds).map(Ok);
+            // It may have been applied before its bucket was dropped.
+            let unknown = |error: Error| Err(replication::Error::Stopped(error.to_string()));
+            let proposed = tokio::time::timeout(patience, self.unless_dropped(bucket, proposed));
+            proposed.await.map(|proposed| proposed.unwrap_or_else(unknown))
         };
         let late = |_| {
             let seconds = patience.as_secs();

@@ -357,6 +357,53 @@ async fn a_dropped_database_leaves_no_file_and_no_log_entry() {
     node.stop().await;
 }
 
+/// Starts a node with a row on each of 20 days, which are more buckets than a scan opens at once. All are closed.
+async fn with_closed_buckets(folder: &Path) -> TestNode {
+    let node = TestNode::start(folder).await.unwrap();
+    let (database, change) = (node.database(), DatabaseChange::VnodeDuration(DAY_NS));
+    node.client().submit(&Command::AlterDatabase { database, change }).await.unwrap();
+    node.write(&(0..20).map(|day| (1, day * DAY_NS, day)).collect::<Vec<_>>()).await;
+    node.cluster().flush_all().await.unwrap();
+    node.stop().await;
+    TestNode::start(folder).await.unwrap()
+}
+
+/// Begins some work, and drops the bucket of the last day before the work reaches it.
+async fn beside_a_drop<F: Future>(node: &TestNode, work: F) -> F::Output {
+    let bucket = node.client().catalog().bucket_of(node.database(), 19 * DAY_NS).unwrap().id;
+    let mut work = Box::pin(work);
+    assert!(futures::poll!(&mut work).is_pending());
+    node.client().submit(&Command::DropBucket { bucket }).await.unwrap();
+    work.await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_goes_on_without_a_bucket_that_expires_meanwhile() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = with_closed_buckets(folder.path()).await;
+    let rows = beside_a_drop(&node, node.rows()).await.unwrap();
+    assert_eq!(rows, (0..19).map(|day| ((day * DAY_NS, day), 1)).collect());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_lock_goes_on_without_a_bucket_that_expires_meanwhile() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = with_closed_buckets(folder.path()).await;
+    let cluster = node.cluster();
+    let locked = cluster.lock_for_change(node.database(), TimeRange::ALL);
+    drop(beside_a_drop(&node, locked).await.unwrap());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compaction_goes_on_without_a_bucket_that_expires_meanwhile() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = with_closed_buckets(folder.path()).await;
+    beside_a_drop(&node, node.cluster().compact(node.database(), None)).await.unwrap();
+    node.stop().await;
+}
+
 fn walk(path: &Path) -> Vec<std::path::PathBuf> {
     let Ok(entries) = std::fs::read_dir(path) else { return Vec::new() };
     let below = entries.flatten().map(|entry| entry.path());

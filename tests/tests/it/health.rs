@@ -23,6 +23,6 @@ fn the_healthy_nodes_serve_while_links_are_cut_or_slow() {
 }
 
 #[test]
-fn setval_holds_on_all_nodes_and_locks_outlive_their_keeper() {
+fn sequences_locks_and_waiting_queries_cope_with_a_stopped_node() {
     unittest("health/sick_nodes.py", &["Sessions"]);
 }
