@@ -116,7 +116,7 @@ pub enum Error {
         bucket: BucketId,
     },
     /// The bucket has left the catalog since the caller looked it up.
-    #[error("bucket {bucket} expired or was dropped meanwhile: run the statement again")]
+    #[error("bucket {bucket} expired or was dropped meanwhile")]
     BucketDropped {
         /// Which.
         bucket: BucketId,

@@ -32,7 +32,6 @@ mod written_times;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -488,6 +487,14 @@ impl Cluster {
         buckets.retain(|bucket| {
             shared.catalog.bucket(bucket.id).is_some() || bucket.replica_sets.iter().any(is_needed)
         });
+        // Snapshots outlive an expired bucket, and the sealed states that the statement has pinned lack its rows.
+        for expired in wanted.dropped_since(&shared.catalog) {
+            let place = buckets.partition_point(|other| other.times.max < expired.times.min);
+            let is_free = buckets.get(place).is_none_or(|next| expired.times.max < next.times.min);
+            if is_free && expired.replica_sets.iter().all(is_read) {
+                buckets.insert(place, expired);
+            }
+        }
         if !buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read) {
             shared.has_late_moments.store(true, Ordering::Release);
         }
@@ -527,7 +534,13 @@ impl Cluster {
             bucket.replica_sets.iter().map(move |replica_set| (bucket, replica_set))
         });
         view.note_table(request.table);
-        let moments = &view.shared().moments;
+        let shared = view.shared();
+        if !wanted.dropped_since(&shared.catalog).is_empty()
+            && catalog.views(database).any(|view| catalog.sealed_age(view).is_some())
+        {
+            view.note_expiry();
+        }
+        let moments = &shared.moments;
 
         let scans = sets.map(|(bucket, replica_set)| async move {
             let held = held.get(&replica_set.id).map_or(&[][..], Vec::as_slice);
@@ -535,9 +548,9 @@ impl Cluster {
             let of_former =
                 former.map(|one| Box::new(ScanRequest { table: one.id, ..request.clone() }));
             let asked = SetScan { request: of_former.as_deref().unwrap_or(request), held };
-            let open_now = self.open_scan((bucket, replica_set), asked, from);
-            let opened = pin!(moments.open(replica_set.id, asked, Box::pin(open_now)));
-            let mut scan = self.unless_dropped(bucket.id, opened).await?;
+            let open_now = Box::pin(self.open_scan((bucket, replica_set), asked, from));
+            let open_now = self.unless_dropped(bucket.id, open_now);
+            let mut scan = moments.open(replica_set.id, asked, open_now).await?;
             if let Some(former) = former
                 && let Some(table) = catalog.table_by_id(request.table)
             {
@@ -632,6 +645,16 @@ struct Wanted<'a> {
 impl Wanted<'_> {
     fn buckets(&self) -> Vec<Arc<Bucket>> {
         self.catalog.buckets(self.database, self.request.times)
+    }
+
+    /// Returns the buckets of its times that an older catalog has, and its own lacks.
+    fn dropped_since(&self, older: &Catalog) -> Vec<Arc<Bucket>> {
+        if older.version() == self.catalog.version() {
+            return Vec::new();
+        }
+        let mut buckets = older.buckets(self.database, self.request.times);
+        buckets.retain(|bucket| self.catalog.bucket(bucket.id).is_none());
+        buckets
     }
 }
 

@@ -405,6 +405,11 @@ impl ReadView {
         self.attempt.lock().is_none()
     }
 
+    /// Returns whether a scan of a table that is opened now may read it at later moments than the first scans did.
+    pub fn may_read_later(&self, database: DatabaseId, table: TableId) -> bool {
+        self.is_confirmed() && !self.shared().has_whole(database, table)
+    }
+
     pub(crate) fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared.lock())
     }
@@ -412,6 +417,14 @@ impl ReadView {
     pub(crate) fn note_table(&self, table: TableId) {
         if let Some(attempt) = &mut *self.attempt.lock() {
             attempt.tables.push(table);
+        }
+    }
+
+    /// Notes that a scan lacks a bucket that has expired since the attempt began. That counts as a commit, because a
+    /// view has moved its rows to sealed states, which the statement may have read before.
+    pub(crate) fn note_expiry(&self) {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            attempt.saw_new_one_phase = true;
         }
     }
 

@@ -3,10 +3,15 @@
 //! Each node removes its replica when it hears of that. A replica that is still in use then has no majority, so
 //! whatever waits for one must end by the catalog, and not by its timeout.
 
+use std::time::Duration;
+
 use model::BucketId;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
+
+/// How long work may go on after the drop. What needs no other node still ends, and its outcome is known.
+const GRACE_TIME: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Refuses a bucket that the caller has from an older catalog, and that is gone.
@@ -21,7 +26,11 @@ impl Cluster {
         work: impl Future<Output = Result<T>> + Unpin,
     ) -> Result<T> {
         let dropped = async {
-            self.meta.watch().wait_for(|catalog| catalog.bucket(bucket).is_none()).await.is_ok()
+            let mut catalogs = self.meta.watch();
+            let is_dropped = catalogs.wait_for(|now| now.bucket(bucket).is_none()).await.is_ok();
+            // On the heap, because every write has this future.
+            Box::pin(tokio::time::sleep(GRACE_TIME)).await;
+            is_dropped
         };
         tokio::select! {
             biased;

@@ -20,7 +20,9 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::ReaderLost(_) => "55000",
         cluster::Error::Overloaded { .. } => "53200",
         cluster::Error::Locked { .. } => "55P03",
-        cluster::Error::LockLost | cluster::Error::ConditionFailed => LOCK_LOST,
+        cluster::Error::LockLost
+        | cluster::Error::ConditionFailed
+        | cluster::Error::BucketDropped { .. } => LOCK_LOST,
         cluster::Error::TooLarge { .. } | cluster::Error::TransactionTooLarge { .. } => "54000",
         cluster::Error::Downsampled { .. } => "22008",
         cluster::Error::JobUndone => sqlstate::QUERY_CANCELED,

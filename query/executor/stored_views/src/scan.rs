@@ -26,12 +26,13 @@ use datafusion::prelude::SessionConfig;
 use execution::apply::parameters::{OuterValues, reads_parameters, with_values};
 use execution::scan::TskvScanExec;
 use execution::stages;
-use execution::table::{ReadOptions, bound, computed};
+use execution::table::{ReadOptions, TskvTable, bound, computed};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use model::TimeRange;
+use model::{TimeRange, sqlstate};
 use ordinary_tables::read::{RowScanExec, RowScans, in_schema};
+use values::error::Error;
 
 use self::changed::{ChangedWindows, WindowPlans};
 use self::computed::Computed;
@@ -129,6 +130,19 @@ pub struct ViewScanExec {
 }
 
 impl ViewRows {
+    /// Refuses the scans of a subquery that was planned without sealed states, if rows have moved there since.
+    fn check_still_unsealed(&self, options: &ReadOptions) -> Result<()> {
+        let lacks_rows = |table: TskvTable| table.lacks_first_sealed_rows(&self.view, options);
+        if self.sealed.is_none() && self.series_table().is_some_and(lacks_rows) {
+            let message = format!(
+                "the first rows of materialized view \"{}\" expired meanwhile: run the statement again",
+                self.view.name
+            );
+            return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).into());
+        }
+        Ok(())
+    }
+
     /// Returns what the store gives a query, and the windows that it must compute.
     async fn divide(
         &self,
@@ -207,6 +221,7 @@ impl ViewScanExec {
                 computed.add(&request.projected(rows)?, reading).await?;
             }
         }
+        view.check_still_unsealed(&reading.options)?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(Arc::new(view.schema.project(columns)?)),
             Partitioning::UnknownPartitioning(1),
