@@ -1,4 +1,4 @@
-"""MAX_SIZE, MAX_FUTURE, and statements beside an expiry: sizes.py CNOSDB_BINARY [CLASS…]
+"""MAX_SIZE and MAX_FUTURE: sizes.py CNOSDB_BINARY [CLASS…]
 
 CNOSDB_SIZE_MIB sets the size of the database that takes ten times as much.
 """
@@ -115,34 +115,6 @@ class Sizes:
         self.assertEqual(kept, list(range(rows_count - len(kept), rows_count)), "the newest rows stay, without a gap")
         self.assertGreater(len(kept) * ROW_BYTES, 0.15 * self.size_mib * MIB)
         self.assertIn("MAX_SIZE", write(self.servers[0], [f"m,k=k0 v=1i {FIRST_SECOND}"]).text)
-
-    def total_beside_expiry(self, ttl_days):
-        """Sums a view in a subquery that runs after a shorter TTL has removed buckets."""
-        # It depends on the outer row, so it runs once the lock is free.
-        late = "SELECT (SELECT sum(n) + g FROM d.sealed WHERE n > g LIMIT 1) FROM (SELECT length(pg_advisory_xact_lock(1)::text) AS g) AS waited"
-        sets = {row["replica_id"] for row in clusters.rows(self.db, "SHOW REPLICAS")}
-        with concurrent.futures.ThreadPoolExecutor() as pool, self.servers[-1].connect() as reader:
-            self.db.execute("SELECT pg_advisory_lock(1)")
-            try:
-                total = pool.submit(value, reader, late)
-                clusters.until(lambda: value(self.db, "SELECT count(*) FROM pg_locks WHERE NOT granted"))
-                self.db.execute(f"ALTER DATABASE d SET TTL '{ttl_days}d'")
-                self.db.execute("COMPACT DATABASE d")
-                with self.servers[-1].connect() as db:
-                    clusters.until(lambda: sets - {row["replica_id"] for row in clusters.rows(db, "SHOW REPLICAS")})
-            finally:
-                self.db.execute("SELECT pg_advisory_unlock(1)")
-            return total.result()
-
-    def test_a_subquery_misses_no_rows_of_a_view_that_expire_during_its_statement(self):
-        self.create("VNODE_DURATION '4d' SHARD 2")
-        self.db.execute(f"CREATE MATERIALIZED VIEW d.sealed WITH (ttl = 'INF') AS {DAILY} WHERE v >= 0 GROUP BY 1, 2")
-        self.db.execute("INSERT INTO d.m (time, k, v) SELECT now() - n * INTERVAL '1 hour', 'k' || n % 4, n FROM generate_series(1, 600) AS g(n)")
-        self.db.execute("COMPACT DATABASE d")
-        # Its plan knows of no sealed states yet.
-        self.assertRaisesRegex(psycopg.errors.SerializationFailure, "first rows", self.total_beside_expiry, 16)
-        self.assertEqual(self.total_beside_expiry(5), 600)
-        self.assertEqual(value(self.db, "SELECT sum(n) FROM d.sealed"), 600)
 
 
 class OneNode(Sizes, unittest.TestCase):

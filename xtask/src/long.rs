@@ -85,6 +85,7 @@ const RUNS: &[&str] = &[
     "life_cycle/windows.py --nodes=3",
     "life_cycle/readers.py --nodes=3",
     "life_cycle/last_copies.py --nodes=3",
+    "life_cycle/late_reads.py --nodes=3",
     "clients/random_buckets.py --nodes=3",
     "clients/random_grants.py 40",
     "clients/applications.py",

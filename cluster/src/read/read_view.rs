@@ -405,9 +405,9 @@ impl ReadView {
         self.attempt.lock().is_none()
     }
 
-    /// Returns whether a scan of a table that is opened now may read it at later moments than the first scans did.
-    pub fn may_read_later(&self, database: DatabaseId, table: TableId) -> bool {
-        self.is_confirmed() && !self.shared().has_whole(database, table)
+    /// Returns whether it has pinned a table for all times, as that of a transaction or a dump does.
+    pub fn has_whole(&self, table: &TableSchema) -> bool {
+        self.shared().has_whole(table.database, table.id)
     }
 
     pub(crate) fn shared(&self) -> Arc<Shared> {

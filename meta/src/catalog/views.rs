@@ -170,6 +170,14 @@ impl Catalog {
         })
     }
 
+    /// Returns how many commits have changed the sealed states of a view.
+    pub fn sealed_edits_count(&self, view: &View) -> u64 {
+        let both = self.database_by_id(view.database).zip(self.sealed_of(view));
+        let count =
+            both.and_then(|(database, table)| database.expired.table(table.id)?.edits_count);
+        count.unwrap_or(0)
+    }
+
     /// Returns the view whose history or sealed states a table has.
     pub fn view_kept_in(&self, table: &TableSchema) -> Option<&Arc<View>> {
         let name = View::TABLE_PREFIXES.into_iter().find_map(|one| table.name.strip_prefix(one))?;

@@ -16,3 +16,8 @@ fn subscribers_sources_and_alerts_go_on_through_ddl() {
 fn no_restore_clone_or_switch_loses_the_last_copy() {
     unittest("life_cycle/last_copies.py", &[]);
 }
+
+#[test]
+fn subqueries_and_functions_count_rows_once_that_expire_during_their_statement() {
+    unittest("life_cycle/late_reads.py", &[]);
+}

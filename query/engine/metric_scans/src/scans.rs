@@ -42,6 +42,7 @@ impl Scope {
             view: self.instance.cluster().read_view().into(),
             transaction: None,
             stored_rows: StoredRows::Visible,
+            has_pinned_states: false.into(),
         }
     }
 

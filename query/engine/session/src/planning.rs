@@ -508,6 +508,7 @@ impl Session {
             transaction,
             notices: ScanNotices::default(),
             stored_rows: self.settings.lock().stored_rows,
+            has_pinned_states: false.into(),
         })
     }
 

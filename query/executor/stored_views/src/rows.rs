@@ -1,6 +1,7 @@
 //! The table that takes the place of a view's aggregation in a plan.
 
 use std::any::Any;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
@@ -17,6 +18,7 @@ use execution::cancellation::interruptible;
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
 use execution::table::TskvTable;
+use execution::table::context::ScanContext;
 use execution::table::time_bounds::TimeColumn;
 use futures::future::BoxFuture;
 use meta::View;
@@ -124,6 +126,12 @@ impl ViewRows {
                     }
                 }
                 open.extend(view.lower.clone());
+            }
+            // A function's query comes too late to pin, and checked scans read the states anew.
+            if let Some(context) = config.get_extension::<ScanContext>() {
+                let is_pinned =
+                    !context.view.is_confirmed() && extension::<RowScans>(config)?.are_unchecked();
+                context.has_pinned_states.store(is_pinned, Ordering::Release);
             }
             Ok(())
         })

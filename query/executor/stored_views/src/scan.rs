@@ -4,6 +4,7 @@
 
 pub(crate) mod changed;
 mod computed;
+mod late;
 mod stored;
 
 use std::fmt;
@@ -26,13 +27,12 @@ use datafusion::prelude::SessionConfig;
 use execution::apply::parameters::{OuterValues, reads_parameters, with_values};
 use execution::scan::TskvScanExec;
 use execution::stages;
-use execution::table::{ReadOptions, TskvTable, bound, computed};
+use execution::table::{ReadOptions, bound, computed};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use model::{TimeRange, sqlstate};
+use model::TimeRange;
 use ordinary_tables::read::{RowScanExec, RowScans, in_schema};
-use values::error::Error;
 
 use self::changed::{ChangedWindows, WindowPlans};
 use self::computed::Computed;
@@ -130,19 +130,6 @@ pub struct ViewScanExec {
 }
 
 impl ViewRows {
-    /// Refuses the scans of a subquery that was planned without sealed states, if rows have moved there since.
-    fn check_still_unsealed(&self, options: &ReadOptions) -> Result<()> {
-        let lacks_rows = |table: TskvTable| table.lacks_first_sealed_rows(&self.view, options);
-        if self.sealed.is_none() && self.series_table().is_some_and(lacks_rows) {
-            let message = format!(
-                "the first rows of materialized view \"{}\" expired meanwhile: run the statement again",
-                self.view.name
-            );
-            return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).into());
-        }
-        Ok(())
-    }
-
     /// Returns what the store gives a query, and the windows that it must compute.
     async fn divide(
         &self,
@@ -196,6 +183,19 @@ impl ViewScanExec {
         values: &[ScalarValue],
         cache: Option<&dyn WindowPlans>,
     ) -> Result<Self> {
+        let scan = Box::pin(Self::open_once(Arc::clone(&request), reading, values, cache)).await;
+        if request.view.may_be_torn(&reading.options) {
+            return Box::pin(Self::open_anew(request, reading, values)).await;
+        }
+        scan
+    }
+
+    async fn open_once(
+        request: Arc<Request>,
+        reading: &Reading<'_>,
+        values: &[ScalarValue],
+        cache: Option<&dyn WindowPlans>,
+    ) -> Result<Self> {
         let Request { view, columns, filters, .. } = request.as_ref();
         let filters = filters
             .iter()
@@ -221,7 +221,6 @@ impl ViewScanExec {
                 computed.add(&request.projected(rows)?, reading).await?;
             }
         }
-        view.check_still_unsealed(&reading.options)?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(Arc::new(view.schema.project(columns)?)),
             Partitioning::UnknownPartitioning(1),

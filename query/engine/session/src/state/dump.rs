@@ -9,7 +9,6 @@ use model::{TableSchema, sqlstate};
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::outliving_views::edits_count;
 use crate::state::transaction::compound::tables_read;
 
 impl Session {
@@ -27,8 +26,10 @@ impl Session {
         let ast::Statement::Query(query) = &**query else { return Ok(()) };
         let now = self.catalog();
         let has_sealed = |view: &View| match then.view_by_id(view.id) {
-            Some(old) => then.is_read_only() && edits_count(&then, old) != edits_count(&now, view),
-            None => edits_count(&now, view) > 0,
+            Some(old) => {
+                then.is_read_only() && then.sealed_edits_count(old) != now.sealed_edits_count(view)
+            }
+            None => now.sealed_edits_count(view) > 0,
         };
         for table in tables_read(self, query)? {
             let views = match table.is_series() {

@@ -31,9 +31,3 @@ impl Session {
         relations_with_needed_rows(&self.catalog(), table.database).contains(&table.id)
     }
 }
-
-/// Returns how many commits have changed the sealed states of a view.
-pub(crate) fn edits_count(catalog: &Catalog, view: &View) -> u64 {
-    let both = catalog.database_by_id(view.database).zip(catalog.sealed_of(view));
-    both.and_then(|(database, table)| database.expired.table(table.id)?.edits_count).unwrap_or(0)
-}

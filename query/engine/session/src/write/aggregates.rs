@@ -30,7 +30,6 @@ use crate::planning;
 use crate::planning::views::{query_of, stored_until};
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::state::outliving_views::edits_count;
 use crate::write::bounds::{bound_in, time_in, time_of};
 use crate::write::ordinary::ImposedSettings;
 
@@ -156,7 +155,7 @@ impl Aggregate {
     pub fn open<'a>(session: &'a Session, view: &'a View) -> BoxFuture<'a, Result<Option<Self>>> {
         Box::pin(async move {
             let (edits_count, _zone) =
-                (edits_count(&session.catalog(), view), in_zone_of(session, view));
+                (session.catalog().sealed_edits_count(view), in_zone_of(session, view));
             let mut state = session.state()?;
             state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
             let Some(rows) = session.view_rows(view, &state).await? else { return Ok(None) };

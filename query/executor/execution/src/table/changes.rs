@@ -1,10 +1,7 @@
 //! What a table tells those who keep results of its rows: which times have changed, and which are hidden.
 
-use std::sync::Arc;
-
 use cluster::{ExpectedScan, Positions, TableChanges};
 use datafusion::common::Result;
-use meta::{Catalog, View};
 use model::TimeRange;
 
 use crate::storage_error::storage_error;
@@ -27,16 +24,6 @@ impl TskvTable {
         let changes = changes.await.map_err(storage_error)?;
         options.tell_transaction(table, times, &changes.mark);
         Ok(changes)
-    }
-
-    /// Returns whether a view has sealed its first rows since the statement began, and a scan may lack them.
-    pub fn lacks_first_sealed_rows(&self, view: &View, options: &ReadOptions) -> bool {
-        let is_sealed = |catalog: Arc<Catalog>| catalog.sealed_of(view).is_some();
-        options.context.as_ref().is_some_and(|context| {
-            context.view.may_read_later(self.table.database.id, self.table.table.id)
-                && is_sealed(self.cluster.catalog())
-                && !is_sealed(context.view.catalog())
-        })
     }
 
     /// Keeps the snapshots of other nodes for scans that the statement opens later.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use cluster::{ReadMark, ReadView, UncommittedChange};
 use model::{DatabaseId, TableId, TimeRange};
@@ -21,6 +22,8 @@ pub struct ScanContext {
     pub notices: ScanNotices,
     /// Which rows they yield.
     pub stored_rows: StoredRows,
+    /// Whether the query's subqueries read the sealed states of its views as they were at the moments of `view`.
+    pub has_pinned_states: AtomicBool,
 }
 
 /// Which of the stored rows of a series table are read.
