@@ -49,8 +49,13 @@ pub async fn with_column_list(
         },
         _ => of_query(source.clone()),
     };
-    // What cannot be planned gets its error from the INSERT.
-    let Ok(mut rows) = planning::query(session, &first, params).await else { return Ok(None) };
+    let mut rows = match planning::query(session, &first, params).await {
+        Ok(rows) => rows,
+        // The INSERT might succeed, and put its values into the wrong columns.
+        Err(error) if error.is_transient() => return Err(error),
+        // What cannot be planned gets its error from the INSERT.
+        Err(_) => return Ok(None),
+    };
     let is_values = matches!(source.body.as_ref(), ast::SetExpr::Values(_));
     let schema = rows.schema();
     let is_time = matches!(schema.field(0).data_type(), DataType::Timestamp(..) | DataType::Date32);
