@@ -456,6 +456,7 @@ impl Cluster {
             if let Some(scans) = Box::pin(self.open_while_running(&wanted, view)).await? {
                 return Ok(scans);
             }
+            view.check_not_replaced(&self.meta.catalog(), request.table)?;
         }
         let view = self.read_view();
         loop {
@@ -468,7 +469,7 @@ impl Cluster {
     }
 
     /// Opens scans at the moments of a view that is confirmed; a replica set without one gets it now.
-    /// Returns `None` if those moments may disagree about a transaction.
+    /// Returns `None` if those moments may disagree about a transaction, or lack the table.
     async fn open_while_running(
         &self,
         wanted: &Wanted<'_>,
@@ -481,6 +482,9 @@ impl Cluster {
             wanted.request.table,
             wanted.request.times,
         )?;
+        if shared.precedes_rewrite(&wanted.catalog, wanted.request.table) {
+            return Ok(None);
+        }
         let has_several_sets = buckets.iter().flat_map(|bucket| &bucket.replica_sets).count() > 1;
         let is_read = |set: &ReplicaSet| shared.moments.has(set.id, wanted.request.table);
         let is_needed = |set: &ReplicaSet| is_read(set) || wanted.held.contains_key(&set.id);
@@ -496,6 +500,7 @@ impl Cluster {
             }
         }
         if !buckets.iter().flat_map(|bucket| &bucket.replica_sets).all(is_read) {
+            view.check_not_replaced(&wanted.catalog, wanted.request.table)?;
             shared.has_late_moments.store(true, Ordering::Release);
         }
         // In a bucket that is newer than its snapshot, a transaction sees only its own rows.

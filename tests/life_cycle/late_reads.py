@@ -1,4 +1,4 @@
-"""Subqueries and functions count each row of a view once, although rows expire during their statement.
+"""Subqueries and functions count each row once, although rows expire or are rewritten during their statement.
 
     late_reads.py CNOSDB_BINARY [TEST…]
 """
@@ -12,11 +12,18 @@ from log_kit import one
 from pods import main
 
 ROWS = 20
+AGAIN = "40001"
 #: What depends on this row runs once the lock is free.
 WAITED = "(SELECT length(pg_advisory_xact_lock(1)::text) AS g) AS waited"
 SUBQUERY = f"SELECT (SELECT sum(n) + g FROM daily WHERE n > g LIMIT 1) FROM {WAITED}"
 FUNCTION = f"SELECT total(g) FROM {WAITED}"
 READERS = [("READ COMMITTED", SUBQUERY), ("REPEATABLE READ", SUBQUERY), ("READ COMMITTED", FUNCTION)]
+BESIDE_CHANGES = [
+    ("REPEATABLE READ", f"WITH i AS (INSERT INTO sink VALUES (0) RETURNING x) {SUBQUERY}"),
+    ("READ COMMITTED", f"WITH i AS (INSERT INTO sink SELECT count(*) FROM u a, u b RETURNING x) {FUNCTION}"),
+    ("READ COMMITTED", f"WITH i AS (INSERT INTO sink SELECT count(*) + g FROM sink, {WAITED} GROUP BY g RETURNING x) SELECT total(0)"),
+]
+REWRITE = "ALTER TABLE u ALTER w TYPE text"
 
 
 def by_ttl(age):
@@ -25,6 +32,16 @@ def by_ttl(age):
 
 def by_chunks(age):
     return [drop(age, "u")]
+
+
+def function(name, query):
+    return f"CREATE FUNCTION {name}(g int) RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN ({query}); END'"
+
+
+def from_time(source, value, column):
+    """Returns a subquery whose buckets are known only when it runs."""
+    since = "timestamptz '2000-01-01' + g * INTERVAL '1 day'"
+    return f"SELECT (SELECT {value} + g FROM {source} WHERE {column} > {since} LIMIT 1) FROM {WAITED}"
 
 
 class LateReads(LifeTest):
@@ -36,36 +53,44 @@ class LateReads(LifeTest):
             "ALTER DATABASE d SET VNODE_DURATION '2d'",
             "DROP TABLE t",
             f"CREATE TABLE u ({COLUMNS}) {CHUNKS}",
+            "CREATE TABLE sink (x bigint) USING heap",
+            "INSERT INTO sink VALUES (0)",
             f"CREATE MATERIALIZED VIEW daily WITH (ttl = 'INF') AS {DAYS.format('u WHERE v >= 0')}",
-            "CREATE FUNCTION total(g int) RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(n) + g FROM daily); END'",
+            function("total", "SELECT sum(n) + g FROM daily"),
             fill(table="u"),
         )
 
     def total(self, level, query):
         with self.edge.pods[-1].connect(options="-c search_path=d") as db:
-            db.execute(f"BEGIN ISOLATION LEVEL {level}")
+            if level:
+                db.execute(f"BEGIN ISOLATION LEVEL {level}")
             try:
                 return one(db, query)
             except psycopg.errors.SerializationFailure:
-                return "again"
+                return AGAIN
             finally:
                 db.execute("ROLLBACK")
 
-    def totals_beside(self, statements):
-        with concurrent.futures.ThreadPoolExecutor(len(READERS)) as pool:
+    def totals_beside(self, statements, readers=READERS):
+        with concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
             run(self.db, "SELECT pg_advisory_lock(1)")
             try:
-                totals = [pool.submit(self.total, *reader) for reader in READERS]
-                clusters.until(lambda: one(self.db, "SELECT count(*) FROM pg_locks WHERE NOT granted") == len(READERS))
+                totals = [pool.submit(self.total, *reader) for reader in readers]
+                clusters.until(lambda: one(self.db, "SELECT count(*) FROM pg_locks WHERE NOT granted") == len(readers))
                 run(self.db, *statements)
             finally:
                 run(self.db, "SELECT pg_advisory_unlock(1)")
             return [total.result() for total in totals]
 
+    def add_old_buckets(self):
+        """Makes more buckets than a statement pins ahead."""
+        run(self.db, fill(days="60, 140, 2", table="u"))
+
     def check(self, expire):
         # The plan of the first subquery knows of no sealed states yet.
-        self.assertEqual(self.totals_beside(expire(35)), ["again", ROWS, ROWS])
-        self.assertEqual(self.totals_beside(expire(3)), [ROWS] * len(READERS))
+        self.assertEqual(self.totals_beside(expire(35)), [AGAIN, ROWS, ROWS])
+        readers = READERS + BESIDE_CHANGES
+        self.assertEqual(self.totals_beside(expire(3), readers), [ROWS] * len(readers))
         self.assertEqual(one(self.db, "SELECT count(*) FROM u"), 1)
 
     def test_buckets_expire_by_the_ttl(self):
@@ -73,6 +98,35 @@ class LateReads(LifeTest):
 
     def test_chunks_are_dropped(self):
         self.check(by_chunks)
+
+    def test_buckets_are_downsampled(self):
+        run(self.db, "ALTER DATABASE d SET DOWNSAMPLE '1d:10y'", *by_ttl(35))
+        self.assertEqual(self.totals_beside(by_ttl(3)), [ROWS] * len(READERS))
+
+    def test_a_function_reads_the_rows_of_a_rewritten_table(self):
+        run(self.db, function("rows_count", "SELECT count(*) + g FROM u"))
+        readers = [("READ COMMITTED", FUNCTION), ("READ COMMITTED", f"SELECT rows_count(g) FROM {WAITED}")]
+        self.assertEqual(self.totals_beside([REWRITE], readers), [ROWS, ROWS])
+
+    def test_a_view_is_not_read_anew_from_a_replaced_table(self):
+        run(self.db, *by_chunks(35))
+        self.assertEqual(self.totals_beside([REWRITE, *by_chunks(3)]), [ROWS, AGAIN, ROWS])
+
+    def test_a_subquery_opens_no_bucket_of_a_replaced_table(self):
+        self.add_old_buckets()
+        readers = [("READ COMMITTED", from_time("u", "count(*)", "time"))]
+        self.assertEqual(self.totals_beside([REWRITE, "COMPACT DATABASE d"], readers), [AGAIN])
+
+    def test_a_view_of_window_states_is_not_read_without_its_first_seal(self):
+        run(self.db, "DROP MATERIALIZED VIEW daily CASCADE", f"CREATE MATERIALIZED VIEW daily AS {DAYS.format('u')}")
+        self.add_old_buckets()
+        readers = [("READ COMMITTED", from_time("daily", "sum(n)", "day"))]
+        self.assertEqual(self.totals_beside(by_chunks(11), readers), [AGAIN])
+
+    def test_a_first_insert_whose_query_must_run_again_stores_nothing(self):
+        run(self.db, "CREATE TABLE totals (x bigint)")
+        self.assertEqual(self.totals_beside(by_chunks(11), [(None, f"INSERT INTO totals {SUBQUERY} RETURNING x")]), [AGAIN])
+        self.assertEqual(one(self.db, f"INSERT INTO totals {SUBQUERY} RETURNING x"), ROWS)
 
 
 if __name__ == "__main__":

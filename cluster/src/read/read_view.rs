@@ -66,6 +66,8 @@ pub(crate) struct Shared {
     pub(crate) began: Instant,
     /// Whether a table was first read in some replica set after the confirmation.
     pub(crate) has_late_moments: AtomicBool,
+    /// Whether a scan after the confirmation has seen a newer commit in two phases, as those with the catalog are.
+    has_late_commits: AtomicBool,
     /// The databases that were pinned as a whole.
     fixed: OnceLock<Vec<DatabaseId>>,
     /// The ordinary tables of those, and of the databases that are anticipated.
@@ -85,6 +87,7 @@ impl Shared {
             moments: Moments::default(),
             began: Instant::now(),
             has_late_moments: AtomicBool::new(false),
+            has_late_commits: AtomicBool::new(false),
             fixed: OnceLock::new(),
             ordinary: Mutex::default(),
             is_evicted: AtomicBool::new(false),
@@ -142,6 +145,19 @@ impl Shared {
         }
         let name = now.table_by_id(table).map_or("", |one| &one.name);
         Err(Error::SnapshotOutdated { table: name.to_owned() })
+    }
+
+    /// Returns whether a table has taken the place of another since a statement began. Its moments lack those rows.
+    pub(crate) fn precedes_rewrite(&self, now: &Catalog, table: TableId) -> bool {
+        let (then, is_of_statement) = (&self.catalog, self.fixed.get().is_none());
+        let replaces_another = |new: &Arc<TableSchema>| {
+            let old = then.table_by_object_id(new.object_id()).filter(|old| !old.is_copy());
+            old.or_else(|| then.relation(new.database, &new.name))
+                .is_some_and(|old| old.id != table)
+        };
+        is_of_statement
+            && then.table_by_id(table).is_none_or(|old| old.is_copy())
+            && now.table_by_id(table).is_some_and(replaces_another)
     }
 
     /// Returns whether all moments of a table are known to agree.
@@ -405,9 +421,35 @@ impl ReadView {
         self.attempt.lock().is_none()
     }
 
-    /// Returns whether it has pinned a table for all times, as that of a transaction or a dump does.
-    pub fn has_whole(&self, table: &TableSchema) -> bool {
-        self.shared().has_whole(table.database, table.id)
+    /// Returns whether it has pinned all tables of a database, as that of a transaction or a slot does.
+    pub fn has_whole(&self, database: DatabaseId) -> bool {
+        self.shared().fixed.get().is_some_and(|all| all.contains(&database))
+    }
+
+    /// Returns whether it has pinned a replica set only after its confirmation.
+    pub fn has_late_moments(&self) -> bool {
+        self.shared().has_late_moments.load(Ordering::Acquire)
+    }
+
+    /// Returns a catalog that has the commits which its scans have seen, also if this node lags.
+    pub async fn newest_catalog(&self, cluster: &Cluster) -> Arc<Catalog> {
+        if self.shared().has_late_commits.load(Ordering::Acquire) {
+            cluster.meta.refresh().await;
+        }
+        cluster.meta.catalog()
+    }
+
+    /// Refuses to read a table at a newer moment if it has been rewritten or dropped since the view began.
+    ///
+    /// # Errors
+    /// Storage may have removed its rows.
+    pub fn check_not_replaced(&self, now: &Catalog, table: TableId) -> Result<()> {
+        match self.shared().catalog.table_by_id(table) {
+            Some(old) if now.table_by_id(table).is_none() => {
+                Err(Error::SnapshotOutdated { table: old.name.clone() })
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn shared(&self) -> Arc<Shared> {
@@ -437,6 +479,11 @@ impl ReadView {
             attempt.saw_new_one_phase |= is_new(seen.one_phase);
             attempt.saw_new_two_phase |= is_new(seen.two_phase);
             attempt.catalog_wanted = attempt.catalog_wanted.max(seen.catalog_version);
+            return;
+        }
+        let shared = self.shared();
+        if seen.two_phase.is_some_and(|age| age <= shared.began.elapsed()) {
+            shared.has_late_commits.store(true, Ordering::Release);
         }
     }
 

@@ -18,6 +18,6 @@ fn no_restore_clone_or_switch_loses_the_last_copy() {
 }
 
 #[test]
-fn subqueries_and_functions_count_rows_once_that_expire_during_their_statement() {
+fn subqueries_and_functions_count_rows_once_beside_expiry_and_rewrites() {
     unittest("life_cycle/late_reads.py", &[]);
 }

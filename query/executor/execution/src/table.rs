@@ -14,6 +14,7 @@ mod regions;
 pub mod tag_tests;
 mod terms;
 pub mod time_bounds;
+pub mod unsealed;
 pub(crate) mod value_tests;
 
 use std::borrow::Cow;
@@ -73,6 +74,8 @@ pub(crate) struct ReadTable {
     reads_hidden: bool,
     /// Whether the query has not asked for these times, so that it misses no downsampled ones.
     is_outside_range: bool,
+    /// The materialized view that is computed from these rows alone.
+    unsealed_view: Option<TableId>,
     key_filters: Vec<KeyFilter>,
     ends: Option<ends::NeededEnds>,
 }
@@ -259,6 +262,7 @@ impl TskvTable {
                 reads_history: false,
                 reads_hidden: false,
                 is_outside_range: false,
+                unsealed_view: None,
                 key_filters: Vec::new(),
                 ends: None,
             },
@@ -577,6 +581,7 @@ impl TableRead {
             .scan_with(database, request, options.for_cluster())
             .await
             .map_err(storage_error)?;
+        self.table.check_unsealed(cluster, options).await?;
         options.tell_transaction((database, request.table), request.times, &scans.mark);
         Ok(scans)
     }

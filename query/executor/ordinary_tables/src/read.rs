@@ -155,7 +155,14 @@ impl RowScans {
     /// Returns unchecked scans of the same statement, which share no snapshot with earlier ones.
     #[must_use]
     pub fn renewed(&self) -> Self {
-        Self::new(self.changes.clone(), Protects::Nothing).at(self.moment.clone())
+        let unpinned = |old: &Arc<Moment>| Moment { position: old.position, snapshots: None };
+        let moment = self.moment.as_ref().map(unpinned).map(Arc::new);
+        Self::new(self.changes.clone(), Protects::Nothing).at(moment)
+    }
+
+    /// Returns whether the scans share no snapshot with an earlier query, so that they agree with the series of theirs.
+    pub fn are_of_one_query(&self) -> bool {
+        self.are_unchecked() && self.moment.as_ref().is_none_or(|one| one.snapshots.is_none())
     }
 
     /// Returns whether no commit depends on what the scans read.

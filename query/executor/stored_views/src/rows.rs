@@ -127,10 +127,10 @@ impl ViewRows {
                 }
                 open.extend(view.lower.clone());
             }
-            // A function's query comes too late to pin, and checked scans read the states anew.
+            // A function's query comes too late to pin, and shared scans read the states anew.
             if let Some(context) = config.get_extension::<ScanContext>() {
-                let is_pinned =
-                    !context.view.is_confirmed() && extension::<RowScans>(config)?.are_unchecked();
+                let is_pinned = !context.view.is_confirmed()
+                    && extension::<RowScans>(config)?.are_of_one_query();
                 context.has_pinned_states.store(is_pinned, Ordering::Release);
             }
             Ok(())

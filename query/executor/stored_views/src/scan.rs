@@ -183,11 +183,14 @@ impl ViewScanExec {
         values: &[ScalarValue],
         cache: Option<&dyn WindowPlans>,
     ) -> Result<Self> {
-        let scan = Box::pin(Self::open_once(Arc::clone(&request), reading, values, cache)).await;
-        if request.view.may_be_torn(&reading.options) {
-            return Box::pin(Self::open_anew(request, reading, values)).await;
+        if !request.view.may_be_torn(&reading.options).await {
+            let scan =
+                Box::pin(Self::open_once(Arc::clone(&request), reading, values, cache)).await;
+            if !request.view.may_be_torn(&reading.options).await {
+                return scan;
+            }
         }
-        scan
+        Box::pin(Self::open_anew(request, reading, values)).await
     }
 
     async fn open_once(

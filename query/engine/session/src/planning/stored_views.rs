@@ -9,6 +9,7 @@ use datafusion::logical_expr::LogicalPlan;
 use execution::plan_template::is_immutable;
 use execution::storage_error::storage_error;
 use execution::table::BoundValues;
+use execution::table::unsealed::guard_scans;
 use futures::future::BoxFuture;
 use meta::{Catalog, Formats, LateRows, View};
 use model::{TimeRange, sqlstate};
@@ -73,7 +74,7 @@ impl Session {
                 !is_immutable(&LogicalPlan::Aggregate(rows.aggregation.node.clone()))?,
             ));
         }
-        Ok((planned.plan, false))
+        Ok((guard_scans(planned.plan, planned.id)?, false))
     }
 
     pub(super) fn rows_of_view(

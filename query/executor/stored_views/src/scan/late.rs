@@ -10,24 +10,37 @@ use datafusion::common::{Result, ScalarValue};
 use execution::storage_error::storage_error;
 use execution::table::ReadOptions;
 use execution::table::context::ScanContext;
-use model::sqlstate;
-use values::error::Error;
+use execution::table::unsealed::first_seal;
+use meta::Bucket;
+use model::TimeRange;
 
 use super::{Reading, Request, ViewScanExec};
 use crate::rows::ViewRows;
 
 impl ViewRows {
-    /// Returns whether a scan that was just opened may have read the states and the rows on different sides of a seal.
-    pub(super) fn may_be_torn(&self, options: &ReadOptions) -> bool {
+    /// Returns whether a scan may read the states and the rows on different sides of a seal.
+    pub(super) async fn may_be_torn(&self, options: &ReadOptions) -> bool {
         let late = options.context.as_ref().filter(|context| context.view.is_confirmed());
         let Some((context, table)) = late.and_then(|late| Some((late, self.series_table()?)))
         else {
             return false;
         };
-        let (then, now) = (context.view.catalog(), table.cluster().catalog());
-        let is_pinned = context.view.has_whole(table.definition())
-            || (self.sealed.is_some() && context.has_pinned_states.load(Ordering::Acquire));
-        !is_pinned && then.sealed_edits_count(&self.view) != now.sealed_edits_count(&self.view)
+        let database = table.definition().database;
+        if context.view.has_whole(database) {
+            return false;
+        }
+        let (then, now) =
+            (context.view.catalog(), context.view.newest_catalog(table.cluster()).await);
+        if then.sealed_edits_count(&self.view) == now.sealed_edits_count(&self.view) {
+            return false;
+        }
+        // A scan takes no rows from a downsampled bucket, even if it has pinned them.
+        let was_downsampled = |old: &Arc<Bucket>| {
+            old.thin.is_none() && now.bucket(old.id).is_some_and(|new| new.thin.is_some())
+        };
+        self.sealed.is_none()
+            || !context.has_pinned_states.load(Ordering::Acquire)
+            || then.buckets(database, TimeRange::ALL).iter().any(was_downsampled)
     }
 }
 
@@ -42,11 +55,7 @@ impl ViewScanExec {
         let both = rows.series_table().zip(reading.options.context.as_ref());
         let Some((table, earlier)) = both.filter(|_| rows.sealed.is_some()) else {
             // Its plan knows of no states.
-            let message = format!(
-                "the first rows of materialized view \"{}\" expired meanwhile: run the statement again",
-                rows.view.name
-            );
-            return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).into());
+            return Err(first_seal(&rows.view).into());
         };
         let context = Arc::new(ScanContext {
             view: table.cluster().read_view().into(),
@@ -63,6 +72,8 @@ impl ViewScanExec {
             let reading = Reading::new(reading.config, options, scans, reading.make_state);
             let scan = Self::open_once(Arc::clone(&request), &reading, values, None).await?;
             if context.view.confirm().await.map_err(storage_error)? {
+                let (now, id) = (table.cluster().catalog(), table.definition().id);
+                earlier.view.check_not_replaced(&now, id).map_err(storage_error)?;
                 return Ok(scan);
             }
         }

@@ -165,10 +165,10 @@ impl Table {
     pub(super) async fn open(view: &ViewRows, state: &SessionState) -> Result<Self> {
         let (name, rows) = (view.view.sealed_name(), view.sealed.clone());
         let mut table = Self { name, state: state.clone(), rows, entries: Vec::new() };
-        // REPEATABLE READ keeps its first snapshot of ordinary tables, but the states must agree
-        // with the present rows of the series.
+        // REPEATABLE READ and a statement with several changes keep their first snapshot of ordinary
+        // tables, but the states must agree with the present rows of the series.
         if let Some(scans) =
-            state.config().get_extension::<RowScans>().filter(|scans| !scans.are_unchecked())
+            state.config().get_extension::<RowScans>().filter(|scans| !scans.are_of_one_query())
         {
             table.state.config_mut().set_extension(Arc::new(scans.renewed()));
         }
