@@ -9,6 +9,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
+use expressions::walk::WalkPlan;
 use meta::View;
 use model::{TableId, sqlstate};
 use values::error::Error;
@@ -20,7 +21,7 @@ use crate::table::{ReadOptions, ReadTable, TskvTable};
 /// # Errors
 /// None that is known.
 pub fn guard_scans(plan: LogicalPlan, view: TableId) -> Result<LogicalPlan> {
-    let guarded = plan.transform_up_with_subqueries(|node| {
+    let guarded = plan.rewrite_up_with_subqueries(&mut |node| {
         let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
         let Some(mut table) = TskvTable::of_scan(scan) else { return Ok(Transformed::no(node)) };
         table.table.unsealed_view = Some(view);
