@@ -24,7 +24,7 @@ pub enum Error {
     },
     /// A transaction's snapshot lacks rows of a table.
     #[error(
-        "table \"{table}\" was created, rewritten or expired after the snapshot was taken: run the transaction again"
+        "table \"{table}\" was created, dropped, rewritten or expired after the snapshot was taken: run the transaction again"
     )]
     SnapshotOutdated {
         /// The table.

@@ -86,6 +86,9 @@ class LateReads(LifeTest):
         """Makes more buckets than a statement pins ahead."""
         run(self.db, fill(days="60, 140, 2", table="u"))
 
+    def use_window_states(self):
+        run(self.db, "DROP MATERIALIZED VIEW daily CASCADE", f"CREATE MATERIALIZED VIEW daily AS {DAYS.format('u')}")
+
     def check(self, expire):
         # The plan of the first subquery knows of no sealed states yet.
         self.assertEqual(self.totals_beside(expire(35)), [AGAIN, ROWS, ROWS])
@@ -117,8 +120,20 @@ class LateReads(LifeTest):
         readers = [("READ COMMITTED", from_time("u", "count(*)", "time"))]
         self.assertEqual(self.totals_beside([REWRITE, "COMPACT DATABASE d"], readers), [AGAIN])
 
+    def test_new_states_are_not_taken_for_those_that_they_replace(self):
+        run(self.db, *by_chunks(35))
+        totals = self.totals_beside(["DROP TABLE _sealed_daily", *by_chunks(11)], [("READ COMMITTED", FUNCTION)])
+        self.assertEqual(totals, [ROWS - 3])
+
+    def test_a_transaction_reads_a_view_whose_states_it_has_dropped(self):
+        self.use_window_states()
+        self.add_old_buckets()
+        run(self.db, *by_chunks(139), "BEGIN", "DROP TABLE _sealed_daily")
+        self.addCleanup(run, self.db, "ROLLBACK")
+        self.assertEqual(one(self.db, from_time("daily", "sum(n)", "day")), one(self.db, "SELECT count(*) FROM u"))
+
     def test_a_view_of_window_states_is_not_read_without_its_first_seal(self):
-        run(self.db, "DROP MATERIALIZED VIEW daily CASCADE", f"CREATE MATERIALIZED VIEW daily AS {DAYS.format('u')}")
+        self.use_window_states()
         self.add_old_buckets()
         readers = [("READ COMMITTED", from_time("daily", "sum(n)", "day"))]
         self.assertEqual(self.totals_beside(by_chunks(11), readers), [AGAIN])

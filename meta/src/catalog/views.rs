@@ -178,6 +178,16 @@ impl Catalog {
         count.unwrap_or(0)
     }
 
+    /// Returns whether the sealed states of a view differ from those in an older catalog.
+    pub fn has_sealed_since(&self, older: &Self, view: &View) -> bool {
+        let version = |catalog: &Self| {
+            let count = catalog.sealed_edits_count(view);
+            // Another table of states may have reached the same count.
+            catalog.sealed_of(view).filter(|_| count > 0).map(|table| (table.id, count))
+        };
+        version(self) != version(older)
+    }
+
     /// Returns the view whose history or sealed states a table has.
     pub fn view_kept_in(&self, table: &TableSchema) -> Option<&Arc<View>> {
         let name = View::TABLE_PREFIXES.into_iter().find_map(|one| table.name.strip_prefix(one))?;

@@ -52,8 +52,8 @@ impl ReadTable {
         else {
             return Ok(());
         };
-        let catalog = context.view.newest_catalog(cluster).await;
-        match catalog.view_by_id(id).filter(|view| catalog.sealed_of(view).is_some()) {
+        let (then, now) = (context.view.catalog(), context.view.newest_catalog(cluster).await);
+        match now.view_by_id(id).filter(|view| now.has_sealed_since(&then, view)) {
             Some(view) => Err(first_seal(view).into()),
             None => Ok(()),
         }

@@ -31,7 +31,7 @@ impl ViewRows {
         }
         let (then, now) =
             (context.view.catalog(), context.view.newest_catalog(table.cluster()).await);
-        if then.sealed_edits_count(&self.view) == now.sealed_edits_count(&self.view) {
+        if !now.has_sealed_since(&then, &self.view) {
             return false;
         }
         // A scan takes no rows from a downsampled bucket, even if it has pinned them.
