@@ -239,8 +239,12 @@ class Housekeeping(WithSubscriber):
         run(self.db, f"CREATE TABLE t ({COLUMNS}, {KEY}) PARTITION BY RANGE (time)", "CREATE TABLE rest PARTITION OF t DEFAULT", fill())
         run(self.db, "ALTER SCHEMA d SET DOWNSAMPLE '1d:10y'", "ALTER SCHEMA d SET TTL '99d'")
         run(self.db, f"CREATE TABLE future PARTITION OF t FOR VALUES FROM ({day(0).removeprefix('timestamptz')}) TO (MAXVALUE)")
-        run(self.db, drop(), fill("late", days="41, 41"), "ALTER TABLE t DETACH PARTITION rest")
-        self.assertEqual((counted(self.db), count(self.db, "rest")), (15, 6))
+        run(self.db, drop(), fill("late", days="41, 41"))
+        # Chunks are a week long, so the weekday decides how many rows are left.
+        left = count(self.db)
+        self.assertIn(left, range(6, 10))
+        run(self.db, "ALTER TABLE t DETACH PARTITION rest")
+        self.assertEqual((counted(self.db), count(self.db, "rest")), (21 - left, left))
 
     def test_a_view_keeps_pruned_rows_if_asked(self):
         policy = "SELECT add_continuous_aggregate_policy('daily', INTERVAL '5 days', NULL, INTERVAL '1 day')"
