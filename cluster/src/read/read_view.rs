@@ -160,9 +160,13 @@ impl Shared {
             && now.table_by_id(table).is_some_and(replaces_another)
     }
 
+    fn has_database(&self, database: DatabaseId) -> bool {
+        self.fixed.get().is_some_and(|all| all.contains(&database))
+    }
+
     /// Returns whether all moments of a table are known to agree.
     pub(crate) fn has_whole(&self, database: DatabaseId, table: TableId) -> bool {
-        self.fixed.get().is_some_and(|all| all.contains(&database))
+        self.has_database(database)
             || self.whole_tables.get().is_some_and(|all| all.contains(&table))
     }
 
@@ -422,8 +426,8 @@ impl ReadView {
     }
 
     /// Returns whether it has pinned all tables of a database, as that of a transaction or a slot does.
-    pub fn has_whole(&self, database: DatabaseId) -> bool {
-        self.shared().fixed.get().is_some_and(|all| all.contains(&database))
+    pub fn has_database(&self, database: DatabaseId) -> bool {
+        self.shared().has_database(database)
     }
 
     /// Returns whether it has pinned a replica set only after its confirmation.

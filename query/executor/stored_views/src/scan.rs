@@ -183,7 +183,7 @@ impl ViewScanExec {
         values: &[ScalarValue],
         cache: Option<&dyn WindowPlans>,
     ) -> Result<Self> {
-        if !request.view.may_be_torn(&reading.options).await {
+        if !request.view.would_be_torn(&reading.options) {
             let scan =
                 Box::pin(Self::open_once(Arc::clone(&request), reading, values, cache)).await;
             if !request.view.may_be_torn(&reading.options).await {

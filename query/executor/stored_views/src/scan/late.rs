@@ -8,29 +8,39 @@ use std::sync::atomic::Ordering;
 
 use datafusion::common::{Result, ScalarValue};
 use execution::storage_error::storage_error;
-use execution::table::ReadOptions;
 use execution::table::context::ScanContext;
 use execution::table::unsealed::first_seal;
-use meta::Bucket;
+use execution::table::{ReadOptions, TskvTable};
+use meta::{Bucket, Catalog};
 use model::TimeRange;
 
 use super::{Reading, Request, ViewScanExec};
 use crate::rows::ViewRows;
 
 impl ViewRows {
-    /// Returns whether a scan may read the states and the rows on different sides of a seal.
+    /// Returns whether this node knows already that a scan would be torn.
+    pub(super) fn would_be_torn(&self, options: &ReadOptions) -> bool {
+        self.late_read(options).is_some_and(|(context, table)| {
+            self.is_torn_in(context, &table, &table.cluster().catalog())
+        })
+    }
+
+    /// Returns whether a scan that was just opened may have read the states and the rows on different sides of a seal.
     pub(super) async fn may_be_torn(&self, options: &ReadOptions) -> bool {
-        let late = options.context.as_ref().filter(|context| context.view.is_confirmed());
-        let Some((context, table)) = late.and_then(|late| Some((late, self.series_table()?)))
-        else {
-            return false;
-        };
-        let database = table.definition().database;
-        if context.view.has_whole(database) {
-            return false;
-        }
-        let (then, now) =
-            (context.view.catalog(), context.view.newest_catalog(table.cluster()).await);
+        let Some((context, table)) = self.late_read(options) else { return false };
+        let now = context.view.newest_catalog(table.cluster()).await;
+        self.is_torn_in(context, &table, &now)
+    }
+
+    /// Returns the context and the table of a scan that opens while its statement runs, outside of a snapshot.
+    fn late_read<'a>(&self, options: &'a ReadOptions) -> Option<(&'a ScanContext, TskvTable)> {
+        let context = options.context.as_deref().filter(|context| context.view.is_confirmed())?;
+        let table = self.series_table()?;
+        (!context.view.has_database(table.definition().database)).then_some((context, table))
+    }
+
+    fn is_torn_in(&self, context: &ScanContext, table: &TskvTable, now: &Catalog) -> bool {
+        let (then, database) = (context.view.catalog(), table.definition().database);
         if !now.has_sealed_since(&then, &self.view) {
             return false;
         }
