@@ -73,10 +73,10 @@ containers:
     args:
       - --config=/etc/cnosdb/cnosdb.toml
       - --data-dir=/var/lib/cnosdb/data
-      - --pg-addr=0.0.0.0:5432
-      - --http-addr=0.0.0.0:8902
-      - --rpc-addr=0.0.0.0:8903
-      - --status-addr=0.0.0.0:8904
+      - --pg-addr=[::]:5432
+      - --http-addr=[::]:8902
+      - --rpc-addr=[::]:8903
+      - --status-addr=[::]:8904
       - --cluster-secret-file=/run/secrets/cnosdb/cluster-secret
       - --join={{ include "cnosdb.seeds" $root }}
       - --node-name=$(POD_NAME)
