@@ -1,5 +1,6 @@
 """Opens what a released version stored: `unpack ARCHIVE FOLDER`; `restore`, `ask` or `change` with `URL VERSION_FOLDER`."""
 
+import itertools
 import json
 import pathlib
 import re
@@ -8,6 +9,10 @@ import tarfile
 
 import psycopg
 from psycopg import errors
+
+# The versions whose answers have nanoseconds.
+WITH_NANOSECONDS = ("6eabc9d", "e787d320")
+UNIT_SECONDS = {"year": 31_557_600, "month": 2_630_016, "day": 86_400, "d": 86_400, "h": 3_600, "m": 60, "s": 1}
 
 
 def unpack(archive, folder):
@@ -35,27 +40,53 @@ def connect_as(url, role, database):
     return psycopg.connect(url, user=role, password=f"correct-horse-{role}", dbname=database, autocommit=True)
 
 
-def ask(url, folder):
-    """Compares the answers with those of the version that stored the rows."""
-    folder = pathlib.Path(folder)
+def in_seconds(text):
+    """Replaces each duration, such as `11months 30days 3h 50m 24s`, by its length."""
+
+    def length(duration):
+        parts = re.findall(r"(\d+)([a-z]+)", duration[0])
+        return f"{sum(int(count) * UNIT_SECONDS[unit.removesuffix('s') or 's'] for count, unit in parts)}s"
+
+    return re.sub(r"\d+[a-z]+( \d+[a-z]+)*", length, text)
+
+
+def differences(url, folder, names=None):
+    """Returns how the answers to some questions, or to all, differ from those of the version that stored the rows."""
+    folder, found = pathlib.Path(folder), []
     questions, answers = (json.loads((folder / f"{name}.json").read_text()) for name in ("questions", "answers"))
+    settings = "SET timezone = 'UTC'"
+    if folder.name in WITH_NANOSECONDS:
+        settings += "; SET timestamp_precision = 9"
     with psycopg.connect(url, autocommit=True) as connection:
         # Until then, the time since the data was stored may be a wrong clock, and rows past their TTL stay visible.
         connection.execute("ALTER SYSTEM CONFIRM CLOCK")
-        connection.execute("SET timezone = 'UTC'")
-        if folder.name == "6eabc9d":
-            # As that version wrote times.
-            connection.execute("SET timestamp_precision = 9")
-        for name, question in questions.items():
-            if folder.name in ("6eabc9d", "6a1771a"):
-                rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
-            elif login := re.match(r"(\w+)@(\w+): ", question):
-                with connect_as(url, login[1], login[2]) as other:
-                    other.execute("SET timezone = 'UTC'")
-                    rows = text_rows(other, question[login.end() :])
-            else:
-                rows = text_rows(connection, question)
-            assert rows == answers[name], f"{name}: {rows[:3]} instead of {answers[name][:3]}"
+        connection.execute(settings)
+        for name in names or questions:
+            question, wanted = questions[name], answers[name]
+            try:
+                if folder.name in ("6eabc9d", "6a1771a"):
+                    rows = [[str(value) for value in row] for row in connection.execute(question).fetchall()]
+                elif login := re.match(r"(\w+)@(\w+): ", question):
+                    with connect_as(url, login[1], login[2]) as other:
+                        other.execute(settings)
+                        rows = text_rows(other, question[login.end() :])
+                else:
+                    rows = text_rows(connection, question)
+            except psycopg.Error as error:
+                found.append(f"{name}: {error}")
+                continue
+            if name == "databases":
+                rows, wanted = ([[row[0], *map(in_seconds, row[1:])] for row in side] for side in (rows, wanted))
+            if rows != wanted:
+                row, other = next(pair for pair in itertools.zip_longest(rows, wanted) if pair[0] != pair[1])
+                found.append(f"{name}: {row} instead of {other}")
+    return found
+
+
+def ask(url, folder):
+    """Compares the answers with those of the version that stored the rows."""
+    found = differences(url, folder)
+    assert not found, "\n".join(found)
     ann = url.replace("root@", "ann:correct-horse-1@")
     with psycopg.connect(ann, autocommit=True) as connection:
         assert connection.execute("SELECT count(*) FROM plant.machine").fetchone()[0] > 0
@@ -85,6 +116,10 @@ def change(url, folder):
             keeps_constraints(connection)
             continues_sequences(connection)
             keeps_privileges(url)
+
+
+def assert_equal(found, wanted):
+    assert found == wanted, f"{found} instead of {wanted}"
 
 
 def refused(connection, error, statement):

@@ -1,6 +1,6 @@
 """Runs the steps of released.py on a version that needs stores, a webhook and a second server, and checks those too.
 
-released_services.py CNOSDB_BINARY VERSION_DIRECTORY data|archive|vault
+released_services.py CNOSDB_BINARY VERSION_DIRECTORY data|archive|vault|dumps
 """
 
 import contextlib
@@ -13,13 +13,16 @@ import sys
 import tempfile
 import threading
 
+import brokers
 import feed_kit
 import node
 import psycopg
 import released
+import released_dumps
+import released_meanings
 from psycopg import errors
 from psycopg.rows import dict_row
-from released import connect_as, refused, text_rows
+from released import assert_equal, connect_as, refused, text_rows
 
 WAIT_SECONDS_MAX = 180
 SETTINGS = """
@@ -36,7 +39,8 @@ class Webhook(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         for alert in message["alerts"]:
-            self.server.alerts.append((alert["status"], alert["labels"]["severity"], alert["annotations"]["summary"]))
+            severity = alert["labels"].get("severity")
+            self.server.alerts.append((alert["status"], severity, alert["annotations"]["summary"]))
         self.send_response(200)
         self.end_headers()
 
@@ -51,6 +55,8 @@ class Site:
         self.stack, self.version = stack, version
         # From 0.4.0 on, the data has instances in PostgreSQL mode, and the database `works`.
         self.has_instances = "roles of an instance" in self.read_json("questions")
+        # From 0.5.0 on, it has the database `terms`, and the tenants `north` and `south`.
+        self.has_meanings = (version / "meanings.json").exists()
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         for archive in archives:
             released.unpack(version / f"{archive}.tar.xz", directory)
@@ -61,6 +67,10 @@ class Site:
         self.cloud = stack.enter_context(node.started(binary))
         cloud_address = self.cloud.http.removeprefix("http://")
         settings = SETTINGS.format(directory=directory, webhook_port=webhook.server_port, cloud_address=cloud_address)
+        if self.has_meanings:
+            self.broker = brokers.Mosquitto(stack, "unused")
+            for name in "plant", "broker":
+                settings += f'connections.{name} = {{ url = "{self.broker.url}", tenants = ["cnosdb"] }}\n'
         (directory / "settings").write_text(settings)
         (directory / "vault.key").write_text("correct-horse-key-of-the-test-backups\n")
         self.server = node.Node(binary, directory)
@@ -89,17 +99,13 @@ class Site:
         feed_kit.eventually(ask, wanted, lambda: f"{self.alerts}\n{self.server.log()[-3000:]}", WAIT_SECONDS_MAX)
 
 
-def assert_equal(found, wanted):
-    assert found == wanted, f"{found} instead of {wanted}"
-
-
 def answers_also_after_a_restart(site):
     released.ask(site.server.url, site.version)
     keeps_logins(site)
     site.restart()
     released.ask(site.server.url, site.version)
     keeps_logins(site)
-    assert_equal(site.show("SOURCES", "state"), [("disabled",)] * (2 if site.has_instances else 1))
+    assert_equal(site.show("SOURCES", "state"), [("disabled",)] * (1 + site.has_instances + 2 * site.has_meanings))
 
 
 def keeps_logins(site):
@@ -138,6 +144,8 @@ def takes_writes(site):
         # The index reads the day first, whatever the writer's DateStyle.
         site.db.execute("INSERT INTO works.holidays VALUES (100, '30/01/2021')")
         refused(site.db, errors.UniqueViolation, "INSERT INTO works.holidays VALUES (101, '2021-01-30')")
+    if site.has_meanings:
+        released_meanings.check(site)
 
 
 def keeps_privileges_of_instances(url):
@@ -225,6 +233,7 @@ def runs_triggers(db):
 
 def notifies_the_webhook(site):
     states = [("kept", "inactive")] * site.has_instances + [("rich", "firing"), ("silent", "pending")]
+    states = sorted(states + [("gauged", "firing"), ("renamed", "firing")] * site.has_meanings)
     site.wait(lambda: site.show("ALERTS", "alert_name", "state"), states)
     # A new instance, because a server forgets the stored one once it is a day old.
     site.db.execute("UPDATE ledger.accounts SET owner = 'heir', cents = 1999 WHERE id = 20")
@@ -351,13 +360,15 @@ def check_vault(site):
 
 
 def main(binary, version, origin):
-    check, archives = {
-        "data": (check_data, ["data", "cold", "backup"]),
-        "archive": (check_archive, ["cold", "backup"]),
-        "vault": (check_vault, ["vault"]),
+    checks, archives = {
+        "data": ([check_data], ["data", "cold", "backup"]),
+        "archive": ([check_archive], ["cold", "backup"]),
+        "vault": ([check_vault], ["vault"]),
+        "dumps": (released_dumps.CHECKS, ["dumps"]),
     }[origin]
-    with contextlib.ExitStack() as stack:
-        check(Site(stack, binary, pathlib.Path(version), archives))
+    for check in checks:
+        with contextlib.ExitStack() as stack:
+            check(Site(stack, binary, pathlib.Path(version), archives))
     print("ok")
 
 
