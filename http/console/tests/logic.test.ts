@@ -109,6 +109,17 @@ test("numbers of JSON keep their digits in both directions", () => {
   assert.equal(delimited([[null, "", 'a,"b"']], ","), ',"","a,""b"""');
 });
 
+test("a spreadsheet gets no formula from CSV or TSV, and numbers stay numbers", () => {
+  for (const separator of [",", "\t"] as const) {
+    for (const formula of ["=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "-1 days"]) {
+      assert.equal(delimited([[formula]], separator), `'${formula}`);
+    }
+    const exact = ["-1", "-1.5e-07", "+3", "-Infinity", "a=b", "2026-01-01"];
+    assert.equal(delimited([exact], separator), exact.join(separator));
+    assert.equal(delimited([['=T("a")'], ["\r=1"], ["-1\n=1"]], separator), `"'=T(""a"")"\n"'\r=1"\n"'-1\n=1"`);
+  }
+});
+
 test("missing points, NULL and NaN are gaps of their whole length, but the times of other series make none", async () => {
   const steady = [0, 10, 20, 30, 40, 50, 90].map((time) => [
     String(time),

@@ -2,9 +2,14 @@
 
 import { type Column, isNumber, type Row, type Value } from "../api/result";
 
+const FORMULA = /^(\s*[=+\-@]|[\t\r])/;
+const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$|^-Infinity$/i;
+
+/** Writes rows for a spreadsheet. A string that it would run as a formula gets `'` before it. */
 export function delimited(rows: Row[], separator: "," | "\t"): string {
-  const field = (value: Value): string => {
-    if (value === null) return "";
+  const field = (exact: Value): string => {
+    if (exact === null) return "";
+    const value = FORMULA.test(exact) && !NUMBER.test(exact) ? `'${exact}` : exact;
     const needsQuotes = value === "" || value.includes(separator) || /["\r\n]/.test(value);
     return needsQuotes ? `"${value.replaceAll('"', '""')}"` : value;
   };
