@@ -1,5 +1,6 @@
 //! Settings: flags over `CNOSDB_*` environment over file over defaults. An unknown key is an error.
 
+mod removed;
 mod stores;
 
 use std::collections::BTreeMap;
@@ -89,6 +90,9 @@ pub(crate) struct Config {
     /// The text of the settings, if their file cannot be read a second time.
     #[serde(skip)]
     pub(crate) piped_text: Option<String>,
+    /// What to change in a file that an earlier release wrote.
+    #[serde(skip)]
+    pub(crate) upgrade_steps: Vec<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) init_sql: String,
     pub(crate) postgres: bool,
@@ -491,15 +495,17 @@ pub(crate) fn root_password() -> Result<Option<String>, String> {
 fn read(file: Option<&Path>) -> Result<Config, String> {
     let mut table: toml::Table =
         DEFAULTS.parse().map_err(|error| format!("default settings: {error}"))?;
-    let mut piped_text = None;
+    let (mut piped_text, mut upgrade_steps) = (None, Vec::new());
     if let Some(path) = file {
         let at = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let text = read_text(path).map_err(|error| at(&error))?;
-        overlay(&mut table, text.parse::<toml::Table>().map_err(|error| at(&error))?, "", path)?;
+        let mut given = text.parse::<toml::Table>().map_err(|error| at(&error))?;
+        upgrade_steps = removed::take_from(&mut given);
+        overlay(&mut table, given, "", path)?;
         piped_text = (!path.is_file()).then_some(text);
     }
     let config: Config = table.try_into().map_err(|error| format!("settings: {error}"))?;
-    Ok(Config { piped_text, ..config })
+    Ok(Config { piped_text, upgrade_steps, ..config })
 }
 
 fn read_text(path: &Path) -> Result<String, Box<dyn std::error::Error>> {
@@ -525,7 +531,10 @@ fn expand_home(setting: &str, path: &Path) -> Result<PathBuf, String> {
 
 /// Says whether a file of settings can be used.
 pub(crate) fn check(file: &Path) -> Result<(), String> {
-    load(&Flags { config: Some(file.to_owned()), ..Flags::default() })?;
+    let config = load(&Flags { config: Some(file.to_owned()), ..Flags::default() })?;
+    for step in &config.upgrade_steps {
+        crate::output::print_line(format_args!("{}: {step}", file.display()))?;
+    }
     crate::output::print_line(format_args!("{}: ok", file.display()))
 }
 

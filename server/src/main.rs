@@ -120,6 +120,9 @@ fn run(mut config: Config) -> Result<(), String> {
     // Every node checks it, although only the founder uses it.
     config::root_password()?;
     start_log(&config)?;
+    for step in &config.upgrade_steps {
+        tracing::warn!("{step}");
+    }
     raise_open_files_limit();
     let budget_bytes = memory::shares(&config)?.whole;
     connections::derive_limits(&mut config, budget_bytes);
