@@ -5,6 +5,7 @@ Database Systems via Query Partitioning", OOPSLA 2020). PostgreSQL tells which r
 share is found too. A binary without the setting `cnosdb.optimizer` is checked in the other ways.
 
 The queries are those of `shapes.py`, but smaller, and with more of what rules look for: limits, constants and lists.
+With `--pool` the memory of queries is small, so an answer may also be 53200. `--rows` then gives the tables enough to fill it.
 """
 
 import argparse
@@ -13,7 +14,7 @@ import re
 import sys
 
 import random_shapes
-from random_shapes import answer, sessions
+from random_shapes import answer, is_cheap, is_out_of_memory, sessions
 from shapes import KINDS, Shapes
 
 #: Integers have the most forms.
@@ -168,13 +169,16 @@ def in_parts(own, query, condition):
     return next((part for part in parts if isinstance(part, str)), None) or sum(parts, collections.Counter())
 
 
-def check(servers, seed, outcomes):
+def check(servers, seed, options, outcomes):
     """Runs the query of a seed in all ways, and prints each answer that is not PostgreSQL's."""
     case = CASES[seed % len(CASES)]
     own, plain, judge = servers.of(case)
     plans = Plans(seed, KINDS[case[1]])
     query = plans.statement()
     condition = plans.lists(plans.column(["p"])) if plans.random() < 0.4 else plans.condition(["p"], 0)
+    if options.rows and not is_cheap(judge, query):
+        outcomes["costly"] += 1
+        return
     if isinstance(wanted := answer(judge, query), str):
         outcomes["invalid"] += 1
         return
@@ -196,6 +200,9 @@ def check(servers, seed, outcomes):
     got = in_parts(own, query, condition)
     if got != collections.Counter(wanted) and not isinstance(in_parts(judge, query, condition), str):
         wrong[f"parts by {condition}"] = got
+    if options.pool and wrong and all(map(is_out_of_memory, wrong.values())):
+        outcomes["out of memory"] += 1
+        return
     outcomes["different" if wrong else "equal"] += 1
     if wrong:
         print(f"seed {seed}, {case[0]}: {query}\n  wanted {wanted!s:.300}", flush=True)
@@ -213,13 +220,15 @@ def main():
     parser.add_argument("count", type=int, nargs="?", default=100)
     parser.add_argument("seed", type=int, nargs="?", default=1, help="the first seed")
     parser.add_argument("--nodes", type=int, default=1)
+    parser.add_argument("--rows", type=int, default=0, help="further rows of each table")
+    parser.add_argument("--pool", type=int, default=0, help="MiB of memory for queries")
     options, outcomes = parser.parse_args(), collections.Counter()
-    with sessions(options.binary, options.nodes, 0) as sessions_of:
+    with sessions(options.binary, options.nodes, options.rows, options.pool) as sessions_of:
         servers = Servers(sessions_of)
         for seed in range(options.seed, options.seed + options.count):
-            check(servers, seed, outcomes)
+            check(servers, seed, options, outcomes)
     print(dict(outcomes))
-    return outcomes["different"] > 0 or outcomes["equal"] < 0.9 * options.count or outcomes["cached"] == 0
+    return outcomes["different"] > 0 or outcomes["equal"] < 0.9 * (options.count - outcomes["costly"]) or outcomes["cached"] == 0
 
 
 if __name__ == "__main__":

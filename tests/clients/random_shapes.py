@@ -1,6 +1,7 @@
 """Random nested queries (`shapes.py`) give PostgreSQL's rows: this looks for rules of the optimizer that change an answer.
 
 The seed of a query also chooses its type and its dialect. A refusal with 0A000 is only counted.
+So is one with 53200, if `--pool` makes the memory of queries small.
 """
 
 import argparse
@@ -34,16 +35,20 @@ def answer(connection, query):
     return found if re.search(r"ORDER BY 1[^()]*$", query) else collections.Counter(found)
 
 
+def is_out_of_memory(found):
+    return isinstance(found, str) and found.startswith("53200")
+
+
 def is_cheap(judge, query):
     plan = answer(judge, f"EXPLAIN {query.split('; ')[0]}")
     return isinstance(plan, str) or int(re.search(r"\.\.(\d+)", next(iter(plan))[0])[1]) < COST_MAX
 
 
 @contextlib.contextmanager
-def sessions(binary, nodes, rows):
+def sessions(binary, nodes, rows, pool_mib=0):
     """Yields a function that returns our session and PostgreSQL's for a dialect and a type."""
     with Cluster(binary) as cluster, servers.postgres() as judge_url:
-        writer, *_ = started = [cluster.add() for _ in range(nodes)]
+        writer, *_ = started = [cluster.add(settings=f"[query]\nmemory_bytes = {pool_mib << 20}\n") for _ in range(nodes)]
         known = {}
 
         def of(dialect, name):
@@ -81,8 +86,9 @@ def main():
     parser.add_argument("--nodes", type=int, default=1)
     parser.add_argument("--rows", type=int, default=0, help="further rows of each table")
     parser.add_argument("--rounds", type=int, default=1, help="runs with other constants, for cached plans")
+    parser.add_argument("--pool", type=int, default=0, help="MiB of memory for queries")
     options, outcomes = parser.parse_args(), collections.Counter()
-    with sessions(options.binary, options.nodes, options.rows) as sessions_of:
+    with sessions(options.binary, options.nodes, options.rows, options.pool) as sessions_of:
         for seed, shift in itertools.product(range(options.seed, options.seed + options.count), range(options.rounds)):
             dialect, name, query = case_of(seed, shift)
             own, judge = sessions_of(dialect, name)
@@ -94,11 +100,14 @@ def main():
                 outcomes["equal"] += 1
             elif str(got).startswith("0A000"):
                 outcomes["refused"] += 1
+            elif options.pool and is_out_of_memory(got):
+                outcomes["out of memory"] += 1
             else:
                 outcomes["different"] += 1
                 print(f"seed {seed}: {query}\n  wanted {wanted!s:.200}\n  got {got!r:.300}")
     print(dict(outcomes))
-    return outcomes["different"] > 0 or outcomes["equal"] <= 0.95 * (outcomes.total() - outcomes["costly"])
+    share = 0.9 if options.pool else 0.95
+    return outcomes["different"] > 0 or outcomes["equal"] <= share * (outcomes.total() - outcomes["costly"])
 
 
 if __name__ == "__main__":

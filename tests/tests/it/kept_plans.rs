@@ -107,6 +107,21 @@ fn joins_and_ors_read_only_the_ranges_of_their_keys() {
 }
 
 #[test]
+fn joins_and_sorts_give_the_right_rows_when_memory_is_short() {
+    crate::clients::unittest("plans/small_pool.py", &["Joins"]);
+}
+
+#[test]
+fn groupings_and_sorts_that_exceed_the_memory_spill_and_end() {
+    crate::clients::unittest("plans/small_pool.py", &["Groups", "Sorts"]);
+}
+
+#[test]
+fn random_queries_give_the_rows_of_postgresql_with_a_small_pool() {
+    crate::clients::unittest("clients/random_plans.py", &["40", "--pool=8"]);
+}
+
+#[test]
 fn branches_of_filters_narrow_series_and_lose_no_row() {
     crate::clients::unittest("plans/key_ranges.py", &["Series"]);
 }

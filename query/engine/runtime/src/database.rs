@@ -7,6 +7,7 @@ pub mod commit_groups;
 pub mod dropped_tenants;
 pub mod history;
 pub mod logins;
+mod memory_ledger;
 mod memory_shares;
 pub mod messages;
 pub mod metrics;
@@ -38,6 +39,7 @@ use alerts::{Receivers, StateCache};
 use blob_store::FilesConfig;
 use cluster::Cluster;
 use cold::ColdTier;
+use datafusion::config::ConfigNonZeroUsize;
 use datafusion::error::DataFusionError;
 use datafusion::execution::cache::cache_manager::CacheManagerConfig;
 use datafusion::execution::config::SessionConfig;
@@ -434,6 +436,12 @@ impl QueryRuntime {
         }))
     }
 
+    /// Returns whether a program on this machine may log in as a user without any proof. That
+    /// holds for users without a password, and ends for all of them once `root` has one.
+    pub fn is_trusted_locally(&self, user: &str) -> bool {
+        [user, "root"].into_iter().all(|name| matches!(self.verifier(name), Some(None)))
+    }
+
     /// Returns the public key of a user who has one.
     pub fn public_key(&self, user: &str) -> Option<PublicKey> {
         let catalog = self.catalog();
@@ -476,6 +484,11 @@ fn template(config: &DatabaseConfig, watchdog: Arc<Watchdog>) -> Result<SessionS
     options.execution.use_row_number_estimates_to_optimize_partitioning = true;
     // `x IS NOT TRUE` is never NULL, though its physical expression says that it may be: no reason to refuse a query.
     options.execution.skip_physical_aggregate_schema_check = true;
+    // The pool keeps room for the merge of a sort, so a small sort need not reserve 10 MiB.
+    options.execution.sort_spill_reservation_bytes = 0;
+    // Each batch that an exchange spills gets a file of its own. With two open files, its reader may
+    // wait at the end of one while the batch is in the other (apache/datafusion#24883).
+    options.execution.max_spill_file_size_bytes = ConfigNonZeroUsize::try_new(1)?;
     options.explain.show_statistics = false;
     // Only what computes: no file formats, no table factories, no way to files of the server.
     let state = SessionStateBuilder::new()

@@ -17,9 +17,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
-use datafusion::physical_plan::joins::{
-    CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder, SortMergeJoinExec,
-};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -34,6 +32,7 @@ use values::token;
 
 use crate::apply::exec::ApplyExec;
 use crate::asof_join::exec::AsOfJoinExec;
+use crate::loop_join::LoopJoinExec;
 use crate::plan_nodes::{only, recomputed};
 use crate::range_join::RangeJoinExec;
 use crate::scan::slices::in_slices;
@@ -53,16 +52,13 @@ pub fn interruptible(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
         }
     };
     let wrap = |plan: Arc<dyn ExecutionPlan>| {
-        if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-            let join = NestedLoopJoinExecBuilder::from(join).with_filter(join.filter().map(asking));
-            return Ok(giving_way(Arc::new(join.build()?)));
-        }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-            let join = join.builder().with_filter(join.filter().map(asking)).build_exec()?;
+            let join = join.builder().with_filter(join.filter().map(cancellable)).build_exec()?;
             return Ok(giving_way(join));
         }
         let expands = plan.is::<CrossJoinExec>()
             || plan.is::<SortMergeJoinExec>()
+            || plan.is::<LoopJoinExec>()
             || plan.is::<ApplyExec>()
             || plan.is::<AsOfJoinExec>()
             || plan.is::<RangeJoinExec>()
@@ -95,9 +91,10 @@ pub fn unless_stopped(mut rows: SendableRecordBatchStream) -> SendableRecordBatc
     Box::pin(RecordBatchStreamAdapter::new(schema, checked))
 }
 
-fn asking(filter: &JoinFilter) -> JoinFilter {
-    let asking = Arc::new(CancellableFilter { inner: Arc::clone(filter.expression()) });
-    JoinFilter::new(asking, filter.column_indices().to_vec(), Arc::clone(filter.schema()))
+/// Returns the filter of a join as one that fails once the statement has to stop.
+pub(crate) fn cancellable(filter: &JoinFilter) -> JoinFilter {
+    let expression = Arc::new(CancellableFilter { inner: Arc::clone(filter.expression()) });
+    JoinFilter::new(expression, filter.column_indices().to_vec(), Arc::clone(filter.schema()))
 }
 
 /// Passes on the batches of its input in time slices, until the statement has to stop.

@@ -17,6 +17,7 @@
 //! | `append`               | the branches of UNION ALL, one after another                  |
 //! | `apply`                | subqueries that run for each outer row                        |
 //! | `range_join`           | joins of a value with the ranges that hold it                 |
+//! | `loop_join`            | joins by nested loops, which hold the side that fits          |
 //! | `asof_join`            | joins by the nearest time                                     |
 //! | `first_rows`           | DISTINCT ON of the newest rows                                |
 //! | `widening`             | the first rows of an order, from growing parts of a scan      |
@@ -47,6 +48,7 @@ pub mod first_rows;
 pub mod gap_fill;
 pub mod key_ranges;
 pub mod lazy_conditions;
+pub mod loop_join;
 mod opaque_terms;
 pub mod plan_nodes;
 pub mod plan_template;

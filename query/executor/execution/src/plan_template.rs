@@ -30,7 +30,7 @@ use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
@@ -46,6 +46,7 @@ use values::parameter::placeholder;
 
 use crate::apply::Apply;
 use crate::first_rows::exec::FirstRowsExec;
+use crate::loop_join::LoopJoinExec;
 use crate::plan_template::batch_step::{BatchStep, BatchStepExec};
 use crate::plan_template::values_template::{ValuesTemplate, ValuesTemplateExec, can_have_slots};
 use crate::range_join::RangeJoinExec;
@@ -244,7 +245,7 @@ fn is_plain(node: &Arc<dyn ExecutionPlan>) -> bool {
         || node.is::<StretchAggregateExec>()
         || node.is::<WideningExec>()
         || node.is::<HashJoinExec>()
-        || node.is::<NestedLoopJoinExec>()
+        || node.is::<LoopJoinExec>()
         || node.is::<RangeJoinExec>()
         || node.is::<CrossJoinExec>()
         || node.is::<AnyOrderExec>()

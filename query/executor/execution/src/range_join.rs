@@ -70,7 +70,7 @@ fn gains(node: &Plan) -> bool {
         let known = statistics(node.children()[side])?;
         known.num_rows.get_value().map(|rows| *rows <= SMALL_ROWS_MAX)
     };
-    // Nested loops can spill their left side, and end in good time if the right one is small.
+    // Nested loops hold a small right side instead of a large left one, and end in good time.
     node.is::<HashJoinExec>() || is_small(0) == Some(true) || is_small(1) == Some(false)
 }
 

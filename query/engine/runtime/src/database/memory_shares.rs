@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{
-    FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
 use model::TenantId;
 use values::token::{self, StatementToken};
+
+use crate::database::memory_ledger::MemoryLedger;
 
 /// The pool lends its size divided by this.
 const LOAN_DIVISOR: usize = 4;
@@ -29,9 +31,9 @@ pub(super) struct Holding {
 /// Returns the holdings of the statements that run.
 pub(super) type Holdings = Box<dyn Fn() -> Vec<Holding> + Send + Sync>;
 
-/// The pool of all queries. It costs nothing more than DataFusion's until it is full.
+/// The pool of all queries. It asks for the holdings only when it is full.
 pub(super) struct LendingPool {
-    inner: FairSpillPool,
+    ledger: MemoryLedger,
     size_bytes: usize,
     holdings: Holdings,
 }
@@ -70,7 +72,7 @@ fn totals(holdings: &[Holding]) -> BTreeMap<Option<TenantId>, usize> {
 
 impl LendingPool {
     pub(super) fn new(size_bytes: usize, holdings: Holdings) -> Self {
-        Self { inner: FairSpillPool::new(size_bytes), size_bytes, holdings }
+        Self { ledger: MemoryLedger::default(), size_bytes, holdings }
     }
 
     fn may_lend(&self, reservation: &MemoryReservation, additional: usize) -> bool {
@@ -84,30 +86,30 @@ impl LendingPool {
 }
 
 impl MemoryPool for LendingPool {
-    fn name(&self) -> &str {
-        self.inner.name()
+    fn name(&self) -> &'static str {
+        "queries"
     }
 
     fn register(&self, consumer: &MemoryConsumer) {
-        self.inner.register(consumer);
+        self.ledger.register(consumer);
     }
 
     fn unregister(&self, consumer: &MemoryConsumer) {
-        self.inner.unregister(consumer);
+        self.ledger.unregister(consumer);
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.inner.grow(reservation, additional);
+        self.ledger.grow(reservation, additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        self.inner.shrink(reservation, shrink);
+        self.ledger.shrink(reservation, shrink);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        match self.inner.try_grow(reservation, additional) {
+        match self.ledger.try_grow(self.size_bytes, reservation, additional) {
             Err(_) if self.may_lend(reservation, additional) => {
-                self.inner.grow(reservation, additional);
+                self.ledger.grow(reservation, additional);
                 Ok(())
             }
             outcome => outcome,
@@ -115,23 +117,23 @@ impl MemoryPool for LendingPool {
     }
 
     fn reserved(&self) -> usize {
-        self.inner.reserved()
+        self.ledger.reserved()
     }
 
     fn memory_limit(&self) -> MemoryLimit {
-        self.inner.memory_limit()
+        MemoryLimit::Finite(self.size_bytes)
     }
 }
 
 impl fmt::Debug for LendingPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.inner, f)
+        fmt::Debug::fmt(&self.ledger, f)
     }
 }
 
 impl fmt::Display for LendingPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.inner, f)
+        write!(f, "queries: {} of {} bytes", self.reserved(), self.size_bytes)
     }
 }
 

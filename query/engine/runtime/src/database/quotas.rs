@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -25,13 +24,14 @@ use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use crate::database::QueryRuntime;
+use crate::database::memory_ledger::MemoryLedger;
 use crate::database::running::Running;
 
 /// The buckets and the memory of the tenants of this node.
 #[derive(Debug)]
 pub struct Quotas {
     buckets: Mutex<HashMap<(TenantId, RateGroup), Arc<Bucket>>>,
-    memory: Mutex<HashMap<TenantId, Arc<AtomicUsize>>>,
+    memory: Mutex<HashMap<TenantId, Arc<MemoryLedger>>>,
     creation_turns: TenantPlaces,
 }
 
@@ -274,10 +274,10 @@ impl Quotas {
     /// Returns what a tenant's queries run in: with a share of the memory, where it has a limit.
     pub fn runtime(&self, shared: &Arc<RuntimeEnv>, tenant: &Tenant) -> Arc<RuntimeEnv> {
         let Some(most) = tenant.limits.query_memory else { return Arc::clone(shared) };
-        let used = Arc::clone(self.memory.lock().entry(tenant.id).or_default());
+        let ledger = Arc::clone(self.memory.lock().entry(tenant.id).or_default());
         let pool = TenantPool {
             inner: Arc::clone(&shared.memory_pool),
-            used,
+            ledger,
             most: usize::try_from(most).unwrap_or(usize::MAX),
             tenant: tenant.name.clone(),
         };
@@ -289,7 +289,7 @@ impl Quotas {
 #[derive(Debug)]
 struct TenantPool {
     inner: Arc<dyn MemoryPool>,
-    used: Arc<AtomicUsize>,
+    ledger: Arc<MemoryLedger>,
     most: usize,
     tenant: String,
 }
@@ -306,39 +306,40 @@ impl MemoryPool for TenantPool {
     }
 
     fn register(&self, consumer: &MemoryConsumer) {
+        self.ledger.register(consumer);
         self.inner.register(consumer);
     }
 
     fn unregister(&self, consumer: &MemoryConsumer) {
+        self.ledger.unregister(consumer);
         self.inner.unregister(consumer);
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.used.fetch_add(additional, Ordering::AcqRel);
+        self.ledger.grow(reservation, additional);
         self.inner.grow(reservation, additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        self.used.fetch_sub(shrink, Ordering::AcqRel);
+        self.ledger.shrink(reservation, shrink);
         self.inner.shrink(reservation, shrink);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DfResult<()> {
-        let more = |used: usize| used.checked_add(additional).filter(|sum| *sum <= self.most);
-        if self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).is_err() {
+        if self.ledger.try_grow(self.most, reservation, additional).is_err() {
             let (tenant, most) = (&self.tenant, self.most);
             let message = format!("the queries of tenant \"{tenant}\" take {most} bytes at most");
             return Err(DataFusionError::ResourcesExhausted(message));
         }
         let grown = self.inner.try_grow(reservation, additional);
         if grown.is_err() {
-            self.used.fetch_sub(additional, Ordering::AcqRel);
+            self.ledger.shrink(reservation, additional);
         }
         grown
     }
 
     fn reserved(&self) -> usize {
-        self.used.load(Ordering::Acquire)
+        self.ledger.reserved()
     }
 
     fn memory_limit(&self) -> MemoryLimit {

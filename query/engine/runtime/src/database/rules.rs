@@ -208,6 +208,7 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("widening", |plan, _| {
             widen_scans(plan, &[scan_kind::<TskvScanExec>, scan_kind::<RowScanExec>])
         })),
+        needed(Physical("loop_joins", |plan, _| execution::loop_join::bound_loop_joins(plan))),
         // After all rules that change partitions.
         needed(Physical("deduplicate_recursion_by_key", own::keyed_recursion::deduplicate)),
         // Last, because it hides operators from other rules.
