@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use model::time::DAY_NS;
-use model::{RowBatch, sqlstate};
+use model::sqlstate;
 use protocols::lines::{BadLine, Parsed, Precision, parse};
 use query::influxql::{Defaults, Statement};
 use query::{Session, Written};
@@ -13,15 +12,12 @@ use serde_json::json;
 
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
-use crate::form::json_response;
 use crate::{prometheus, utf8};
 
 /// The most threads that read one body.
 const THREADS_MAX: usize = 8;
 /// The most lines the answer names one by one.
 const REPORTED_MAX: usize = 100;
-/// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
-const YEAR_1970_NS: std::ops::Range<i64> = 0..365 * DAY_NS;
 
 /// InfluxDB 3's path, on which the first write creates its database.
 pub(crate) const INFLUX3_PATH: &str = "/api/v3/write_lp";
@@ -34,12 +30,12 @@ pub(crate) async fn create_database(session: &Arc<Session>, name: &str) -> query
 
 /// Takes lines as InfluxDB 1 and 2 do.
 pub(crate) async fn influx(mut call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
-    write(&mut call, Precision::Ns).await.map(|_| StatusCode::NO_CONTENT)
+    write(&mut call, Precision::Unstated).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// Takes lines as InfluxDB 3 does.
 pub(crate) async fn influx3(mut call: AuthenticatedRequest) -> Result<StatusCode, Failure> {
-    write(&mut call, Precision::Auto).await.map(|_| StatusCode::NO_CONTENT)
+    write(&mut call, Precision::Auto).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// Serves `/api/v1/write`, which is our path for lines and Prometheus' for remote write.
@@ -47,21 +43,12 @@ pub(crate) async fn own(mut call: AuthenticatedRequest) -> Result<Response, Fail
     if prometheus::is_remote_write(&call.headers) {
         return prometheus::write(call).await;
     }
-    let batches = write(&mut call, Precision::Ns).await?;
-    let in_1970 =
-        batches.iter().flat_map(|batch| &batch.times).all(|time| YEAR_1970_NS.contains(time));
-    if in_1970 && !batches.is_empty() && call.parameters.precision()?.is_none() {
-        let warning = "all times lie in 1970: they were read as nanoseconds; name their unit with precision=s, ms or us";
-        return Ok(json_response(&json!({ "warning": warning })));
-    }
+    write(&mut call, Precision::Unstated).await?;
     Ok(StatusCode::OK.into_response())
 }
 
-/// Stores the lines of a request, and returns their rows if all are stored.
-async fn write(
-    call: &mut AuthenticatedRequest,
-    default: Precision,
-) -> Result<Vec<RowBatch>, Failure> {
+/// Stores the lines of a request. It fails unless all are stored.
+async fn write(call: &mut AuthenticatedRequest, default: Precision) -> Result<(), Failure> {
     let precision = call.parameters.precision()?.unwrap_or(default);
     let _memory = utf8::repair(call)?;
     let (body, now) = (call.body.clone(), call.session.now_ns());
@@ -113,7 +100,7 @@ async fn write(
     let first = unwritten.into_iter().take(REPORTED_MAX);
     bad.extend(first.map(|(number, reason)| BadLine { number, reason: reason.clone() }));
     if bad_count == 0 {
-        return Ok(batches);
+        return Ok(());
     }
     let cause = unreadable.or_else(|| refused.iter().find_map(|(_, error)| influx_cause(error)));
     Err(partial_write(bad, bad_count, kept).with_influx_cause(cause))

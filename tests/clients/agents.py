@@ -167,12 +167,13 @@ def test_all_units_of_time_name_the_same_instant():
     ]:
         send(204, path, f"units f=1 {time}", headers={"Authorization": "Bearer root:"})
     expect("SELECT time FROM units", "2023-11-14T22:00:00")
-    assert "precision=s" in send(200, "/api/v1/write", "units f=1 1700000000").json()["warning"]
 
 
-def test_the_routes_of_influxdb_1_and_2_never_guess_a_unit():
-    for path in ["/write", "/api/v2/write"]:
-        send(204, path, "unguessed f=1 1700000000")
+def test_a_time_whose_unit_was_forgotten_is_refused_instead_of_stored_in_1970():
+    for path in ["/write", "/api/v2/write", "/api/v1/write"]:
+        for unit, time in ("s", 1_700_000_000), ("ms", 1_700_000_000_000), ("us", 1_700_000_000_000_000):
+            assert f"precision={unit}," in send(400, path, f"unguessed f=1 {time}").json()["message"]
+    send(204, "/write?precision=ns", "unguessed f=1 1700000000")
     expect("SELECT time FROM unguessed", "1970-01-01T00:00:01.700")
 
 

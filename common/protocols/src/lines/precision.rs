@@ -1,5 +1,7 @@
 //! The unit of times that are written as numbers.
 
+use std::ops::Range;
+
 use model::time::{HOUR_NS, MICROSECOND_NS, MILLISECOND_NS, MINUTE_NS, SECOND_NS};
 
 /// The unit of times that are written as numbers.
@@ -19,7 +21,13 @@ pub enum Precision {
     Hours,
     /// The size of each number decides, as in InfluxDB 3.
     Auto,
+    /// Nanoseconds, because the sender has named no unit. A number that is a time of our years in a
+    /// larger unit is refused, instead of being stored in 1970.
+    Unstated,
 }
+
+/// From 2010 to May 2033, in seconds. It leaves out the round numbers with which people try nanoseconds.
+const OUR_YEARS_SECONDS: Range<i64> = 1_262_304_000..1_999_987_200;
 
 impl Precision {
     /// Reads a precision by its name, in capitals or not.
@@ -45,7 +53,18 @@ impl Precision {
             (Self::S, _) | (Self::Auto, ..5_000_000_000) => SECOND_NS,
             (Self::Ms, _) | (Self::Auto, ..5_000_000_000_000) => MILLISECOND_NS,
             (Self::Us, _) | (Self::Auto, ..5_000_000_000_000_000) => MICROSECOND_NS,
-            (Self::Ns | Self::Auto, _) => 1,
+            (Self::Ns | Self::Auto | Self::Unstated, _) => 1,
         }
+    }
+
+    /// Returns the unit that a sender has probably forgotten to name for a time.
+    #[inline]
+    pub(crate) fn forgotten_unit(self, time: i64) -> Option<&'static str> {
+        if self != Self::Unstated || time >= OUR_YEARS_SECONDS.end * 1_000_000 {
+            return None;
+        }
+        let units = [("s", 1), ("ms", 1_000), ("us", 1_000_000)];
+        let is_of_our_years = |per_second: i64| OUR_YEARS_SECONDS.contains(&(time / per_second));
+        units.into_iter().find(|(_, per_second)| is_of_our_years(*per_second)).map(|(unit, _)| unit)
     }
 }

@@ -155,7 +155,7 @@ impl BrokerOptions {
             Some(unit) => Precision::named(&unit)
                 .ok_or_else(|| invalid("precision must be s, ms, us, ns or auto"))?,
             None if has_columns => Precision::Auto,
-            None => Precision::Ns,
+            None => Precision::Unstated,
         };
         let mut text = intake::options::Options::default();
         let of_csv = CSV_OPTIONS.into_iter().filter(|_| format == Format::Csv);
