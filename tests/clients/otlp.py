@@ -244,13 +244,19 @@ class Requests(OtlpTest):
             return answer.get("partialSuccess", {}).get("rejectedDataPoints"), [labels for labels, _ in self.promql(f"{name} + 0")]
 
         pods = [{"k8s_pod_name": f"p{n}"} for n in range(3)]
-        self.assertEqual(send("pods", "k8s.pod.name", 3), ("0", pods))
+        self.assertEqual(send("pods", "k8s.pod.name", 3), (None, pods))
         self.assertEqual(send("promoted", "k8s.pod.name", 3, "promote=k8s.pod.name"), (None, pods))
-        self.assertEqual(send("alone", "k8s.pod.name", 1), (None, [{}]))
+        self.assertEqual(send("alone", "k8s.pod.name", 1), (None, pods[:1]))
+        self.assertEqual(send("chosen", "k8s.pod.name", 1, "promote=os"), (None, [{"os": "linux"}]))
         self.assertEqual(send("racks", "rack", 3), ("2", [{}]))
         pairs = [("host.name", "h"), ("os", "linux")]
         twice = [metrics(metric("same", "gauge", {"asInt": 1}), of=dict(order))["resourceMetrics"][0] for order in (pairs, pairs[::-1])]
         self.assertEqual(self.send("/v1/metrics", {"resourceMetrics": twice}), {})
+
+    def test_two_hosts_of_one_service_keep_their_points_across_requests(self):
+        for value, host in enumerate("ab"):
+            self.send("/v1/metrics", metrics(metric("load", "gauge", {"asInt": value}), of={"service.name": "api", "host.name": host}))
+        self.assertEqual(self.rows("SELECT host_name, value FROM load ORDER BY 1"), [("a", 0), ("b", 1)])
 
     def test_each_kind_of_value_reaches_jsonb(self):
         inner = {"kvlistValue": {"values": attributes({"a": {"arrayValue": {"values": [{"boolValue": True}, {}]}}})}}

@@ -1,7 +1,8 @@
-//! Resources of one request whose points would replace each other, such as pods without a service.
+//! Keeps the points of different resources in different series.
 //!
-//! They get their names and ids as further labels. Any other resource keeps its series, so a request in which nothing
-//! is lost is stored as if this module did not exist.
+//! A resource without `service.instance.id`, such as a host or a pod, gets its names and ids as
+//! further labels, unless the option `promote` says which attributes tell it from others. So do
+//! resources of one request whose points would replace each other.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -9,7 +10,7 @@ use std::hash::{BuildHasher, RandomState};
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::metrics::v1::{MetricsData, ResourceMetrics};
 
-use super::labels::{Promotion, SharedLabels, attributes_of};
+use super::labels::{Promotion, SharedLabels, attributes_of, has_instance};
 use super::translate::{Sample, translate};
 use crate::failure::Failure;
 use crate::otlp::answer::Rejected;
@@ -28,27 +29,31 @@ struct Collisions {
     points: HashSet<usize>,
 }
 
-/// Tells the resources apart that collide, and reports that and the points which are replaced all the same.
+/// Tells the resources apart, and reports the points which are replaced all the same.
 pub(super) fn resolve(
     request: &MetricsData,
     promotion: &mut Promotion<'_>,
     charge: Charge<'_>,
 ) -> Result<Rejected, Failure> {
-    let mut report = Rejected::default();
-    if !has_namesakes(&request.resource_metrics, promotion) {
+    let (mut report, resources) = (Rejected::default(), &request.resource_metrics);
+    if promotion.keys.is_empty() {
+        let is_anonymous = |position: &usize| !has_instance(attributes_of(&resources[*position]));
+        promotion.named_resources.extend((0..resources.len()).filter(is_anonymous));
+    }
+    if !has_namesakes(resources, promotion) {
         return Ok(report);
     }
-    promotion.named_resources = search(request, promotion, charge)?.resources;
-    if !promotion.named_resources.is_empty() {
-        // The second search reuses the memory of the first.
-        let replaced = search(request, promotion, &mut |_| Ok(()))?.points.len();
-        let what = if replaced == 0 {
-            "got their names and ids as labels"
-        } else {
-            "replace each other's points"
-        };
+    let colliding = search(request, promotion, charge)?.resources;
+    if colliding.is_empty() {
+        return Ok(report);
+    }
+    promotion.named_resources.extend(colliding);
+    // The second search reuses the memory of the first.
+    let replaced = search(request, promotion, &mut |_| Ok(()))?.points.len();
+    if replaced > 0 {
+        let cause = "resources with the same labels replace each other's points";
         let remedy = "name the attributes that tell them apart in the option promote";
-        report.add(replaced, format_args!("resources with the same labels {what}: {remedy}"));
+        report.add(replaced, format_args!("{cause}: {remedy}"));
     }
     Ok(report)
 }

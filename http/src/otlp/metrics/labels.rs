@@ -40,6 +40,12 @@ pub(super) fn attributes_of(resource: &ResourceMetrics) -> &[KeyValue] {
     resource.resource.as_ref().map_or(&[], |own| &own.attributes)
 }
 
+/// Returns whether a resource says which instance of its service it is.
+pub(super) fn has_instance(attributes: &[KeyValue]) -> bool {
+    let [_, _, instance] = IDENTIFYING;
+    !find(attributes, instance).is_empty()
+}
+
 /// The labels that many points share.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct SharedLabels<'a> {
