@@ -71,12 +71,9 @@ class Cloud(LifeTest):
             run(cloud, f"APPLY REJECTS ON d {option}")
             self.assertEqual((counted(cloud), count(cloud, "cnosdb_changes_rejects")), (windows, left))
 
-    def test_a_table_without_a_key_is_a_problem_until_it_is_sent(self):
+    def test_a_table_without_a_key_is_sent(self):
         self.subscribe()
         run(self.db, "CREATE TABLE notes (n int) USING heap", "INSERT INTO notes VALUES (1), (1), (2)")
-        self.assert_warned('does not send "notes"')
-        wait_for(lambda: [kind for kind, _ in problems(self.db)], ["subscription"])
-        run(self.db, "ALTER SUBSCRIPTION up ON d SET (row_ids = true)")
         wait_for(lambda: (count(self.cloud.db, "notes"), problems(self.db)), (3, []))
         changes = "INSERT INTO notes VALUES (1)", "UPDATE notes SET n = n + 1", "DELETE FROM notes WHERE n = 3"
         for change in *changes, "ALTER TABLE notes ALTER n TYPE bigint USING n + 1", "TRUNCATE notes":

@@ -24,8 +24,6 @@ pub const REJECTS_TABLE: &str = "cnosdb_changes_rejects";
 /// What each of those senders has sent to which table.
 pub const ORIGINS_TABLE: &str = "cnosdb_sender_tables";
 
-/// The option that decides on ordinary tables without a key.
-pub(crate) const ROW_IDS: &str = "row_ids";
 /// The parameters that an address in a statement may have. Others might be passwords.
 const URL_PARAMETERS: [&str; 5] = ["db", "rp", "tenant", "org", "bucket"];
 /// What Kafka takes by default.
@@ -127,33 +125,13 @@ impl Subscription {
             }
     }
 
-    /// Returns the users' tables that a route leaves out for lack of a key, although no option says so.
-    pub fn keyless_tables(
-        &self,
-        catalog: &meta::Catalog,
-        database: DatabaseId,
-        options: &Options,
-    ) -> Vec<String> {
-        if options.format != Format::Body || self.options.contains_key(ROW_IDS) {
-            return Vec::new();
-        }
-        let left_out = catalog.relations(database).filter(|table| {
-            !options.takes(table)
-                && !table.is_partition()
-                && !table.is_copy()
-                && catalog.role_of(table) == TableRole::User
-                && self.selects(catalog, table)
-        });
-        left_out.map(|table| table.name.clone()).collect()
-    }
-
     /// Reads its options for one kind of destination.
     pub fn options_for(&self, system: System) -> Result<Options> {
         let mut unread = self.options.clone();
         let mut flag = |name| unread.remove(name).map(|value| switch(name, &value)).transpose();
         let (deletes, copies_data, _) = (flag("deletes")?, flag("copy_data")?, flag("enabled")?);
         let writes_unsigned = flag("unsigned_integers")?.unwrap_or(true);
-        let sends_row_ids = flag(ROW_IDS)?.unwrap_or(false);
+        let sends_row_ids = flag("row_ids")?.unwrap_or(system == System::Cnosdb);
         let renews_lease = flag("lease")?.unwrap_or(false);
         if renews_lease && system != System::Cnosdb {
             return Err(invalid("only a CnosDB as the destination can hold a lease"));

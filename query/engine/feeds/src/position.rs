@@ -41,9 +41,6 @@ pub struct Position {
     /// Whether the ordinary tables without a key are copied or listed, with the ids of their rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_row_ids: bool,
-    /// The first of the tables that are left out for lack of a key, for the list of problems.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keyless_table: Option<String>,
 }
 
 /// Tables that are to be copied in the order of their ids.

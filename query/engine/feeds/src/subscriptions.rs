@@ -3,7 +3,6 @@
 //! The catalog changes first, then the readers. If a node dies between the two, the runner creates
 //! the readers that are missing, and drops those that are left over.
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use sql::fragment::Fragment;
 use sql::statement::feeds::{SubscriptionAction, SubscriptionClauses};
 use values::error::{Error, Result};
 
-use crate::definition::{ROW_IDS, Route, Subscription};
+use crate::definition::{Route, Subscription};
 use crate::listing::skipped_tables;
 use crate::position::{CopyReason, Note, Position};
 use crate::{duplicate, invalid, log, missing, require_formats, skip};
@@ -74,29 +73,6 @@ pub(crate) async fn define(
         (_, Some(old)) => Box::pin(alter(session, &database, &old, action)).await?,
     }
     Ok(())
-}
-
-/// Returns a warning for each table of the session's tenant that a subscription leaves out for
-/// lack of a key. DDL gives those that it has added.
-pub fn keyless_warnings(session: &Session) -> BTreeSet<String> {
-    let (catalog, mut warnings) = (session.catalog(), BTreeSet::new());
-    for record in catalog.subscriptions().map(|one| &one.definition) {
-        let database = record.database.filter(|id| {
-            record.tenant == session.identity().tenant
-                && session.check(Need::Read(Object::database(*id))).is_ok()
-        });
-        let Some((database, subscription)) = database.zip(Subscription::of(record).ok()) else {
-            continue;
-        };
-        for route in subscription.routes(record) {
-            let options =
-                route.connections(session).and_then(|all| subscription.options_for(all[0].system));
-            let Ok(options) = options else { continue };
-            warnings.extend(subscription.keyless_tables(&catalog, database, &options).iter().map(|table| format!(
-                "subscription \"{}\" does not send \"{table}\": give it a primary key, or set the option row_ids = true", record.name)));
-        }
-    }
-    warnings
 }
 
 async fn alter(
@@ -205,9 +181,6 @@ async fn check(session: &Session, database: &Database, record: &ScheduleDefiniti
             "a subscription has up to {DESTINATIONS_MAX} different destinations"
         )));
     }
-    if new.options.contains_key(ROW_IDS) {
-        require_formats(session, meta::Formats::LASTING_HISTORY, "the option row_ids").await?;
-    }
     if new.options.contains_key("lease") {
         require_formats(session, meta::Formats::OWNERSHIP, "the option lease").await?;
     }
@@ -216,7 +189,7 @@ async fn check(session: &Session, database: &Database, record: &ScheduleDefiniti
         let skipped = skipped_tables(&session.catalog(), database.id, &new, &options);
         if !skipped.is_empty() {
             let message = format!(
-                "not sent: {skipped}; an ordinary table or a view needs a primary key or row_ids = true for CnosDB, and has no line protocol"
+                "not sent: {skipped}; an ordinary table or a view has no line protocol, and needs a primary key with row_ids = false"
             );
             if new.table.is_some() {
                 return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message));

@@ -21,7 +21,6 @@ pub(crate) mod undecided;
 
 use std::sync::Arc;
 
-use feeds::subscriptions::keyless_warnings;
 use futures::future::BoxFuture;
 use meta::{Command, Formats, NewUser, User, UserChange};
 use model::Dialect;
@@ -52,17 +51,7 @@ pub fn define<'a>(
     session: &'a Arc<Session>,
     definition: &'a Definition,
 ) -> BoxFuture<'a, Result<Output>> {
-    Box::pin(async move {
-        let known = keyless_warnings(session);
-        let output = Box::pin(run_definition(session, definition)).await?;
-        // A subscription has a warning of its own.
-        if !matches!(definition, Definition::Feed(_)) {
-            for warning in keyless_warnings(session).difference(&known) {
-                session.notice_once(Notice::warning(model::sqlstate::WARNING, warning.clone()));
-            }
-        }
-        Ok(output)
-    })
+    Box::pin(run_definition(session, definition))
 }
 
 #[allow(clippy::too_many_lines, reason = "one exhaustive match, with an arm for each definition")]

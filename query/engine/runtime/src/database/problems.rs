@@ -252,15 +252,9 @@ async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
                     "it has caused rejects within the last hour: see cnosdb_changes_rejects";
                 (State::Rejecting, detail.to_owned())
             });
-        let left_out = note["position"]["keyless_table"].as_str().map(|table| {
-            let remedy = "add one, or set the option row_ids";
-            let detail =
-                format!("it does not send \"{table}\", which has no primary key: {remedy}");
-            (State::Rejecting, detail)
-        });
         let database =
             reader.databases.filter(|ids| ids.len() == 1).and_then(|mut ids| ids.pop_first());
-        for (state, detail) in trouble.into_iter().chain(rejects).chain(left_out) {
+        for (state, detail) in trouble.into_iter().chain(rejects) {
             let problem = Problem::new(reader.name.kind.name(), &reader.name.name, state, detail);
             all.push(Problem { tenant: reader.name.tenant, ..problem.within(database) });
         }

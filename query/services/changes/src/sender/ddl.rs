@@ -55,10 +55,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Lists the ordinary tables without a key for a copy once they are sent, or notes that they are not.
+    /// Lists the ordinary tables without a key for a copy once they are sent.
     pub(super) fn follow_keyless_tables(&mut self, catalog: &Catalog) {
-        let left_out = self.subscription.keyless_tables(catalog, self.database, &self.options);
-        self.position.keyless_table = left_out.into_iter().next();
         if self.options.sends_row_ids && !self.position.has_row_ids {
             for table in catalog.relations(self.database) {
                 if (self.selection)(catalog, table).is_some_and(|wanted| wanted.row_ids) {
