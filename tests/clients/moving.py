@@ -65,10 +65,10 @@ def save(content):
     return name
 
 
-def export(source, kind="LINE_PROTOCOL", ending="lp"):
+def export(source, kind="LINE_PROTOCOL", ending="lp", on_error="stop"):
     name = f"{next(names)}.{ending}"
     notices.clear()
-    db.execute(f"COPY INTO '{name}' FROM {source} FILE_FORMAT = (type = '{kind}')")
+    db.execute(f"COPY INTO '{name}' FROM {source} FILE_FORMAT = (type = '{kind}') COPY_OPTIONS = (on_error = '{on_error}')")
     return folder / name
 
 
@@ -124,8 +124,9 @@ class Folders(Case):
 
     def test_missing_wal_and_meta_are_reported(self):
         shutil.copytree(folder / "influxdb/data/telegraf/week", folder / "week")
-        self.same(stored(load("week")), EXPECTED["telegraf", "week"])
-        self.told("(?s)no WAL was found.*no meta.db")
+        self.refused("58P01", "no WAL", load, "week")
+        self.same(stored(load("week", ", wal = false")), EXPECTED["telegraf", "week"])
+        self.told("no meta.db")
 
     def test_loading_twice_changes_nothing_and_keeps_other_fields(self):
         name = load(save(f"disk,host=kept used=1 {START}\n"))
@@ -304,8 +305,8 @@ class Out(Case):
     def test_both_types_load_in_influxdb(self):
         with servers.influxdb() as url:
             influx_folder.query(url, "CREATE DATABASE plain")
-            influx_folder.write(url, [export("DATABASE telegraf").read_text()], "plain")
-            self.told("further retention policies")
+            self.refused("22P05", "further retention policies", export, "DATABASE telegraf")
+            influx_folder.write(url, [export("DATABASE telegraf", on_error="ignore").read_text()], "plain")
             self.same(influx_folder.values(url, "plain", "autogen"), AUTOGEN)
             path, port = export("DATABASE telegraf", "INFLUXDB"), str(urllib.parse.urlsplit(url).port)
             subprocess.run(["influx", "-host", "127.0.0.1", "-port", port, "-import", "-path", path], check=True, capture_output=True)
@@ -317,17 +318,19 @@ class Out(Case):
     def test_where_selects_by_time_and_tag(self):
         path = export("telegraf.disk WHERE host = 'kept' AND time >= '2024-01-19'")
         self.assertEqual(sorted(path.read_text().splitlines()), [f"disk,host=kept free={day}.0 {START + day * DAY}" for day in (18, 19)])
-        self.same(stored(load(export("DATABASE telegraf WHERE time < '2000-01-01'").name)), {value for value in AUTOGEN if value[3] < START})
+        self.same(stored(load(export("DATABASE telegraf WHERE time < '2000-01-01'", on_error="ignore").name)), {value for value in AUTOGEN if value[3] < START})
 
-    def test_what_lines_cannot_express_is_counted_or_leaves_no_file(self):
+    def test_what_lines_cannot_express_is_refused_and_leaves_no_file(self):
         db.execute("CREATE TABLE odd (v DOUBLE, TAGS(k))")
         db.execute(r"INSERT INTO odd (time, k, v) VALUES (1, 'a', 'NaN'), (2, 'a', 1), (3, 'C:\', 1)")
-        path = export("odd WHERE k = 'a'")
-        self.told("1 values that are NaN or infinite, and 1 rows")
+        self.refused("22P05", "NaN or infinity", export, "odd WHERE k = 'a'")
+        db.execute("CREATE DATABASE mixed; CREATE TABLE mixed.notes (n int) USING heap")
+        self.refused("22P05", 'ordinary table "notes"', export, "DATABASE mixed")
+        path = export("odd WHERE k = 'a'", on_error="ignore")
         self.assertEqual(path.read_text(), "odd,k=a v=1.0 2\n")
         again = f"COPY INTO '{path.name}' FROM odd FILE_FORMAT = (type = 'LINE_PROTOCOL')"
         self.refused("42P07", "overwrite", db.execute, again)
-        self.refused("22P05", "tag value", db.execute, again + " COPY_OPTIONS = (overwrite = true)")
+        self.refused("22P05", "tag value", db.execute, again + " COPY_OPTIONS = (overwrite = true, on_error = 'ignore')")
         self.assertEqual(path.read_text(), "odd,k=a v=1.0 2\n")
 
 

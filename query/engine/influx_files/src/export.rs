@@ -15,6 +15,8 @@ use futures::future::BoxFuture;
 use influxql::{format_duration, quote_identifier};
 use intake::influx::{LeftOut, LineWriter, export_context, export_header};
 use intake::options::switch;
+use meta::TableRole;
+use model::sqlstate::{INVALID_PARAMETER_VALUE, UNTRANSLATABLE_CHARACTER};
 use model::time::Span;
 use model::{Column, TableSchema};
 use runtime::access::{Need, Object};
@@ -22,7 +24,6 @@ use runtime::database::running::CopyProgress;
 use runtime::files::export::{send, sync};
 use runtime::files::format::compression_of;
 use runtime::files::location::{files_error, locate};
-use session::state::notice::Notice;
 use session::write::lines::sent_name;
 use session::{Session, planning};
 use sql::ast::{quoted, select_from, table_as};
@@ -49,6 +50,8 @@ struct Options {
     has_headers: bool,
     overwrite: bool,
     compression: Option<String>,
+    /// Whether all that lines cannot express is left out, instead of failing the statement.
+    ignores_errors: bool,
 }
 
 /// Runs COPY INTO a file of line protocol. Returns the number of lines.
@@ -61,7 +64,7 @@ pub fn export<'a>(
         session.check(Need::Govern)?;
         let options = Options::of(copy)?;
         let compression = compression_of(options.compression.as_deref(), &copy.url)?;
-        let (name, sections) = sections(session, of, options.has_headers)?;
+        let (name, sections) = sections(session, of, &options)?;
         let location =
             locate(session.database(), session.identity(), &copy.url, &copy.connection).await?;
         let old = location.objects().await.map_err(files_error)?;
@@ -83,14 +86,7 @@ pub fn export<'a>(
         let bytes = compression.convert_to_compress_stream(bytes.boxed())?;
         let sending = send(Arc::clone(&location.store), location.path.clone(), bytes);
         let progress = session.begin_copy(("COPY TO", "FILE"), 0);
-        let file = LinesFile {
-            session,
-            selection,
-            pieces,
-            progress,
-            lines: 0,
-            left_out: LeftOut::default(),
-        };
+        let file = LinesFile { session, selection, pieces, progress, lines: 0, options: &options };
         let writing = file.write(&sections, options.has_headers.then_some(&name));
         let (sent, lines) = futures::try_join!(sending, writing)?;
         let path = sent.complete().await.map_err(files_error)?;
@@ -106,20 +102,38 @@ impl Options {
             match name.as_str() {
                 "type" => options.has_headers = value.eq_ignore_ascii_case("influxdb"),
                 "overwrite" => options.overwrite = switch(name, value)?,
+                "on_error" if value.eq_ignore_ascii_case("ignore") => options.ignores_errors = true,
+                "on_error" if value.eq_ignore_ascii_case("stop") => options.ignores_errors = false,
+                "on_error" => {
+                    let message = format!("on_error must be stop or ignore, not \"{value}\"");
+                    return Err(Error::new(INVALID_PARAMETER_VALUE, message));
+                }
                 "file_compression_type" => options.compression = Some(value.clone()),
                 _ => {
                     let error =
                         Error::new("22023", format!("unknown option of line protocol: {name}"));
-                    return Err(error.hint("options are type, file_compression_type, overwrite"));
+                    return Err(
+                        error.hint("options are type, file_compression_type, overwrite, on_error")
+                    );
                 }
             }
         }
         Ok(options)
     }
+
+    /// Refuses to write a file that would lack some rows or values, unless the statement allows that.
+    fn refuse_loss(&self, message: String, remedy: &str) -> Result<()> {
+        if self.ignores_errors {
+            return Ok(());
+        }
+        let hint =
+            format!("{remedy}, or accept the loss with COPY_OPTIONS = (on_error = 'ignore')");
+        Err(Error::new(UNTRANSLATABLE_CHARACTER, message).hint(hint))
+    }
 }
 
 /// Returns the name that InfluxDB has for the database, and what is written of it, the default policy first.
-fn sections(session: &Session, of: &LinesOf, has_headers: bool) -> Result<(String, Vec<Section>)> {
+fn sections(session: &Session, of: &LinesOf, options: &Options) -> Result<(String, Vec<Section>)> {
     let catalog = session.catalog();
     let (database, table) = match of {
         LinesOf::Table(name) => session.user_table(name).map(|(of, table)| (of, Some(table)))?,
@@ -127,13 +141,10 @@ fn sections(session: &Session, of: &LinesOf, has_headers: bool) -> Result<(Strin
     };
     let parent = catalog.parent_database(&database).unwrap_or(&database);
     let mut policies = catalog.retention_policies(parent);
-    if table.is_some() || database.is_retention_policy() || !has_headers {
+    if table.is_some() || database.is_retention_policy() || !options.has_headers {
         if table.is_none() && !database.is_retention_policy() && policies.len() > 1 {
-            let message = format!(
-                "database \"{}\" has further retention policies: type INFLUXDB writes them too",
-                database.name
-            );
-            session.notice(Notice::warning("01000", message));
+            let message = format!("database \"{}\" has further retention policies", database.name);
+            options.refuse_loss(message, "write them too with the type INFLUXDB")?;
         }
         policies.retain(|policy| policy.database.id == database.id);
     }
@@ -157,11 +168,14 @@ fn sections(session: &Session, of: &LinesOf, has_headers: bool) -> Result<(Strin
         for table in tables {
             session.check(Need::Read(Object::table(database.id, table.id)))?;
         }
-        let ordinary =
-            catalog.relations(database.id).filter(|one| one.sequence().is_none()).count();
-        if table.is_none() && ordinary > tables.len() {
-            let message = format!("the ordinary tables of \"{}\" are not written", database.name);
-            session.notice(Notice::warning("01000", message));
+        let is_users = |one: &&Arc<TableSchema>| catalog.role_of(one) == TableRole::User;
+        let mut relations = catalog.relations(database.id).filter(is_users);
+        if table.is_none()
+            && let Some(ordinary) = relations.find(|one| one.ordinary().is_some())
+        {
+            let message =
+                format!("line protocol cannot express the ordinary table \"{}\"", ordinary.name);
+            options.refuse_loss(message, "write the tables one by one, and this one as Parquet")?;
         }
     }
     Ok((parent.name.clone(), sections))
@@ -190,7 +204,7 @@ struct LinesFile<'a> {
     pieces: mpsc::Sender<Piece>,
     progress: Arc<CopyProgress>,
     lines: u64,
-    left_out: LeftOut,
+    options: &'a Options,
 }
 
 impl LinesFile<'_> {
@@ -209,23 +223,16 @@ impl LinesFile<'_> {
                 self.table(&section.database, table).await?;
             }
         }
-        let LeftOut { values, rows } = self.left_out;
-        if values + rows > 0 {
-            let message = format!(
-                "line protocol cannot express {values} values that are NaN or infinite, and {rows} rows without a value: they are left out"
-            );
-            self.session.notice(Notice::warning("01000", message));
-        }
         Ok(self.lines)
     }
 
     async fn table(&mut self, database: &meta::Database, table: &TableSchema) -> Result<()> {
         if table.keyless {
             let message = format!(
-                "table \"{}\" has no key: its rows with the same time become one when they are loaded",
+                "table \"{}\" has no key, so its rows of the same time would become one when the lines are loaded",
                 table.name
             );
-            self.session.notice(Notice::warning("01000", message));
+            self.options.refuse_loss(message, "write it as Parquet")?;
         }
         let tags: Vec<&Column> = table.tags().collect();
         let fields: Vec<&Column> = table.measured_fields().map(|(field, _)| field).collect();
@@ -244,8 +251,17 @@ impl LinesFile<'_> {
             let columns = stored_types(&batch?, table)?;
             let times = columns[0].as_primitive::<Int64Type>().values();
             let (tags, fields) = columns[1..].split_at(tags.len());
-            let mut text = String::new();
-            let lines = writer.write((times, tags, fields), &mut text, &mut self.left_out)?;
+            let (mut text, mut left_out) = (String::new(), LeftOut::default());
+            let lines = writer.write((times, tags, fields), &mut text, &mut left_out)?;
+            if left_out.values + left_out.rows > 0 {
+                let lost =
+                    if left_out.values > 0 { "NaN or infinity" } else { "a row without a value" };
+                let message = format!(
+                    "table \"{}\" has {lost}, which line protocol cannot express",
+                    table.name
+                );
+                self.options.refuse_loss(message, "write it as Parquet")?;
+            }
             self.lines += lines;
             self.progress.add_rows(lines);
             self.put(text).await?;

@@ -42,6 +42,8 @@ struct Request {
     /// The database and the retention policy to read, if they are named.
     database: Option<String>,
     policy: Option<String>,
+    /// Whether the files of a shard must come with InfluxDB's log, which has the newest rows.
+    needs_wal: bool,
     /// Of line protocol: the unit of timestamps, the encoding, the compression.
     unit_ns: i64,
     encoding: Encoding,
@@ -152,6 +154,7 @@ impl Request {
             target: target.to_owned(),
             database: None,
             policy: None,
+            needs_wal: true,
             unit_ns: 1,
             encoding: Encoding::Utf8,
             compression: None,
@@ -165,6 +168,7 @@ impl Request {
                 ("type", _) => return Err(invalid("INFLUXDB or LINE_PROTOCOL for a database")),
                 ("database", _) => request.database = Some(value.clone()),
                 ("retention_policy", _) => request.policy = Some(value.clone()),
+                ("wal", _) => request.needs_wal = intake::options::switch(name, value)?,
                 ("precision", "ns" | "n") => request.unit_ns = 1,
                 ("precision", "us" | "u") => request.unit_ns = 1_000,
                 ("precision", "ms") => request.unit_ns = 1_000_000,
@@ -178,7 +182,7 @@ impl Request {
                 _ => {
                     let message = format!("unknown option of COPY INTO DATABASE: {name}");
                     return Err(Error::new("22023", message).hint(
-                        "options are type, database, retention_policy, precision, encoding, file_compression_type",
+                        "options are type, database, retention_policy, wal, precision, encoding, file_compression_type",
                     ));
                 }
             }

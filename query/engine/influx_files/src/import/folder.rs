@@ -219,10 +219,13 @@ pub(super) fn plan(
     });
     // The shards of a backup have no files yet, and never a WAL.
     let has_files = shards.iter().any(|shard| !shard.tsm.is_empty());
-    if has_files && shards.iter().all(|shard| shard.wal.is_empty()) {
-        outbox.warn(
-            "no WAL was found: rows that InfluxDB had not yet flushed are missing".to_owned(),
-        )?;
+    if request.needs_wal && has_files && shards.iter().all(|shard| shard.wal.is_empty()) {
+        let message = format!(
+            "no WAL of database \"{name}\" was found, so the rows that InfluxDB had not yet flushed would be missing"
+        );
+        let hint =
+            "put the folder wal beside data, or set wal = false if it is lost or has no files";
+        return Err(Error::new(model::sqlstate::UNDEFINED_FILE, message).hint(hint));
     }
     let Some(database) = databases.unwrap_or_default().iter().find(|one| one.name == name) else {
         let mut policies: Vec<_> = shards.iter().map(|shard| policy_named(&shard.policy)).collect();
