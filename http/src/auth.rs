@@ -13,6 +13,7 @@ use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use model::sqlstate;
 use protocols::lines::Precision;
+use query::flux::organizations;
 use query::{
     CertifiedName, LoginMethod, LoginScope, PublicKey, QueryRuntime, Remembered, Session, quoting,
     user_of,
@@ -23,7 +24,7 @@ use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::login::{LoginTokens, TOKEN_PREFIX};
-use crate::origin::OwnNames;
+use crate::origin::{OwnNames, is_forwarded, is_local};
 use crate::write;
 
 /// Base64 with or without padding, which the Flight clients in Go leave out.
@@ -46,6 +47,10 @@ const CREATION_REFUSALS: [&str; 2] =
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Parameters {
     pub(crate) tenant: Option<String>,
+    /// InfluxDB 2's organization, by its name or its ID.
+    org: Option<String>,
+    #[serde(rename = "orgID")]
+    org_id: Option<String>,
     pub(crate) db: Option<String>,
     /// InfluxDB 2's name of a database.
     pub(crate) bucket: Option<String>,
@@ -112,7 +117,7 @@ impl Parameters {
 pub(crate) struct Authenticator {
     database: Arc<QueryRuntime>,
     pub(crate) own_names: OwnNames,
-    /// What `aud` of signed tokens must name, if anything.
+    /// The name of this server in the claim `aud` of signed tokens.
     audience: Option<String>,
     pub(crate) login_tokens: LoginTokens,
     remembered: Mutex<HashMap<Remembered, Instant>>,
@@ -136,7 +141,9 @@ impl Authenticator {
         peer: SocketAddr,
     ) -> Result<Arc<Session>, Failure> {
         let user = self.user(head, parameters, peer).await?;
-        let tenant = parameters.tenant.as_deref().unwrap_or("cnosdb");
+        let tenant =
+            parameters.tenant.clone().or_else(|| self.organization(head, parameters, &user));
+        let tenant = tenant.as_deref().unwrap_or("cnosdb");
         let session = Arc::new(Session::connect(&self.database, &user, tenant, None)?);
         if let Some(database) = parameters.database() {
             let is_missing = use_database(&session, database).is_err()
@@ -158,6 +165,18 @@ impl Authenticator {
             session.set_initial("consistency", consistency)?;
         }
         Ok(session)
+    }
+
+    /// Returns the tenant that a request to InfluxDB 2's API names by its organization, or by the ID
+    /// of its bucket.
+    fn organization(&self, head: &Parts, parameters: &Parameters, user: &str) -> Option<String> {
+        let route = head.uri.path().strip_prefix("/api/v2/")?;
+        let catalog = self.database.catalog();
+        if let Some(bucket_id) = route.strip_prefix("buckets/") {
+            return organizations::tenant_of_bucket(&catalog, user, bucket_id);
+        }
+        let mut named = parameters.org.iter().chain(&parameters.org_id);
+        named.find_map(|organization| organizations::tenant_of(&catalog, user, organization))
     }
 
     /// Returns who asks, proved.
@@ -192,8 +211,16 @@ impl Authenticator {
                 self.check_key(&user, peer, |public| public.belongs_to(key))?;
             }
             // It is let in as it is, whatever it says of a password.
-            None if self.needs_no_password(&user, peer) => {
+            None if self.needs_no_password(&user, headers, peer) => {
                 self.own_names.refuse_strangers(headers)?;
+            }
+            None if password.is_none() && is_forwarded(headers) => {
+                let message = "the request came through a proxy, so it needs a password or a token";
+                return Err(Failure::new(
+                    StatusCode::UNAUTHORIZED,
+                    sqlstate::INVALID_PASSWORD,
+                    message,
+                ));
             }
             None => {
                 if is_basic(headers) {
@@ -249,7 +276,10 @@ impl Authenticator {
                 .await?);
         };
         let (audience, now_ns) = (self.audience.as_deref(), database.now_ns());
-        self.check_key(&user, peer, |key| key.signed(token, &user, audience, now_ns))?;
+        let checked = self.check_key(&user, peer, |key| key.signed(token, &user, audience, now_ns));
+        let hint =
+            "check the signature, exp and nbf, and that aud is the setting http.token_audience";
+        checked.map_err(|failure| failure.with_hint(hint))?;
         Ok(user)
     }
 
@@ -278,15 +308,20 @@ impl Authenticator {
         password: &str,
         peer: SocketAddr,
     ) -> Result<(), Failure> {
-        if self.needs_no_password(user, peer) {
+        if self.needs_no_password(user, headers, peer) {
             return self.own_names.refuse_strangers(headers);
         }
         self.own_names.refuse_other_pages(headers)?;
         self.check(user, Some(password), peer).await
     }
 
-    pub(crate) fn needs_no_password(&self, user: &str, peer: SocketAddr) -> bool {
-        peer.ip().is_loopback() && matches!(self.database.verifier(user), Some(None))
+    pub(crate) fn needs_no_password(
+        &self,
+        user: &str,
+        headers: &HeaderMap,
+        peer: SocketAddr,
+    ) -> bool {
+        is_local(headers, peer) && self.database.is_trusted_locally(user)
     }
 
     async fn check(

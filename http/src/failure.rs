@@ -20,6 +20,8 @@ pub(crate) enum Dialect {
     Own,
     Influx1,
     Influx2,
+    /// The write route of InfluxDB 3.
+    Influx3,
     /// The routes of InfluxDB 2 and 3 that take no rows.
     Flux,
     OpenTsdb,
@@ -67,6 +69,10 @@ impl Failure {
     /// Adds the words by which InfluxDB's Java client knows that repeating a write does not help.
     pub(crate) fn with_influx_cause(self, influx_cause: Option<&'static str>) -> Self {
         Self { influx_cause, ..self }
+    }
+
+    pub(crate) fn with_hint(self, hint: &str) -> Self {
+        Self { message: format!("{} ({hint})", self.message), ..self }
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -219,7 +225,9 @@ impl Dialect {
                 failure.response(&failure.body())
             }
             (Self::Own | Self::Prometheus, _) | (_, None) => response,
-            (Self::Influx1 | Self::Influx2, Some(failure)) => self.influx_failure(failure),
+            (Self::Influx1 | Self::Influx2 | Self::Influx3, Some(failure)) => {
+                self.influx_failure(failure)
+            }
             (Self::Flux, Some(failure)) => flux_failure(failure),
             (Self::PromQl, Some(failure)) => promql_failure(failure),
             (Self::Iceberg, Some(failure)) => iceberg_failure(&failure),
@@ -234,7 +242,7 @@ impl Dialect {
                 failure.response(&body)
             }
         };
-        if matches!(self, Self::Influx1 | Self::Influx2 | Self::Flux) {
+        if matches!(self, Self::Influx1 | Self::Influx2 | Self::Influx3 | Self::Flux) {
             response
                 .headers_mut()
                 .insert("x-influxdb-version", HeaderValue::from_static(crate::VERSION));
@@ -266,11 +274,16 @@ impl Dialect {
         if matches!((self, failure.status.as_u16()), (_, 408) | (Self::Influx1, 429)) {
             failure.status = StatusCode::SERVICE_UNAVAILABLE;
         }
+        // The clients of InfluxDB 3 read the refused lines only after these very words.
+        if self == Self::Influx3 && !failure.lines.is_empty() {
+            let cause = failure.message.strip_prefix("partial write: ").unwrap_or(&failure.message);
+            failure.message = format!("partial write of line protocol occurred: {cause}");
+        }
         let mut body = failure.body();
-        if self == Self::Influx2 {
+        if self != Self::Influx1 {
             body["code"] = influx2_code(failure.status).into();
         }
-        if self == Self::Influx2 && !failure.lines.is_empty() {
+        if self != Self::Influx1 && !failure.lines.is_empty() {
             let line = |one: &serde_json::Value| json!({ "line_number": one["line"], "error_message": one["reason"] });
             body["data"] = failure.lines.iter().map(line).collect();
         }

@@ -134,7 +134,7 @@ pub(crate) async fn identify(
     let doorkeeper = &shared.doorkeeper;
     let has_credentials =
         head.headers.contains_key(AUTHORIZATION) || doorkeeper.certified_user(&head).is_some();
-    if !has_credentials && !doorkeeper.needs_no_password("root", peer.0) {
+    if !has_credentials && !doorkeeper.needs_no_password("root", &head.headers, peer.0) {
         return Ok(describe(&shared, None, None));
     }
     let user = doorkeeper.user(&head, &Parameters::default(), peer.0).await?;

@@ -3,7 +3,7 @@
 //!
 //! Browsers tell it by `Sec-Fetch-Site` and `Origin`. A site whose own name leads to this machine is told by `Host`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use axum::http::header::{HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -12,6 +12,9 @@ use crate::cors::is_listed;
 use crate::failure::Failure;
 
 const SITE: &str = "sec-fetch-site";
+/// The headers that proxies add to a request which they pass on.
+const PROXY_HEADERS: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// The names and pages that belong to this server.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +80,15 @@ impl OwnNames {
             || name.to_ascii_lowercase().ends_with(".localhost")
             || self.hosts.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
+}
+
+/// Returns whether a request was made on this machine. A proxy here passes on those of others.
+pub(crate) fn is_local(headers: &HeaderMap, peer: SocketAddr) -> bool {
+    peer.ip().is_loopback() && !is_forwarded(headers)
+}
+
+pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
+    PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }
 
 fn text(header: &HeaderValue) -> String {

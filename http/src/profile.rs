@@ -13,6 +13,7 @@ use prost::Message;
 
 use crate::call::AuthenticatedRequest;
 use crate::failure::Failure;
+use crate::origin::is_local;
 
 /// Samples a second; not a divisor of what runs by the clock.
 const SAMPLES_PER_SECOND: i32 = 99;
@@ -89,7 +90,7 @@ struct Function {
 /// Answers with a profile of this process, taken for `seconds` from now.
 pub(crate) async fn cpu(uri: Uri, call: AuthenticatedRequest) -> Result<Response, Failure> {
     call.session.check_watches()?;
-    if !call.peer.0.ip().is_loopback() {
+    if !is_local(&call.headers, call.peer.0) {
         let message = "profiles are given on this machine only";
         return Err(Failure::new(StatusCode::FORBIDDEN, "42501", message));
     }

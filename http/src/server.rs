@@ -83,13 +83,13 @@ type RouteEntry = (&'static str, Purpose, Dialect, MethodRouter<Arc<Shared>>);
 
 /// Returns all routes but those of OTLP and Flight.
 fn routes() -> Vec<RouteEntry> {
-    use Dialect::{Flux, Influx1, Influx2, OpenTsdb, Own, PromQl};
+    use Dialect::{Flux, Influx1, Influx2, Influx3, OpenTsdb, Own, PromQl};
     use Purpose::{Query, Watch, Write};
     vec![
         ("/api/v1/write", Write, Own, post(write::own)),
         ("/write", Write, Influx1, post(write::influx)),
         ("/api/v2/write", Write, Influx2, post(write::influx)),
-        (write::INFLUX3_PATH, Write, Influx2, post(write::influx3)),
+        (write::INFLUX3_PATH, Write, Influx3, post(write::influx3)),
         ("/api/v3/query_sql", Query, Flux, get(influx3::query).post(influx3::query)),
         ("/api/v3/query_influxql", Query, Flux, get(influx3::query).post(influx3::query)),
         (influxql::PATH, Query, Influx1, post(influxql::query).get(influxql::query)),

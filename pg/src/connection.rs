@@ -40,6 +40,7 @@ use crate::dispatch::dispatch;
 use crate::extended::WireStatement;
 use crate::inbox::{Inbox, Incoming};
 use crate::outlet::Outlet;
+use crate::plaintext::Plaintext;
 use crate::server::Shared;
 use crate::simple::transaction_status;
 use crate::transport::Stream;
@@ -169,10 +170,9 @@ impl Connection {
         }
     }
 
-    /// Returns whether the user may enter without a password: from this machine, where it has none.
+    /// Returns whether the user may enter without a password: only from this machine.
     fn is_trusted(&self, user: &str) -> bool {
-        let without_password = matches!(self.shared.database.verifier(user), Some(None));
-        without_password && self.peer.ip().is_loopback()
+        self.peer.ip().is_loopback() && self.shared.database.is_trusted_locally(user)
     }
 
     /// Returns what a login can be bound to.
@@ -185,8 +185,11 @@ impl Connection {
         if self.shared.drain.is_cancelled() {
             return Err(fatal(CANNOT_CONNECT_NOW, "the database system is shutting down"));
         }
-        if self.shared.requires_tls && !client.is_secure() {
-            let message = "this server requires TLS (security.require_tls)";
+        if !client.is_secure() && !self.shared.plaintext.allows(self.peer.ip()) {
+            let message = match self.shared.plaintext {
+                Plaintext::Refused => "this server requires TLS (security.require_tls)",
+                _ => "this server requires TLS from other machines (security.allow_plaintext)",
+            };
             let error = Error::new(INVALID_AUTHORIZATION_SPECIFICATION, message);
             return Err(user_error(error.hint("connect with sslmode=verify-full"), "FATAL"));
         }

@@ -3,6 +3,7 @@
 //! | module       | holds                                                                  |
 //! |--------------|------------------------------------------------------------------------|
 //! | `server`     | accepts connections, limits and stops them                             |
+//! | `plaintext`  | which clients may connect without TLS                                  |
 //! | `transport`  | TCP and the Unix socket                                                |
 //! | `places`     | how many sessions may be open                                          |
 //! | `connection` | the loop of one connection                                             |
@@ -40,6 +41,7 @@ mod float_digits;
 mod inbox;
 mod outlet;
 mod places;
+mod plaintext;
 mod replication;
 mod server;
 mod simple;
@@ -48,5 +50,6 @@ mod transport;
 
 pub use certificate::{Certificate, CertificateError, Certificates};
 pub use pgwire::tokio::TlsAcceptor;
+pub use plaintext::Plaintext;
 pub use server::{PgConfig, PgServer};
 pub use starting::refuse_while_starting;

@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::certificate::Certificates;
 use crate::connection::{Connection, serve};
 use crate::places::Places;
+use crate::plaintext::Plaintext;
 use crate::transport::{Listener, Stream};
 
 /// Sockets that are open at once, logged in or not.
@@ -42,8 +43,8 @@ pub struct PgConfig {
     pub tenant_sessions_max: usize,
     /// Encrypts connections whose clients ask for it.
     pub certificates: Option<Certificates>,
-    /// Whether clients that do not ask for it are refused.
-    pub requires_tls: bool,
+    /// Which clients may connect without TLS.
+    pub plaintext: Plaintext,
     /// Secret of this installation, so that unknown users look like known ones.
     pub mock_secret: [u8; 32],
 }
@@ -55,7 +56,7 @@ pub(crate) struct Shared {
     pub(crate) pids: RandomPidSecretKeyGenerator,
     pub(crate) mock_secret: [u8; 32],
     pub(crate) certificates: Option<Certificates>,
-    pub(crate) requires_tls: bool,
+    pub(crate) plaintext: Plaintext,
     pub(crate) places: Places,
     /// Has a token for each session.
     pub(crate) open_sessions: TaskTracker,
@@ -86,7 +87,7 @@ impl PgServer {
             pids: RandomPidSecretKeyGenerator::default(),
             mock_secret: config.mock_secret,
             certificates: config.certificates,
-            requires_tls: config.requires_tls,
+            plaintext: config.plaintext,
             open_sessions: TaskTracker::new(),
             drain: CancellationToken::new(),
             stop: CancellationToken::new(),

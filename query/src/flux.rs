@@ -6,10 +6,11 @@
 //! |---|---|
 //! | `run` | that thread: waiting, stopping, and sending the answer |
 //! | `storage` | reads and writes, by the SQL and the batches of InfluxQL |
-//! | `buckets`, `delete` | the other requests of InfluxDB 2's clients |
+//! | `buckets`, `organizations`, `delete` | the other requests of InfluxDB 2's clients |
 
 pub mod buckets;
 pub mod delete;
+pub mod organizations;
 mod run;
 mod storage;
 

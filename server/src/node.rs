@@ -273,7 +273,7 @@ impl FrontEnds {
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),
         };
         let http = Some(HttpServer::start(http_listener, Arc::clone(&database), http));
-        let (sessions_max, requires_tls) = (config.pg.connections_max, config.security.require_tls);
+        let sessions_max = config.pg.connections_max;
         let pg = PgConfig {
             sessions_max,
             admin_sessions: config.pg.admin_connections,
@@ -282,7 +282,7 @@ impl FrontEnds {
                 set => set,
             },
             certificates,
-            requires_tls,
+            plaintext: plaintext(config),
             mock_secret,
         };
         let (telnet, telnet_addr) = telnet
@@ -434,6 +434,16 @@ fn check_is_closed(addr: SocketAddr, config: &Config) -> Result<(), String> {
         "{addr} can be reached from other machines, and OpenTSDB's lines know no passwords: set \
          security.allow_plaintext = true where the network is closed"
     ))
+}
+
+fn plaintext(config: &Config) -> pg::Plaintext {
+    if config.security.require_tls {
+        pg::Plaintext::Refused
+    } else if config.security.allow_plaintext {
+        pg::Plaintext::Allowed
+    } else {
+        pg::Plaintext::Local
+    }
 }
 
 /// Refuses an address that other machines reach without encryption, or a word that it needs none.

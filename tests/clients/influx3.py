@@ -12,6 +12,7 @@ import subprocess
 import grpc_kit
 import pyarrow.parquet
 from influxdb_client_3 import InfluxDBClient3
+from influxdb_client_3.exceptions import InfluxDBPartialWriteError
 from matrix import ENVIRONMENT, npm
 
 LINES = ['air,room=a t=1.5,n=1i,on=true,s="x" 1000000000', "air,room=b t=2.5,n=2i 2000000000", "air t=4 3000000000", "soil,bed=1 t=7 1000000000"]
@@ -65,6 +66,11 @@ class Python(grpc_kit.ServerTest):
             [line] = answer.json()["data"]
             self.assertEqual((answer.status_code, line["line_number"], self.rows("SELECT count(*) FROM soil")), (400, 2, [(count,)]))
             self.assertIn('column "t"', line["error_message"])
+
+    def test_the_client_recognizes_a_partial_write(self):
+        with self.assertRaises(InfluxDBPartialWriteError) as raised:
+            self.client(write_use_v2_api=False).write(["soil t=1", "soil t="])
+        self.assertEqual([line.line_number for line in raised.exception.line_errors], [2])
 
     def test_queries_change_nothing(self):
         for language in "sql", "influxql":

@@ -1,11 +1,14 @@
-//! `/api/v2/buckets` and `/api/v2/orgs`. The only organization is the tenant, whatever name a client asks for.
+//! `/api/v2/buckets` and `/api/v2/orgs`. An organization is a tenant, and a request sees only its own.
+
+use std::sync::Arc;
 
 use axum::extract::Path;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use model::sqlstate::UNDEFINED_OBJECT;
 use model::time::SECOND_NS;
-use query::flux::{Bucket, buckets};
+use query::Session;
+use query::flux::{Bucket, buckets, organizations};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -32,6 +35,8 @@ struct Listing {
 #[serde(rename_all = "camelCase")]
 struct Definition {
     name: Option<String>,
+    #[serde(rename = "orgID")]
+    organization_id: Option<String>,
     retention_rules: Option<Vec<RetentionRule>>,
 }
 
@@ -58,7 +63,8 @@ pub(crate) async fn list(uri: Uri, call: AuthenticatedRequest) -> Result<Respons
     let page: Vec<_> = found.iter().skip(offset.unwrap_or(0)).take(limit).collect();
     let mut links = json!({ "self": PATH });
     if let Some(last) = page.last().filter(|last| Some(**last) != found.last()) {
-        links["next"] = format!("{PATH}?after={}&limit={limit}", last.id).into();
+        let (after, organization) = (&last.id, &last.organization_id);
+        links["next"] = format!("{PATH}?after={after}&limit={limit}&orgID={organization}").into();
     }
     let page: Vec<_> = page.into_iter().map(described).collect();
     Ok(json_response(&json!({ "links": links, "buckets": page })))
@@ -68,8 +74,22 @@ pub(crate) async fn create(call: AuthenticatedRequest) -> Result<Response, Failu
     let definition: Definition = json_body(&call)?;
     let retention_ns = definition.retention_ns()?.unwrap_or(0);
     let name = definition.name.ok_or_else(|| Failure::bad_request("a bucket needs a name"))?;
-    let bucket = buckets::create(&call.session, &name, retention_ns).await?;
+    let session = session_in(&call, definition.organization_id.as_deref())?;
+    let bucket = buckets::create(&session, &name, retention_ns).await?;
     Ok((StatusCode::CREATED, json_response(&described(&bucket))).into_response())
+}
+
+/// Returns a session in the organization that a body names, unless the URL has named a tenant.
+fn session_in(
+    call: &AuthenticatedRequest,
+    organization: Option<&str>,
+) -> Result<Arc<Session>, Failure> {
+    let (runtime, user) = (&call.shared.database, call.session.user_name());
+    let organization = organization.filter(|_| call.parameters.tenant.is_none());
+    Ok(match organization.and_then(|id| organizations::tenant_of(&runtime.catalog(), &user, id)) {
+        Some(tenant) => Arc::new(Session::connect(runtime, &user, &tenant, None)?),
+        None => Arc::clone(&call.session),
+    })
 }
 
 pub(crate) async fn show(

@@ -152,7 +152,7 @@ fn split(name: &str) -> (&str, Option<&str>) {
 }
 
 /// Clients want 16 hexadecimal digits that are not all zero.
-fn id(number: u32) -> String {
+pub(super) fn id(number: u32) -> String {
     format!("c0000000{number:08x}")
 }
 

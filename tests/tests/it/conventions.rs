@@ -47,6 +47,11 @@ fn logins_and_connections_behave_as_clients_expect() {
 }
 
 #[test]
+fn the_default_settings_let_in_no_stranger() {
+    passes("safe_logins.py");
+}
+
+#[test]
 fn the_process_behaves_as_service_managers_expect() {
     passes("service.py");
 }

@@ -52,7 +52,7 @@ impl PublicKey {
     }
 
     /// Returns whether a token names the user and the audience, is valid now, and was signed by
-    /// the private key.
+    /// the private key. A server without an audience is named by no `aud` (RFC 7519, 4.1.3).
     pub fn signed(&self, token: &str, user: &str, audience: Option<&str>, now_ns: i64) -> bool {
         let Some(token) = Jwt::parse(token) else { return false };
         let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, &self.0);
@@ -60,7 +60,7 @@ impl PublicKey {
             && key.verify(token.message, &token.signature).is_ok()
             && token.claim("sub") == user
             && token.seconds_left(now_ns).is_ok_and(|left| left <= TOKEN_SECONDS_MAX)
-            && audience.is_none_or(|own| token.names_audience("aud", own))
+            && audience.map_or(token.claim("aud").is_null(), |own| token.names_audience("aud", own))
     }
 
     /// Returns whether a private key, its PEM in base64, belongs to this one.
