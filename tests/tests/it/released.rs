@@ -9,7 +9,7 @@ use tests::{Server, binary};
 use crate::clients::python;
 
 /// The versions that need a webhook and a second server. Their script starts all of them.
-const WITH_SERVICES: [&str; 2] = ["released/bce45ee", "released/43b8c05a"];
+const WITH_SERVICES: [&str; 3] = ["released/bce45ee", "released/43b8c05a", "released/e787d320"];
 
 /// Returns the directories of the other versions that have an archive of this name.
 fn versions_with(archive: &str) -> Vec<PathBuf> {
@@ -89,6 +89,12 @@ fn a_released_archive_is_restored_to_its_latest_change() {
 #[test]
 fn a_released_encrypted_backup_is_restored_with_its_key() {
     check_with_services("vault");
+}
+
+#[test]
+fn released_dumps_are_restored_with_the_same_answers() {
+    let arguments = [text(&binary("cnosdb")), "released/e787d320".to_owned(), "dumps".to_owned()];
+    python("released_services.py", &arguments);
 }
 
 /// `CNOSDB_RECORD_SAMPLE` sets how many cases are played, `CNOSDB_RANDOM_SEED` which.
