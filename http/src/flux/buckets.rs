@@ -86,8 +86,8 @@ fn session_in(
 ) -> Result<Arc<Session>, Failure> {
     let (runtime, user) = (&call.shared.database, call.session.user_name());
     let organization = organization.filter(|_| call.parameters.tenant.is_none());
-    Ok(match organization.and_then(|id| organizations::tenant_of(&runtime.catalog(), &user, id)) {
-        Some(tenant) => Arc::new(Session::connect(runtime, &user, &tenant, None)?),
+    Ok(match organization.and_then(|id| organizations::tenant_of(&runtime.catalog(), user, id)) {
+        Some(tenant) => Arc::new(Session::connect(runtime, user, &tenant, None)?),
         None => Arc::clone(&call.session),
     })
 }
