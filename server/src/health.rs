@@ -3,7 +3,6 @@
 //! A task records what the cluster's model of health and the catalog's leader say. A probe only reads,
 //! so it answers at once whatever the others do.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use pg::Certificates;
 use query::{Metric, QueryRuntime};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::membership::fingerprint::adopt_copy;
+use crate::membership::fingerprint::Fingerprint;
 
 /// The pause between two rounds of questions to the other nodes.
 const ROUND: Duration = Duration::from_secs(2);
@@ -111,18 +110,18 @@ impl Health {
     }
 
     /// Keeps the record current, from the end of the start until the future is dropped.
-    /// `copy` is the data directory, if it is a copy that has yet to catch up.
+    /// It does the same for the fingerprint of the data directory.
     pub(crate) async fn monitor(
         self: Arc<Self>,
         database: Arc<QueryRuntime>,
-        copy: Option<PathBuf>,
+        fingerprint: Option<Arc<Fingerprint>>,
     ) {
-        let adopted = async {
-            if let Some(data_dir) = copy {
-                adopt_copy(Arc::clone(database.cluster()), data_dir).await;
+        let renewed = async {
+            if let Some(fingerprint) = fingerprint {
+                fingerprint.keep_current(database.cluster()).await;
             }
         };
-        tokio::join!(adopted, self.keep_record(Arc::clone(&database)));
+        tokio::join!(renewed, self.keep_record(Arc::clone(&database)));
     }
 
     async fn keep_record(&self, database: Arc<QueryRuntime>) {
@@ -219,7 +218,7 @@ fn under_replicated_sets(catalog: &Catalog, is_alive: impl Fn(NodeId) -> bool) -
     };
     let short = catalog.replica_sets().filter(|(bucket, set)| {
         let database = catalog.database_by_id(bucket.database);
-        database.is_some_and(|database| is_short(set, database.options.replicas as usize))
+        database.is_some_and(|database| is_short(set, catalog.replicas_of(database) as usize))
     });
     short.count()
 }

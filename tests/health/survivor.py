@@ -4,12 +4,13 @@
 """
 
 import shutil
+import signal
 import subprocess
 
 import psycopg
 from clusters import rows
 from health_kit import ThreeNodes
-from pods import eventually, main, start
+from pods import NEVER, eventually, main, start
 
 
 def recover(pod, *options):
@@ -65,8 +66,7 @@ class Recovery(ThreeNodes):
         db.execute("REPLICA GROW")
         self.assertEqual(short_databases(db), [])
         db.execute("ALTER DATABASE single SET REPLICA 3")
-        self.assertRegex(db.warnings[-1], "1 replica sets .* REPLICA GROW")
-        self.assertEqual(short_databases(db), ["single"])
+        self.assertEqual(short_databases(db), [])
         db.execute("REPLICA GROW OF DATABASE single")
         self.assertEqual({row["location"].count(",") for row in rows(db, "SHOW REPLICAS")}, {2})
         c.stop()
@@ -127,6 +127,33 @@ class OldDirectory(ThreeNodes):
             self.restore(pod)
         start(*self.all)
         self.serve(a)
+
+    def test_a_directory_that_is_restored_in_place_is_a_copy(self):
+        b = self.b
+        data, saved = f"{b.folder}/data", f"{b.folder}/copy"
+        replacing = ["rsync", "-a", "--delete", f"{saved}/", f"{data}/"]
+        overwriting = [*replacing, "--inplace"]
+        # The copy is taken from a stopped node or a running one, which is then stopped or killed.
+        cases = [(False, signal.SIGKILL, replacing), (True, signal.SIGKILL, replacing), (True, signal.SIGTERM, overwriting)]
+        for is_running, how, command in cases:
+            with self.subTest(is_running=is_running, how=how):
+                shutil.rmtree(saved, ignore_errors=True)
+                if is_running:
+                    with b.paused():
+                        copy(data, saved)
+                else:
+                    self.save(b)
+                    b.start()
+                    self.assertNotIn("is a copy", b.log())
+                # rsync compares whole seconds.
+                NEVER.wait(1)
+                self.serve(b)
+                b.stop(how)
+                subprocess.run(command, check=True)
+                b.start()
+                self.assertIn("is a copy", b.log())
+                eventually(lambda: "has caught up\n" in b.log())
+                self.serve(b)
 
     def test_a_copy_of_the_catalog_finds_voters_that_it_has_never_known(self):
         a, b, c = self.a, self.b, self.c
