@@ -33,7 +33,7 @@ def start(binary, folder, count, ports):
         command = [binary, "run", "--config", str(settings), "--data-dir", f"{folder}/n{number}", "--pg-addr", f"127.0.0.1:{pg}", "--http-addr", "127.0.0.1:0"]
         if count > 1:
             command += ["--rpc-addr", f"127.0.0.1:{rpc}", "--cluster-secret-file", str(secret)]
-            command += ["--join", f"127.0.0.1:{ports[0][1]}"] if number else []
+            command += ["--join", f"127.0.0.1:{ports[0][1]}"] if number else ["--found"]
         servers.append((subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True), pg))
         if not pathlib.Path(folder, "made").exists():
             wait(servers[-1])

@@ -40,7 +40,7 @@ class Cluster:
         number, pg, rpc = len(self.nodes), free_port(), free_port()
         command = [self.binary, "run", "--config", str(self.settings), "--data-dir", str(self.folder / f"n{number}"), "--pg-addr", f"127.0.0.1:{pg}", "--http-addr", "127.0.0.1:0"]
         command += ["--rpc-addr", f"127.0.0.1:{rpc}", "--cluster-secret-file", str(self.secret)]
-        command += ["--join", f"127.0.0.1:{self.nodes[0][2]}"] if self.nodes else []
+        command += ["--join", f"127.0.0.1:{self.nodes[0][2]}"] if self.nodes else ["--found"]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         for line in process.stdout:
             if line.startswith("Ready"):

@@ -47,8 +47,7 @@ def start(binary, folder, count):
         command = [binary, "run", "--data-dir", f"{folder}/n{number}", "--pg-addr", f"127.0.0.1:{pg}", "--http-addr", "127.0.0.1:0"]
         if count > 1:
             command += ["--rpc-addr", f"127.0.0.1:{rpc}", "--cluster-secret-file", str(secret)]
-            if first:
-                command += ["--join", f"127.0.0.1:{first}"]
+            command += ["--join", f"127.0.0.1:{first}"] if first else ["--found"]
             first = first or rpc
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         for line in process.stdout:

@@ -56,7 +56,7 @@ def started(binary: str, count: int, settings: str = "") -> Iterator[list[Server
                 command += ["--pg-addr", f"127.0.0.1:{port}", "--http-addr", "127.0.0.1:0"]
                 if count > 1:
                     command += ["--rpc-addr", f"127.0.0.1:{free_port() if number else first}", "--cluster-secret-file", f"{folder}/secret"]
-                    command += ["--join", f"127.0.0.1:{first}"] if number else []
+                    command += ["--join", f"127.0.0.1:{first}"] if number else ["--found"]
                 process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
                 servers.append((process, port))
                 if not any(line.startswith("Ready") for line in process.stdout or []):

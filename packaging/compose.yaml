@@ -23,17 +23,17 @@ services:
 
   node1:
     <<: *member
-    command: [cnosdb, run, --rpc-addr, "node1:8911", --advertised-addr, "node1:8911", --cluster-secret-file, /run/secrets/cluster]
+    command: [cnosdb, run, --rpc-addr, "node1:8911", --advertised-addr, "node1:8911", --join, "node1:8911,node2:8911,node3:8911", --cluster-secret-file, /run/secrets/cluster]
     ports: ["5433:5432"]
     volumes: ["data1:/var/lib/cnosdb"]
   node2:
     <<: *member
-    command: [cnosdb, run, --rpc-addr, "node2:8911", --advertised-addr, "node2:8911", --join, "node1:8911", --cluster-secret-file, /run/secrets/cluster]
+    command: [cnosdb, run, --rpc-addr, "node2:8911", --advertised-addr, "node2:8911", --join, "node1:8911,node2:8911,node3:8911", --cluster-secret-file, /run/secrets/cluster]
     ports: ["5434:5432"]
     volumes: ["data2:/var/lib/cnosdb"]
   node3:
     <<: *member
-    command: [cnosdb, run, --rpc-addr, "node3:8911", --advertised-addr, "node3:8911", --join, "node1:8911", --cluster-secret-file, /run/secrets/cluster]
+    command: [cnosdb, run, --rpc-addr, "node3:8911", --advertised-addr, "node3:8911", --join, "node1:8911,node2:8911,node3:8911", --cluster-secret-file, /run/secrets/cluster]
     ports: ["5435:5432"]
     volumes: ["data3:/var/lib/cnosdb"]
 

@@ -51,7 +51,6 @@ sort_tests() {
 }
 sort_tests full_disk:: tmpfs
 sort_tests power_cut:: ext4
-not_run+=("transactions::a_first_message_without* (a long run: see docs/contribute/long-runs.md)")
 
 . scripts/test-env.sh
 . scripts/packages.sh

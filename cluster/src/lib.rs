@@ -94,7 +94,7 @@ pub use replicas::balance::stranded_replicas;
 pub use replicas::change_queue::ChangeScope;
 pub use replicas::copies::CopyLimits;
 pub use replicas::eviction::{OpenLimits, VnodeBudget};
-pub use replicas::growth::{grow_sets, short_sets_count};
+pub use replicas::growth::{grow_sets, resize_sets, short_sets_count};
 use replicas::host::VnodeMembers;
 pub use replicas::lacks_majority;
 use replicas::lost_entries;

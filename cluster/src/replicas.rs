@@ -14,7 +14,8 @@
 //! - `lost_entries`: vnodes that lost a part of their log so
 //! - `restored`: vnodes that start from a copy of the data directory
 //! - `recovery`: the replicas of one survivor become the only voters
-//! - `growth`: more replicas for sets that have too few
+//! - `growth`: statements that wait for sets to reach their number of replicas
+//! - `resizing`: the sets that grow and shrink by themselves
 //! - `quiesce`: Raft groups that are idle
 //! - `eviction`: the limit on open vnodes
 
@@ -33,6 +34,7 @@ pub(crate) mod quiesce;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub(crate) mod replica_set;
+pub(crate) mod resizing;
 pub(crate) mod restored;
 pub(crate) mod vnodes;
 pub(crate) mod waits;

@@ -14,7 +14,7 @@ use query::{QueryRuntime, Session};
 use crate::auth::{Authenticator, Parameters};
 use crate::body::{Bodies, BodyReservation, discard, unpacked};
 use crate::console::ConsoleConfig;
-use crate::failure::Failure;
+use crate::failure::{Dialect, Failure};
 use crate::metrics::Metrics;
 use crate::prometheus::metadata::Described;
 use crate::route::{Purpose, Route};
@@ -97,13 +97,37 @@ pub(crate) async fn enter(
     let is_watch = route.is_none_or(|route| route.purpose == Purpose::Watch);
     let is_confirmed = is_watch || shared.database.meta().confirm().await;
     let session = shared.doorkeeper.enter(head, &parameters, peer.0).await?;
-    if !is_confirmed {
-        session.confirm_catalog().await?;
+    match route.filter(|_| !is_watch) {
+        None => confirm_watch(&session).await?,
+        Some(route) if !is_confirmed => confirm_request(route, &session).await?,
+        Some(_) => {}
     }
     if reads_headers && let Some(zone) = header_text(&head.headers, "timezone") {
         session.set("timezone", Some(&query::iso_zone_setting(&zone)))?;
     }
     Ok((peer, parameters, session))
+}
+
+/// Lets only an administrator watch a node that has lost its lease on the catalog.
+async fn confirm_watch(session: &Session) -> Result<(), Failure> {
+    let catalog = session.database().catalog();
+    if !catalog.user(session.user_name()).is_some_and(|user| user.admin) {
+        session.confirm_login().await?;
+    }
+    Ok(())
+}
+
+/// Decides on a request to a node that has lost its lease on the catalog.
+async fn confirm_request(route: &Route, session: &Session) -> Result<(), Failure> {
+    let confirmed = match (route.path, route.purpose) {
+        ("/api/v2/delete" | "/api/v1/changes", _) => session.confirm_catalog().await,
+        (_, Purpose::Write) => session.confirm_write().await,
+        // Each of their statements is checked.
+        ("/api/v1/sql" | "/api/v1/script", _) => session.confirm_login().await,
+        _ if matches!(route.dialect, Dialect::Flight) => session.confirm_login().await,
+        _ => session.confirm_catalog().await,
+    };
+    Ok(confirmed?)
 }
 
 /// Returns the value of a header, unless it is empty.

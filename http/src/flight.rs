@@ -104,6 +104,7 @@ pub(crate) async fn do_get(mut call: GrpcCall) -> Result<Response, Failure> {
     let Ticket { ticket } =
         grpc::decode(call.next_uncounted().await?.ok_or_else(grpc::no_message)?)?;
     let rows = if ticket.starts_with(b"{") {
+        call.session.confirm_catalog().await?;
         let query = influx3::Query::of_json(&ticket)?;
         query.use_database(&call.session)?;
         call.count().await?;

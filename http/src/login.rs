@@ -116,11 +116,13 @@ pub(crate) async fn sign_in(
     if shared.database.is_token(&password) {
         let scope = LoginScope::Session(peer.0.ip());
         let user = shared.database.log_in_by_token(&password, None, scope).await?;
+        shared.database.confirm_login(&user).await?;
         return Ok(describe(&shared, Some(&user), Some(&password)));
     }
     // Signed first: if the password changes during the check, the token is that of the old one.
     let token = shared.doorkeeper.login_tokens.issue(&shared.database, &user);
     shared.doorkeeper.check_form(&head.headers, &user, &password, peer.0).await?;
+    shared.database.confirm_login(&user).await?;
     Ok(describe(&shared, Some(&user), token.as_deref()))
 }
 
@@ -138,6 +140,7 @@ pub(crate) async fn identify(
         return Ok(describe(&shared, None, None));
     }
     let user = doorkeeper.user(&head, &Parameters::default(), peer.0).await?;
+    shared.database.confirm_login(&user).await?;
     Ok(describe(&shared, Some(&user), None))
 }
 

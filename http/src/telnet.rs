@@ -207,7 +207,7 @@ async fn take(session: &Arc<Session>, lines: &[u8]) -> Answer {
         }
     }
     let stored = async {
-        session.confirm_catalog().await?;
+        session.confirm_write().await?;
         query::write_batches(session, None, &samples.into_batches()).await
     };
     let failed = match stored.await {

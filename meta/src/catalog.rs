@@ -20,6 +20,7 @@ mod privileges;
 mod publications;
 mod quotas;
 mod references;
+mod replica_counts;
 mod retention;
 mod row_security;
 mod rows;
@@ -64,6 +65,7 @@ pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, Plac
 pub use ownership::DataDirectory;
 pub use privileges::{Privileges, SecurableKind};
 pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
+pub use replica_counts::ReplicaMode;
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
 pub use row_security::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};
 pub(crate) use rows::{Change, Entity, Key};
@@ -299,8 +301,14 @@ pub struct DatabaseOptions {
     pub auto_shards: bool,
     /// Length of a bucket, nanoseconds.
     pub vnode_duration_ns: i64,
-    /// Replicas of each row.
+    /// Replicas of each row; 1 in the mode `Auto`. [`Catalog::replicas_of`] has the real number.
     pub replicas: u32,
+    /// How that number was chosen.
+    #[serde(default, skip_serializing_if = "ReplicaMode::is_unrecorded")]
+    pub replica_mode: ReplicaMode,
+    /// Whether existing replica sets are still being brought to a new number of replicas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resizing: bool,
     /// Unit of integer times.
     pub precision: Precision,
     /// Whether rows of line protocol and the like may make no tables and columns.

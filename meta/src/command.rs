@@ -545,6 +545,7 @@ impl Command {
                 | Self::DropSchedule { .. }
                 | Self::EnableTransactions
                 | Self::EnableFormats(_)
+                | Self::SetDefaultReplicas(_)
                 | Self::Settle(_)
                 | Self::ExpectTable { .. }
                 | Self::Uses(crate::UsesCommand::Expect(..))
@@ -578,8 +579,12 @@ pub enum DatabaseChange {
     GrowShards(u32),
     /// Another length of new buckets.
     VnodeDuration(i64),
-    /// Another number of replicas in new buckets.
+    /// Another, fixed number of replicas.
     Replicas(u32),
+    /// Lets the number of replicas follow the cluster. Needs [`Formats::AUTO_REPLICAS`].
+    AutoReplicas,
+    /// Notes that all replica sets have so many replicas. Needs [`Formats::AUTO_REPLICAS`].
+    Resized(u32),
     /// Whether rows may make no tables and columns.
     StrictWrite(bool),
     /// Other bytes of memory from which on vnodes are flushed.

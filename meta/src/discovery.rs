@@ -38,11 +38,11 @@ pub struct Newcomer {
     pub identity: String,
     /// Where other nodes reach it.
     pub addr: String,
-    /// `cluster.join`.
+    /// `cluster.join`. Without any, an empty node founds a cluster unless the members of one call it.
     pub seeds: Vec<String>,
     /// Whether it has the role `meta`.
     pub keeps_catalog: bool,
-    /// Whether its data directory belongs to a cluster, or it founds one in any case.
+    /// Whether its data directory belongs to a cluster.
     pub is_member: bool,
 }
 
@@ -170,7 +170,9 @@ impl Discovery {
     }
 
     fn agreement_min(&self) -> Duration {
-        self.transport.round_trip().stretch(AGREEMENT_MIN)
+        // Without seeds nobody has to agree, and only the call of a member is awaited.
+        let share = if self.seeds.is_empty() { 2 } else { 1 };
+        self.transport.round_trip().stretch(AGREEMENT_MIN) / share
     }
 
     fn set_stage(&self, stage: Stage) {
@@ -209,6 +211,9 @@ impl Discovery {
     /// Chooses among the answers of all seeds, which are in the order of their addresses.
     fn choose_founder(&self, greetings: &[(&str, &Greeting)]) -> Verdict {
         let own = self.own.lock();
+        if self.seeds.is_empty() {
+            return Verdict::Founder { identity: own.identity.clone(), is_unanimous: true };
+        }
         let mut identities = BTreeSet::new();
         for (addr, greeting) in greetings {
             let problem = if greeting.stage != Stage::Empty {

@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use model::NodeId;
+use replication::Group;
 use replication::transport::{Answer, CallError, Service};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,6 +37,8 @@ const LEASE_HONOURED: Duration = Duration::from_millis(2_200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long statements wait for a renewal. It outlasts an election.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a statement that would be refused waits once renewals have failed for that long.
+const LAST_RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The pause between renewals that no statement waits for.
 const FAILING_PAUSE: Duration = Duration::from_millis(250);
@@ -71,8 +74,26 @@ impl State {
 
 impl MetaClient {
     /// Waits until the cached catalog has every change that was acknowledged before the call.
-    /// Returns false if that cannot be confirmed, because no leader of the catalog answers.
+    /// Returns false if that cannot be confirmed, because no leader of the catalog answers. One of
+    /// two voters needs no leader, because the catalog cannot change without it.
     pub async fn confirm(&self) -> bool {
+        self.hold_lease().await || self.group().is_some_and(Group::has_all_acknowledged)
+    }
+
+    /// Waits a little longer after [`Self::confirm`] has failed, because a leader may just have returned.
+    pub async fn confirm_again(&self) -> bool {
+        let (since, mut state) = (Instant::now(), self.lease.state.subscribe());
+        self.lease.renewal_wanted.notify_one();
+        let renewed = state.wait_for(|state| state.is_valid_at(since));
+        timeout(LAST_RENEWAL_TIMEOUT, renewed).await.is_ok_and(|renewed| renewed.is_ok())
+    }
+
+    /// Returns whether renewals of the lease keep failing, because no leader answers.
+    pub fn has_lost_leader(&self) -> bool {
+        self.lease.state.borrow().is_failing
+    }
+
+    async fn hold_lease(&self) -> bool {
         if self.transport.is_none() {
             return true;
         }
@@ -149,7 +170,7 @@ impl MetaClient {
             // Time in which the process stood still says nothing about the leader.
             waited += sent.elapsed().min(REQUEST_TIMEOUT);
             if waited >= RENEWAL_TIMEOUT && self.lease.fail() {
-                tracing::warn!("no leader of the catalog answers: this node may miss changes");
+                tracing::warn!("no leader of the catalog answers: this node has lost its lease");
             }
         }
     }

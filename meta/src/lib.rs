@@ -92,7 +92,7 @@ pub use catalog::{
     Downsample, Expiry, LateRows, Materialized, Renamed, Retained, StateLayers, States, Tier,
 };
 pub use catalog::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
-pub use catalog::{FIRST_POLICY, Retention, RetentionPolicy};
+pub use catalog::{FIRST_POLICY, ReplicaMode, Retention, RetentionPolicy};
 pub use catalog::{Job, JobKind, JobPhase, JobProgress};
 pub use catalog::{JobInterval, JobPolicy, JobRun, JobSettings, JobState, JobWork, ScheduledJob};
 pub use catalog::{Operation, Publication, PublicationChange, PublishedPart};

@@ -65,7 +65,8 @@ pub(crate) fn candidates(
     answers: impl Fn(NodeId) -> bool,
     load: impl Fn(NodeId) -> NodeLoad,
 ) -> Vec<NodeId> {
-    let replicas = catalog.database_by_id(database).map_or(1, |one| one.options.replicas as usize);
+    let replicas =
+        catalog.database_by_id(database).map_or(1, |one| catalog.replicas_of(one) as usize);
     let policy = catalog.policy_of(database);
     let held = catalog.vnodes_by_node();
     let takes = |node: &&std::sync::Arc<Node>| {

@@ -23,7 +23,7 @@ const ROUND: Duration = Duration::from_millis(500);
 pub struct LeaderSettings {
     /// A node that is silent for so long loses its vote and its jobs; one that only serves clients is removed.
     pub lost_after: Duration,
-    /// `REPLICA` of databases that are created without one.
+    /// `REPLICA` of databases that are created without one; with 0 they follow the cluster.
     pub default_replicas: u32,
 }
 
@@ -59,7 +59,7 @@ fn next_command(service: &MetaService, settings: LeaderSettings) -> Option<Comma
     if let Some(id) = abandoned_job(service, &catalog, settings) {
         return Some(Command::Job(JobCommand::Undo(id)));
     }
-    if catalog.default_replicas() != settings.default_replicas {
+    if catalog.configured_replicas() != settings.default_replicas {
         return Some(Command::SetDefaultReplicas(settings.default_replicas));
     }
     let is_lost = |node: &Node| {

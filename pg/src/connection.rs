@@ -234,6 +234,7 @@ impl Connection {
     async fn enter(&self, client: &mut Socket, params: &Params) -> PgWireResult<()> {
         self.open_session(params)?;
         let session = self.session()?;
+        session.confirm_login().await.map_err(|error| user_error(error, "FATAL"))?;
         if params.get("replication").is_some_and(|kind| kind == "database") {
             let replication = query::Replication::new(Arc::clone(session));
             let replication = replication.map_err(|error| user_error(error, "FATAL"))?;
@@ -255,7 +256,7 @@ impl Connection {
         let (database, from) = (&self.shared.database, self.peer.ip());
         let user = params.get("user").cloned().unwrap_or_default();
         let refused = |error| user_error(error, "FATAL");
-        // If it cannot be confirmed, each statement says so.
+        // If it cannot be confirmed, `enter` decides.
         database.meta().confirm().await;
         let (next, request) = match database.login_method(&user) {
             LoginMethod::Password if self.is_trusted(&user) => {

@@ -48,7 +48,7 @@ pub use runtime::database::session_memory::Lease;
 pub use runtime::database::supervisor::Supervisor;
 pub use runtime::database::usage::RouteUsage;
 pub use runtime::database::usage::kept::UsageKeeper;
-pub use runtime::database::{DatabaseConfig, QueryRuntime, StaleCatalog, Tracking};
+pub use runtime::database::{DatabaseConfig, QueryRuntime, Tracking};
 pub use runtime::files::rows::text::{TextForm, TextStyle};
 pub use runtime::files::rows::{RowFormat, RowWriter};
 pub use session::state::Session;

@@ -101,6 +101,21 @@ impl Group {
         }
     }
 
+    /// Returns whether this member has applied all that was acknowledged, without asking another.
+    /// That can be known only in a group of one or two voters, which commits nothing without it.
+    pub fn has_all_acknowledged(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let configs = metrics.membership_config.membership().get_joint_config();
+        let is_needed = |voters: &BTreeSet<u64>| voters.len() <= 2 && voters.contains(&self.member);
+        // A leader acknowledges its own entries only after it has applied them.
+        let rest_is_own = metrics.vote.leader_id.node_id == self.member
+            && metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id);
+        configs.iter().any(is_needed)
+            && !self.is_restoring()
+            && (metrics.last_log_index == metrics.last_applied.index() || rest_is_own)
+    }
+
     /// Returns whether this member leads.
     pub fn leads(&self) -> bool {
         self.elections.leads(&self.raft.metrics().borrow())

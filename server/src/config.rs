@@ -69,6 +69,9 @@ struct ClusterFlags {
     /// Addresses of nodes of the cluster to join.
     #[arg(long, env = "CNOSDB_JOIN", value_delimiter = ',')]
     join: Option<Vec<String>>,
+    /// Founds a new cluster without --join, if the data directory is empty.
+    #[arg(long, env = "CNOSDB_FOUND")]
+    found: bool,
     /// What the node does: meta, data, query.
     #[arg(long, env = "CNOSDB_ROLES", value_delimiter = ',')]
     roles: Option<Vec<String>>,
@@ -241,7 +244,9 @@ pub(crate) struct Cluster {
     pub(crate) moves_per_node: usize,
     pub(crate) move_bytes_per_second: u64,
     pub(crate) compare_hours: u64,
-    pub(crate) stale_catalog: query::StaleCatalog,
+    /// `--found`. It is no setting, because a file outlives the first start.
+    #[serde(skip)]
+    pub(crate) founds: bool,
 }
 
 impl Cluster {
@@ -258,6 +263,7 @@ impl Cluster {
         put(&mut self.secret_file, flags.cluster_secret_file.as_ref());
         put(&mut self.name, flags.node_name.as_ref());
         put(&mut self.zone, flags.zone.as_ref());
+        self.founds = flags.found;
         self.join.retain(|addr| !addr.is_empty());
     }
 
@@ -288,8 +294,8 @@ impl Cluster {
             "cluster.ca_file, cluster.certificate and cluster.private_key go together"
         } else if self.rejoin && self.join.is_empty() {
             "cluster.rejoin needs cluster.join: name the nodes to join"
-        } else if self.default_replicas == 0 {
-            "cluster.default_replicas must be at least 1"
+        } else if self.founds && !self.join.is_empty() {
+            "--found and cluster.join exclude each other: remove --found, and give all nodes the same --join"
         } else if self.default_replicas > 1 && !self.is_joined() {
             "cluster.default_replicas above 1 needs cluster.rpc_addr: a single node has one replica"
         } else if self.moves_per_node == 0 {

@@ -7,7 +7,7 @@ mod joining;
 mod query_node;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use crate::catalog::FOLDER;
 use crate::config::Config;
 use crate::node::listen;
 use credentials::Credentials;
+use fingerprint::Fingerprint;
 use identity::Identity;
 use joining::{Failure, Joiner};
 
@@ -37,6 +38,8 @@ pub(crate) struct Membership {
     node: NodeId,
     meta: MetaNode,
     rpc: Option<Rpc>,
+    /// `None` on a single server, which has no other replicas to catch up with.
+    fingerprint: Option<Arc<Fingerprint>>,
     /// What runs beside the port for nodes; it ends when this is dropped.
     _tasks: JoinSet<()>,
     /// The one of these tasks that keeps a query node listed.
@@ -60,6 +63,13 @@ impl Membership {
     /// # Errors
     /// One line that says what is wrong.
     pub(crate) async fn start(config: &Config, disk: &dyn Disk) -> Result<Self, String> {
+        if config.cluster.default_replicas == 1 {
+            tracing::warn!(
+                "cluster.default_replicas = 1 gives new databases one replica, also on three nodes. \
+                 Write REPLICA 1 to save space. Remove default_replicas = 1 from a generated \
+                 configuration file"
+            );
+        }
         if !config.cluster.is_joined() {
             return Self::start_alone(config, disk).await;
         }
@@ -93,25 +103,39 @@ impl Membership {
         let meta = MetaNode::open_alone(&config.data_dir.join(FOLDER), node).await;
         let meta = meta.map_err(|error| error.to_string())?;
         let client = meta.client();
+        // Its databases must be able to follow the cluster that it may become.
+        set_defaults(&client, config).await?;
         bootstrap(&client, config).await?;
         let roles = NodeRoles { meta: true, data: true, query: true };
         submit(&client, Command::RegisterNode(new_node(config, &identity, FIRST, roles, "")))
             .await?;
-        if client.catalog().default_replicas() > 1 {
-            submit(&client, Command::SetDefaultReplicas(1)).await?;
-        }
         let cluster = client.catalog().cluster();
         identity.update(disk, &config.data_dir, NodeNumber { cluster, node }, false)?;
-        Ok(Self { node, meta, rpc: None, _tasks: JoinSet::new(), relisting: None })
+        Ok(Self {
+            node,
+            meta,
+            rpc: None,
+            fingerprint: None,
+            _tasks: JoinSet::new(),
+            relisting: None,
+        })
     }
 
     async fn join(config: &Config, disk: &dyn Disk) -> Result<Self, Failure> {
         let identity = Identity::of(disk, &config.data_dir)?;
+        if identity.node.is_none() && config.cluster.join.is_empty() && !config.cluster.founds {
+            return Err(Failure::Other(format!(
+                "{} belongs to no cluster, and this node has no --join. Give all nodes the same \
+                 --join; or, to begin a new cluster with this node alone, start it once with --found",
+                config.data_dir.display()
+            )));
+        }
         let roles = config.cluster.roles()?;
         let mut tasks = JoinSet::new();
         let mut rpc = Rpc::open(config, &identity, roles, &mut tasks).await?;
-        rpc.network.is_restored = fingerprint::is_copy(disk, &config.data_dir, identity.node)
+        let fingerprint = Fingerprint::check(&config.data_dir, identity.node)
             .map_err(|error| format!("{}: {error}", config.data_dir.display()))?;
+        rpc.network.is_restored = fingerprint.is_copy();
         let mut joiner = Joiner { config, disk, rpc: &rpc, identity, roles };
         let node = joiner.take_number().await?;
         let meta = joiner.open_catalog(node).await?;
@@ -125,7 +149,8 @@ impl Membership {
         let relisting = roles
             .is_query_only()
             .then(|| tasks.spawn(query_node::stay_listed(client, own, lost_after(config))));
-        Ok(Self { node, meta, rpc: Some(rpc), _tasks: tasks, relisting })
+        let fingerprint = Some(Arc::new(fingerprint));
+        Ok(Self { node, meta, rpc: Some(rpc), fingerprint, _tasks: tasks, relisting })
     }
 
     /// Returns the node's id.
@@ -133,9 +158,9 @@ impl Membership {
         self.node
     }
 
-    /// Returns the data directory if it is a copy, and there are other nodes to catch up with.
-    pub(crate) fn copy(&self, config: &Config) -> Option<PathBuf> {
-        self.rpc.as_ref()?.network.is_restored.then(|| config.data_dir.clone())
+    /// Returns the fingerprint of the data directory, where there may be other nodes.
+    pub(crate) fn fingerprint(&self) -> Option<Arc<Fingerprint>> {
+        self.fingerprint.clone()
     }
 
     /// Returns a client of the catalog.
@@ -181,6 +206,9 @@ impl Membership {
     /// Lets go of the catalog.
     pub(crate) async fn close(self) {
         self.meta.close().await;
+        if let Some(fingerprint) = self.fingerprint {
+            fingerprint.renew_in_background().await;
+        }
     }
 }
 
@@ -210,7 +238,7 @@ impl Rpc {
             addr: advertised,
             seeds: config.cluster.join.clone(),
             keeps_catalog: roles.meta,
-            is_member: identity.node.is_some() || config.cluster.join.is_empty(),
+            is_member: identity.node.is_some(),
         };
         let discovery = Discovery::offer(&network, newcomer);
         let server = RpcServer::start(listener, Arc::clone(&handshaker), offered);
@@ -277,6 +305,18 @@ async fn require_tls_once_upgraded(
 
 async fn submit(client: &MetaClient, command: Command) -> Result<(), String> {
     client.submit(&command).await.map(drop).map_err(|error| error.to_string())
+}
+
+/// Turns on this release's formats and records `cluster.default_replicas`, while no other node exists.
+async fn set_defaults(client: &MetaClient, config: &Config) -> Result<(), String> {
+    let (catalog, replicas) = (client.catalog(), config.cluster.default_replicas);
+    if catalog.nodes().count() < 2 && !catalog.uses_formats(Formats::OWN.catalog) {
+        submit(client, Command::EnableFormats(Formats::OWN.catalog)).await?;
+    }
+    if catalog.configured_replicas() != replicas {
+        submit(client, Command::SetDefaultReplicas(replicas)).await?;
+    }
+    Ok(())
 }
 
 async fn bootstrap(client: &MetaClient, config: &Config) -> Result<(), String> {

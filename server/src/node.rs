@@ -144,7 +144,7 @@ impl Node {
         };
         health.set_starting("asking the other nodes what it has missed");
         let login = first_login(&database.catalog());
-        let monitor = tasks.spawn(Arc::clone(&health).monitor(database, membership.copy(&config)));
+        let monitor = tasks.spawn(Arc::clone(&health).monitor(database, membership.fingerprint()));
         Ok(Self {
             membership,
             cluster,
@@ -522,7 +522,6 @@ fn database_config(
         files: files_config(config)?,
         cold,
         audit: config.data_dir.join("audit.log"),
-        stale_catalog: config.cluster.stale_catalog,
         oidc: query::OidcIssuer::new(&config.oidc)?.map(Arc::new),
         connections: Arc::new(
             query::Connections::new(&config.connections).map_err(|error| error.message)?,

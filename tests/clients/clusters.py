@@ -62,12 +62,20 @@ class Link:
         self.loop.call_at(max(self.loop.time(), self.free_at[direction]) + 2 * self.delay, writer.close)
 
 
+def environment(may_found):
+    """Returns the variables of a node. Releases without `--found` would refuse the flag, but ignore its variable."""
+    return {**os.environ, "CNOSDB_FOUND": "true" if may_found else "false"}
+
+
 class Node:
     def __init__(self, cluster, roles, settings):
         self.cluster, self.binary, self.roles, self.process = cluster, cluster.binary, roles, None
         self.number = len(cluster.nodes) + 1
         self.folder = cluster.folder / f"node{self.number}"
         self.folder.mkdir()
+        # Three replicas of every database would triple the cost of most tests. 0.2.0 lacks the setting.
+        if "default_replicas" not in settings and str(self.binary) != os.environ.get("CNOSDB_OLD_BINARY"):
+            settings = f"default_replicas = 1\n{settings}"
         (self.folder / "settings.toml").write_text(f"[cluster]\nbalance_seconds = 86400\n{settings}")
         # The port stays bound, so that nobody else is given it while the node is down.
         self.reserved = cluster.stack.enter_context(socket.socket())
@@ -84,7 +92,7 @@ class Node:
         command += ["--cluster-secret-file", self.cluster.folder / "secret", "--log", "error,openraft=off"]
         if self.number > 1:
             command += ["--join", ",".join(node.address for node in self.cluster.nodes if node is not self)]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment(self.number == 1))
         said = ""
         for line in self.process.stdout:
             said += line
@@ -148,7 +156,7 @@ class Cluster:
         self.stack.close()
 
     def add(self, roles="meta,data,query", settings=""):
-        """Starts a node. `settings` are lines of the section [cluster]."""
+        """Starts a node. `settings` are lines of the section [cluster]; `default_replicas = 0` gives the real default."""
         node = Node(self, roles, settings)
         self.nodes.append(node)
         self.stack.callback(node.stop)

@@ -115,41 +115,34 @@ class Definitions(ThreeNodes):
             # It waits in the socket, so that the node reads it as soon as it wakes.
             self.third.pgconn.send_query(b"SELECT count(*) FROM w.t")
             self.third.pgconn.flush()
-        count = self.third.pgconn.get_result().get_value(0, 0)
+        result = self.third.pgconn.get_result()
         # On a busy machine the node may wait in vain for a leader, but then it must say so.
-        self.assertTrue(count == b"1" or any(STALE in warning for warning in self.third.warnings), count)
+        self.assertTrue(STALE in result.get_error_message() or result.get_value(0, 0) == b"1")
 
 
 class WithoutCatalog(unittest.TestCase):
-    def test_answers_carry_a_warning_or_are_refused_until_the_catalog_is_back(self):
+    def test_statements_are_refused_until_the_catalog_is_back(self):
         with Cluster(BINARY) as cluster:
-            catalog, warns = cluster.add("meta"), cluster.add("data,query")
-            refuses = cluster.add("query", 'stale_catalog = "refuse"')
-            warned, refused = warns.connect(), refuses.connect()
-            warned.execute("CREATE TABLE t (v BIGINT, TAGS(k))")
-            warned.execute("INSERT INTO t VALUES (now(), 'a', 1)")
+            catalog, node = cluster.add("meta"), cluster.add("data,query")
+            db = node.connect()
+            db.execute("CREATE TABLE t (v BIGINT, TAGS(k))")
+            db.execute("INSERT INTO t VALUES (now(), 'a', 1)")
 
             def is_refused():
                 try:
-                    return one(refused, "SELECT count(*) FROM t") < 0
+                    return one(db, "SELECT count(*) FROM t") < 0
                 except psycopg.errors.CannotConnectNow as error:
                     return STALE in str(error)
 
-            def is_warned():
-                warned.warnings.clear()
-                self.assertGreater(one(warned, "SELECT count(*) FROM t"), 0)
-                return any(STALE in warning for warning in warned.warnings)
-
-            with catalog.paused(), concurrent.futures.ThreadPoolExecutor() as pool:
-                list(pool.map(until, [is_warned, is_refused]))
-                self.assertIn(STALE, post(warns, b"t,k=b v=2i", "public").headers["cnosdb-warning"])
+            with catalog.paused():
+                until(is_refused)
                 with self.assertRaises(urllib.error.HTTPError) as failure:
-                    post(refuses, b"t,k=c v=3i", "public")
+                    post(node, b"t,k=c v=4i", "public")
                 self.assertEqual(failure.exception.code, 503)
-                self.assertTrue(is_warned())
-                refused.execute("SET statement_timeout = 0; SET lock_timeout = 0")
-            until(lambda: not is_warned() and not is_refused())
-            self.assertEqual(one(refused, "SELECT sum(v) FROM t"), 3)
+                post(node, b"t,k=b v=2i", "public&consistency=any")
+                db.execute("SET statement_timeout = 0; SET lock_timeout = 0")
+            until(lambda: not is_refused())
+            until(lambda: one(db, "SELECT sum(v) FROM t") == 3)
 
     def test_a_replica_refuses_rows_of_a_dropped_table_from_a_node_that_is_cut_off(self):
         with Cluster(BINARY, link=(1e9, 0)) as cluster:
@@ -159,9 +152,9 @@ class WithoutCatalog(unittest.TestCase):
             stale.execute("INSERT INTO t VALUES (now(), 'a', 1)")
             catalog.link.cut_off(writer)
             definer.execute("DROP TABLE t; CREATE TABLE t (v BIGINT, TAGS(k))")
-            for consistency in ("quorum", "any"):
+            for consistency, refusal in ("quorum", STALE), ("any", "dropped"):
                 stale.execute(f"SET consistency = '{consistency}'")
-                with self.assertRaisesRegex(psycopg.errors.ObjectInUse, "dropped"):
+                with self.assertRaisesRegex(psycopg.OperationalError, refusal):
                     stale.execute("INSERT INTO t VALUES (now(), 'a', 2)")
 
 
@@ -174,22 +167,18 @@ class RandomDefinitions(ThreeNodes):
         self.names = itertools.count()
         #: The rows of d.t, its added column, and the number in d.v.
         self.expected, self.column, self.view = set(), None, 0
-        self.warned = 0
 
     def run_on(self, node, statement):
-        """Repeats a statement until it is acknowledged. An answer with the warning does not count."""
+        """Repeats a statement until it is acknowledged."""
         db, deadline = self.connections[node], time.monotonic() + 120
         while True:
-            db.warnings.clear()
             try:
                 cursor = db.execute(statement)
             except psycopg.Error as error:
                 if error.sqlstate not in ("57P03", "40003", "40001") or time.monotonic() > deadline:
                     raise
                 continue
-            if not any(STALE in warning for warning in db.warnings):
-                return cursor.fetchall() if cursor.description else []
-            self.warned += 1
+            return cursor.fetchall() if cursor.description else []
 
     def define(self, node):
         kind = self.random.choice(["table", "swap", "column", "view", "database"] if self.expected else ["column", "view"])
@@ -251,7 +240,7 @@ class RandomDefinitions(ThreeNodes):
         for kind in kinds:
             with self.fault(kind) if kind else contextlib.nullcontext():
                 self.round()
-        print(f"{DDL_ROUNDS} rounds, {kinds.count('pause')} pauses, {kinds.count('kill')} kills, {self.warned} warned answers")
+        print(f"{DDL_ROUNDS} rounds, {kinds.count('pause')} pauses, {kinds.count('kill')} kills")
 
 
 class Snapshots(unittest.TestCase):

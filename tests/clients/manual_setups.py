@@ -117,7 +117,7 @@ def three_nodes(box, *zones):
     box.write("nodes.secret", "s" * 32)
     first, secret = f"127.0.0.1:{box.reserve_port()}", "--cluster-secret-file=nodes.secret"
     box.replacements["[cluster]\n"] = f'[cluster]\nrpc_addr = "{first}"\nsecret_file = "nodes.secret"\n'
-    box.flags = [secret, f"--rpc-addr={first}", f"--zone={zones[0]}", "--node-name=db-1"]
+    box.flags = [secret, f"--rpc-addr={first}", "--found", f"--zone={zones[0]}", "--node-name=db-1"]
     box.start()
     others = {}
     for number, zone in enumerate(zones[1:], 2):

@@ -15,7 +15,7 @@ import urllib.request
 
 import psycopg
 import servers
-from clusters import Cluster, Link, Node, rows
+from clusters import Cluster, Link, Node, environment, rows
 
 TAG = "a-tag-that-must-stay-secret"
 #: Paces the loops that wait for something. Nobody sets it.
@@ -73,8 +73,8 @@ class Pod(Node):
         command += ["--config", self.folder / "settings.toml", "--data-dir", self.folder / "data", "--node-name", self.name]
         command += ["--cluster-secret-file", self.secret_file, "--join", ",".join(seed.address for seed in self.seeds)]
         with open(self.folder / "log", "w") as log:
-            environment = {**os.environ, "CNOSDB_STATUS_ADDR": f"127.0.0.1:{self.status_port}"}
-            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=environment)
+            variables = {**environment(not self.seeds), "CNOSDB_STATUS_ADDR": f"127.0.0.1:{self.status_port}"}
+            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=variables)
 
     def wait_until_started(self):
         watchdog, said = threading.Timer(60, self.process.kill), ""
@@ -128,11 +128,11 @@ def start(*pods):
 
 
 class PodTest(unittest.TestCase):
-    def pods(self, count, settings="", zones=()):
+    def pods(self, count, settings="", zones=(), default_replicas=3):
         """Returns nodes that have not started, and whose seeds are the first three."""
         self.cluster = self.enterContext(Cluster(os.path.abspath(sys.argv[1])))
         zones = itertools.chain(zones, itertools.repeat(""))
-        pods = [Pod(self.cluster, settings=f"default_replicas = 3\n{settings}\n", zone=next(zones)) for _ in range(count)]
+        pods = [Pod(self.cluster, settings=f"default_replicas = {default_replicas}\n{settings}\n", zone=next(zones)) for _ in range(count)]
         for pod in pods:
             pod.seeds = pods[:3]
         return pods

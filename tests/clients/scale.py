@@ -26,6 +26,8 @@ class ScaleTest(PodTest):
     def add(self, roles="meta,data,query", settings="", zone=""):
         pod = Pod(self.cluster, roles, zone=zone)
         pod.seeds = self.cluster.nodes[:-1][:1]
+        if "default_replicas" not in settings:
+            settings = f"default_replicas = 1\n{settings}"
         (pod.folder / "settings.toml").write_text(f"[cluster]\n{settings}\n")
         return pod
 

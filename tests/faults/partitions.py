@@ -73,7 +73,7 @@ class Cluster:
         command += [self.binary, "run", "--config", str(self.folder / "settings.toml"), "--data-dir", str(self.folder / f"n{node}" / "data"), "--log", "warn,openraft=off"]
         command += ["--pg-addr", f"{address(node)}:5432", "--http-addr", "127.0.0.1:0", "--rpc-addr", f"{address(node)}:8903", "--zone", f"z{node}"]
         command += ["--cluster-secret-file", str(self.folder / "secret")]
-        command += ["--join", ",".join(f"{address(other)}:8903" for other in range(NODES) if other != node)] if node or (self.folder / "made").exists() else []
+        command += ["--join", ",".join(f"{address(other)}:8903" for other in range(NODES) if other != node)] if node or (self.folder / "made").exists() else ["--found"]
         log = open(self.folder / f"n{node}.log", "a")
         # Timers go by the monotonic clock, which no wall clock moves.
         environment = dict(os.environ, CNOSDB_ROOT_PASSWORD=PASSWORD, FAKETIME_DONT_FAKE_MONOTONIC="1", DONT_FAKE_MONOTONIC="1")

@@ -162,7 +162,8 @@ class CutOffWriter(unittest.TestCase):
             writer.execute(insert(1, table))
         # A search for a socket can miss it, so only what is known to come from the holder passes.
         keeper.link.is_lost = functools.cache(lambda port: not holder.has_socket(port))
-        until(lambda: writer.execute("SELECT 1") and writer.warnings)
+        until(lambda: outcome(writer, "SELECT 1") == "57P03")
+        writer.execute("SET consistency = 'any'")
         for value, (first, last) in enumerate([SWAP, MOVE], 2):
             for table in tables:
                 db.execute(f"BEGIN; {first}".replace(" t ", f" {table} "))
@@ -181,7 +182,8 @@ class CutOffWriter(unittest.TestCase):
         db.execute(f"CREATE TABLE t {SERIES}")
         writer.execute(insert(1))
         keeper.link.is_lost = functools.cache(lambda port: not holder.has_socket(port))
-        until(lambda: writer.execute("SELECT 1") and writer.warnings)
+        until(lambda: outcome(writer, "SELECT 1") == "57P03")
+        writer.execute("SET consistency = 'any'")
         writer.execute(insert(2))
         db.execute("; ".join(MOVE))
         refusal = outcome(writer, insert(3))

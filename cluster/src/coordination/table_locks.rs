@@ -272,7 +272,7 @@ impl TableLocks {
         }
         state.is_failing |= silence >= SILENCE_MAX;
         // The statement may have waited for the leader of the catalog already.
-        state.is_failing || self.link.here.meta.confirm().now_or_never() == Some(false)
+        state.is_failing || self.link.here.meta.has_lost_leader()
     }
 }
 

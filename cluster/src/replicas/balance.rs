@@ -164,7 +164,8 @@ pub fn stranded_replicas(catalog: &Catalog, node: NodeId) -> Vec<model::Database
             let stays = |place: &&VnodePlace| {
                 place.node != node && !place.state.leaves() && !is_draining(place.node)
             };
-            let wanted = (database.options.replicas as usize).min(set.vnodes.len());
+            let wanted =
+                (catalog.replicas_without(database, Some(node)) as usize).min(set.vnodes.len());
             if set.vnodes.iter().filter(stays).count() < wanted
                 && target(catalog, set, Some(going.id), &Seen::default()).is_none()
             {

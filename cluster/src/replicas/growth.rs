@@ -1,6 +1,6 @@
-//! Adds replicas to the sets that have fewer than their database's `REPLICA`.
+//! Statements that wait until replica sets have as many replicas as their database asks for.
 //!
-//! That copies all their rows, so it happens only on request, and within the limits of `copies`.
+//! They add the replicas of sets that do not grow by themselves, within the limits of `copies`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::replicas::balance::target;
 use crate::replicas::lacks_majority;
 use crate::replicas::members::Seen;
+use crate::replicas::resizing::grows_by_itself;
 
 const ROUND: Duration = Duration::from_millis(250);
 
@@ -55,6 +56,35 @@ pub fn grow_sets(cluster: &Cluster, only: Option<DatabaseId>) -> BoxFuture<'_, R
     })
 }
 
+/// Waits until the sets of a database have reached its new number of replicas. If it is cancelled,
+/// they go on by themselves.
+///
+/// # Errors
+/// Some sets cannot grow now.
+pub fn resize_sets(cluster: &Cluster, id: DatabaseId) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        grow_sets(cluster, Some(id)).await?;
+        let mut seen = Seen::default();
+        loop {
+            let catalog = cluster.catalog();
+            let resizing = catalog.database_by_id(id).filter(|one| one.options.is_resizing);
+            let Some(database) = resizing.filter(|_| cluster.peers.is_some()) else {
+                return Ok(());
+            };
+            survey_nodes(cluster, &mut seen).await;
+            let will_shrink = |set: &ReplicaSet| {
+                set.vnodes.len() > catalog.replicas_of(database) as usize
+                    && !lacks_majority(set, |node| !seen.silent.contains_key(&node))
+            };
+            let buckets = catalog.database_buckets(id);
+            if !buckets.iter().any(|bucket| bucket.replica_sets.iter().any(will_shrink)) {
+                return Ok(());
+            }
+            sleep(ROUND).await;
+        }
+    })
+}
+
 fn is_short(catalog: &Catalog, bucket: &Bucket, set: &ReplicaSet) -> bool {
     set.vnodes.iter().filter(|place| place.state.counts()).count() < wanted(catalog, bucket)
 }
@@ -62,7 +92,7 @@ fn is_short(catalog: &Catalog, bucket: &Bucket, set: &ReplicaSet) -> bool {
 fn wanted(catalog: &Catalog, bucket: &Bucket) -> usize {
     let database =
         catalog.database_by_id(bucket.database).filter(|database| database.drop_at.is_none());
-    database.map_or(0, |database| database.options.replicas as usize)
+    database.map_or(0, |database| catalog.replicas_of(database) as usize)
 }
 
 async fn survey_nodes(cluster: &Cluster, seen: &mut Seen) {
@@ -98,8 +128,8 @@ async fn advance(
     if target(&cluster.catalog(), set, None, seen).is_none() {
         return Ok(false);
     }
-    // The catalog's leader grows table sets by itself, and both together might add too many.
-    if !bucket.holds_tables() {
+    // The catalog's leader grows some sets by itself, and both together might add too many.
+    if !grows_by_itself(&cluster.catalog(), bucket) {
         cluster.add_replica(bucket, set, None, seen).await?;
     }
     Ok(true)

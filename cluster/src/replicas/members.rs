@@ -78,7 +78,7 @@ impl RoundInputs {
 }
 
 impl Seen {
-    fn is_up(&self, catalog: &Catalog, node: NodeId) -> bool {
+    pub(super) fn is_up(&self, catalog: &Catalog, node: NodeId) -> bool {
         !self.silent.contains_key(&node)
             && !self.full.contains(&node)
             && !is_replaced(catalog, node)
@@ -256,6 +256,10 @@ impl Cluster {
                 }
             }
         }
+        if let Err(error) = self.end_resizing(catalog).await {
+            tracing::debug!(target: LOG_TARGET, %error, "a database still counts as being resized");
+            is_settled = false;
+        }
         if seen.has_backlog {
             return false;
         }
@@ -278,13 +282,7 @@ impl Cluster {
         let leaves = |place: &VnodePlace| place.state.leaves() || leaving(place.node);
         let going = set.vnodes.iter().find(|place| leaves(place));
         let Some(going) = going else {
-            // New buckets get a raised REPLICA, but a table set is never succeeded by another.
-            let is_short = set.vnodes.len() < database.options.replicas as usize;
-            let grows = bucket.holds_tables() && is_short;
-            if grows {
-                self.add_replica(bucket, set, None, seen).await?;
-            }
-            return Ok(grows);
+            return self.resize_set(catalog, database, (bucket, set), seen).await;
         };
         // The search for a leader would take its whole deadline, while all other sets wait.
         if lacks_majority(set, |node| {
@@ -304,7 +302,7 @@ impl Cluster {
             return Ok(true);
         }
         let staying: Vec<_> = set.vnodes.iter().filter(|place| !leaves(place)).collect();
-        let replicas = (database.options.replicas as usize).min(set.vnodes.len());
+        let replicas = (catalog.replicas_of(database) as usize).min(set.vnodes.len());
         let joined = staying.iter().filter(|place| place.state.counts()).count();
         if !going.state.leaves() && staying.len() < replicas {
             if joined == 0 && seen.silent.contains_key(&going.node) {
@@ -320,7 +318,13 @@ impl Cluster {
         self.ensure_led(bucket, set).await?;
         // A vnode that is not filled yet leaves before its replacements are filled.
         let waited_for = if going.state.counts() { joined } else { staying.len() };
-        if !going.state.leaves() && waited_for >= replicas {
+        if going.state.leaves() || waited_for < replicas {
+            return Ok(true);
+        }
+        let drains = catalog.node(going.node).is_some_and(|node| node.state == NodeState::Draining);
+        if drains && joined > replicas && catalog.follows_cluster(&database.options) {
+            self.keep_only(catalog, set, staying, replicas, seen).await?;
+        } else {
             self.meta.submit(&Command::LeaveVnode { vnode: going.id }).await?;
         }
         Ok(true)

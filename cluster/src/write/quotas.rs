@@ -139,7 +139,8 @@ async fn check_disk(cluster: &Cluster, database: DatabaseId, bytes: u64) -> Resu
     };
     let stored = measurement.stored_bytes;
     if stored < max {
-        let replicas = catalog.database_by_id(database).map_or(1, |found| found.options.replicas);
+        let replicas =
+            catalog.database_by_id(database).map_or(1, |found| catalog.replicas_of(found));
         measurement.admitted_bytes += bytes * u64::from(replicas);
     }
     *last = Some(measurement);

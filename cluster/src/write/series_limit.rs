@@ -118,7 +118,8 @@ async fn check_new_bucket(
     count: usize,
 ) -> Result<()> {
     let nodes = catalog.nodes().filter(|node| node.roles.data).count().max(1);
-    let (shards, replicas) = (database.options.shards as usize, database.options.replicas as usize);
+    let (shards, replicas) =
+        (database.options.shards as usize, catalog.replicas_of(database) as usize);
     let wanted = if replicas >= nodes {
         count + cluster.series_beside(tenant.id, database.id, None).await?
     } else {

@@ -110,7 +110,7 @@ export async function startCluster(count: number): Promise<Server[]> {
   writeFileSync(secret, "a secret of more than thirty-two bytes\n");
   const nodes: Server[] = [];
   while (nodes.length < count) {
-    const joining = nodes.length > 0 ? ["--join", nodes[0].rpcAddress] : [];
+    const joining = nodes.length > 0 ? ["--join", nodes[0].rpcAddress] : ["--found"];
     nodes.push(
       await Server.start({ flags: ["--rpc-addr", "127.0.0.1:0", "--cluster-secret-file", secret, ...joining] }),
     );

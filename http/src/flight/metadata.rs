@@ -48,6 +48,7 @@ pub(super) fn schema(command: Command) -> Result<SchemaRef, Failure> {
 }
 
 pub(super) async fn rows(session: &Arc<Session>, command: Command) -> Result<RecordBatch, Failure> {
+    session.database().confirm_login(session.user_name()).await?;
     let name = |catalog, schema, table| TableName { catalog, schema, table };
     Ok(match command {
         Command::CommandGetSqlInfo(it) => it.into_builder(&server::properties()?).build()?,

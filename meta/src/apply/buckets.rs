@@ -55,7 +55,7 @@ pub(super) fn create_bucket(
     }
     catalog.check_room_for_buckets(database.id, 1)?;
     check_bucket_limits(catalog, &mut database, now)?;
-    let replicas = database.options.replicas as usize;
+    let replicas = catalog.replicas_of_new_set(&database, nodes);
     let policy = catalog.policy_of(database.id).map(AsRef::as_ref);
     let times = free_range(catalog, &database, time);
     changes.counters.bucket += 1;
@@ -77,7 +77,7 @@ pub(super) fn create_table_set(
     nodes: &[NodeId],
     changes: &mut Changes,
 ) -> Result<()> {
-    let replicas = database_of(catalog, database)?.options.replicas as usize;
+    let replicas = catalog.replicas_of_new_set(database_of(catalog, database)?, nodes);
     if catalog.table_bucket(database).is_some() {
         return Ok(());
     }
@@ -128,7 +128,7 @@ pub(super) fn reset_replica_set(
 ) -> Result<()> {
     let found = catalog.replica_set(id).map(|(bucket, _)| Bucket::clone(bucket));
     let mut bucket = found.ok_or_else(|| Error::not_found("replica set", &id.to_string()))?;
-    let replicas = database_of(catalog, bucket.database)?.options.replicas as usize;
+    let replicas = catalog.replicas_of_new_set(database_of(catalog, bucket.database)?, nodes);
     let policy = catalog.policy_of(bucket.database).map(AsRef::as_ref);
     for set in bucket.replica_sets.iter_mut().filter(|set| set.id == id) {
         *set = new_set(catalog, policy, nodes, replicas, changes)?;

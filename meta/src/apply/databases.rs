@@ -5,10 +5,10 @@ use model::time::Span;
 use model::{DatabaseId, ErrorKind, TenantId};
 
 use crate::catalog::{
-    Catalog, Database, DatabaseOptions, Downsample, Entity, GrantObject, Key, Precision, Retention,
-    Tenant,
+    Catalog, Database, DatabaseOptions, Downsample, Entity, GrantObject, Key, Precision,
+    ReplicaMode, Retention, Tenant,
 };
-use crate::command::{Command, DatabaseChange};
+use crate::command::{Command, DatabaseChange, Formats};
 use crate::error::{Error, Result};
 use crate::limits::ObjectLimits;
 
@@ -22,6 +22,9 @@ use super::{Changes, FIRST_DATABASE, MINUTE_NS, check_free, check_limit, check_n
 
 /// The most shards of a bucket.
 pub const SHARDS_MAX: u32 = 1_024;
+
+const UNSYNCED_REPLICAS: &str =
+    "WAL_SYNC 'false' needs REPLICA 1, because a replica must not forget what it has confirmed";
 
 /// Names of schemas that are ours.
 pub const SYSTEM_DATABASES: [&str; 5] =
@@ -46,6 +49,7 @@ pub(super) fn define_database(
             let first = tenant_of(catalog, tenant.first())?;
             check_count(catalog, first)?;
             check_limits(first, &options, None)?;
+            check_wal_sync(catalog, tenant.id, &options)?;
             options.placement.map(|policy| policy_of(catalog, policy)).transpose()?;
             new_database(tenant.id, name, options, changes);
         }
@@ -145,8 +149,7 @@ pub(super) fn check_age(tenant: &Tenant, keep: Span) -> Result<()> {
 
 /// Returns the options of a database made without any, as far as a tenant's limits let them be.
 pub(super) fn options_within(catalog: &Catalog, limits: &ObjectLimits) -> DatabaseOptions {
-    let mut options = default_options();
-    options.replicas = catalog.default_replicas_within(limits);
+    let mut options = catalog.with_default_replicas(default_options(), limits);
     if let Some(days) = limits.retention_days {
         options.ttl = Span::Ns(i64::from(days).saturating_mul(DAY_NS));
         options.vnode_duration_ns = (i64::from(days) / 12).max(1).saturating_mul(DAY_NS);
@@ -162,6 +165,8 @@ pub(super) fn default_options() -> DatabaseOptions {
         auto_shards: false,
         vnode_duration_ns: 365 * 86_400 * 1_000_000_000,
         replicas: 1,
+        replica_mode: ReplicaMode::Unrecorded,
+        is_resizing: false,
         precision: Precision::Ns,
         strict_write: false,
         max_memcache_bytes: None,
@@ -186,12 +191,25 @@ pub(super) fn check_options(options: &DatabaseOptions) -> Result<()> {
         return refuse("VNODE_DURATION must be at least a minute");
     }
     if options.wal_sync_off && options.replicas > 1 {
-        return refuse(
-            "WAL_SYNC 'false' needs REPLICA 1, because a replica must not forget what it has confirmed",
-        );
+        return refuse(UNSYNCED_REPLICAS);
     }
     if options.replicas == 0 {
         return refuse("REPLICA must be at least 1");
+    }
+    Ok(())
+}
+
+/// Refuses `WAL_SYNC 'false'` if it would silently cost a database the replicas that suit the cluster.
+pub(super) fn check_wal_sync(
+    catalog: &Catalog,
+    tenant: TenantId,
+    options: &DatabaseOptions,
+) -> Result<()> {
+    if options.wal_sync_off
+        && catalog.follows_cluster(options)
+        && catalog.auto_replicas(tenant, options, None) > 1
+    {
+        return Err(Error::refused(ErrorKind::InvalidInput, UNSYNCED_REPLICAS));
     }
     Ok(())
 }
@@ -262,10 +280,9 @@ fn alter_database(
         }
         DatabaseChange::GrowShards(_) => return Ok(()),
         DatabaseChange::VnodeDuration(ns) => options.vnode_duration_ns = *ns,
-        DatabaseChange::Replicas(replicas) => {
-            options.replicas = *replicas;
-            database.retention.replication = None;
-        }
+        DatabaseChange::Replicas(count) => set_replicas(catalog, &mut database, Some(*count)),
+        DatabaseChange::AutoReplicas => set_replicas(catalog, &mut database, None),
+        DatabaseChange::Resized(count) => return end_resizing(catalog, id, *count, changes),
         DatabaseChange::StrictWrite(strict) => options.strict_write = *strict,
         DatabaseChange::MaxMemcache(bytes) => options.max_memcache_bytes = Some(*bytes),
         DatabaseChange::WalMaxFile(bytes) => options.wal_max_file_bytes = Some(*bytes),
@@ -283,14 +300,44 @@ fn alter_database(
         }
         DatabaseChange::Placement(policy) => options.placement = *policy,
     }
+    let (before, options) = (database_of(catalog, id)?.options, &database.options);
     check_options(options)?;
-    let before = database_of(catalog, id)?.options;
-    check_limits(
-        tenant_of(catalog, catalog.quota_id(database.tenant))?,
-        &database.options,
-        Some(&before),
-    )?;
+    check_limits(tenant_of(catalog, catalog.quota_id(database.tenant))?, options, Some(&before))?;
+    if matches!(change, DatabaseChange::WalSync(_) | DatabaseChange::AutoReplicas) {
+        check_wal_sync(catalog, database.tenant, options)?;
+    }
     changes.put(Entity::Database(database));
+    Ok(())
+}
+
+/// Gives a database a fixed number of replicas, or lets it follow the cluster.
+fn set_replicas(catalog: &Catalog, database: &mut Database, count: Option<u32>) {
+    database.retention.replication = None;
+    (database.options.replicas, database.options.replica_mode) = match count {
+        Some(count) => (count, catalog.fixed_replica_mode()),
+        None => (1, ReplicaMode::Auto),
+    };
+    let wanted = catalog.replicas_of(database) as usize;
+    let buckets = catalog.database_buckets(database.id);
+    let mut sets = buckets.iter().flat_map(|bucket| &bucket.replica_sets);
+    database.options.is_resizing = catalog.uses_formats(Formats::AUTO_REPLICAS)
+        && sets.any(|set| {
+            set.vnodes.len() != wanted || !set.vnodes.iter().all(|place| place.state.stays())
+        });
+}
+
+/// Does nothing if the database has got another number of replicas meanwhile.
+fn end_resizing(
+    catalog: &Catalog,
+    id: DatabaseId,
+    count: u32,
+    changes: &mut Changes,
+) -> Result<()> {
+    let database = database_of(catalog, id)?;
+    if catalog.replicas_of(database) == count {
+        let options = DatabaseOptions { is_resizing: false, ..database.options };
+        changes.put(Entity::Database(Database { options, ..database.clone() }));
+    }
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use model::{DatabaseId, ErrorKind, TenantId, UserId};
 
 use super::acls::check_roles;
-use super::databases::{check_count, check_limits, check_options, options_within};
+use super::databases::{check_count, check_limits, check_options, check_wal_sync, options_within};
 use super::tenants::tenant_of;
 use super::users::{create_user, user_of};
 use super::{Changes, FIRST_DATABASE, apply_all, check_free, check_limit, check_name};
@@ -111,6 +111,7 @@ fn begin(
         .unwrap_or_else(|| options_within(catalog, &first.limits));
     check_options(&options)?;
     check_limits(first, &options, None)?;
+    check_wal_sync(catalog, first.id, &options)?;
     let public = catalog
         .database(tenant.id, FIRST_DATABASE)
         .ok_or_else(|| Error::not_found("database", FIRST_DATABASE))?;

@@ -224,11 +224,11 @@ fn place(
         bucket.replica_sets.clone_from(&own.replica_sets);
         return Ok(());
     }
-    let replicas =
-        super::databases::database_of(catalog, bucket.database)?.options.replicas as usize;
+    let database = super::databases::database_of(catalog, bucket.database)?;
     let policy = catalog.policy_of(bucket.database).map(AsRef::as_ref);
     let nodes =
         candidates(catalog, bucket.database, |node| ready.contains(&node), |_| NodeLoad::default());
+    let replicas = catalog.replicas_of_new_set(database, &nodes);
     for set in &mut bucket.replica_sets {
         *set = new_set(catalog, policy, &nodes, replicas, changes)?;
     }

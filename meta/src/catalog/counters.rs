@@ -4,7 +4,6 @@ use model::{NodeId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
-use crate::limits::ObjectLimits;
 
 /// Ids handed out so far, of each kind; the next is one higher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +39,7 @@ pub(crate) struct Counters {
     /// The version of the formats that all nodes were found to read, from version 5 on.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) formats: u32,
-    /// `REPLICA` of databases that are created without one; 0 means 1.
+    /// `REPLICA` of databases that are created without one; with 0 they follow the cluster.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) default_replicas: u32,
     /// Added to a session in the ids of new rows of ordinary tables: restored rows may have all lower numbers.
@@ -111,16 +110,6 @@ impl Catalog {
     /// Returns whether a tenant was there and is gone. One that is newer than this catalog is not.
     pub fn tenant_was_dropped(&self, id: TenantId) -> bool {
         id.0 <= self.counters.tenant && self.tenant_by_id(id).is_none()
-    }
-
-    /// Returns `REPLICA` of the databases that are created without one.
-    pub fn default_replicas(&self) -> u32 {
-        self.counters.default_replicas.max(1)
-    }
-
-    /// Returns the same as far as the limits of a tenant allow.
-    pub fn default_replicas_within(&self, limits: &ObjectLimits) -> u32 {
-        self.default_replicas().min(limits.replicas.unwrap_or(u32::MAX)).max(1)
     }
 }
 

@@ -15,7 +15,7 @@ pub struct Formats {
 
 impl Formats {
     /// What this version reads.
-    pub const OWN: Self = Self { catalog: Self::HIGHER_LIMITS };
+    pub const OWN: Self = Self { catalog: Self::AUTO_REPLICAS };
     /// Since which version of the catalog there are tables without a key.
     pub const KEYLESS: u32 = 2;
     /// Since which version of the catalog columns have defaults and fields refuse NULL.
@@ -127,6 +127,8 @@ impl Formats {
     pub const DECLARED_SERIES: u32 = 7;
     /// The first version with state rows, and in which history outlasts clones, restores and DDL.
     pub const LASTING_HISTORY: u32 = 7;
+    /// The first version in which a database is restored with its alerts and rules, and a new schedule can be paused.
+    pub const RESTORED_SCHEDULES: u32 = 8;
     /// The first version with quotas of tables, buckets and disk, CPU weights, `MAX_SIZE` and `MAX_FUTURE`.
     pub const QUOTAS: u32 = 7;
     /// The first version with columns of multiranges, of bit strings, and of arrays of several dimensions.
@@ -137,6 +139,8 @@ impl Formats {
     pub const COLLATIONS: u32 = 7;
     /// The first version that stores the roles of a large tenant, and long lists of grants, in parts.
     pub const SPLIT_ROWS: u32 = 7;
+    /// The first version in which the replicas of a database follow the cluster, and its sets follow them.
+    pub const AUTO_REPLICAS: u32 = 8;
     /// The last version that corrected the result of a function or a cast. A release that corrects
     /// one sets this to its own version, and so has all older indexes of expressions rebuilt.
     pub const FUNCTION_RESULTS: u32 = 6;

@@ -17,6 +17,7 @@ mod mirror;
 mod object_ids;
 mod postgres_mode;
 mod receipts;
+mod replica_counts;
 mod schedules;
 mod series_rules;
 mod tokens;

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tskv::disk::Disk;
 
 use super::identity::Identity;
-use super::{FIRST, Rpc, bootstrap, lost_after, new_node, submit};
+use super::{FIRST, Rpc, bootstrap, lost_after, new_node, set_defaults};
 use crate::catalog::FOLDER;
 use crate::config::Config;
 
@@ -64,7 +64,7 @@ impl Joiner<'_> {
         let founder = NodeNumber { cluster: own_cluster, node: FIRST };
         let mut is_founding = self.identity.is_founding;
         let number = match (self.identity.node, self.identity.cluster) {
-            (_, 0) if self.may_found() => founder,
+            (Some(FIRST), 0) if self.config.cluster.join.is_empty() => founder,
             (Some(node), 0) => NodeNumber { cluster: self.first_catalog().await?.cluster(), node },
             (Some(node), cluster) => NodeNumber { cluster, node },
             (None, _) => {
@@ -89,14 +89,15 @@ impl Joiner<'_> {
             default_replicas: self.config.cluster.default_replicas,
         };
         let folder = self.config.data_dir.join(FOLDER);
-        Ok(MetaNode::open_member(&folder, node, self.may_found(), network, settings).await?)
+        Ok(MetaNode::open_member(&folder, node, self.identity.is_founding, network, settings)
+            .await?)
     }
 
     /// Tells the catalog where the node is now, and waits until the node has its place there.
     pub(super) async fn register(&mut self, meta: &MetaNode, node: NodeId) -> Result<(), Failure> {
         let client = meta.client();
         let registered = async {
-            if self.may_found() && client.catalog().tenants().next().is_none() {
+            if self.identity.is_founding && client.catalog().tenants().next().is_none() {
                 self.found(&client).await?;
             }
             self.register_here(&client, node).await
@@ -117,17 +118,11 @@ impl Joiner<'_> {
         new_node(self.config, &self.identity, node, self.roles, self.rpc.handshaker.advertised())
     }
 
-    /// Returns whether the node founds the cluster if it has no catalog.
-    fn may_found(&self) -> bool {
-        let is_first = self.identity.node.is_none_or(|node| node == FIRST);
-        self.identity.is_founding || (is_first && self.config.cluster.join.is_empty())
-    }
-
-    /// Joins a cluster. Returns `None` if all seeds have chosen this node to found one.
+    /// Joins a cluster. Returns `None` if `--found` or all seeds have chosen this node to found one.
     async fn join_unless_chosen(&self) -> Result<Option<NodeNumber>, Failure> {
         loop {
             let Start::Join(addresses) = self.rpc.discovery.decide().await else {
-                tracing::info!(target: LOG_TARGET, "all of cluster.join are empty: this node founds the cluster");
+                tracing::info!(target: LOG_TARGET, "no cluster was found: this node founds one");
                 return Ok(None);
             };
             for addr in addresses {
@@ -180,9 +175,7 @@ impl Joiner<'_> {
         }
         if client.catalog().nodes().next().is_none() {
             // Before the first statement, because locks exclude only with these formats.
-            submit(client, Command::EnableFormats(Formats::OWN.catalog)).await?;
-            let replicas = self.config.cluster.default_replicas;
-            submit(client, Command::SetDefaultReplicas(replicas)).await?;
+            set_defaults(client, self.config).await?;
         }
         bootstrap(client, self.config).await
     }

@@ -13,7 +13,7 @@ use model::NodeId;
 use model::clock::SetClock;
 use parking_lot::Mutex;
 use query::alerts::Receivers;
-use query::{DatabaseConfig, Output, QueryRuntime, ScalarValue, Session, StaleCatalog, Tracking};
+use query::{DatabaseConfig, Output, QueryRuntime, ScalarValue, Session, Tracking};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 
@@ -65,7 +65,6 @@ impl Runtimes {
             files: query::FilesConfig::default(),
             cold,
             audit: self.folder.path().join("audit.log"),
-            stale_catalog: StaleCatalog::Refuse,
             oidc: None,
             receivers: Arc::new(Receivers::new(&BTreeMap::new()).unwrap()),
             connections: Arc::default(),

@@ -49,7 +49,7 @@ class Cluster:
         addresses = [f"127.0.0.1:{reserved.getsockname()[1]}" for reserved in self.reserved]
         if addresses:
             command += ["--rpc-addr", addresses[node], "--cluster-secret-file", self.folder / "secret"]
-            command += ["--join", addresses[0]] if node else []
+            command += ["--join", addresses[0]] if node else ["--found"]
         with open(self.folder / f"log{node}", "a") as log:
             self.processes[node] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
         ready = next(line for line in self.processes[node].stdout if line.startswith("Ready"))

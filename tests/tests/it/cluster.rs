@@ -387,7 +387,7 @@ async fn a_replica_whose_file_is_damaged_is_made_anew_from_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_are_written_and_read_on_while_the_catalog_has_no_majority() {
+async fn rows_are_queued_and_rescued_while_the_catalog_has_no_majority() {
     let mut nodes = Nodes::start(3);
     let client = nodes.client(0).await;
     run(
@@ -407,12 +407,14 @@ async fn rows_are_written_and_read_on_while_the_catalog_has_no_majority() {
     }
     nodes.kill(1);
     nodes.kill(2);
+    run(&client, &["SET consistency = 'any'", "SET read_from = 'unconfirmed'"]).await;
     for at in 2..30 {
         lines(&client, &format!("INSERT INTO alone.m (time, v) VALUES ({at}, {at})")).await;
     }
     assert_eq!(lines(&client, "SELECT count(*) FROM alone.m").await, [["29"]]);
-    // Once there is a majority again it may be done yet.
-    assert_eq!(code(&client, "CREATE TABLE alone.other (v BIGINT)").await, "40003");
+    // While the lease lasts it is sent, and may be done once there is a majority again.
+    let refusal = code(&client, "CREATE TABLE alone.other (v BIGINT)").await;
+    assert!(["40003", "57P03"].contains(&refusal.as_str()), "{refusal}");
     nodes.restart(1);
     wait_until(&client, "SELECT count(*) FROM alone.m", |rows| rows[0] == ["29"]).await;
     lines(&client, "CREATE TABLE IF NOT EXISTS alone.other (v BIGINT)").await;
@@ -489,6 +491,12 @@ async fn with_a_follower() -> (Nodes, usize, usize) {
     (nodes, leader, follower)
 }
 
+/// Lets the catalog keep its majority while two of the three data nodes are away.
+fn add_two_voters(nodes: &mut Nodes) {
+    nodes.add_settings("roles = [\"meta\", \"query\"]\n");
+    (0..2).for_each(|_| nodes.add());
+}
+
 async fn code(client: &tokio_postgres::Client, sql: &str) -> String {
     let error = client.simple_query(sql).await.unwrap_err();
     error.code().unwrap_or_else(|| panic!("{error:?}")).code().to_owned()
@@ -527,7 +535,8 @@ async fn a_follower_that_pauses_unseats_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_waits_for_all_members_or_for_one_as_it_is_asked_to() {
-    let (nodes, leader, follower) = with_a_follower().await;
+    let (mut nodes, leader, follower) = with_a_follower().await;
+    add_two_voters(&mut nodes);
     let client = nodes.client(leader).await;
     lines(&client, "SET consistency = 'all'").await;
     lines(&client, "INSERT INTO r.m (time, v) VALUES (2, 2)").await;
@@ -561,6 +570,7 @@ async fn a_write_that_no_majority_takes_is_kept_by_its_node_and_delivered_later(
         }
     }
     let waiting = "SELECT writes FROM cluster_schema.hand_off";
+    lines(&client, "SET read_from = 'unconfirmed'").await;
     assert_eq!(lines(&client, waiting).await, [["320"]]);
     nodes.kill(leader);
     others.iter().for_each(|node| nodes.resume(*node));
@@ -573,7 +583,8 @@ async fn a_write_that_no_majority_takes_is_kept_by_its_node_and_delivered_later(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_replica_tells_what_was_acknowledged_or_what_is_old_enough() {
-    let (nodes, leader, follower) = with_a_follower().await;
+    let (mut nodes, leader, follower) = with_a_follower().await;
+    add_two_voters(&mut nodes);
     let (writer, reader) = (nodes.client(leader).await, nodes.client(follower).await);
     lines(&reader, "SET read_from = 'any'").await;
     for at in 2..40 {

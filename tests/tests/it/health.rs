@@ -13,6 +13,21 @@ fn an_old_copy_of_a_directory_loses_no_acknowledged_row() {
 }
 
 #[test]
+fn a_database_without_replica_follows_the_cluster() {
+    unittest("health/cluster_defaults.py", &["Replicas"]);
+}
+
+#[test]
+fn an_empty_node_founds_a_cluster_only_if_it_is_told_to() {
+    unittest("health/cluster_defaults.py", &["Founding"]);
+}
+
+#[test]
+fn a_node_without_its_lease_on_the_catalog_refuses_clients() {
+    unittest("health/cluster_defaults.py", &["CutOff"]);
+}
+
+#[test]
 fn the_healthy_nodes_serve_while_disks_are_slow_or_stalled() {
     unittest("health/sick_nodes.py", &["Disks"]);
 }

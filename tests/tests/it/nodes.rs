@@ -49,8 +49,9 @@ impl Nodes {
     pub(crate) fn start_with(count: usize, settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("secret"), "s".repeat(32)).unwrap();
-        // A dead node's vnodes come back soon.
-        let settings = format!("[cluster]\nsilence_seconds = 2\nrebuild_seconds = 6\n{settings}");
+        // A dead node's vnodes come back soon. A test that needs more replicas asks for them.
+        let usual = "silence_seconds = 2\nrebuild_seconds = 6\ndefault_replicas = 1";
+        let settings = format!("[cluster]\n{usual}\n{settings}");
         let (rpc_ports, servers) = (Vec::new(), Vec::new());
         let mut nodes = Self { folder, settings, rpc_ports, servers, library: None };
         (0..count).for_each(|_| nodes.add());
@@ -155,6 +156,8 @@ impl Nodes {
             let seeds: Vec<String> =
                 self.rpc_ports[..node].iter().map(|port| format!("127.0.0.1:{port}")).collect();
             arguments.extend(["--join".to_owned(), seeds.join(",")]);
+        } else {
+            arguments.push("--found".to_owned());
         }
         arguments
     }

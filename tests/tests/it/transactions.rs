@@ -46,22 +46,3 @@ fn random_transactions_are_answered_as_by_postgresql() {
     let (seed, count) = (set("CNOSDB_SCRIPT_SEED", "1"), set("CNOSDB_SCRIPT_STATEMENTS", "600"));
     python("transaction_scripts.py", &[server.url(), seed, count]);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "a long run: it waits half a minute for the catalog"]
-async fn a_first_message_without_the_catalog_is_warned_that_it_is_not_atomic() {
-    let mut nodes = Nodes::start(3);
-    let client = nodes.client(0).await;
-    lines(&client, "CREATE DATABASE d WITH REPLICA 1 SHARD 1").await;
-    (1..3).for_each(|node| nodes.kill(node));
-    let mut psql = std::process::Command::new("psql");
-    let url = format!("postgresql://root@127.0.0.1:{}/cnosdb", nodes.port(0));
-    let message = "CREATE TEMP TABLE kept AS SELECT 1; SELECT 1 / 0";
-    let output =
-        psql.args(["-X", "-v", "VERBOSITY=verbose", "-c", message, &url]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        told.contains("25000: this statement commits by itself") && told.contains("22012"),
-        "{told}"
-    );
-}

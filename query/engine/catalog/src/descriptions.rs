@@ -1,6 +1,6 @@
 //! What the catalog holds in words, for SHOW and for the system schemas.
 
-use meta::{Catalog, DatabaseOptions, GrantObject, Level, PlacementPolicy};
+use meta::{Catalog, Database, GrantObject, Level, PlacementPolicy};
 use model::size::bytes_in_words;
 use model::time::{Span, exact_span, span_in_words};
 
@@ -30,13 +30,18 @@ pub const OPTIONS: [&str; 15] = [
 ];
 
 /// Returns the values of [`OPTIONS`]. Released versions write a year as `11months 30days 3h 50m 24s`.
-pub fn options_in_words(options: &DatabaseOptions, is_postgres_mode: bool) -> Vec<String> {
+pub fn options_in_words(
+    catalog: &Catalog,
+    database: &Database,
+    is_postgres_mode: bool,
+) -> Vec<String> {
+    let options = &database.options;
     let written = if is_postgres_mode { exact_span } else { span_in_words };
     vec![
         written(options.ttl),
         format!("{}{}", options.shards, if options.auto_shards { " (auto)" } else { "" }),
         written(Span::Ns(options.vnode_duration_ns)),
-        options.replicas.to_string(),
+        catalog.replicas_of(database).to_string(),
         options.precision.sql().to_owned(),
         options.max_memcache_bytes.map(bytes_in_words).unwrap_or_default(),
         options.memcache_partitions.unwrap_or(1).to_string(),

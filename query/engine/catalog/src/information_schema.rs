@@ -184,7 +184,7 @@ impl InformationSchema {
         let catalog = self.0.system.catalog();
         let row = |database: &Arc<meta::Database>| {
             let mut row = vec![self.tenant_name(), database.name.clone()];
-            row.extend(options_in_words(&database.options, self.0.system.is_postgres_mode));
+            row.extend(options_in_words(&catalog, database, self.0.system.is_postgres_mode));
             row
         };
         let rows: Vec<Vec<String>> = catalog.databases(self.0.identity.tenant).map(row).collect();

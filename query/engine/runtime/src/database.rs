@@ -6,6 +6,7 @@ pub mod backends;
 pub mod commit_groups;
 pub mod dropped_tenants;
 pub mod history;
+mod lease;
 pub mod logins;
 mod memory_ledger;
 mod memory_shares;
@@ -104,8 +105,6 @@ pub struct DatabaseConfig {
     pub cold: Arc<ColdTier>,
     /// The file of the audit log.
     pub audit: PathBuf,
-    /// What becomes of statements while the cached catalog cannot be confirmed.
-    pub stale_catalog: StaleCatalog,
     /// The OIDC issuer whose tokens are accepted.
     pub oidc: Option<Arc<OidcIssuer>>,
     /// The receivers of alerts.
@@ -121,16 +120,6 @@ pub struct Tracking {
     pub counts_statements: bool,
     /// A statement that takes so long enters the history.
     pub slow_after: std::time::Duration,
-}
-
-/// What a node does with statements while no leader of the catalog answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StaleCatalog {
-    /// It runs them with the catalog that it has, and warns.
-    Warn,
-    /// It refuses them.
-    Refuse,
 }
 
 /// What every session starts from. Behind a trait, for a future that reaches a [`SessionState`] takes the compiler
@@ -166,7 +155,6 @@ pub struct QueryRuntime {
     usage: Usage,
     statistics: statistics::Statistics,
     files: FilesConfig,
-    stale_catalog: StaleCatalog,
     logins: Logins,
     oidc: Option<Arc<OidcIssuer>>,
     receivers: Arc<Receivers>,
@@ -240,7 +228,6 @@ impl QueryRuntime {
             statistics: statistics::Statistics::default(),
             files: config.files.clone(),
             cold: Arc::clone(&config.cold),
-            stale_catalog: config.stale_catalog,
             logins: Logins::default(),
             oidc: config.oidc.clone(),
             receivers: Arc::clone(&config.receivers),
@@ -366,11 +353,6 @@ impl QueryRuntime {
 
     pub fn files(&self) -> &FilesConfig {
         &self.files
-    }
-
-    /// Returns what becomes of statements while the cached catalog cannot be confirmed.
-    pub fn stale_catalog(&self) -> StaleCatalog {
-        self.stale_catalog
     }
 
     pub fn query_threads(&self) -> &Handle {

@@ -9,14 +9,15 @@ use futures::future::{BoxFuture, FutureExt};
 use model::sqlstate;
 use sql::normalize::is_still;
 use sql::parser::DISCARD_TEMP;
+use sql::statement::Statement;
 use sql::statement::definition::{Definition, UserAction};
-use sql::statement::{Show, Statement};
 use values::error::Result;
 
 use crate::backups;
 use crate::ddl::ordinary::truncate_tables;
 use crate::ddl::undecided;
 use crate::functions;
+use crate::lease::confirm_catalog_for;
 use crate::output::Output;
 use crate::parameters::input::StatementClock;
 use crate::parameters::places::check_infinite;
@@ -149,9 +150,7 @@ async fn execute_supervised(
     let supervision = Supervision::begin(session, kind, text)?;
     // On the heap and without its type, which is deeper than the compiler follows.
     let work = async {
-        if needs_catalog(session, statement) {
-            session.confirm_catalog().await?;
-        }
+        confirm_catalog_for(session, statement).await?;
         check_infinite(session, statement, params).await?;
         let output = functions::run_outermost(session, statement, params).await?;
         if matches!(statement, Statement::Definition(_) | Statement::Timescale(_)) {
@@ -182,29 +181,6 @@ async fn execute_supervised(
         }
         other => other,
     })
-}
-
-/// Returns whether a statement depends on the catalog. The others work on a node that is cut off, so
-/// that a client can end its transaction, and an administrator can see what is wrong.
-fn needs_catalog(session: &Session, statement: &Statement) -> bool {
-    if matches!(statement, Statement::Commit) {
-        return session.held().is_some() || session.deferred().is_some();
-    }
-    !matches!(
-        statement,
-        Statement::Set(..)
-            | Statement::SetLocal(..)
-            | Statement::ResetAll
-            | Statement::Begin(..)
-            | Statement::Rollback
-            | Statement::Savepoint(_)
-            | Statement::Fetch(..)
-            | Statement::Move(..)
-            | Statement::Close(_)
-            | Statement::Deallocate(_)
-            | Statement::DiscardAll
-            | Statement::Show(Show::Nodes)
-    )
 }
 
 /// Runs a statement, and once more if it names an object that another session has just created.

@@ -16,6 +16,7 @@
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `sealing`     | what materialized views keep of expired rows                             |
 //! | `table_locks` | which tables a statement locks, and in which modes                       |
+//! | `lease`       | which statements run without a lease on the catalog                      |
 //! | `secrets`     | the text of a statement without keys                                     |
 //! | the others    | one kind of statement each                                               |
 //!
@@ -46,6 +47,7 @@ mod functions;
 pub mod iceberg;
 pub mod ingest;
 mod jobs;
+mod lease;
 mod lock;
 mod materialized;
 pub mod moving_in;

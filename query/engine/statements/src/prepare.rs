@@ -23,6 +23,7 @@ use values::types::NUMERIC;
 use crate::backups;
 use crate::ddl::{api_tokens, undecided};
 use crate::describe_rows::complete;
+use crate::lease::confirm_catalog_for;
 use crate::parameters::declared::{cast_beside_citext, remove_void_arguments, with_declared_types};
 use crate::parameters::places::find_demands;
 use crate::supervision::Preparation;
@@ -57,7 +58,7 @@ pub fn prepare<'a>(
     oids: &'a [u32],
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
-        // If it cannot be confirmed, that is told when the statement runs.
+        // If it cannot be confirmed, the statement is refused once it is parsed, or when it runs.
         session.database().meta().confirm().await;
         // Drivers declare the type of each value, so one text may come with several.
         let key = (text.len() <= TEXT_BYTES_MAX).then(|| format!("${oids:?}{text}"));
@@ -129,6 +130,7 @@ async fn prepare_text(
         return Ok(Prepared::default());
     };
     transaction::check_not_failed(session, &statement)?;
+    confirm_catalog_for(session, &statement).await?;
     remove_void_arguments(&mut statement, oids);
     cast_beside_citext(session, &mut statement, oids).await?;
     let typed = with_declared_types(session, &statement, oids);

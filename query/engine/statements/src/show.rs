@@ -216,8 +216,8 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         Show::Users => user_lines(session)?,
         Show::Database(name) => {
             session.check(Need::See)?;
-            let mut options =
-                options_in_words(&session.user_database(name)?.options, session.is_postgres_mode());
+            let (catalog, database) = (session.catalog(), session.user_database(name)?);
+            let mut options = options_in_words(&catalog, &database, session.is_postgres_mode());
             options.truncate(DESCRIBED_OPTIONS);
             vec![options]
         }

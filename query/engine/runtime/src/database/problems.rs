@@ -195,7 +195,7 @@ fn of_health(runtime: &QueryRuntime) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Lists what holds up the expiry of a database, and its short replica sets.
+/// Lists what holds up the expiry of a database, and the replicas that it lacks.
 fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
     let mut all = Vec::new();
     for (table, hold) in database.expired.holds() {
@@ -205,7 +205,20 @@ fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
     }
     let count = cluster::short_sets_count(catalog, database.id);
     if count > 0 {
-        let detail = format!("{count} replica sets have too few replicas: run REPLICA GROW");
+        let options = &database.options;
+        let remedy = match options.is_resizing || catalog.follows_cluster(options) {
+            true => "they grow while enough data nodes are ready",
+            false => "run REPLICA GROW",
+        };
+        let detail = format!("{count} replica sets have too few replicas: {remedy}");
+        all.push(Problem::new("replicas", "REPLICA", State::Behind, detail));
+    } else if let Some(possible) = catalog.possible_replicas(database) {
+        let present = catalog.replicas_of(database);
+        let change = if database.options.wal_sync_off { "WAL_SYNC 'true' and " } else { "" };
+        let detail = format!(
+            "it has REPLICA {present}, and could have {possible}: set {change}REPLICA 'auto' by \
+             ALTER DATABASE, or REPLICA {present} to keep that"
+        );
         all.push(Problem::new("replicas", "REPLICA", State::Behind, detail));
     }
     all.into_iter().map(|problem| problem.within(Some(database.id))).collect()

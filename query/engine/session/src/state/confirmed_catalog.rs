@@ -1,30 +1,36 @@
 //! The check that a statement sees every acknowledged change of the catalog, on whichever node.
 
-use runtime::database::StaleCatalog;
-use values::error::{Error, Result};
+use cluster::Consistency;
+use runtime::access::Need;
+use values::error::Result;
 
 use crate::state::Session;
-use crate::state::notice::Notice;
-
-/// What clients are told about an answer from a catalog that could not be confirmed.
-const STALE_CATALOG: &str = "this node cannot reach a leader of the catalog: it may miss new rows, \
-    and changes of tables, views and privileges";
 
 impl Session {
-    /// Waits until this node's catalog is known to be current. If it cannot be, the session is warned.
+    /// Waits until this node's catalog is known to be current.
     ///
     /// # Errors
-    /// 57P03 instead of the warning, if the server is set to refuse.
+    /// 57P03 if the node has lost its lease on the catalog.
     pub async fn confirm_catalog(&self) -> Result<()> {
-        if self.database.meta().confirm().await {
-            return Ok(());
-        }
-        if self.database.stale_catalog() == StaleCatalog::Refuse {
-            return Err(
-                Error::new("57P03", STALE_CATALOG).hint("use another node, or look at SHOW NODES")
-            );
-        }
-        self.notice(Notice::warning("01000", STALE_CATALOG));
-        Ok(())
+        self.database.confirm_catalog(|| false).await
+    }
+
+    /// Does the same before a write that reads nothing. With `consistency` `any` it needs no lease.
+    ///
+    /// # Errors
+    /// 57P03.
+    pub async fn confirm_write(&self) -> Result<()> {
+        self.database.confirm_catalog(|| self.consistency() == Consistency::Any).await
+    }
+
+    /// Does the same for a new session, whose statements are each checked again. Without a lease it
+    /// admits administrators, and clients that ask for `consistency` `any` when they connect.
+    ///
+    /// # Errors
+    /// 57P03.
+    pub async fn confirm_login(&self) -> Result<()> {
+        let is_exempt =
+            || self.consistency() == Consistency::Any || self.check(Need::Administer).is_ok();
+        self.database.confirm_catalog(is_exempt).await
     }
 }

@@ -6,7 +6,8 @@ pub(crate) mod ttl;
 use std::sync::Arc;
 
 use meta::{
-    Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Formats, Precision, Retention,
+    Catalog, Command, DatabaseChange, DatabaseOptions, Downsample, Formats, Precision, ReplicaMode,
+    Retention,
 };
 use model::time::{Span, exact_span};
 use model::{PolicyId, TenantId};
@@ -104,6 +105,9 @@ pub(crate) async fn require_formats_of(session: &Session, options: &DatabaseOpti
     if options.auto_shards {
         require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
     }
+    if options.replica_mode == ReplicaMode::Auto {
+        require_formats(session, Formats::AUTO_REPLICAS, "REPLICA 'auto'").await?;
+    }
     if options.wal_sync_off {
         require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
     }
@@ -170,10 +174,8 @@ async fn alter_database(
             DatabaseChange::AutoShards
         }
         AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
-        AlterDatabaseOption::Replica(replicas) => {
-            check_replicas(replicas, &catalog)?;
-            warn_of_short_sets(session, &found, replicas);
-            DatabaseChange::Replicas(replicas)
+        AlterDatabaseOption::Replica(count) => {
+            return Box::pin(set_replicas(session, database, count)).await;
         }
         AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
         AlterDatabaseOption::MaxMemcacheSize(bytes) => DatabaseChange::MaxMemcache(bytes),
@@ -215,22 +217,30 @@ async fn alter_database(
     session.submit_all(commands).await.map(|()| Output::Done("ALTER DATABASE"))
 }
 
-/// Warns of the replica sets that keep fewer replicas than a new REPLICA. Table sets grow by themselves.
-fn warn_of_short_sets(session: &Session, database: &meta::Database, replicas: u32) {
-    let catalog = session.catalog();
-    let short = catalog.replica_sets().filter(|(bucket, set)| {
-        bucket.database == database.id
-            && !bucket.holds_tables()
-            && set.vnodes.len() < replicas as usize
-    });
-    if let count @ 1.. = short.count() {
-        let message = format!(
-            "{count} replica sets of database \"{}\" keep fewer than {replicas} replicas, also for \
-             new rows, until an administrator runs REPLICA GROW",
-            database.name
-        );
-        session.notice(Notice::warning(model::sqlstate::WARNING, message));
+/// Changes REPLICA, and waits for the existing replica sets. In a transaction, they follow after COMMIT.
+async fn set_replicas(
+    session: &Arc<Session>,
+    database: model::DatabaseId,
+    count: Option<u32>,
+) -> Result<Output> {
+    let change = match count {
+        Some(count) => {
+            check_replicas(count, &session.catalog())?;
+            DatabaseChange::Replicas(count)
+        }
+        None => {
+            require_formats(session, Formats::AUTO_REPLICAS, "REPLICA 'auto'").await?;
+            DatabaseChange::AutoReplicas
+        }
+    };
+    session.submit_all(vec![Command::AlterDatabase { database, change }]).await?;
+    if session.held().is_none()
+        && let Err(error) = cluster::resize_sets(session.database().cluster(), database).await
+    {
+        // The change stands, and `problems` lists the sets until they have grown.
+        session.notice(Notice::plain(format!("REPLICA is changed, but for now {error}")));
     }
+    Ok(Output::Done("ALTER DATABASE"))
 }
 
 /// Warns if a change of DOWNSAMPLE shows dropped chunks again, so that the next drop can seal or remove them.
@@ -350,7 +360,12 @@ pub(crate) fn options_of(
             AlterDatabaseOption::Shard(shards) => read.shards = shards,
             AlterDatabaseOption::AutoShards => read.auto_shards = true,
             AlterDatabaseOption::VnodeDuration(ns) => read.vnode_duration_ns = ns,
-            AlterDatabaseOption::Replica(replicas) => read.replicas = replicas,
+            AlterDatabaseOption::Replica(Some(count)) => {
+                (read.replicas, read.replica_mode) = (count, catalog.fixed_replica_mode());
+            }
+            AlterDatabaseOption::Replica(None) => {
+                (read.replicas, read.replica_mode) = (1, ReplicaMode::Auto);
+            }
             AlterDatabaseOption::Precision(precision) => read.precision = precision,
             AlterDatabaseOption::StrictWrite(strict) => read.strict_write = strict,
             AlterDatabaseOption::MaxMemcacheSize(bytes) => read.max_memcache_bytes = Some(bytes),
@@ -389,7 +404,9 @@ fn default_options(
         shards: 1,
         auto_shards: false,
         vnode_duration_ns: 0,
-        replicas: catalog.default_replicas_within(&limits),
+        replicas: 1,
+        replica_mode: ReplicaMode::Unrecorded,
+        is_resizing: false,
         precision: Precision::Ns,
         strict_write: false,
         max_memcache_bytes: None,
@@ -403,6 +420,7 @@ fn default_options(
         max_size_bytes: None,
         max_future_ns: None,
     };
+    read = catalog.with_default_replicas(read, &limits);
     if let Some(defaults) = catalog.instance(tenant).and_then(|one| one.mode.schema_options) {
         let has_ttl = options.iter().any(|one| matches!(one, AlterDatabaseOption::Ttl(_)));
         read = DatabaseOptions {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use influxql::{PolicyOptions, Series, Statement, Value, format_go_duration};
-use meta::{Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, Retention};
+use meta::{
+    Catalog, Command, Database, DatabaseChange, DatabaseOptions, FIRST_POLICY, ReplicaMode,
+    Retention,
+};
 use model::time::DAY_NS;
 use model::time::HOUR_NS;
 use model::time::Span;
@@ -23,7 +26,8 @@ struct Terms {
     /// 0 is for ever.
     duration_ns: i64,
     shard_duration_ns: i64,
-    replication: u32,
+    /// `None` follows the cluster.
+    replication: Option<u32>,
 }
 
 /// Finds a database. One that is a policy of another has no name in InfluxQL.
@@ -83,7 +87,7 @@ pub fn list(session: &Session, name: &str) -> Result<Vec<Series>> {
             policy.name.into(),
             format_go_duration(terms.duration_ns).into(),
             format_go_duration(terms.shard_duration_ns).into(),
-            Value::Integer(terms.replication.into()),
+            Value::Integer(shown_replication(&catalog, policy.database).into()),
             Value::Boolean(policy.is_default),
         ]
     });
@@ -109,7 +113,7 @@ pub async fn create_database(
     check_name(own)?;
     let (catalog, tenant) = (session.catalog(), session.identity().tenant);
     let defaults = options_of(&[], &catalog, tenant)?;
-    let terms = Terms::new(policy, defaults.replicas)?;
+    let terms = Terms::new(policy, &defaults)?;
     if let Ok(database) = database(session, name) {
         if catalog.retention_policies(&database).is_empty() {
             let policy = PolicyOptions { name: own.to_owned(), default: true, ..policy.clone() };
@@ -117,7 +121,7 @@ pub async fn create_database(
         }
         let default = catalog.retention_policy(&database, None);
         let is_same = database.retention.default_name() == own
-            && default.is_some_and(|default| Terms::of(default).fulfil(policy));
+            && default.is_some_and(|default| has_terms(&catalog, default, policy));
         return if is_same { Ok(()) } else { Err(conflict()) };
     }
     let (options, mut retention) = terms.stored(&catalog, defaults);
@@ -150,10 +154,13 @@ pub async fn create_policy(
 ) -> Result<()> {
     session.check(Need::Govern)?;
     check_name(&policy.name)?;
-    let terms = Terms::new(policy, session.catalog().default_replicas())?;
+    let defaults = options_of(&[], &session.catalog(), session.identity().tenant)?;
+    let terms = Terms::new(policy, &defaults)?;
     let (database, catalog) = (database(session, name)?, session.catalog());
     if let Some(existing) = catalog.retention_policy(&database, Some(&policy.name)) {
-        if Terms::of(existing) != terms {
+        let shown = Some(shown_replication(&catalog, existing));
+        let present = Terms::of(existing);
+        if present != terms && (Terms { replication: shown, ..present }) != terms {
             return Err(Error::new("42710", "retention policy already exists"));
         }
         let is_default = database.retention.default_name() == policy.name;
@@ -192,7 +199,7 @@ pub async fn alter_policy(
         Some(asked) => shard_duration_ns(Some(asked), duration_ns),
         None => before.shard_duration_ns,
     };
-    let replication = policy.replication.unwrap_or(before.replication);
+    let replication = policy.replication.or(before.replication);
     let terms = Terms { duration_ns, shard_duration_ns, replication }.checked()?;
     let mut commands = Vec::new();
     let mut own = terms.apply(&session.catalog(), &holder, &mut commands);
@@ -228,10 +235,10 @@ pub async fn drop_policy(session: &Session, name: &str, policy: &str) -> Result<
 }
 
 impl Terms {
-    fn new(policy: &PolicyOptions, default_replicas: u32) -> Result<Self> {
+    fn new(policy: &PolicyOptions, defaults: &DatabaseOptions) -> Result<Self> {
         let duration_ns = checked_duration(policy.duration.unwrap_or(0))?;
         let shard_duration_ns = shard_duration_ns(policy.shard_duration, duration_ns);
-        let replication = policy.replication.unwrap_or(default_replicas);
+        let replication = policy.replication.or(fixed_replicas(defaults));
         Self { duration_ns, shard_duration_ns, replication }.checked()
     }
 
@@ -243,7 +250,7 @@ impl Terms {
         Self {
             duration_ns,
             shard_duration_ns: shard_duration_ns(holder.retention.shard_duration_ns, duration_ns),
-            replication: holder.retention.replication.unwrap_or(holder.options.replicas),
+            replication: holder.retention.replication.or(fixed_replicas(&holder.options)),
         }
     }
 
@@ -259,27 +266,25 @@ impl Terms {
         Ok(self)
     }
 
-    /// Returns whether these are the terms that a statement asks for.
-    fn fulfil(self, policy: &PolicyOptions) -> bool {
-        policy.duration.is_none_or(|duration| duration == self.duration_ns)
-            && policy.replication.is_none_or(|replication| replication == self.replication)
-            && shard_duration_ns(policy.shard_duration, self.duration_ns) == self.shard_duration_ns
-    }
-
     /// Returns how the catalog stores these terms. There are no more replicas than data nodes.
     fn stored(self, catalog: &Catalog, others: DatabaseOptions) -> (DatabaseOptions, Retention) {
         let ttl = self.ttl();
         let nodes = catalog.nodes().filter(|node| node.roles.data).count();
-        let replicas = self.replication.min(u32::try_from(nodes).unwrap_or(u32::MAX)).max(1);
+        let most = u32::try_from(nodes).unwrap_or(u32::MAX);
+        let replicas = self.replication.unwrap_or(1).min(most).max(1);
+        // InfluxQL demands REPLICATION, and scripts say 1 without meaning it. So `problems` lists it.
+        let replica_mode =
+            if self.replication.is_some() { ReplicaMode::Unrecorded } else { ReplicaMode::Auto };
         let vnode_duration_ns =
             if ttl == others.ttl { others.vnode_duration_ns } else { bucket_duration_ns(ttl) };
         let is_usual = self.shard_duration_ns == shard_duration_ns(None, self.duration_ns);
         let retention = Retention {
             shard_duration_ns: (!is_usual).then_some(self.shard_duration_ns),
-            replication: (replicas != self.replication).then_some(self.replication),
+            replication: self.replication.filter(|asked| *asked != replicas),
             ..Retention::default()
         };
-        (DatabaseOptions { ttl, vnode_duration_ns, replicas, ..others }, retention)
+        let others = DatabaseOptions { replicas, replica_mode, is_resizing: false, ..others };
+        (DatabaseOptions { ttl, vnode_duration_ns, ..others }, retention)
     }
 
     /// Adds the commands that give a database the options of these terms; returns what else it must store.
@@ -292,7 +297,10 @@ impl Terms {
         ];
         let mut retention = Retention { shard_duration_ns, ..holder.retention.clone() };
         if self.replication != Self::of(holder).replication {
-            changes.push(DatabaseChange::Replicas(options.replicas));
+            changes.push(match self.replication {
+                Some(_) => DatabaseChange::Replicas(options.replicas),
+                None => DatabaseChange::AutoReplicas,
+            });
             retention.replication = replication;
         }
         let database = holder.id;
@@ -300,6 +308,22 @@ impl Terms {
             .extend(changes.into_iter().map(|change| Command::AlterDatabase { database, change }));
         retention
     }
+}
+
+fn fixed_replicas(options: &DatabaseOptions) -> Option<u32> {
+    (options.replica_mode != ReplicaMode::Auto).then_some(options.replicas)
+}
+
+fn shown_replication(catalog: &Catalog, holder: &Database) -> u32 {
+    holder.retention.replication.unwrap_or_else(|| catalog.replicas_of(holder))
+}
+
+/// Returns whether the policy of a database has the terms that a statement asks for.
+fn has_terms(catalog: &Catalog, holder: &Database, policy: &PolicyOptions) -> bool {
+    let terms = Terms::of(holder);
+    policy.duration.is_none_or(|duration| duration == terms.duration_ns)
+        && policy.replication.is_none_or(|count| count == shown_replication(catalog, holder))
+        && shard_duration_ns(policy.shard_duration, terms.duration_ns) == terms.shard_duration_ns
 }
 
 /// Returns the shard duration that InfluxDB chooses.
@@ -370,8 +394,9 @@ pub(crate) fn create_missing<'a>(
             // Another default would hide the rows that the database has.
             let is_unused = catalog.relations(database.id).next().is_none()
                 && database.retention.default.is_none();
-            let (default, replication) = (policy.default && is_unused, database.options.replicas);
-            let policy = PolicyOptions { default, replication: Some(replication), ..policy };
+            let (default, replication) =
+                (policy.default && is_unused, fixed_replicas(&database.options));
+            let policy = PolicyOptions { default, replication, ..policy };
             create_policy(session, name, &policy).await?;
         }
         Ok(())

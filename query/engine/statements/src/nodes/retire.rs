@@ -216,8 +216,9 @@ fn too_few_nodes(catalog: &Catalog, node: &Node) -> Option<String> {
     let stays =
         |one: &Node| one.id != node.id && one.roles.data && one.state != NodeState::Draining;
     let left = catalog.nodes().filter(|one| stays(one)).count();
-    let widest = catalog.all_databases().max_by_key(|database| database.options.replicas)?;
-    let (name, replicas) = (&widest.name, widest.options.replicas);
+    let replicas_of = |database: &meta::Database| catalog.replicas_without(database, Some(node.id));
+    let widest = catalog.all_databases().max_by_key(|database| replicas_of(database))?;
+    let (name, replicas) = (&widest.name, replicas_of(widest));
     (node.roles.data && left < replicas as usize).then(|| {
         format!("database \"{name}\" has REPLICA {replicas}, and {left} data nodes would be left")
     })

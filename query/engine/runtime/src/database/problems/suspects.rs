@@ -14,7 +14,7 @@ use super::CHANGES_REJECTS;
 pub(crate) struct Suspects(Mutex<Agenda<DatabaseId, ()>>);
 
 impl Suspects {
-    /// Returns the databases with a hold, a short replica set, a table of rejects or a cold store.
+    /// Returns the databases with a hold, too few replicas, a table of rejects or a cold store.
     pub(super) fn of<'a>(&self, catalog: &'a Arc<Catalog>) -> Vec<&'a Database> {
         let (mut agenda, mut suspects) = (self.0.lock(), Vec::new());
         agenda.follow(catalog, ());
@@ -33,4 +33,5 @@ fn is_suspect(catalog: &Catalog, database: &Database) -> bool {
         || database.cold.store.is_some()
         || catalog.relation(database.id, CHANGES_REJECTS).is_some()
         || cluster::short_sets_count(catalog, database.id) > 0
+        || catalog.possible_replicas(database).is_some()
 }
