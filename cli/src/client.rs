@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use tokio::sync::mpsc;
-use tokio_postgres::{CancelToken, NoTls, SimpleQueryMessage};
-use tokio_rustls::TlsConnector;
+use tokio_postgres::{CancelToken, SimpleQueryMessage};
 
 use crate::errors::describe;
 use crate::interrupt;
 use crate::output::print_error;
 use crate::progress::Progress;
 use crate::rows::Rows;
+use crate::server::{CONNECT_TIMEOUT, Server};
 use crate::target::Target;
-use crate::wire::{Server, Status};
+use crate::tls::Encryption;
+use crate::wire::{Negotiated, Status, Wire};
 
 /// How often one looks how far a COPY INTO is.
 const WATCH_PAUSE: Duration = Duration::from_millis(300);
@@ -32,7 +33,7 @@ pub(crate) struct Client {
     status: Arc<Status>,
     /// Its first server is the present one.
     pub(crate) target: Target,
-    tls: Option<TlsConnector>,
+    encryption: Encryption,
     pub(crate) dbname: String,
     pub(crate) version: String,
 }
@@ -57,15 +58,18 @@ pub(crate) enum Answer {
 /// Cancels the statement that a connection runs.
 pub(crate) struct Canceller {
     token: CancelToken,
-    server: Server,
-    tls: Option<TlsConnector>,
+    target: Box<Target>,
+    encryption: Encryption,
 }
 
 impl Canceller {
     async fn cancel(&self) -> Result<(), String> {
-        let socket = self.server.connect(self.tls.as_ref()).await;
-        let socket = socket.map_err(|error| error.to_string())?;
-        self.token.cancel_query_raw(socket, NoTls).await.map_err(|error| error.to_string())
+        let opened = self.target.servers[0].connect(&self.target, self.encryption);
+        let opened = tokio::time::timeout(CONNECT_TIMEOUT, opened).await;
+        let channel =
+            opened.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())?;
+        let wire = Wire::new(channel, Arc::default(), self.target.demands.clone());
+        self.token.cancel_query_raw(wire, Negotiated).await.map_err(|error| error.to_string())
     }
 }
 
@@ -87,8 +91,8 @@ impl Client {
     pub(crate) fn canceller(&self) -> Canceller {
         Canceller {
             token: self.client.cancel_token(),
-            server: self.server().clone(),
-            tls: self.tls.clone(),
+            target: Box::new(self.target.clone()),
+            encryption: self.encryption,
         }
     }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::print_stderr, reason = "prompts and progress go to a terminal")]
 
+mod authentication;
 mod batch;
 mod client;
 mod commands;
@@ -28,6 +29,7 @@ mod repl;
 mod rows;
 mod rule_files;
 mod script;
+mod server;
 mod target;
 mod tls;
 mod tokens;
@@ -136,16 +138,16 @@ fn main() -> ExitCode {
 async fn run(arguments: Arguments, matches: &ArgMatches) -> Result<ExitCode, String> {
     let Arguments { task, target: options, batch, .. } = arguments;
     let is_interactive = task.is_none() && !batch.has_scripts() && std::io::stdin().is_terminal();
-    let mut target = options.resolve(is_interactive)?;
+    let mut target = options.resolve()?;
     if matches!(task, Some(Task::Ready)) {
-        return Ok(done(ready::check_any(&target.servers).await));
+        return Ok(done(ready::check_any(&target).await));
     }
     if options.password {
         let typed = password::wanted(target.user()).ok_or("no password was given")?;
         target.parameters.set("password", &typed);
     }
     target.has_nanoseconds = task.is_some() || !batch.is_like_psql();
-    let client = Client::connect(target.with_encryption().await?).await?;
+    let client = Client::connect(target).await?;
     let mut shell = batch.shell(client, is_interactive)?;
     let status = |has_succeeded: bool| ExitCode::from(u8::from(!has_succeeded));
     Ok(match task {

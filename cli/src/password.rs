@@ -10,6 +10,8 @@ const CTRL_C: u8 = 3;
 /// Whom a password is for.
 pub(crate) struct Login<'a> {
     pub(crate) host: &'a str,
+    /// Whether a line for `localhost` counts too: for a Unix socket, and if no host was given.
+    pub(crate) is_local: bool,
     pub(crate) port: u16,
     pub(crate) dbname: &'a str,
     pub(crate) user: &'a str,
@@ -17,7 +19,8 @@ pub(crate) struct Login<'a> {
 
 /// Returns the password that is written down for a login: in `PGPASSWORD`, else in the password file.
 pub(crate) fn known(login: &Login<'_>, file: Option<&str>) -> Option<String> {
-    std::env::var("PGPASSWORD").ok().or_else(|| in_file(login, file))
+    let variable = std::env::var("PGPASSWORD").ok().filter(|password| !password.is_empty());
+    variable.or_else(|| in_file(login, file))
 }
 
 fn in_file(login: &Login<'_>, file: Option<&str>) -> Option<String> {
@@ -31,9 +34,10 @@ fn in_file(login: &Login<'_>, file: Option<&str>) -> Option<String> {
         eprintln!("password file \"{path}\" has group or world access; run chmod 0600 {path}");
         return None;
     }
-    let find = |login| text.lines().find_map(|line| password_in(line, login));
     let local = Login { host: "localhost", ..*login };
-    find(login).or_else(|| find(&local).filter(|_| login.host.starts_with('/')))
+    text.lines().find_map(|line| {
+        password_in(line, login).or_else(|| password_in(line, &local).filter(|_| login.is_local))
+    })
 }
 
 #[cfg(unix)]
@@ -120,7 +124,7 @@ mod tests {
 
     #[test]
     fn the_password_file_has_fields_and_wildcards() {
-        let login = Login { host: "db", port: 5432, dbname: "plant", user: "ann" };
+        let login = Login { host: "db", is_local: false, port: 5432, dbname: "plant", user: "ann" };
         let cases = [
             ("db:5432:plant:ann:secret", Some("secret")),
             ("*:*:*:ann:a\\:b:c", Some("a:b:c")),

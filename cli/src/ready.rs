@@ -5,7 +5,9 @@ use std::time::Duration;
 use model::sqlstate::CANNOT_CONNECT_NOW;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::wire::Server;
+use crate::server::{ConnectError, Server};
+use crate::target::Target;
+use crate::tls::Encryption;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A `StartupMessage` without a user. Every server refuses it, and the SQLSTATE tells why.
@@ -14,22 +16,22 @@ const STARTUP: &[u8] = b"\0\0\0\x19\0\x03\0\0database\0cnosdb\0\0";
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// Returns why no server is ready, if none is.
-pub(crate) async fn check_any(servers: &[Server]) -> Result<(), String> {
+pub(crate) async fn check_any(target: &Target) -> Result<(), String> {
     let mut problems = Vec::new();
-    for server in servers {
-        let Err(problem) = check(server).await else { return Ok(()) };
+    for server in &target.servers {
+        let Err(problem) = check(server, target).await else { return Ok(()) };
         problems.push(problem);
     }
     Err(problems.join("\n"))
 }
 
-async fn check(server: &Server) -> Result<(), String> {
+async fn check(server: &Server, target: &Target) -> Result<(), String> {
     let answer = async {
-        let mut socket = server.connect(None).await?;
+        let mut socket = server.connect(target, Encryption::Plain).await?.socket;
         socket.write_all(STARTUP).await?;
         let mut answer = Vec::new();
         socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-        std::io::Result::Ok(answer)
+        Ok::<_, ConnectError>(answer)
     };
     let problem = match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(answer)) => match sqlstate_of(&answer) {

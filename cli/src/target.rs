@@ -8,43 +8,28 @@ pub(crate) mod parameters;
 use std::time::Duration;
 
 use rand::seq::SliceRandom;
-use tokio_rustls::TlsConnector;
+use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
 use self::parameters::{Parameters, is_connection_string};
+use crate::authentication::LoginDemands;
+use crate::server::{CONNECT_TIMEOUT, Server};
 use crate::tls::TlsOptions;
-use crate::wire::{CONNECT_TIMEOUT, Server};
 
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 5432;
 
-const VARIABLES: [(&str, &str); 5] = [
-    ("host", "PGHOST"),
-    ("port", "PGPORT"),
-    ("user", "PGUSER"),
-    ("dbname", "PGDATABASE"),
-    ("passfile", "PGPASSFILE"),
-];
-/// Scripts may have these set for other programs, and get them only by `--libpq-env`.
-const FURTHER_VARIABLES: [(&str, &str); 12] = [
-    ("application_name", "PGAPPNAME"),
-    ("channel_binding", "PGCHANNELBINDING"),
-    ("connect_timeout", "PGCONNECT_TIMEOUT"),
-    ("datestyle", "PGDATESTYLE"),
-    ("hostaddr", "PGHOSTADDR"),
-    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
-    ("options", "PGOPTIONS"),
-    ("service", "PGSERVICE"),
-    ("sslmode", "PGSSLMODE"),
-    ("sslrootcert", "PGSSLROOTCERT"),
-    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
-    ("timezone", "PGTZ"),
-];
+const TLS_VERSIONS: &[&str] = &["tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"];
 /// The values that the client can honour.
-const CHOICES: [(&str, &[&str]); 5] = [
-    ("channel_binding", &["disable", "prefer"]),
-    ("client_encoding", &["utf8", "utf-8", "auto"]),
+const CHOICES: [(&str, &[&str]); 10] = [
+    ("channel_binding", &["disable", "prefer", "require"]),
+    ("client_encoding", &["utf8", "utf-8", "unicode", "sql_ascii", "auto"]),
     ("gssencmode", &["disable", "prefer"]),
     ("load_balance_hosts", &["disable", "random"]),
+    ("min_protocol_version", &["3.0"]),
+    ("ssl_max_protocol_version", TLS_VERSIONS),
+    ("ssl_min_protocol_version", TLS_VERSIONS),
+    ("sslcertmode", &["disable", "allow", "require"]),
+    ("sslnegotiation", &["postgres", "direct"]),
     (
         "target_session_attrs",
         &["any", "read-write", "read-only", "primary", "standby", "prefer-standby"],
@@ -80,10 +65,10 @@ pub(crate) struct TargetOptions {
     /// Never asks for a password.
     #[arg(short = 'w', long)]
     no_password: bool,
-    /// Whether the connection is encrypted. The default is PGSSLMODE, or else disable.
+    /// Whether the connection is encrypted. The default is PGSSLMODE, or else prefer.
     #[arg(long, value_parser = ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"])]
     sslmode: Option<String>,
-    /// PEM file of the trusted authorities.
+    /// PEM file of the trusted authorities, or "system". The default is PGSSLROOTCERT, or else ~/.postgresql/root.crt.
     #[arg(long)]
     sslrootcert: Option<String>,
     /// PEM file of the certificate to log in with.
@@ -92,9 +77,6 @@ pub(crate) struct TargetOptions {
     /// PEM file of its private key, unless the key is in the certificate's file.
     #[arg(long)]
     sslkey: Option<String>,
-    /// Lets a script read all variables that the prompt reads, such as PGTZ, PGOPTIONS and PGSERVICE.
-    #[arg(long)]
-    libpq_env: bool,
 }
 
 /// All that is needed to connect, and to connect again.
@@ -103,8 +85,8 @@ pub(crate) struct Target {
     pub(crate) parameters: Parameters,
     /// In the order in which they are tried; never empty.
     pub(crate) servers: Vec<Server>,
-    /// What is tried on each server, in order. `None` is plain text.
-    pub(crate) encryptions: Vec<Option<TlsConnector>>,
+    pub(crate) tls: TlsOptions,
+    pub(crate) demands: LoginDemands,
     /// How long one server may take to let the client in.
     pub(crate) timeout: Duration,
     /// That of the environment or the password file. It stays for a database that has no line there.
@@ -115,8 +97,8 @@ pub(crate) struct Target {
 }
 
 impl TargetOptions {
-    /// Returns the target, still without its encryption.
-    pub(crate) fn resolve(&self, is_interactive: bool) -> Result<Target, String> {
+    /// Returns the target, which is the same for scripts and the prompt.
+    pub(crate) fn resolve(&self) -> Result<Target, String> {
         // It is probably a variable of the shell that is not set.
         if [&self.address, &self.host, &self.port, &self.user, &self.dbname]
             .iter()
@@ -145,19 +127,7 @@ impl TargetOptions {
         ] {
             given.set(name, value.as_deref().unwrap_or_default());
         }
-        let mut environment = Parameters::default();
-        let further = FURTHER_VARIABLES.iter().filter(|_| is_interactive || self.libpq_env);
-        for (name, variable) in VARIABLES.iter().chain(further) {
-            environment.set(name, &std::env::var(variable).unwrap_or_default());
-        }
-        let roots = environment.take("sslrootcert").unwrap_or_default();
-        let mut target = Target::new(given, environment)?;
-        let parameters = &mut target.parameters;
-        if parameters.get("sslmode").is_some_and(|mode| mode != "disable")
-            && parameters.get("sslrootcert").is_none()
-        {
-            parameters.set("sslrootcert", &roots);
-        }
+        let target = Target::new(given, Parameters::from_environment()?)?;
         Ok(Target { may_ask_password: !self.no_password, ..target })
     }
 }
@@ -184,9 +154,10 @@ impl Target {
             _ => Duration::MAX,
         };
         Ok(Self {
+            tls: TlsOptions::from_parameters(&parameters)?,
+            demands: LoginDemands::from_parameters(&parameters)?,
             parameters,
             servers,
-            encryptions: Vec::new(),
             timeout,
             found_password: None,
             may_ask_password: true,
@@ -194,14 +165,8 @@ impl Target {
         })
     }
 
-    /// Decides how the connections are encrypted, which may need a handshake.
-    pub(crate) async fn with_encryption(self) -> Result<Self, String> {
-        let options = TlsOptions::of(&self.parameters)?;
-        Ok(Self { encryptions: options.choose(&self.servers).await?, ..self })
-    }
-
     /// Returns the target of `\connect`. A password goes to no other server and for no other user.
-    pub(crate) async fn changed(&self, given: Parameters) -> Result<Self, String> {
+    pub(crate) fn changed(&self, given: Parameters) -> Result<Self, String> {
         let mut kept = self.parameters.clone();
         let differs =
             |name| given.get(name).is_some_and(|new| Some(new) != self.parameters.get(name));
@@ -212,9 +177,7 @@ impl Target {
             kept.take("password");
         }
         let Self { may_ask_password, has_nanoseconds, .. } = *self;
-        Self { may_ask_password, has_nanoseconds, ..Self::new(given, kept)? }
-            .with_encryption()
-            .await
+        Ok(Self { may_ask_password, has_nanoseconds, ..Self::new(given, kept)? })
     }
 
     pub(crate) fn user(&self) -> &str {
@@ -229,16 +192,21 @@ impl Target {
     pub(crate) fn startup(&self) -> tokio_postgres::Config {
         let get = |name| self.parameters.get(name);
         let mut config = tokio_postgres::Config::new();
-        config
-            .ssl_mode(tokio_postgres::config::SslMode::Disable)
-            .user(self.user())
-            .dbname(self.dbname());
+        // With these, the driver sends nothing before it calls `wire::Negotiated`.
+        config.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
+        config.channel_binding(match get("channel_binding") {
+            Some("disable") => ChannelBinding::Disable,
+            Some("require") => ChannelBinding::Require,
+            _ => ChannelBinding::Prefer,
+        });
+        config.user(self.user()).dbname(self.dbname());
         config.application_name(
             get("application_name").or(get("fallback_application_name")).unwrap_or("cnosdb-cli"),
         );
         let mut options = Vec::from_iter(get("options").map(str::to_owned));
-        for name in ["datestyle", "timezone"] {
+        for name in ["datestyle", "geqo", "timezone"] {
             let escaped = get(name)
+                .filter(|value| !value.eq_ignore_ascii_case("default"))
                 .map(|value| value.replace('\\', r"\\").replace(char::is_whitespace, r"\ "));
             options.extend(escaped.map(|value| format!("-c {name}={value}")));
         }
@@ -265,6 +233,7 @@ fn servers(parameters: &Parameters) -> Result<Vec<Server>, String> {
             .map(|list| Some(list[at % list.len()]).filter(|item| !item.is_empty()));
         servers.push(Server {
             host: host.or(address).unwrap_or(DEFAULT_HOST).to_owned(),
+            is_default_host: host.or(address).is_none(),
             address: address.map(str::to_owned),
             port: port
                 .map_or(Ok(DEFAULT_PORT), str::parse)

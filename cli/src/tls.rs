@@ -1,42 +1,51 @@
-//! TLS for the connection, with libpq's modes.
+//! TLS for the connection, with libpq's modes, parameters and files.
 //!
-//! The driver never sees it, because `wire` must read the messages in plain text. So a login is not
-//! bound to its channel.
+//! The driver never sees it, because `wire` must read the messages in plain text. As in libpq, the
+//! files are read only when a server offers TLS.
+//! Invariant: an unusable file or an untrusted certificate never leads to plain text.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use certificates::{Authorities, Certificate, Verifier};
 use clap::ValueEnum;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::client::ResolvesClientCert;
+use rustls::pki_types::ServerName;
+use rustls::sign::CertifiedKey;
+use rustls::version::{TLS12, TLS13};
+use rustls::{SignatureScheme, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
-use crate::output::print_error;
+use crate::server::{Channel, ConnectError};
 use crate::target::parameters::Parameters;
-use crate::wire::Server;
 
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+/// The name of the protocol in ALPN (RFC 7301).
+const PROTOCOL: &[u8] = b"postgresql";
+const REMEDY: &str = "name its authority by sslrootcert, and connect to a host that it names";
 
 /// The options of TLS.
 #[derive(Clone)]
 pub(crate) struct TlsOptions {
-    sslmode: Option<SslMode>,
-    sslrootcert: Option<PathBuf>,
-    sslcert: Option<PathBuf>,
-    sslkey: Option<PathBuf>,
+    mode: SslMode,
+    versions: Vec<&'static SupportedProtocolVersion>,
+    parameters: Parameters,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+/// The encryption of one attempt to connect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Encryption {
+    Plain,
+    IfOffered,
+    Required,
+}
+
+#[derive(Clone, Copy, PartialEq, PartialOrd, ValueEnum)]
 enum SslMode {
     /// Plain text.
     Disable,
@@ -52,210 +61,200 @@ enum SslMode {
     VerifyFull,
 }
 
-impl SslMode {
-    fn named(name: &str) -> Result<Self, String> {
-        let known = "disable, allow, prefer, require, verify-ca, verify-full";
-        Self::from_str(name, false).map_err(|_| format!("sslmode must be one of {known}"))
-    }
-}
-
 impl TlsOptions {
-    pub(crate) fn of(parameters: &Parameters) -> Result<Self, String> {
-        let [sslrootcert, sslcert, sslkey] = ["sslrootcert", "sslcert", "sslkey"]
-            .map(|name| parameters.get(name).map(PathBuf::from));
-        if sslkey.is_some() && sslcert.is_none() {
-            return Err("--sslkey needs --sslcert".to_owned());
-        }
-        let sslmode = parameters.get("sslmode").map(SslMode::named).transpose()?;
-        Ok(Self { sslmode, sslrootcert, sslcert, sslkey })
-    }
-
-    /// Returns the ways to connect, in the order in which they are tried. `None` is plain text.
-    pub(crate) async fn choose(
-        &self,
-        servers: &[Server],
-    ) -> Result<Vec<Option<TlsConnector>>, String> {
-        let connector = match self.sslmode {
-            None => self.by_variable(servers).await?,
-            Some(SslMode::Disable) => self.connector()?,
-            Some(mode) => self.with_variables(mode).connector().or_else(|reason| {
-                let connector = self.connector().map_err(|_| reason.clone())?;
-                print_error(format_args!("WARNING:  PGSSLCERT and PGSSLKEY are ignored: {reason}"));
-                Ok::<_, String>(connector)
+    /// Checks the parameters. Opens no file.
+    pub(crate) fn from_parameters(parameters: &Parameters) -> Result<Self, String> {
+        let trusts_system = parameters.get("sslrootcert") == Some("system");
+        let mode = match parameters.get("sslmode") {
+            Some(name) => SslMode::from_str(name, false).map_err(|_| {
+                "sslmode must be one of disable, allow, prefer, require, verify-ca, verify-full"
             })?,
+            None if trusts_system => SslMode::VerifyFull,
+            None => SslMode::Prefer,
         };
-        Ok(match self.sslmode {
-            Some(SslMode::Allow) => vec![None, connector],
-            Some(SslMode::Prefer) => vec![connector, None],
-            _ => vec![connector],
-        })
+        if trusts_system && mode != SslMode::VerifyFull {
+            return Err("sslrootcert=system needs sslmode=verify-full, because public authorities sign for anybody".to_owned());
+        }
+        if parameters.get("sslnegotiation") == Some("direct") && mode < SslMode::Require {
+            return Err("sslnegotiation=direct needs sslmode=require or stronger".to_owned());
+        }
+        // The names of the versions sort as the versions do.
+        let allowed = parameters.get("ssl_min_protocol_version").unwrap_or("tlsv1.2")
+            ..=parameters.get("ssl_max_protocol_version").unwrap_or("tlsv1.3");
+        let versions = [("tlsv1.3", &TLS13), ("tlsv1.2", &TLS12)].into_iter();
+        let versions =
+            Vec::from_iter(versions.filter_map(|(name, it)| allowed.contains(&name).then_some(it)));
+        if versions.is_empty() {
+            return Err("ssl_min_protocol_version and ssl_max_protocol_version must allow TLSv1.2 or TLSv1.3".to_owned());
+        }
+        Ok(Self { mode, versions, parameters: parameters.clone() })
     }
 
-    /// Scripts may have `PGSSLMODE` set for another server. So if no server meets its demand, a
-    /// script gets a warning and connects by its options alone.
-    async fn by_variable(&self, servers: &[Server]) -> Result<Option<TlsConnector>, String> {
-        let demand = std::env::var("PGSSLMODE").unwrap_or_default();
-        if matches!(demand.as_str(), "" | "disable" | "allow" | "prefer") {
-            return self.connector();
+    /// Returns the encryptions in the order in which they are tried.
+    pub(crate) fn attempts(&self) -> &'static [Encryption] {
+        match self.mode {
+            SslMode::Disable => &[Encryption::Plain],
+            SslMode::Allow => &[Encryption::Plain, Encryption::Required],
+            SslMode::Prefer => &[Encryption::IfOffered, Encryption::Plain],
+            _ => &[Encryption::Required],
         }
-        let handshake = async {
-            let connector = self.with_variables(SslMode::named(&demand)?).connector()?;
-            let mut reasons = Vec::new();
-            for server in servers {
-                match server.connect(connector.as_ref()).await {
-                    Ok(_) => return Ok(connector),
-                    Err(error) => reasons.push(format!("connect to {server}: {error}")),
+    }
+
+    /// Asks the server for TLS and starts it, as far as `encryption` wants that.
+    pub(crate) async fn start(
+        &self,
+        mut socket: TcpStream,
+        host: &str,
+        encryption: Encryption,
+    ) -> Result<Channel, ConnectError> {
+        if encryption == Encryption::Plain {
+            return Ok(Channel::plain(socket));
+        }
+        if !self.is_direct() {
+            socket.write_all(&SSL_REQUEST).await?;
+            match socket.read_u8().await? {
+                b'S' => {}
+                b'N' if encryption == Encryption::IfOffered => return Ok(Channel::plain(socket)),
+                b'N' => {
+                    let reason = "the server offers no TLS: it needs security.certificate";
+                    return Err(ConnectError::Unusable(reason.to_owned()));
+                }
+                _ => {
+                    let reason = "the server answers the request for TLS with an error";
+                    return Err(ConnectError::Handshake(reason.to_owned()));
                 }
             }
-            Err(reasons.join("; "))
+        }
+        self.shake_hands(socket, host).await
+    }
+
+    async fn shake_hands(&self, socket: TcpStream, host: &str) -> Result<Channel, ConnectError> {
+        let authorities = self.authorities().map_err(ConnectError::Unusable)?;
+        let (verifies, checks_host) = (authorities.is_some(), self.mode == SslMode::VerifyFull);
+        let key = self.identity().map_err(ConnectError::Unusable)?;
+        let identity = Arc::new(Identity { key, is_sent: AtomicBool::new(false) });
+        let mut config =
+            Verifier { authorities, checks_host, trusts_listed: false, remedy: REMEDY }
+                .into_builder(&self.versions)
+                .with_client_cert_resolver(Arc::<Identity>::clone(&identity));
+        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        config.enable_sni = self.parameters.get("sslsni") != Some("0");
+        let name = match ServerName::try_from(host.to_owned()) {
+            Ok(name) => name,
+            Err(error) if checks_host => return Err(ConnectError::Unusable(error.to_string())),
+            Err(_) => socket.peer_addr()?.ip().into(),
         };
-        handshake.await.or_else(|reason| {
-            print_error(format_args!(
-                "WARNING:  PGSSLMODE={demand} cannot be met: {reason}; connecting in plain text, which --sslmode would refuse"
-            ));
-            self.connector()
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
+        let stream = stream.map_err(|error| match verifies {
+            true => ConnectError::Unusable(describe(&error)),
+            false => ConnectError::Handshake(describe(&error)),
+        })?;
+        let session = stream.get_ref().1;
+        if self.is_direct() && session.alpn_protocol() != Some(PROTOCOL) {
+            let reason = "the server does not take sslnegotiation=direct";
+            return Err(ConnectError::Unusable(reason.to_owned()));
+        }
+        let certificate = session.peer_certificates().and_then(<[_]>::first);
+        Ok(Channel {
+            is_encrypted: true,
+            end_point: certificate.and_then(|encoded| Certificate::parse(encoded)?.end_point()),
+            has_sent_certificate: identity.is_sent.load(Ordering::Relaxed),
+            socket: Box::new(stream),
         })
     }
 
-    /// Takes the files that no option names from libpq's variables.
-    fn with_variables(&self, mode: SslMode) -> Self {
-        let file = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let mut options = Self { sslmode: Some(mode), ..self.clone() };
-        if matches!(mode, SslMode::VerifyCa | SslMode::VerifyFull) && options.sslrootcert.is_none()
+    fn is_direct(&self) -> bool {
+        self.parameters.get("sslnegotiation") == Some("direct")
+    }
+
+    /// Returns the file that a parameter names, or else the usual one if it exists.
+    fn file(&self, parameter: &str, usual: &str) -> Option<PathBuf> {
+        self.parameters.get(parameter).map(PathBuf::from).or_else(|| {
+            let path = std::env::home_dir()?.join(".postgresql").join(usual);
+            path.is_file().then_some(path)
+        })
+    }
+
+    /// Returns the authorities that must have signed the server's certificate, in any mode.
+    fn authorities(&self) -> Result<Option<Authorities>, String> {
+        let folder = self.parameters.get("sslcrldir").map(Path::new);
+        let names_lists = folder.is_some() || self.parameters.get("sslcrl").is_some();
+        let mut authorities = match self.file("sslrootcert", "root.crt") {
+            Some(path) if path == Path::new("system") => Authorities::from_system(),
+            Some(path) => {
+                Authorities::from_file(&path).map_err(|error| format!("sslrootcert: {error}"))?
+            }
+            None if self.mode >= SslMode::VerifyCa || names_lists => {
+                return Err("verify-ca, verify-full and sslcrl need authorities: give sslrootcert a file or \"system\", or create ~/.postgresql/root.crt".to_owned());
+            }
+            None => return Ok(None),
+        };
+        let mut lists = folder.map(revocation_lists_in).transpose()?.unwrap_or_default();
+        if folder.is_none() || self.parameters.get("sslcrl").is_some() {
+            lists.extend(self.file("sslcrl", "root.crl"));
+        }
+        for path in lists {
+            authorities.add_revocation_lists(&path).map_err(|error| format!("sslcrl: {error}"))?;
+        }
+        Ok(Some(authorities))
+    }
+
+    /// Returns the certificate to log in with. Its own file has the key, unless another does.
+    fn identity(&self) -> Result<Option<Arc<CertifiedKey>>, String> {
+        if self.parameters.get("sslcertmode") == Some("disable") {
+            return Ok(None);
+        }
+        let Some(chain) = self.file("sslcert", "postgresql.crt") else { return Ok(None) };
+        let read = |key: &Path| certificates::read_identity(&chain, key);
+        let identity = match (self.parameters.get("sslkey"), self.file("sslkey", "postgresql.key"))
         {
-            let usual = std::env::home_dir().map(|home| home.join(".postgresql/root.crt"));
-            options.sslrootcert = file("PGSSLROOTCERT").or(usual.filter(|path| path.is_file()));
-        }
-        if options.sslcert.is_none() {
-            (options.sslcert, options.sslkey) = (file("PGSSLCERT"), file("PGSSLKEY"));
-        }
-        options
-    }
-
-    /// Returns what encrypts connections; `None` for plain text.
-    ///
-    /// # Errors
-    /// A file that is unusable, or would not be used.
-    fn connector(&self) -> Result<Option<TlsConnector>, String> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions of TLS");
-        let builder = match (self.sslmode.unwrap_or(SslMode::Disable), &self.sslrootcert) {
-            (SslMode::Disable, None) if self.sslcert.is_some() => {
-                return Err("--sslcert needs --sslmode require or verify-full".to_owned());
-            }
-            (SslMode::Disable, None) => return Ok(None),
-            (SslMode::Disable, Some(_)) => {
-                return Err("--sslrootcert goes with --sslmode verify-full".to_owned());
-            }
-            (SslMode::VerifyCa | SslMode::VerifyFull, None) => {
-                return Err(
-                    "verify-ca and verify-full need --sslrootcert or PGSSLROOTCERT".to_owned()
-                );
-            }
-            (SslMode::VerifyFull, Some(file)) => builder.with_root_certificates(read_roots(file)?),
-            (_, file) => {
-                let roots = file.as_deref().map(read_roots).transpose()?;
-                builder
-                    .dangerous()
-                    .with_custom_certificate_verifier(Arc::new(AnyName { algorithms, roots }))
-            }
+            (Some(key), _) => read(Path::new(key)),
+            (None, Some(usual)) => read(&chain).or_else(|_| read(&usual)),
+            (None, None) => read(&chain),
         };
-        let config = match &self.sslcert {
-            None => builder.with_no_client_auth(),
-            Some(file) => {
-                let chain = read_certificates(file)?;
-                let key_file = self.sslkey.as_ref().unwrap_or(file);
-                let key = PrivateKeyDer::from_pem_file(key_file).map_err(|error| {
-                    format!("{}: no private key for --sslkey: {error}", key_file.display())
-                })?;
-                builder.with_client_auth_cert(chain, key).map_err(|error| {
-                    format!("{}: it holds no certificate for the key: {error}", file.display())
-                })?
-            }
-        };
-        Ok(Some(TlsConnector::from(Arc::new(config))))
+        Ok(Some(Arc::new(identity.map_err(|error| format!("sslcert and sslkey: {error}"))?)))
     }
 }
 
-fn read_roots(file: &Path) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(read_certificates(file)?).0 == 0 {
-        return Err(format!("{}: it holds no certificate in PEM", file.display()));
+/// Returns the lists that `openssl rehash` has linked in a folder, such as `1a2b3c4d.r0`.
+fn revocation_lists_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let at = |reason: &dyn std::fmt::Display| format!("sslcrldir: {}: {reason}", folder.display());
+    let mut lists = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(|error| at(&error))? {
+        let path = entry.map_err(|error| at(&error))?.path();
+        let number = path.extension().and_then(|ending| ending.to_str()?.strip_prefix('r'));
+        if number.is_some_and(|number| number.parse::<u32>().is_ok()) {
+            lists.push(path);
+        }
     }
-    Ok(roots)
-}
-
-fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-    certificates.map_err(|error| format!("{}: {error}", file.display()))
-}
-
-/// Asks the server for TLS and starts it. It never falls back to plain text.
-pub(crate) async fn start(
-    mut socket: TcpStream,
-    host: &str,
-    connector: &TlsConnector,
-) -> io::Result<TlsStream<TcpStream>> {
-    socket.write_all(&SSL_REQUEST).await?;
-    if socket.read_u8().await? != b'S' {
-        return Err(io::Error::other("the server offers no TLS: it needs security.certificate"));
+    if lists.is_empty() {
+        return Err(at(&"it has no revocation list: run openssl rehash on it"));
     }
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    connector.connect(name, socket).await
+    Ok(lists)
 }
 
-/// Accepts a certificate for any host, if the server has its key.
+/// Describes a failed handshake, without the prefix that rustls gives the verifier's reasons.
+fn describe(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::Other(reason)) => reason.to_string(),
+        _ => format!("TLS has failed: {error}"),
+    }
+}
+
+/// The client's certificate, and whether the server has asked for it.
 #[derive(Debug)]
-struct AnyName {
-    algorithms: WebPkiSupportedAlgorithms,
-    /// The authorities of which one must have signed it.
-    roots: Option<RootCertStore>,
+struct Identity {
+    key: Option<Arc<CertifiedKey>>,
+    is_sent: AtomicBool,
 }
 
-impl ServerCertVerifier for AnyName {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(roots) = &self.roots {
-            let parsed = ParsedCertificate::try_from(certificate)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )?;
-        }
-        Ok(ServerCertVerified::assertion())
+impl ResolvesClientCert for Identity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.is_sent.store(self.key.is_some(), Ordering::Relaxed);
+        self.key.clone()
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+    fn has_certs(&self) -> bool {
+        self.key.is_some()
     }
 }

@@ -3,69 +3,39 @@
 //!
 //! It also drops a ReadyForQuery that answers nothing. When the server refuses to begin a COPY FROM STDIN, the driver
 //! sends a second Sync, does not expect its answer, and would close the connection.
+//!
+//! It withholds a request for authentication that the user has ruled out.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::future::Ready;
+use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
-use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsConnector;
+use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::authentication::LoginDemands;
+use crate::server::{Channel, Socket};
+
 /// A message begins with its type and its length, which counts itself.
 const HEADER_BYTES: usize = 5;
+const AUTHENTICATION: u8 = b'R';
 const READY_FOR_QUERY: u8 = b'Z';
 const COMMAND_COMPLETE: u8 = b'C';
 const DATA_ROW: u8 = b'D';
 /// Notices, changed settings and notifications come at any time.
 const ASYNCHRONOUS: [u8; 3] = *b"NSA";
 
-/// A TCP or Unix socket.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
-
-/// Where a server listens.
-#[derive(Clone)]
-pub(crate) struct Server {
-    /// A name, or the folder of a socket.
-    pub(crate) host: String,
-    /// Takes the place of a lookup of the name.
-    pub(crate) address: Option<String>,
-    pub(crate) port: u16,
-}
-
-impl fmt::Display for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
-    }
-}
-
-impl Server {
-    /// Connects to the host, or to the socket in the folder, which is never encrypted.
-    pub(crate) async fn connect(&self, tls: Option<&TlsConnector>) -> io::Result<Box<dyn Socket>> {
-        let (address, port) = (self.address.as_deref().unwrap_or(&self.host), self.port);
-        if address.starts_with('/') {
-            return Ok(Box::new(UnixStream::connect(format!("{address}/.s.PGSQL.{port}")).await?));
-        }
-        let socket =
-            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await??;
-        socket.set_nodelay(true)?;
-        let Some(tls) = tls else { return Ok(Box::new(socket)) };
-        let encrypted = Box::pin(crate::tls::start(socket, &self.host, tls));
-        Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, encrypted).await??))
-    }
-}
-
 /// What the server has said and the driver does not report.
 #[derive(Default)]
 pub(crate) struct Status {
     pub(crate) in_transaction: AtomicBool,
+    /// The verdict on the first request for authentication, once that has come.
+    pub(crate) login_request: OnceLock<Result<(), String>>,
     tags: Mutex<VecDeque<String>>,
 }
 
@@ -79,12 +49,33 @@ impl Status {
 /// A socket whose incoming messages are watched.
 pub(crate) struct Wire {
     socket: Box<dyn Socket>,
+    end_point: Option<Vec<u8>>,
     messages: Messages,
 }
 
+/// Stands in for the driver's handshake, which is over, so that the driver can bind its login.
+pub(crate) struct Negotiated;
+
 impl Wire {
-    pub(crate) fn new(socket: Box<dyn Socket>, status: Arc<Status>) -> Self {
-        Self { socket, messages: Messages { status, ..Messages::default() } }
+    pub(crate) fn new(channel: Channel, status: Arc<Status>, demands: LoginDemands) -> Self {
+        let Channel { socket, end_point, .. } = channel;
+        Self { socket, end_point, messages: Messages { status, demands, ..Messages::default() } }
+    }
+}
+
+impl TlsConnect<Wire> for Negotiated {
+    type Stream = Wire;
+    type Error = Infallible;
+    type Future = Ready<Result<Wire, Infallible>>;
+
+    fn connect(self, wire: Wire) -> Self::Future {
+        std::future::ready(Ok(wire))
+    }
+}
+
+impl TlsStream for Wire {
+    fn channel_binding(&self) -> ChannelBinding {
+        self.end_point.clone().map_or(ChannelBinding::none(), ChannelBinding::tls_server_end_point)
     }
 }
 
@@ -92,6 +83,9 @@ impl Wire {
 #[derive(Default)]
 struct Messages {
     status: Arc<Status>,
+    demands: LoginDemands,
+    /// The part of the first request for authentication that has come.
+    request: Vec<u8>,
     /// The part of a tag that has come.
     tag: Vec<u8>,
     /// Whether the unread tags are those of an earlier request.
@@ -122,6 +116,8 @@ impl Messages {
                 self.body_left -= count;
                 if self.header[0] == COMMAND_COMPLETE {
                     self.read_tag(&bytes[at..at + count]);
+                } else if self.header[0] == AUTHENTICATION {
+                    self.read_request(&bytes[at..at + count]);
                 }
                 count
             };
@@ -142,6 +138,13 @@ impl Messages {
         let count = 1 + u32::from_be_bytes(length) as usize;
         let follows_row = self.header[0] == DATA_ROW && self.header_read + self.body_left == 0;
         (follows_row && kind == DATA_ROW && count <= bytes.len()).then_some(count)
+    }
+
+    fn read_request(&mut self, bytes: &[u8]) {
+        self.request.extend(bytes.iter().take(size_of::<u32>() - self.request.len()));
+        if let Some(code) = self.request.first_chunk().copied().map(u32::from_be_bytes) {
+            self.status.login_request.get_or_init(|| self.demands.check_request(code));
+        }
     }
 
     fn read_tag(&mut self, bytes: &[u8]) {
@@ -183,6 +186,10 @@ impl AsyncRead for Wire {
             ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
             let has_ended = buffer.filled().len() == before;
             let passed = self.messages.filter(&mut buffer.filled_mut()[before..]);
+            if let Some(Err(reason)) = self.messages.status.login_request.get() {
+                buffer.set_filled(before);
+                return Poll::Ready(Err(io::Error::other(reason.clone())));
+            }
             buffer.set_filled(before + passed);
             // Returning no bytes would mean the end.
             if passed > 0 || has_ended {

@@ -5,21 +5,14 @@
 
 use std::sync::Arc;
 
+use model::time::SECOND_NS;
 use pgwire::tokio::TlsAcceptor;
-use query::Zone;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::sync::watch;
-
-use crate::channel_binding::{element, end_point};
-
-/// The DER tag of a certificate's version, which version 1 leaves out.
-const VERSION_TAG: u8 = 0xa0;
-/// The length of a DER time with a year of two digits: `YYMMDDHHMMSSZ`.
-const SHORT_TIME_BYTES: usize = 13;
 
 /// The certificate that new connections get.
 pub type Certificates = watch::Receiver<Arc<Certificate>>;
@@ -37,6 +30,8 @@ pub struct Certificate {
 pub enum CertificateError {
     /// The chain is unreadable, or does not fit the key.
     Chain(String),
+    /// The certificate is of this version of X.509, which most clients refuse, instead of 3.
+    Version(u8),
     /// The key is unreadable.
     Key(String),
     /// The authorities of clients are unreadable.
@@ -57,7 +52,13 @@ impl Certificate {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
         let chain = chain.map_err(|error| bad_chain(&error))?;
         let own = chain.first().ok_or_else(|| bad_chain(&"it holds no certificate in PEM"))?;
-        let (end_point, expires_ns) = (end_point(own), expires_ns(own));
+        let own = certificates::Certificate::parse(own);
+        let own = own.ok_or_else(|| bad_chain(&"its first certificate is malformed"))?;
+        if own.version() < 3 {
+            return Err(CertificateError::Version(own.version()));
+        }
+        let end_point = own.end_point();
+        let expires_ns = own.validity().and_then(|seconds| seconds.end().checked_mul(SECOND_NS));
         let key = PrivateKeyDer::from_pem_slice(key);
         let key = key.map_err(|error| CertificateError::Key(error.to_string()))?;
         let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
@@ -126,23 +127,4 @@ fn acceptor(
     }
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     TlsAcceptor::from(Arc::new(config))
-}
-
-/// Reads `notAfter` (RFC 5280, 4.1).
-fn expires_ns(certificate: &[u8]) -> Option<i64> {
-    let (mut fields, _) = element(element(certificate)?.0)?;
-    // The version, the serial number, the algorithm and the issuer stand before the validity.
-    for _ in 0..3 + usize::from(fields.first() == Some(&VERSION_TAG)) {
-        fields = element(fields)?.1;
-    }
-    let (_not_before, rest) = element(element(fields)?.0)?;
-    let time = std::str::from_utf8(element(rest)?.0).ok()?;
-    let time = match time.len() {
-        SHORT_TIME_BYTES if time < "50" => format!("20{time}"),
-        SHORT_TIME_BYTES => format!("19{time}"),
-        _ => time.to_owned(),
-    };
-    let date = [time.get(..4)?, time.get(4..6)?, time.get(6..8)?].join("-");
-    let clock = [time.get(8..10)?, time.get(10..12)?, time.get(12..14)?].join(":");
-    query::parse_zoned_timestamp(&format!("{date} {clock}"), &Zone::named("UTC")?, 0)
 }

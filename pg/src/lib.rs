@@ -13,7 +13,6 @@
 //! | `auth`       | SCRAM-SHA-256 and loopback trust                                       |
 //! | `starting`   | the refusal of clients while the node starts                           |
 //! | `certificate` | the server's certificate, which can be renewed                        |
-//! | `channel_binding` | what binds a login to its encrypted channel                       |
 //! | `simple`     | the simple query protocol                                              |
 //! | `extended`   | parse, bind, describe, execute                                         |
 //! | `copy`       | COPY, both ways                                                        |
@@ -28,7 +27,6 @@
 
 mod auth;
 mod certificate;
-mod channel_binding;
 mod connection;
 mod copy;
 mod data_rows;

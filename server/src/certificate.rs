@@ -62,6 +62,12 @@ impl Contents {
                 "security.certificate: {}: {why}; it must be the PEM chain of the key {}",
                 security.certificate, security.private_key
             ),
+            CertificateError::Version(version) => format!(
+                "security.certificate: {}: it is of X.509 version {version}, and must be of version 3; \
+                 sign it again with an extension, such as a subjectAltName in the -extfile of \
+                 openssl x509 -req",
+                security.certificate
+            ),
             CertificateError::ClientAuthorities(why) => format!(
                 "security.client_ca_file: {}: {why}; it must hold PEM certificates of authorities",
                 security.client_ca_file

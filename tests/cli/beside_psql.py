@@ -74,6 +74,15 @@ class Clients(unittest.TestCase):
             (True, ["host=db.invalid hostaddr=127.0.0.1 target_session_attrs=prefer-standby keepalives=1"], {}),
             (True, ["service=plant dbname=public"], {}),
             (True, [], {"PGSERVICE": "plant", "PGTZ": "Europe/Berlin", "PGDATESTYLE": "ISO, DMY"}),
+            (True, [], {"PGOPTIONS": "-c timezone=Asia/Tokyo", "PGTZ": "default"}),
+            (True, [], {"PGOPTIONS": "-c timezone=Asia/Tokyo", "PGTZ": "Europe/Berlin", "PGGEQO": "off"}),
+            (True, ["-U", "ann"], {"PGPASSWORD": "", "PGPASSFILE": "passwords"}),
+            (True, ["keepalives_idle=5 keepalives_interval=1 keepalives_count=2 tcp_user_timeout=9000"], {}),
+            (False, ["keepalives_idle=soon"], {}),
+            (False, [], {"PGSERVICE": "missing"}),
+            (False, [], {"PGTARGETSESSIONATTRS": "standby"}),
+            (False, [], {"PGGSSENCMODE": "require"}),
+            (False, [], {"PGREQUIRESSL": "1"}),
             (False, ["service=missing"], {}),
             (False, ["target_session_attrs=standby"], {}),
             (False, ["channel_binding=require"], {}),
@@ -81,10 +90,16 @@ class Clients(unittest.TestCase):
             (False, [], {"PGSSLMODE": "require"}),
         ]:
             with self.subTest(arguments=arguments, variables=variables):
-                clients = [self.node.cli, "--libpq-env"], ["psql"]
+                clients = [self.node.cli], ["psql"]
                 ours, theirs = (self.call(*one, "-XAtc", WHO, *arguments, PGAPPNAME="test", **variables) for one in clients)
                 self.assertEqual((ours.stdout, ours.returncode), (theirs.stdout, theirs.returncode), ours.stderr)
                 self.assertEqual(ours.returncode == 0, succeeds, ours.stderr)
+
+    def test_without_a_host_the_password_of_localhost_is_used(self):
+        self.db.execute("CREATE USER ann PASSWORD 'secret'; ALTER TENANT cnosdb ADD USER ann AS owner")
+        (self.node.folder / ".pgpass").write_text("localhost:*:*:ann:secret\n*:*:*:*:wrong\n")
+        (self.node.folder / ".pgpass").chmod(0o600)
+        self.assertEqual(self.cli("-U", "ann", "-Atc", "SELECT current_user", PGHOST=""), "ann\n")
 
     def test_a_plain_dump_runs_as_a_script(self):
         self.db.execute(METERS)
@@ -96,7 +111,7 @@ class Clients(unittest.TestCase):
 
     def test_released_scripts_keep_their_output(self):
         script = "\\echo 'a'  :USER \\n\nCREATE DATABASE ready;\n\\format csv\nSELECT current_setting('timezone') AS zone, '' AS e;"
-        self.assertEqual(self.cli(typed=script, PGTZ="Asia/Tokyo", PGSERVICE="x"), "'a'  :USER \\n\nOK, 0 rows\nzone,e\nUTC,\"\"\n")
+        self.assertEqual(self.cli(typed=script), "'a'  :USER \\n\nOK, 0 rows\nzone,e\nUTC,\"\"\n")
         self.assertEqual(self.cli("-f", "-", "-c", "\\echo 1", typed="\\echo 2"), "1\n2\n")
         self.assertEqual(self.cli("ready", typed="SELECT 1"), "")
         self.assertEqual(self.call(self.node.cli, "-d", "", "-c", "SELECT 1").returncode, 2)

@@ -64,7 +64,7 @@ class Server:
     def join(self, *seeds, roles="meta,data,query"):
         (self.folder / "secret").write_text("s" * 32)
         self.arguments += ["--rpc-addr", self.address("rpc"), "--cluster-secret-file", self.folder / "secret", "--roles", roles]
-        self.arguments += [f"--join={seed.address('rpc')}" for seed in seeds]
+        self.arguments += [f"--join={seed.address('rpc')}" for seed in seeds] or ["--found"]
         return self
 
     def start(self, ports=("pg", "http", "status")):
@@ -269,10 +269,10 @@ def test_alone_our_client_encrypts_and_checks_the_certificate_as_it_is_told(stac
         make_certificate(node.folder, name, 2)
     node.start().ready()
     verified = ["--sslmode=verify-full", f"--sslrootcert={node.folder}/own.pem"]
-    assert "requires TLS" in said() and " 42" in said("--sslmode=require") and " 42" in said(*verified)
+    assert "requires TLS" in said("--sslmode=disable") and " 42" in said() and " 42" in said("--sslmode=require") and " 42" in said(*verified)
     assert "not valid for name" in said(*verified, host="localhost")
     assert "invalid peer certificate" in said("--sslmode=verify-full", f"--sslrootcert={node.folder}/other.pem")
-    assert "goes with" in said(verified[1])
+    assert " 42" in said(verified[1])
     assert " 42" in said("--sslmode=allow") and " 42" in said("--sslmode=prefer")
     for mode in "--sslmode=require", "--sslmode=verify-ca":
         assert " 42" in said(mode, verified[1], host="localhost")

@@ -659,7 +659,7 @@ class FromMariadb(unittest.TestCase):
         settings = f"[files]\nurls = ['mysql://127.0.0.1:{old.port}']\n[connections.old]\nurl = '{url}'\nkeys_file = '{keys}'\nca_file = '{authority.file}'"
         db, notices = cluster.add(settings=settings).connect(options="-c search_path=shop -c cnosdb.dialect=postgresql"), []
         db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        for source, said in (f"'{url}' {LOGIN}", "Access denied"), (f"'{url}?sslmode=verify-full' {LOGIN}", "certificate"), ("'old'", "as_text"):
+        for source, said in (f"'{url}?sslmode=disable' {LOGIN}", "Access denied"), (f"'{url}?sslmode=verify-full' {LOGIN}", "certificate"), ("'old'", "as_text"):
             with self.assertRaisesRegex(psycopg.Error, said):
                 db.execute(f"COPY INTO DATABASE shop FROM {source}")
         db.execute("COPY INTO DATABASE shop FROM 'old' WITH (as_text = '*.day')")

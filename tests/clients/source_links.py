@@ -91,12 +91,29 @@ class Links(unittest.TestCase):
         cases = [(bound, self.root, ""), (bound.replace("reader@", "root@"), self.root, "needs a login by scram"), (url + "verify-full", certificate, "")]
         self.assert_copies([*cases, (url + "verify-full", self.root, "subjectAltName"), (url + "verify-ca", self.stranger, "certificate")])
 
+    def test_postgresql_is_read_over_tls_by_default_unless_it_admits_only_plain_text(self):
+        certificate, key = self.signed("old", "-subj", "/CN=127.0.0.1")
+        old = self.enterContext(publisher())
+        old.execute(f"CREATE TABLE t AS SELECT 1 AS n; CREATE USER plain PASSWORD $${PASSWORD}$$ IN ROLE pg_read_all_data")
+        data = pathlib.Path(old.execute("SHOW data_directory").fetchone()[0])
+        for file, name in (certificate, "server.crt"), (key, "server.key"):
+            os.chown(shutil.copy(file, data / name), data.stat().st_uid, -1)
+        rules = "hostssl all reader all scram-sha-256", "hostnossl all plain all scram-sha-256", "host all root all trust"
+        (data / "pg_hba.conf").write_text("\n".join(rules))
+        old.execute("ALTER SYSTEM SET ssl = on")
+        old.execute("SELECT pg_reload_conf()")
+        until(lambda: old.execute("SHOW ssl").fetchone() == ("on",))
+        url = f"postgres://reader@127.0.0.1:{old.info.port}/{old.info.dbname}"
+        cases = [(url, None, ""), (url.replace("reader@", "plain@"), None, ""), (url + "?sslmode=disable", None, "no encryption")]
+        self.assert_copies([*cases, (url + "?sslmode=verify-full", self.root, ""), (url + "?sslmode=require", None, "certificate")])
+
     def test_mariadb_needs_no_name_in_its_certificate_with_verify_ca(self):
         certificate, key = self.signed("nameless", "-copy_extensions", "copy")
         old = Mariadb(self.cluster.stack, f"--ssl-cert={certificate}", f"--ssl-key={key}")
         old.execute(f'CREATE DATABASE d; CREATE TABLE d.t AS SELECT 1 AS n; GRANT SELECT ON d.* TO reader IDENTIFIED BY "{PASSWORD}" REQUIRE SSL')
         url = f"mysql://reader@127.0.0.1:{old.port}/d?sslmode=verify-"
-        self.assert_copies([(url + "ca", self.root, ""), (url + "full", self.root, "sslmode=verify-ca"), (url + "ca", self.stranger, "certificate")])
+        by_default = [(url.partition("?")[0], None, ""), (url.replace("verify-", "disable"), None, "Access denied")]
+        self.assert_copies([*by_default, (url + "ca", self.root, ""), (url + "full", self.root, "sslmode=verify-ca"), (url + "ca", self.stranger, "certificate")])
 
     def test_only_a_connection_that_asks_for_it_goes_through_https_proxy(self):
         authority = authorities.Authority(self.folder, "authority")

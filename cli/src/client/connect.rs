@@ -1,19 +1,21 @@
 //! Opens a connection: to the first server of a target that takes it.
 
 use std::error::Error as _;
+use std::io;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use tokio::sync::mpsc;
+use tokio_postgres::AsyncMessage;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{AsyncMessage, NoTls};
-use tokio_rustls::TlsConnector;
 
 use super::Client;
 use crate::errors::describe;
 use crate::password::{self, Login};
+use crate::server::{Channel, ConnectError};
 use crate::target::Target;
-use crate::wire::{Status, Wire};
+use crate::tls::Encryption;
+use crate::wire::{Negotiated, Status, Wire};
 
 /// Notices that may wait to be printed; more are dropped.
 const NOTICES_MAX: usize = 1_024;
@@ -24,7 +26,7 @@ struct Refused {
     message: String,
 }
 
-/// Of two attempts on one server, the greater cause is reported.
+/// Of two attempts on one server, the greater cause counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     /// The next server is tried.
@@ -80,6 +82,7 @@ impl Client {
         if target.parameters.get("password").is_none() {
             let login = Login {
                 host: &server.host,
+                is_local: server.is_default_host || server.host.starts_with('/'),
                 port: server.port,
                 dbname: target.dbname(),
                 user: target.user(),
@@ -97,36 +100,56 @@ impl Client {
         }
     }
 
-    /// Tries each encryption that the target allows.
+    /// Tries the encryptions that the target allows, as long as the next one might help.
     async fn negotiate(target: &Target) -> Result<Self, Refused> {
         let timed_out = || unavailable(target, "no answer in time");
-        let mut refusal = timed_out();
-        for tls in &target.encryptions {
-            let opened =
-                tokio::time::timeout(target.timeout, Self::open(target, tls.clone())).await;
-            match opened.map_err(|_| timed_out())? {
+        let (mut cause, mut messages) = (Cause::Unavailable, Vec::new());
+        for &encryption in target.tls.attempts() {
+            let attempt = async {
+                match target.servers[0].connect(target, encryption).await {
+                    Ok(channel) => {
+                        // Without TLS, the first attempt of `prefer` is the same as its second.
+                        let has_other = channel.is_encrypted || encryption == Encryption::Plain;
+                        (Box::pin(Self::open(target, channel)).await, has_other)
+                    }
+                    Err(error) => {
+                        let has_other = matches!(error, ConnectError::Handshake(_));
+                        (Err(unavailable(target, error)), has_other)
+                    }
+                }
+            };
+            let attempt = tokio::time::timeout(target.timeout, attempt).await;
+            let (outcome, has_other) = attempt.map_err(|_| timed_out())?;
+            match outcome {
                 Err(next) if next.cause <= Cause::NotAdmitted => {
-                    refusal = std::cmp::max_by_key(refusal, next, |refused| refused.cause);
+                    cause = cause.max(next.cause);
+                    messages.push(next.message);
                 }
                 outcome => return outcome,
             }
+            if !has_other {
+                break;
+            }
         }
-        Err(refusal)
+        messages.dedup();
+        Err(Refused { cause, message: messages.join("\n") })
     }
 
-    async fn open(target: &Target, tls: Option<TlsConnector>) -> Result<Self, Refused> {
+    async fn open(target: &Target, channel: Channel) -> Result<Self, Refused> {
+        target.demands.check_channel(&channel).map_err(|reason| denied(target, reason))?;
         let mut config = target.startup();
         if let Some(password) =
             target.parameters.get("password").or(target.found_password.as_deref())
         {
             config.password(password);
         }
-        let socket = target.servers[0].connect(tls.as_ref()).await;
+        let encryption =
+            if channel.is_encrypted { Encryption::Required } else { Encryption::Plain };
         let status = Arc::<Status>::default();
-        let wire =
-            Wire::new(socket.map_err(|error| unavailable(target, error))?, Arc::clone(&status));
-        let connected = config.connect_raw(wire, NoTls).await;
-        let (client, mut connection) = connected.map_err(|error| refusal(target, &error))?;
+        let wire = Wire::new(channel, Arc::clone(&status), target.demands.clone());
+        let connected = config.connect_raw(wire, Negotiated).await;
+        let (client, mut connection) =
+            connected.map_err(|error| refusal(target, &error, &status))?;
         let version = connection.parameter("server_version").unwrap_or_default().to_owned();
         let (sender, notices) = mpsc::channel(NOTICES_MAX);
         tokio::spawn(async move {
@@ -144,7 +167,7 @@ impl Client {
             drop(client.simple_query("SET timestamp_precision = 9").await);
         }
         let dbname = target.dbname().to_owned();
-        Ok(Self { client, notices, status, target: target.clone(), tls, dbname, version })
+        Ok(Self { client, notices, status, target: target.clone(), encryption, dbname, version })
     }
 
     /// Returns whether the session meets `target_session_attrs`.
@@ -167,13 +190,33 @@ fn unavailable(target: &Target, reason: impl std::fmt::Display) -> Refused {
     }
 }
 
-fn refusal(target: &Target, error: &tokio_postgres::Error) -> Refused {
+fn denied(target: &Target, reason: impl std::fmt::Display) -> Refused {
+    Refused { cause: Cause::Denied, ..unavailable(target, reason) }
+}
+
+/// Returns whether the server has gone away.
+fn is_disconnect(error: &tokio_postgres::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof};
+    let kind = error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind);
+    error.is_closed()
+        || matches!(kind, Some(BrokenPipe | ConnectionReset | TimedOut | UnexpectedEof))
+}
+
+fn refusal(target: &Target, error: &tokio_postgres::Error, status: &Status) -> Refused {
     let cause = match error.code() {
         None if error.source().is_some_and(|cause| cause.to_string() == "password missing") => {
             let reason = "the server wants a password; set PGPASSWORD, or use ~/.pgpass";
             return Refused { cause: Cause::NeedsPassword, ..unavailable(target, reason) };
         }
-        None => return unavailable(target, error),
+        None => {
+            let reason = error.source().map_or(error.to_string(), |it| format!("{error}: {it}"));
+            return match status.login_request.get() {
+                Some(Err(reason)) => denied(target, reason),
+                // The server has not proved itself, so it gets no second try in plain text.
+                Some(Ok(())) if !is_disconnect(error) => denied(target, reason),
+                _ => unavailable(target, reason),
+            };
+        }
         Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS) => Cause::Unavailable,
         Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) => Cause::NotAdmitted,
         Some(_) => Cause::Denied,

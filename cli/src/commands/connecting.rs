@@ -31,7 +31,7 @@ impl Shell {
             let pairs = ["dbname", "user", "host", "port"].into_iter().zip(&words);
             pairs.filter(|(_, word)| *word != "-").for_each(|(name, word)| given.set(name, word));
         }
-        Client::connect(self.client.target.changed(given).await?).await
+        Client::connect(self.client.target.changed(given)?).await
     }
 
     pub(super) async fn change_tenant(&mut self, tenant: &str) -> Result<(), String> {

@@ -1,4 +1,5 @@
-//! libpq's parameters of a connection, from a URL, a `key=value` string or a service file.
+//! libpq's parameters of a connection, from a URL, a `key=value` string, a service file or the
+//! environment.
 //!
 //! The driver's own parser knows neither services, nor certificates, nor three of the modes of TLS.
 //! Invariant: an error repeats no value, because that may be a password.
@@ -9,11 +10,52 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 
 const NAMES: &str = "application_name channel_binding client_encoding connect_timeout dbname \
-    fallback_application_name gssencmode host hostaddr load_balance_hosts options passfile password \
-    port service sslcert sslkey sslmode sslrootcert target_session_attrs user";
-/// These only tune libpq, and have no effect.
-const IGNORED_NAMES: &str = "keepalives keepalives_count keepalives_idle keepalives_interval \
-    krbsrvname sslcompression sslsni tcp_user_timeout";
+    fallback_application_name gssencmode host hostaddr keepalives keepalives_count keepalives_idle \
+    keepalives_interval load_balance_hosts min_protocol_version options passfile password port \
+    require_auth requirepeer requiressl service ssl_max_protocol_version ssl_min_protocol_version \
+    sslcert sslcertmode sslcrl sslcrldir sslkey sslmode sslnegotiation sslrootcert sslsni \
+    target_session_attrs tcp_user_timeout user";
+/// These demand nothing. They tune what the client lacks: GSSAPI, versions of the protocol after
+/// 3.0, compression, and encrypted keys.
+const IGNORED_NAMES: &str =
+    "gssdelegation gsslib krbsrvname max_protocol_version sslcompression sslpassword";
+
+/// `PGSSLMODE` overrides `PGREQUIRESSL`, because it comes later.
+const VARIABLES: [(&str, &str); 33] = [
+    ("application_name", "PGAPPNAME"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("client_encoding", "PGCLIENTENCODING"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("datestyle", "PGDATESTYLE"),
+    ("dbname", "PGDATABASE"),
+    ("geqo", "PGGEQO"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
+    ("min_protocol_version", "PGMINPROTOCOLVERSION"),
+    ("options", "PGOPTIONS"),
+    ("passfile", "PGPASSFILE"),
+    ("port", "PGPORT"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("requirepeer", "PGREQUIREPEER"),
+    ("requiressl", "PGREQUIRESSL"),
+    ("service", "PGSERVICE"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslcertmode", "PGSSLCERTMODE"),
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslsni", "PGSSLSNI"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("timezone", "PGTZ"),
+    ("user", "PGUSER"),
+];
 
 /// Values by name. None is empty.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +69,21 @@ impl Parameters {
             Some(url) => parameters.read_url(url)?,
             None if is_connection_string(text) => parameters.read_pairs(text)?,
             None => parameters.set("dbname", text),
+        }
+        Ok(parameters)
+    }
+
+    /// Reads libpq's variables, except those of the password and of the service files.
+    pub(super) fn from_environment() -> Result<Self, String> {
+        let mut parameters = Self::default();
+        for (name, variable) in VARIABLES {
+            let value = std::env::var_os(variable).unwrap_or_default();
+            let value = value.to_str().ok_or_else(|| format!("{variable} is not UTF-8"))?;
+            match name {
+                "requiressl" if value.starts_with('1') => parameters.set("sslmode", "require"),
+                "requiressl" => {}
+                _ => parameters.set(name, value),
+            }
         }
         Ok(parameters)
     }
@@ -91,7 +148,13 @@ impl Parameters {
             let known = NAMES.replace(' ', ", ");
             return Err(format!("a connection takes no parameter \"{name}\", but {known}"));
         }
-        self.set(name, value);
+        match (name, value) {
+            // The older spelling of sslmode.
+            ("requiressl", "1") => self.set("sslmode", "require"),
+            ("requiressl", "0" | "") => {}
+            ("requiressl", _) => return Err("requiressl must be 0 or 1".to_owned()),
+            _ => self.set(name, value),
+        }
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,7 +16,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::tls::tls_config;
+use crate::tls::{tls_config, unverified_tls_config};
 use crate::{Error, Result};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -249,13 +250,7 @@ impl Connection {
         let config = tokio::task::spawn_blocking(move || tls_config(&config))
             .await
             .map_err(Error::unavailable)??;
-        let name = ServerName::try_from(host.to_owned()).map_err(Error::invalid)?;
-        let secured =
-            timeout(CONNECT_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, socket))
-                .await;
-        secured
-            .unwrap_or_else(|late| Err(late.into()))
-            .map_err(|error| Error::unavailable(format!("TLS with {host} has failed: {error}")))
+        start_tls(config, socket, host).await
     }
 
     /// Opens a socket, with TLS from the first byte if the settings ask for it.
@@ -267,6 +262,24 @@ impl Connection {
             Ok(Box::new(socket))
         }
     }
+}
+
+/// Starts TLS on a socket, and takes any certificate. It only hides the traffic from eavesdroppers.
+pub async fn encrypt_unverified(socket: TcpStream, host: &str) -> Result<TlsStream<TcpStream>> {
+    start_tls(unverified_tls_config(), socket, host).await
+}
+
+async fn start_tls(
+    config: ClientConfig,
+    socket: TcpStream,
+    host: &str,
+) -> Result<TlsStream<TcpStream>> {
+    let name = ServerName::try_from(host.to_owned()).map_err(Error::invalid)?;
+    let secured =
+        timeout(CONNECT_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, socket)).await;
+    secured
+        .unwrap_or_else(|late| Err(late.into()))
+        .map_err(|error| Error::unavailable(format!("TLS with {host} has failed: {error}")))
 }
 
 pub(crate) fn unreadable(path: &Path, reason: impl fmt::Display) -> Error {

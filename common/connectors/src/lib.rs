@@ -26,6 +26,7 @@ mod tls;
 
 pub use connection::{
     Address, Connection, ConnectionConfig, Connections, Credentials, Sasl, Socket, Stream, System,
+    encrypt_unverified,
 };
 pub use consumer::{Batch, Consumer, Headers, Message, MessageId, Start, Topics};
 pub use error::{Error, Result};

@@ -151,6 +151,16 @@ fn connections_flags_and_scripts_are_those_of_psql() {
 }
 
 #[test]
+fn certificates_are_those_of_psql_and_each_demand_is_met_or_refused() {
+    crate::clients::unittest("cli/tls.py", &[]);
+}
+
+#[test]
+fn the_container_generates_the_first_password() {
+    crate::clients::unittest("cli/first_password.py", &[]);
+}
+
+#[test]
 fn the_prompt_shows_a_tenant_whole_and_goes_on_through_another_node() {
     crate::clients::unittest("cli/at_the_prompt.py", &[]);
 }

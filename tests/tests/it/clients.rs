@@ -429,8 +429,8 @@ fn psql_connects_over_tls_and_checks_the_certificate() {
     };
     assert_eq!(demanding(server.port, &[]), (true, String::new()));
     let without_tls = Server::start(&folder.path().join("plain"));
-    let (has_run, warning) = demanding(without_tls.port, &[]);
-    assert!(has_run && warning.contains("PGSSLMODE=require cannot be met"), "{warning}");
+    let (has_run, error) = demanding(without_tls.port, &[]);
+    assert!(!has_run && error.contains("offers no TLS"), "{error}");
     assert!(!demanding(without_tls.port, &["--sslmode", "require"]).0);
     assert_eq!(demanding(without_tls.port, &["--sslmode", "disable"]), (true, String::new()));
     let alter = ["-X", "-c", "ALTER USER root PASSWORD 'long-enough'", &server.url()];

@@ -24,11 +24,19 @@ pub struct Endpoint {
     pub(crate) database: String,
     pub(crate) user: String,
     pub(crate) password: Option<String>,
-    pub(crate) uses_tls: bool,
-    /// Whether TLS is used if the server offers it, although it is not required.
-    pub(crate) prefers_tls: bool,
-    /// Whether the login must be bound to the server's certificate.
-    pub(crate) binds_channel: bool,
+    pub(crate) tls: Demand,
+    /// Whether the login is bound to the server's certificate.
+    pub(crate) channel_binding: Demand,
+}
+
+/// How much a protection is wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    Disable,
+    /// It is used if the server offers it. TLS then takes any certificate, as in libpq.
+    Prefer,
+    /// The connection fails without it. TLS then needs a trusted certificate.
+    Require,
 }
 
 impl Endpoint {
@@ -59,16 +67,17 @@ impl Endpoint {
         };
         let url = url::Url::parse(&connection.config.url);
         let url = url.map_err(|error| invalid(format!("the URL of the database: {error}")))?;
-        let mut uses_tls = connection.uses_tls();
-        let (mut prefers_tls, mut binds_channel) = (false, false);
+        let (mut tls, mut channel_binding) = (Demand::Prefer, Demand::Prefer);
+        let mut needs_tls = connection.uses_tls();
         for (name, value) in url.query_pairs() {
             match (name.as_ref(), value.as_ref()) {
-                ("sslmode", "require" | "verify-ca" | "verify-full") => uses_tls = true,
-                ("sslmode", "prefer" | "allow") => prefers_tls = true,
+                ("sslmode", "require" | "verify-ca" | "verify-full") => needs_tls = true,
+                ("sslmode", "disable") => tls = Demand::Disable,
                 ("channel_binding", "require") if connection.system == System::Postgres => {
-                    (uses_tls, binds_channel) = (true, true)
+                    (needs_tls, channel_binding) = (true, Demand::Require);
                 }
-                ("sslmode", "disable") | ("channel_binding", "prefer" | "disable") => {}
+                ("channel_binding", "disable") => channel_binding = Demand::Disable,
+                ("sslmode", "prefer" | "allow") | ("channel_binding", "prefer") => {}
                 _ => {
                     return Err(invalid(
                         "the URL takes only sslmode and channel_binding, with the values of libpq",
@@ -89,9 +98,8 @@ impl Endpoint {
             database,
             user,
             password,
-            uses_tls,
-            prefers_tls,
-            binds_channel,
+            tls: if needs_tls { Demand::Require } else { tls },
+            channel_binding,
         })
     }
 

@@ -9,7 +9,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{ClientIdentity, Conn, DriverError, OptsBuilder, SslOpts, Value};
 use values::error::{Error, Result};
 
-use crate::endpoint::{Endpoint, LOGIN_TIMEOUT, MESSAGE_BYTES_MAX, SILENCE_MAX, within};
+use crate::endpoint::{Demand, Endpoint, LOGIN_TIMEOUT, MESSAGE_BYTES_MAX, SILENCE_MAX, within};
 use crate::load::{Load, write_row};
 
 /// MySQL reads only the first comment, and MariaDB only the second.
@@ -50,14 +50,17 @@ impl Client {
             .init(SET_UP.to_vec());
         let open =
             |tls: Option<SslOpts>| within(LOGIN_TIMEOUT, Conn::new(options.clone().ssl_opts(tls)));
-        let opened = match open((endpoint.uses_tls || endpoint.prefers_tls).then(|| tls.clone()))
-            .await?
-        {
-            Err(mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer))
-                if !endpoint.uses_tls =>
-            {
-                open(None).await?
-            }
+        let first = match endpoint.tls {
+            Demand::Disable => None,
+            Demand::Prefer => Some(tls.clone().with_danger_accept_invalid_certs(true)),
+            Demand::Require => Some(tls.clone()),
+        };
+        let opened = match open(first).await? {
+            // The server offers no TLS, or none that rustls can use.
+            Err(
+                mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
+                | mysql_async::Error::Io(_),
+            ) if endpoint.tls == Demand::Prefer => open(None).await?,
             Err(error)
                 if !config.verifies_name() && error.to_string().contains("not valid for name") =>
             {

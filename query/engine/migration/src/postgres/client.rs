@@ -11,10 +11,11 @@ use postgres_protocol::authentication::sasl::{
 use postgres_protocol::message::frontend;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use values::error::{Error, Result};
 
 use crate::endpoint::{
-    Endpoint, LOGIN_TIMEOUT, MESSAGE_BYTES_MAX, SILENCE_MAX, connector_error, within,
+    Demand, Endpoint, LOGIN_TIMEOUT, MESSAGE_BYTES_MAX, SILENCE_MAX, connector_error, within,
 };
 use crate::load::Load;
 use crate::target::Row;
@@ -50,31 +51,62 @@ pub(crate) struct Client {
     received: BytesMut,
 }
 
+/// A socket before the login.
+struct Channel {
+    stream: Stream,
+    is_encrypted: bool,
+    /// The hash of the server's certificate, if the login may be bound to it.
+    end_point: Option<Vec<u8>>,
+}
+
 /// The unread fields of a message.
 pub(crate) struct Fields(Bytes);
 
 impl Client {
     pub(crate) fn connect(endpoint: &Endpoint, mode: Mode) -> BoxFuture<'_, Result<Self>> {
         let connect = async move {
-            let (stream, end_point) = Box::pin(open(endpoint)).await?;
-            let mut client = Self { stream, received: BytesMut::new() };
-            let mut parameters = vec![
-                ("user", endpoint.user.as_str()),
-                ("database", &endpoint.database),
-                ("client_encoding", "UTF8"),
-                ("application_name", "cnosdb"),
-            ];
-            parameters.extend((mode == Mode::Replication).then_some(("replication", "database")));
-            client.send(|out| frontend::startup_message(parameters, out)).await?;
-            client.log_in(endpoint, end_point).await?;
-            client.rows().await?;
-            client.query(SETTINGS).await?;
-            Ok(client)
+            let (channel, is_fallback_useful) = match Box::pin(open(endpoint)).await? {
+                Some(channel) if channel.is_encrypted => (channel, endpoint.tls == Demand::Prefer),
+                Some(channel) => (channel, false),
+                None => return Self::start_plain(endpoint, mode).await,
+            };
+            match Self::start(endpoint, mode, channel).await {
+                // pg_hba.conf may admit the user only without TLS. If not, the first error counts.
+                Err(error)
+                    if is_fallback_useful
+                        && error.sqlstate == sqlstate::INVALID_AUTHORIZATION_SPECIFICATION =>
+                {
+                    Self::start_plain(endpoint, mode).await.map_err(|_| error)
+                }
+                outcome => outcome,
+            }
         };
         Box::pin(async move { within(LOGIN_TIMEOUT, connect).await? })
     }
 
+    async fn start_plain(endpoint: &Endpoint, mode: Mode) -> Result<Self> {
+        let socket = endpoint.connection.tcp(&endpoint.address).await.map_err(connector_error)?;
+        Self::start(endpoint, mode, Channel::plain(socket)).await
+    }
+
+    async fn start(endpoint: &Endpoint, mode: Mode, channel: Channel) -> Result<Self> {
+        let mut client = Self { stream: channel.stream, received: BytesMut::new() };
+        let mut parameters = vec![
+            ("user", endpoint.user.as_str()),
+            ("database", &endpoint.database),
+            ("client_encoding", "UTF8"),
+            ("application_name", "cnosdb"),
+        ];
+        parameters.extend((mode == Mode::Replication).then_some(("replication", "database")));
+        client.send(|out| frontend::startup_message(parameters, out)).await?;
+        client.log_in(endpoint, channel.end_point).await?;
+        client.rows().await?;
+        client.query(SETTINGS).await?;
+        Ok(client)
+    }
+
     async fn log_in(&mut self, endpoint: &Endpoint, mut end_point: Option<Vec<u8>>) -> Result<()> {
+        let mut awaits_binding = endpoint.channel_binding == Demand::Require;
         let password = || {
             let missing = || {
                 Error::new(sqlstate::INVALID_PASSWORD, "PostgreSQL asks for a password").hint(
@@ -87,7 +119,7 @@ impl Client {
         loop {
             let (b'R', mut fields) = self.receive().await? else { return Err(malformed()) };
             match (fields.u32()?, &mut scram) {
-                (0 | 3 | 5, None) if end_point.is_some() => return Err(unbound()),
+                (0 | 3 | 5, None) if awaits_binding => return Err(unbound()),
                 (0, None) => return Ok(()),
                 (3, None) => {
                     let password = password()?;
@@ -102,12 +134,17 @@ impl Client {
                     self.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
                 }
                 (10, None) => {
+                    let mut offered = fields.0.split(|byte| *byte == 0);
+                    let can_bind = offered.any(|name| name == SCRAM_SHA_256_PLUS.as_bytes());
                     let (mechanism, binding) = match end_point.take() {
-                        Some(hash) => {
+                        Some(hash) if can_bind => {
                             (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash))
                         }
+                        _ if awaits_binding => return Err(unbound()),
+                        Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
                         None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
                     };
+                    awaits_binding = false;
                     let exchange = scram.insert(ScramSha256::new(password()?, binding));
                     self.send(|out| {
                         frontend::sasl_initial_response(mechanism, exchange.message(), out)
@@ -265,29 +302,40 @@ fn unbound() -> Error {
     Error::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
-/// Returns a socket, and the hash of the server's certificate if the login must be bound to it.
-async fn open(endpoint: &Endpoint) -> Result<(Stream, Option<Vec<u8>>)> {
+/// Opens a socket and negotiates TLS. Returns `None` if TLS is only preferred and has failed.
+async fn open(endpoint: &Endpoint) -> Result<Option<Channel>> {
     let Endpoint { connection, address, .. } = endpoint;
     let mut socket = connection.tcp(address).await.map_err(connector_error)?;
-    if !endpoint.uses_tls && !endpoint.prefers_tls {
-        return Ok((Box::new(socket), None));
+    if endpoint.tls == Demand::Disable {
+        return Ok(Some(Channel::plain(socket)));
     }
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);
     socket.write_all(&request).await.map_err(connector_error)?;
-    if socket.read_u8().await.map_err(connector_error)? != b'S' {
-        if !endpoint.uses_tls {
-            return Ok((Box::new(socket), None));
+    let stream = match (socket.read_u8().await.map_err(connector_error)?, endpoint.tls) {
+        (b'S', Demand::Require) => {
+            connection.secure(socket, &address.host).await.map_err(connector_error)?
         }
-        return Err(Error::new(
-            sqlstate::CONNECTION_FAILURE,
-            format!("PostgreSQL at {address} offers no TLS"),
-        ));
+        (_, Demand::Require) => {
+            let message = format!("PostgreSQL at {address} offers no TLS");
+            return Err(Error::new(sqlstate::CONNECTION_FAILURE, message));
+        }
+        (b'S', _) => match connectors::encrypt_unverified(socket, &address.host).await {
+            Ok(stream) => stream,
+            Err(_) => return Ok(None),
+        },
+        (b'N', _) => return Ok(Some(Channel::plain(socket))),
+        _ => return Ok(None),
+    };
+    let end_point = connectors::server_end_point(stream.get_ref().1)
+        .filter(|_| endpoint.channel_binding != Demand::Disable);
+    Ok(Some(Channel { stream: Box::new(stream), is_encrypted: true, end_point }))
+}
+
+impl Channel {
+    fn plain(socket: TcpStream) -> Self {
+        Self { stream: Box::new(socket), is_encrypted: false, end_point: None }
     }
-    let stream = connection.secure(socket, &address.host).await.map_err(connector_error)?;
-    let end_point = || connectors::server_end_point(stream.get_ref().1).ok_or_else(unbound);
-    let end_point = endpoint.binds_channel.then(end_point).transpose()?;
-    Ok((Box::new(stream), end_point))
 }
 
 impl Fields {
