@@ -28,7 +28,10 @@ impl Listener {
     pub(crate) async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         let unix = async { Some(self.unix.as_ref()?.accept().await) };
         tokio::select! {
-            accepted = self.tcp.accept() => accepted.map(|(tcp, peer)| (Stream::Tcp(tcp), peer)),
+            accepted = self.tcp.accept() => accepted.map(|(tcp, peer)| {
+                // On `[::]`, a client of IPv4 comes as `::ffff:127.0.0.1`.
+                (Stream::Tcp(tcp), SocketAddr::new(peer.ip().to_canonical(), peer.port()))
+            }),
             Some(accepted) = unix => accepted.map(|(unix, _)| (Stream::Unix(unix), LOCAL_PEER)),
         }
     }
