@@ -86,7 +86,7 @@ enum Task {
     Move(moving::Move),
     /// Ends with 0 if the server takes connections, else with 1. Needs no password.
     Ready,
-    /// Runs what dump-ddl printed.
+    /// Runs what dump-ddl printed. Sources, subscriptions, alerts and jobs wait for ALTER SYSTEM RESUME.
     RestoreDumpDdl {
         /// Files, run one after another.
         #[arg(required = true)]
@@ -145,6 +145,12 @@ async fn run(arguments: Arguments, matches: &ArgMatches) -> Result<ExitCode, Str
     if options.password {
         let typed = password::wanted(target.user()).ok_or("no password was given")?;
         target.parameters.set("password", &typed);
+    }
+    if matches!(task, Some(Task::RestoreDumpDdl { .. })) {
+        // Sources, jobs and alerts then wait for the rows, in each tenant that the dump enters.
+        let given = target.parameters.get("options").unwrap_or_default();
+        let options = format!("{given} -c cnosdb.restoring=on");
+        target.parameters.set("options", options.trim_start());
     }
     target.has_nanoseconds = task.is_some() || !batch.is_like_psql();
     let client = Client::connect(target).await?;
