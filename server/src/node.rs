@@ -460,12 +460,27 @@ pub(crate) fn check_reach(addr: SocketAddr, config: &Config) -> Result<(), Strin
 
 pub(crate) async fn listen(addr: SocketAddr) -> Result<(TcpListener, SocketAddr), String> {
     let at = |error: std::io::Error| format!("listen on {addr}: {error}");
-    let socket =
-        if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(at)?;
+    let (socket, addr) = socket_for(addr).map_err(at)?;
     socket.set_reuseaddr(true).and_then(|()| socket.bind(addr)).map_err(at)?;
     let listener = socket.listen(LISTEN_BACKLOG).map_err(at)?;
     let addr = listener.local_addr().map_err(at)?;
     Ok((listener, addr))
+}
+
+/// Returns a socket and the address to bind it to. `[::]` takes clients of both IPv6 and IPv4, or
+/// those of IPv4 alone if the kernel has no IPv6.
+fn socket_for(addr: SocketAddr) -> std::io::Result<(TcpSocket, SocketAddr)> {
+    if addr.is_ipv4() {
+        return Ok((TcpSocket::new_v4()?, addr));
+    }
+    match TcpSocket::new_v6() {
+        Ok(socket) => {
+            socket2::SockRef::from(&socket).set_only_v6(false)?;
+            Ok((socket, addr))
+        }
+        Err(_) if addr.ip().is_unspecified() => socket_for(([0; 4], addr.port()).into()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Takes the data directory for this process alone and checks its format.
