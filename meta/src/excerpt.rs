@@ -39,7 +39,7 @@ pub struct Excerpt {
     /// The owners and grants of PostgreSQL mode.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub acls: Vec<(Securable, Acl)>,
-    /// The names of the roles in these, and of the owners of jobs.
+    /// The names of the roles in these, and of the owners of schedules.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub role_names: BTreeMap<UserId, String>,
     /// The highest id of a table that was handed out.
@@ -101,9 +101,8 @@ impl Catalog {
         let buckets: Vec<_> = ids().flat_map(|id| self.database_buckets(id)).collect();
         let acls = self.stored_acls(databases.iter().flat_map(|one| self.securables(one)));
         let schedules: Vec<Schedule> = cloned(self.schedules().filter(is_own));
-        let jobs = schedules.iter().filter(|one| one.job.is_some());
         let roles = acls.iter().flat_map(|(_, acl)| acl.roles());
-        let roles = roles.chain(jobs.map(|one| one.definition.owner));
+        let roles = roles.chain(schedules.iter().map(|one| one.definition.owner));
         Excerpt {
             policies: cloned(self.policies().filter(is_used)),
             role_names: roles.filter_map(|id| Some((id, self.role_name(id)?.to_owned()))).collect(),
@@ -234,6 +233,15 @@ impl Excerpt {
         Ok(())
     }
 
+    /// Removes what nodes of older releases would drop.
+    fn forget_replica_modes(&mut self) {
+        let modes = self.tenants.iter_mut().filter_map(|tenant| tenant.postgres.as_mut());
+        let defaults = modes.filter_map(|mode| mode.schema_options.as_mut());
+        for options in self.databases.iter_mut().map(|one| &mut one.options).chain(defaults) {
+            options.replica_mode = crate::ReplicaMode::Unrecorded;
+        }
+    }
+
     /// Chooses nodes for all replica sets. A database gives up its placement policy, then replicas, if the nodes are too
     /// few; the returned sentences say so. The vnodes are numbered from 0.
     ///
@@ -241,6 +249,9 @@ impl Excerpt {
     /// There is no node.
     pub fn place(&mut self, catalog: &Catalog, nodes: &[NodeId]) -> Result<Vec<String>> {
         let (mut notices, mut turn, mut vnodes) = (Vec::new(), 0, 0..);
+        if !catalog.uses_formats(crate::Formats::AUTO_REPLICAS) {
+            self.forget_replica_modes();
+        }
         for Database { id, name, options, .. } in &mut self.databases {
             let most = u32::try_from(nodes.len()).unwrap_or(u32::MAX).max(1);
             if options.replicas > most {
@@ -249,17 +260,27 @@ impl Excerpt {
                     "database \"{name}\" gets REPLICA {most} instead of {had}: no more data nodes are ready"
                 ));
             }
-            let replicas = options.replicas as usize;
             let wanted = self.policies.iter().find(|one| Some(one.id) == options.placement);
-            let fits = |policy: &&PlacementPolicy| {
-                (0..nodes.len())
-                    .all(|at| choose(catalog, Some(policy), (nodes, at), replicas).is_ok())
-            };
             // A database alone takes the cluster's policy of that name.
             let policy = wanted.and_then(|wanted| match self.tenants.is_empty() {
                 true => catalog.policy(&wanted.name).map(AsRef::as_ref),
                 false => Some(wanted),
             });
+            let mut replicas = options.replicas as usize;
+            let is_auto = catalog.follows_cluster(options) && !options.wal_sync_off;
+            if is_auto {
+                replicas = catalog.replicas_under(policy, None).min(most) as usize;
+            }
+            let fits_count = |policy: &PlacementPolicy, count: usize| {
+                (0..nodes.len()).all(|at| choose(catalog, Some(policy), (nodes, at), count).is_ok())
+            };
+            if is_auto && policy.is_some_and(|policy| !fits_count(policy, replicas)) {
+                // Some nodes of the policy are not ready. The sets grow when they are.
+                replicas = 1;
+            }
+            // The quota of the tenant that gets the database may allow fewer.
+            options.is_resizing = is_auto && replicas > 1;
+            let fits = |policy: &&PlacementPolicy| fits_count(policy, replicas);
             let policy = policy.filter(fits);
             if let (Some(PlacementPolicy { name: lost, .. }), None) = (wanted, policy) {
                 notices.push(format!(

@@ -7,6 +7,7 @@ use meta::{Catalog, DataDirectory};
 use runtime::database::QueryRuntime;
 use runtime::database::dropped_tenants::ForgetTask;
 use runtime::database::supervisor::{Supervisor, Task};
+use runtime::files::tenant_folders::DeleteFoldersTask;
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
 use statements::sealing::ttl::SealTask;
@@ -28,16 +29,11 @@ pub async fn start_background_tasks(
     let rebuild: Arc<dyn Task> = Arc::new(RebuildTask(Arc::clone(&rebuilt)));
     let node = Arc::clone(&runtime);
     let due = move |catalog: &Catalog| {
-        let mut all = vec![Arc::clone(&rebuild), Arc::new(ForgetTask)];
+        let mut all = vec![Arc::clone(&rebuild), Arc::new(ForgetTask), Arc::new(DeleteFoldersTask)];
         if !catalog.is_read_only() {
             all.push(Arc::new(BindTask));
         }
-        all.extend(ownership::due(
-            &node,
-            catalog,
-            &directory,
-            crate::sources::subscriptions::is_any_leased,
-        ));
+        all.extend(ownership::due(&node, catalog, &directory));
         // A copy of a data directory does no work of the original before the catalog knows of it.
         if catalog.data_directory(node.cluster().node()).is_some_and(|known| *known != directory) {
             return all;

@@ -207,7 +207,7 @@ class Single(unittest.TestCase):
         (target, dumped), (_, restored) = self.server(), self.server()
         (self.folder / "dump").write_text("".join(f"{line};\n" for (line,) in dump if not line.startswith("\\")))
         subprocess.run([target.cli, "--host", "127.0.0.1", "--port", str(target.port), "-f", self.folder / "dump"], check=True, stdout=subprocess.DEVNULL)
-        restored.execute("RESTORE ALL FROM 'shared' PAUSED")
+        restored.execute("RESTORE ALL FROM 'shared'")
         restored.execute("ALTER SYSTEM RESUME")
         for db in dumped, restored:
             self.assertEqual([(row["schedule_name"], row["every"], row["definition"]) for row in rows(db, "SHOW SCHEDULES")], rules)

@@ -148,12 +148,12 @@ class Databases(WithApplication):
             JOIN _timescaledb_catalog.dimension ON hypertable_id = h.id WHERE schema_name = 'public'"""
         self.assertEqual(outcome(self.app, listed), [("readings", "time", 3_600_000_000)])
 
-    def test_show_ddl_warns_that_it_leaves_instances_out(self):
-        root, warnings = self.connect("root", "cnosdb"), []
-        root.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
-        self.assertNotRegex(str(root.execute("SHOW DDL").fetchall()), "shop|guest")
-        self.assertIn('"shop"', str(warnings))
-        self.assertEqual(outcome(root, "SHOW DDL FOR TENANT shop"), "0A000")
+    def test_show_ddl_has_the_instances_and_for_one_database_only_its_roles(self):
+        root = self.connect("root", "cnosdb")
+        self.assertIn('CREATE ROLE IF NOT EXISTS "guest"', str(root.execute("SHOW DDL").fetchall()))
+        dump = str(root.execute("SHOW DDL FOR TENANT shop").fetchall())
+        self.assertIn('ALTER DATABASE "shop" OWNER TO', dump)
+        self.assertNotIn("granted_admin = true", dump)
 
     def test_a_longer_ttl_is_refused_for_rows_that_break_a_constraint(self):
         self.app.execute(READINGS + "; INSERT INTO readings VALUES (now(), 'a', 2)")

@@ -26,6 +26,7 @@ def restore(url, _folder):
     with psycopg.connect(url, autocommit=True) as connection:
         connection.execute("VERIFY BACKUP FROM 'archive'")
         connection.execute("RESTORE ALL FROM 'archive'")
+        connection.execute("ALTER SYSTEM RESUME")
 
 
 def text_rows(connection, query):

@@ -56,6 +56,7 @@ def restores_definitions_and_rows(site):
     run_client(site, "restore-dump-ddl", "ddl.sql")
     for file, tenant in ("terms_rows.sql", "cnosdb"), ("north_rows.sql", "north"), ("south_rows.sql", "south"):
         run_client(site, "-f", file, tenant=tenant)
+    site.db.execute("ALTER SYSTEM RESUME")
     run_client(site, "-c", "REFRESH MATERIALIZED VIEW open.payroll", tenant="north")
     site.db.execute("REFRESH MATERIALIZED VIEW terms.kept_mean")
     answers(site, lambda _, question: re.search(r"\b(terms|loose)\.", question))

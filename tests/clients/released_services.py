@@ -338,6 +338,7 @@ def check_data(site):
 def check_archive(site):
     site.db.execute("VERIFY BACKUP FROM 'archive'")
     site.db.execute("RESTORE ALL FROM 'archive' TO LATEST")
+    site.db.execute("ALTER SYSTEM RESUME")
     answers_also_after_a_restart(site)
     takes_writes(site)
 

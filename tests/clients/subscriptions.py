@@ -806,6 +806,7 @@ class Gaps(Servers):
         store = f'[stores.backups]\nurl = "{self.nodes[0].cluster.folder}/backups"\n'
         edge = self.enterContext(clusters.Cluster(sys.argv[1])).add(settings=self.connections + store + self.settings)
         edge.connect().execute("RESTORE ALL FROM 'backups'")
+        edge.connect().execute("ALTER SYSTEM RESUME")
         self.db = edge.connect(options=SESSION)
         with self.gap():
             self.fill(3)

@@ -248,7 +248,7 @@ class Quick(Plant):
         broker.send("t", map(str, range(20)))
         (pod,) = self.cluster()
         trial = pod.connect()
-        self.assertIn("the original cluster still runs", notices(trial, "RESTORE ALL FROM 'archive'"))
+        self.assertIn('source "m" of cnosdb.public is paused', notices(trial, "RESTORE ALL FROM 'archive'"))
         self.assertEqual([rows(trial, "SHOW SOURCES")[0]["state"], self.shown(trial)["state"]], ["paused", "paused"])
         trial.execute("ALTER SOURCE public.m DISABLE")
         trial.execute("DROP SOURCE public.m")
@@ -260,7 +260,8 @@ class Quick(Plant):
         trial.execute("ALTER SYSTEM RESUME")
         self.wait(lambda: one(self.cloud, "SELECT n FROM hyper"), 1)
 
-    def test_a_trial_restore_from_a_folder_finds_the_lease_of_an_idle_original_at_the_cloud(self):
+    def test_a_trial_restore_from_a_folder_leaves_the_cloud_to_an_idle_original(self):
+        # Dumps of 0.5.0 may have the option lease.
         self.begin("WITH (tags = 'site=a', lease = true)")
         self.insert(1)
         self.db.execute("BACKUP ALL TO 'folder/'")
@@ -269,7 +270,8 @@ class Quick(Plant):
         (pod,), (folder,) = self.cluster(), self.pods[0].folder.glob("**/folder")
         shutil.copytree(folder, pod.folder / folder.relative_to(self.pods[0].folder))
         trial = pod.connect()
-        self.assertIn("the original cluster still runs", notices(trial, "RESTORE ALL FROM 'folder/'"))
+        self.assertIn('"up" of cnosdb.d is paused', notices(trial, "RESTORE ALL FROM 'folder/'"))
+        trial.execute("UPDATE d.hyper SET n = 3")
         self.assertEqual((self.shown(trial)["state"], self.shown()["gaps"]), ("paused", "0"))
         self.assert_arrives()
 
@@ -386,7 +388,7 @@ class ThreeNodes(Plant):
 
 
 class Successors(Plant):
-    def test_a_restore_of_a_lost_cluster_runs_with_later_lsns_unless_it_is_told_to_pause(self):
+    def test_a_restore_of_a_lost_cluster_runs_with_later_lsns_once_it_is_resumed(self):
         self.begin()
         self.db.execute("BACKUP ALL TO 'archive'")
         lsn = one(self.db, "SELECT pg_current_wal_lsn()::text")
@@ -394,38 +396,15 @@ class Successors(Plant):
         trial = self.cluster()[0].connect()
         trial.execute("RESTORE ALL FROM 'archive' PAUSED")
         self.use(self.cluster())
-        self.assertIn("compete with the original", notices(self.db, "RESTORE ALL FROM 'archive'"))
+        self.db.execute("RESTORE ALL FROM 'archive'")
+        self.assertEqual(self.shown()["state"], "paused")
+        self.db.execute("ALTER SYSTEM RESUME")
         self.insert(1)
         self.assert_arrives()
         self.assertTrue(one(self.db, f"SELECT pg_current_wal_lsn() > '{lsn}'"))
-        self.assertIn("still runs", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
         self.assertEqual(self.shown(trial)["state"], "paused")
         trial.execute("ALTER SUBSCRIPTION up ON d ENABLE")
         self.assertNotEqual(self.shown(trial)["state"], "paused")
-
-    def test_an_idle_subscription_without_a_lease_sends_nothing_while_one_with_it_does(self):
-        def serial(name):
-            return one(self.cloud, f"SELECT coalesce(max(serial), 0) FROM cnosdb_senders WHERE sender LIKE '%{name}%'")
-
-        self.begin()
-        self.db.execute("BACKUP ALL TO 'folder/'")
-        self.insert(1)
-        self.assert_arrives()
-        before = serial("up_")
-        self.db.execute("CREATE SUBSCRIPTION held ON d DESTINATIONS ALL 'cloud' WITH (copy_data = false, lease = true)")
-        self.wait(lambda: serial("held_") >= 2)
-        self.assertEqual((serial("up_"), before > 0), (before, True))
-
-    def test_a_restore_from_a_folder_runs_once_the_lease_at_the_cloud_has_ended(self):
-        self.begin()
-        self.db.execute("BACKUP ALL TO 'folder/'")
-        self.pods[0].stop()
-        (pod,), (folder,) = self.cluster(), self.pods[0].folder.glob("**/folder")
-        shutil.copytree(folder, pod.folder / folder.relative_to(self.pods[0].folder))
-        self.use([pod])
-        self.assertIn("compete with the original", notices(self.db, "RESTORE ALL FROM 'folder/'"))
-        self.insert(1)
-        self.assert_arrives()
 
     def test_the_backup_of_a_standby_counts_as_one_of_its_primary(self):
         self.begin()
@@ -435,34 +414,33 @@ class Successors(Plant):
         self.standby[0].connect().execute("BACKUP ALL TO 'archive'")
         self.db.execute("RESTORE TABLE d.hyper AS public.h FROM 'archive'")
         self.assertEqual(one(self.db, "SELECT count(*) FROM public.h"), 1)
-        self.assertIn("still runs", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
-        self.pods[0].stop()
-        self.assertIn("run here now", notices(self.cluster()[0].connect(), "RESTORE ALL FROM 'archive'"))
 
-    def test_a_forced_promotion_takes_the_destinations_only_from_a_primary_that_has_stopped(self):
+    def test_a_forced_promotion_takes_the_destinations_only_once_it_is_resumed(self):
         self.begin()
         self.add_standby()
         self.db.execute(ICEBERG)
         drill = self.cluster()[0].connect()
         drill.execute(FOLLOW)
-        drill.execute("ALTER SYSTEM PROMOTE FORCE")
-        self.wait(lambda: self.shown(drill)["state"], "paused")
+        self.assertIn('"up" of cnosdb.d is paused', notices(drill, "ALTER SYSTEM PROMOTE FORCE"))
+        self.assertEqual(self.shown(drill)["state"], "paused")
         self.refused(drill, ICEBERG, "42P07")
         self.pods[0].stop()
         self.use(self.standby)
         self.db.execute("ALTER SYSTEM PROMOTE FORCE")
+        self.db.execute("ALTER SYSTEM RESUME")
         self.insert(1)
         self.assert_arrives()
         self.db.execute(ICEBERG)
 
-    def test_a_moved_directory_goes_on_and_a_further_copy_hears_its_heartbeat(self):
+    def test_a_moved_directory_goes_on_and_a_copy_beside_it_pauses(self):
         self.begin()
         archive(self.db)
-        moved, further = self.copy_directory(), self.copy_directory()
-        self.pods = [moved]
+        self.pods = [self.copy_directory()]
         self.restart()
         self.insert(1)
         self.assert_arrives()
+        further = self.copy_directory()
+        self.restart()
         further.start()
         copy = further.connect()
         self.wait(lambda: self.shown(copy)["state"], "paused")

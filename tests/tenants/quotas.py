@@ -47,7 +47,7 @@ class Quotas:
 
     def tenant(self, name, limits, replicas=None):
         self.root.execute(f"CREATE TENANT {name} WITH object_config {limits}")
-        self.addCleanup(self.root.execute, f"DROP TENANT IF EXISTS {name}")
+        self.addCleanup(self.root.execute, f"DROP TENANT IF EXISTS {name} CASCADE")
         db = self.enterContext(connect(self.server, name))
         db.execute(f"ALTER DATABASE public SET REPLICA {replicas or self.replicas}")
         return db
@@ -257,7 +257,7 @@ class Stored(unittest.TestCase):
             dump.write_bytes(subprocess.check_output([server.cli, "-h", "127.0.0.1", "-p", str(server.port), "dump-ddl"]))
             subprocess.check_output([dumped.cli, "-h", "127.0.0.1", "-p", str(dumped.port), "restore-dump-ddl", dump])
             self.check(dumped)
-            shutil.copytree(server.folder / "data/files/cnosdb/all", restored.folder / "data/files/cnosdb/all")
+            shutil.copytree(server.folder / "data/files/_cluster/all", restored.folder / "data/files/_cluster/all")
             with restored.connect() as root:
                 root.execute("RESTORE ALL FROM 'all/'")
             self.check(restored)

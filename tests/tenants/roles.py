@@ -98,7 +98,7 @@ class OneNode(Neighbours):
         with self.server.connect() as root:
             root.execute("BACKUP ALL TO 'kept/'")
         with node.started(sys.argv[1]) as other:
-            shutil.copytree(self.server.folder / "data/files/cnosdb/kept", other.folder / "data/files/cnosdb/kept")
+            shutil.copytree(self.server.folder / "data/files/_cluster/kept", other.folder / "data/files/_cluster/kept")
             with other.connect() as root:
                 root.execute("RESTORE ALL FROM 'kept/'")
             self.assertEqual(roles_and_grants(other), expected)

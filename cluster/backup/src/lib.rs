@@ -5,7 +5,6 @@
 //! | `store`    | durable objects in a folder or a cloud                           |
 //! | `chunks`   | bytes under the name of their checksum                           |
 //! | `lease`    | one backup or removal at a time in a store                       |
-//! | `heartbeat` | the sign that the cluster of a backup still runs                |
 //! | `list`     | the object that makes a backup; names of backups                 |
 //! | `contents` | the catalog and the files of a backup; its verification          |
 //! | `take`     | a backup of a running cluster                                    |
@@ -21,7 +20,6 @@
 mod chunks;
 mod contents;
 mod error;
-mod heartbeat;
 mod lease;
 mod list;
 mod log;
@@ -36,7 +34,6 @@ use std::sync::Arc;
 
 pub use contents::{Backup, Choice};
 pub use error::{Error, Result};
-pub use heartbeat::{Beat, has_heartbeat, hears_heartbeat, renew_heartbeats};
 pub use list::{List, Scope, list_names, read_list};
 pub use log::archive::Archive;
 pub use log::ranges::{RangeEnd, RestorePoint, RestoreRange, restore_ranges};

@@ -74,7 +74,7 @@ impl Backup {
 
 impl Restore {
     /// Stages rows of a backup's catalog with their files: databases `into` a tenant, or else everything.
-    /// The jobs of such databases must have their owners in this cluster.
+    /// The schedules of such databases must have their owners in this cluster.
     ///
     /// # Errors
     /// `Damaged`; a name that is taken, or a cluster that is not empty; what the store or a node says.
@@ -95,7 +95,6 @@ impl Restore {
             job.meta.refresh().await;
             let catalog = job.meta.catalog();
             let mut notices = excerpt.place(&catalog, &nodes)?;
-            notices.extend(schedule_notices(&mut excerpt, into));
             notices.extend(bases::check_stores(job, &mut excerpt).await?);
             let left_out = excerpt.drop_outer_references().into_iter();
             notices.extend(left_out.map(|name| format!("foreign key \"{name}\" is not restored")));
@@ -184,19 +183,25 @@ impl Restore {
         })
     }
 
-    /// Notes whose place the cluster takes. A trial pauses the schedules that affect other systems.
-    pub fn derive_from(&mut self, backup: &Backup, is_trial: bool) {
-        let schedules = backup.catalog().schedules.iter();
-        for paused in schedules.filter(|one| is_trial && one.definition.kind.reaches_out()) {
-            self.notices.retain(|notice| *notice != schedule_notice(paused, None));
+    /// Has the schedules that affect other systems start paused, because the original may still run.
+    ///
+    /// # Errors
+    /// `NotUpgraded` if some node could not pause them.
+    pub async fn pause_outbound(&mut self, job: &Job, backup: &Backup) -> Result<()> {
+        if !backup.catalog().schedules.iter().any(|one| one.definition.kind.reaches_out()) {
+            return Ok(());
+        }
+        if !job.cluster.enable_formats(Formats::OWNERSHIP).await {
+            return Err(Error::NotUpgraded);
         }
         let original = backup.list.original();
-        self.commands.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial }));
+        self.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial: true }));
+        Ok(())
     }
 
-    /// Leaves the cluster in doubt whether its original runs, because their store cannot tell.
-    pub fn doubt(&mut self, backup: &Backup) {
-        self.commands.push(Command::Ownership(OwnershipCommand::Doubt(backup.list.original())));
+    /// Adds a command to its commit.
+    pub fn push(&mut self, command: Command) {
+        self.commands.push(command);
     }
 
     /// Makes everything visible at once.
@@ -289,7 +294,10 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
     // Only a whole cluster can keep its ids.
     let keeps_object_ids =
         !tenants.is_empty() && excerpt.tables.iter().any(|table| table.first_id.is_some());
+    let has_own_schedules =
+        tenants.is_empty() && excerpt.schedules.iter().any(|one| one.job.is_none());
     let needs = [
+        (Formats::RESTORED_SCHEDULES, has_own_schedules),
         (Formats::TABLE_RULES, excerpt.tables.iter().any(table::has_newer_rules)),
         (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
         (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
@@ -344,24 +352,6 @@ fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
         (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
     ];
     needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()
-}
-
-/// A database comes without its schedules: their owners may be missing, and their texts name the original.
-/// Its jobs stay, because the caller has adapted them.
-fn schedule_notices(excerpt: &mut Excerpt, into: Option<TenantId>) -> Vec<String> {
-    let named = excerpt.schedules.iter().filter(|one| into.is_none() || one.job.is_none());
-    let notices = named.map(|one| schedule_notice(one, into)).collect();
-    excerpt.schedules.retain(|one| into.is_none() || one.job.is_some());
-    notices
-}
-
-fn schedule_notice(schedule: &Schedule, into: Option<TenantId>) -> String {
-    let fate = match into {
-        Some(_) => "is not restored",
-        None if schedule.progress.is_paused => "is paused",
-        None => "runs in this cluster too",
-    };
-    format!("schedule \"{}\" {fate}", schedule.definition.name)
 }
 
 /// Leaves out the cuts that an original may have made after one, and all its copies since a time.

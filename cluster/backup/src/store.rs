@@ -29,8 +29,6 @@ pub struct Store {
     name: String,
     /// Set if the backups are encrypted.
     keys: Option<Arc<Keys>>,
-    /// Whether the settings have it, so that the cluster can reach it at any time.
-    pub(crate) is_named: bool,
 }
 
 /// A folder of a store.
@@ -39,7 +37,6 @@ pub(crate) enum Folder {
     Lists,
     Chunks,
     Leases,
-    Heartbeats,
     Log(History),
     /// On a disk: files that are not whole yet.
     Incoming,
@@ -51,7 +48,6 @@ impl Folder {
             Self::Lists => "backups",
             Self::Chunks => "chunks",
             Self::Leases => "leases",
-            Self::Heartbeats => "heartbeats",
             Self::Log(_) => "log",
             Self::Incoming => "incoming",
         }
@@ -68,7 +64,7 @@ pub(crate) fn random_name() -> Result<String> {
 impl Store {
     /// Uses a location, which messages call `name`.
     pub fn new(location: Location, name: &str) -> Self {
-        Self { location, name: name.to_owned(), keys: None, is_named: false }
+        Self { location, name: name.to_owned(), keys: None }
     }
 
     /// Uses a store of the settings, with the keys that its key file has now.
@@ -79,7 +75,7 @@ impl Store {
         let (store, named) = (Self::new(named.locate().await?, name), named.clone());
         let secrets = blocking(move || named.encryption_keys()).await?;
         let secrets = secrets.map_err(|why| store.error(Cause::Store, why))?;
-        Ok(Self { keys: Keys::derive(&secrets).map(Arc::new), is_named: true, ..store })
+        Ok(Self { keys: Keys::derive(&secrets).map(Arc::new), ..store })
     }
 
     pub(crate) fn keys(&self) -> Option<Arc<Keys>> {
@@ -199,7 +195,7 @@ impl Store {
         };
         // object_store does not sync files.
         // These are written without the lease, so a removal must not take their drafts.
-        let is_unleased = matches!(folder, Folder::Log(_) | Folder::Heartbeats);
+        let is_unleased = matches!(folder, Folder::Log(_));
         let draft = random_name()? + if is_unleased { ".log" } else { "" };
         let [to, draft, chunks] =
             [path, self.path(Folder::Incoming, &draft), self.path(Folder::Chunks, "")]

@@ -28,7 +28,7 @@ use crate::lease::Lease;
 use crate::list::{List, Scope, list_names, next_name, read_list, remove_list};
 use crate::log::archive::ArchivePosition;
 use crate::store::Store;
-use crate::{Job, SETS_AT_ONCE, heartbeat};
+use crate::{Job, SETS_AT_ONCE};
 
 const ATTEMPTS_MAX: u32 = 10;
 /// From this attempt on, all replica sets are pinned together.
@@ -128,9 +128,6 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
     };
     chunks.extend(contents.chunks());
     taking.sender.confirm(chunks).await?;
-    if store.is_named && job.meta.catalog().reaches_out() {
-        heartbeat::create(job, store, list.original()).await?;
-    }
     lease.confirm().await?;
     list.write(store).await?;
     // Whoever took the lease over meanwhile may be removing chunks of this backup.

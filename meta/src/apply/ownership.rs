@@ -13,7 +13,7 @@ use crate::catalog::{
 pub enum OwnershipCommand {
     /// Notes where a node runs at some time. Other files than before put a primary in doubt.
     Start(NodeId, DataDirectory, i64),
-    /// Notes that the primary with this identity may run, because no fence was set.
+    /// Notes that the original with this identity may run. Only nodes up to 0.5.0 send it.
     Doubt(u64),
     /// Ends the doubt: nothing shows that the original runs.
     Alone,
@@ -27,6 +27,8 @@ pub enum OwnershipCommand {
     Resume,
     /// Takes over the schedule that the command before has created.
     ResumeNewest,
+    /// Pauses the schedule that the command before has created. Needs [`crate::Formats::RESTORED_SCHEDULES`].
+    PauseNewest,
 }
 
 pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut Changes) {
@@ -65,6 +67,12 @@ pub(super) fn apply(catalog: &Catalog, command: OwnershipCommand, changes: &mut 
         OwnershipCommand::ResumeNewest => {
             let newest = schedules.filter(|one| one.id.0 == catalog.counters.schedule);
             newest.for_each(|schedule| resume(schedule, changes));
+        }
+        OwnershipCommand::PauseNewest => {
+            for mut newest in schedules.filter(|one| one.id.0 == catalog.counters.schedule) {
+                newest.progress.pause_restored();
+                changes.put(Entity::Schedule(newest));
+            }
         }
     }
     changes.put(Entity::Log(state));

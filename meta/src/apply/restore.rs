@@ -14,10 +14,11 @@ use model::{
 
 use super::databases::{check_limits, check_options, define_database};
 use super::tenants::tenant_of;
-use super::{Changes, FIRST_DATABASE, scheduled_jobs};
+use super::{Changes, FIRST_DATABASE, scheduled_jobs, schedules};
 use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
-    Bucket, Catalog, Database, Entity, GrantObject, Key, Schedule, Table, Tenant, User, View,
+    Bucket, Catalog, Database, Entity, GrantObject, Key, Schedule, ScheduleDefinition, Table,
+    Tenant, User, View,
 };
 use crate::command::{Command, Reply};
 use crate::error::{Error, Result};
@@ -67,7 +68,7 @@ pub(super) fn restore(
     match into {
         Some(tenant) => {
             owners::restore_by_names(catalog, tenant, &excerpt, &databases, changes);
-            restore_jobs(catalog, &excerpt, &databases, changes)?;
+            restore_schedules(catalog, tenant, &excerpt, &databases, changes)?;
         }
         None => owners::restore_all(catalog, &excerpt, &databases, changes),
     }
@@ -80,19 +81,34 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// Adds the jobs of databases that come without their users. Their owners are users of this cluster.
-fn restore_jobs(
+/// Adds the schedules of databases that come without their users. Their owners are users of this cluster.
+/// Those that are no jobs need [`crate::Formats::RESTORED_SCHEDULES`].
+fn restore_schedules(
     catalog: &Catalog,
+    tenant: TenantId,
     excerpt: &Excerpt,
     databases: &DatabaseIds,
     changes: &mut Changes,
 ) -> Result<()> {
     let mut after = changes.applied_to(catalog);
-    for Schedule { definition, job, .. } in &excerpt.schedules {
-        let database = definition.database.and_then(|id| databases.get(&id));
-        let Some((database, job)) = database.zip(job.as_deref()) else { continue };
+    for Schedule { definition, job, progress, .. } in &excerpt.schedules {
+        let Some(database) = definition.database.and_then(|id| databases.get(&id)) else {
+            continue;
+        };
         let known = changes.list.len();
-        scheduled_jobs::add(&after, (*database, definition.owner), job.clone(), changes)?;
+        if let Some(job) = job.as_deref() {
+            scheduled_jobs::add(&after, (*database, definition.owner), job.clone(), changes)?;
+        } else if after
+            .schedule(tenant, Some(*database), definition.kind, &definition.name)
+            .is_none()
+        {
+            // An empty database that is filled keeps its own of that name.
+            let definition =
+                ScheduleDefinition { tenant, database: Some(*database), ..definition.clone() };
+            schedules::check(&after, &definition)?;
+            let (id, progress) = (schedules::next_id(&after, changes), progress.clone());
+            changes.put(Entity::Schedule(Schedule { id, definition, progress, job: None }));
+        }
         changes.list[known..].iter().for_each(|change| after.absorb(change));
     }
     Ok(())

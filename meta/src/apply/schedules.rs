@@ -55,7 +55,7 @@ pub(super) fn next_id(catalog: &Catalog, changes: &mut Changes) -> ScheduleId {
     ScheduleId(catalog.schedules().map(|one| one.id.0.saturating_add(1)).fold(least, u32::max))
 }
 
-fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
+pub(super) fn check(catalog: &Catalog, definition: &ScheduleDefinition) -> Result<()> {
     let ScheduleDefinition { name, tenant, database, kind, .. } = definition;
     check_name("schedule", name)?;
     tenant_of(catalog, *tenant)?;

@@ -48,6 +48,12 @@ impl Progress {
         let reason = "paused, because this cluster is a copy: ALTER SYSTEM RESUME starts it";
         (self.is_paused, self.error) = (true, Some(reason.to_owned()));
     }
+
+    /// Does the same for a schedule that a dump or the restore of a database has brought.
+    pub fn pause_restored(&mut self) {
+        let reason = "paused, because it was restored: ALTER SYSTEM RESUME starts it";
+        (self.is_paused, self.error) = (true, Some(reason.to_owned()));
+    }
 }
 
 impl Catalog {
@@ -74,11 +80,6 @@ impl Catalog {
     /// Returns whether the cluster does the work of those that it comes from.
     pub fn is_successor(&self) -> bool {
         !self.is_read_only() && !self.log.ownership.is_trial && self.doubted_original().is_none()
-    }
-
-    /// Returns the cluster that this one was restored from, if it has taken its place.
-    pub fn replaced_original(&self) -> Option<u64> {
-        self.log.ownership.original.filter(|_| self.is_successor())
     }
 
     /// Returns whether the cluster that this one was copied from may use a cold base.

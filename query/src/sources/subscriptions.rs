@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use changes::sender::lease::is_leased;
 use changes::sender::{self, record_error};
 use feeds::definition::{Route, Subscription};
-use futures::future::{BoxFuture, ready};
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use meta::{Catalog, Formats, Schedule};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
@@ -18,8 +16,6 @@ use values::error::{Error, Result};
 use super::task_session;
 
 const ORPHANS_EVERY: Duration = Duration::from_secs(300);
-/// A cluster in doubt looks for its original at the destinations of so many routes.
-const WATCHED_ROUTES_MAX: usize = 32;
 
 /// Returns the tasks of a subscription.
 pub(super) fn routes(
@@ -38,21 +34,6 @@ pub(super) fn orphans(catalog: &Catalog) -> Option<Arc<dyn Task>> {
     // The readers of a standby are those of its primary.
     (catalog.uses_formats(Formats::CHANGES) && catalog.standby().is_none())
         .then(|| Arc::new(Orphans) as _)
-}
-
-/// Returns whether another cluster sends as one of the subscriptions. A destination that fails tells nothing.
-pub(crate) fn is_any_leased(runtime: &Arc<QueryRuntime>) -> BoxFuture<'_, bool> {
-    let mut routes = Vec::new();
-    for record in runtime.catalog().subscriptions().filter(|one| !one.progress.is_paused) {
-        let enabled = Subscription::of(&record.definition).ok().filter(Subscription::is_enabled);
-        let own = enabled.map(|one| one.routes(&record.definition)).unwrap_or_default();
-        routes.extend(own.into_iter().map(|route| (Arc::clone(record), route)));
-    }
-    let watched = routes.into_iter().take(WATCHED_ROUTES_MAX).map(|(record, route)| {
-        async move { is_leased(&*task_session(runtime, &record)?, &record, &route).await }.boxed()
-    });
-    let watched: FuturesUnordered<BoxFuture<'_, Result<bool>>> = watched.collect();
-    watched.any(|found| ready(found.unwrap_or(false))).boxed()
 }
 
 struct RouteTask {

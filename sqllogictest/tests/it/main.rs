@@ -114,12 +114,18 @@ impl Servers {
 fn start_nodes(folder: &Path) -> Vec<Server> {
     let secret = folder.join("secret");
     std::fs::write(&secret, "s".repeat(32)).expect("a secret");
+    // The cases describe their databases, and must get the same answers as on one node.
+    let settings = folder.join("nodes.toml");
+    std::fs::write(&settings, "[cluster]\ndefault_replicas = 1\n").expect("a file of settings");
     let mut nodes: Vec<Server> = Vec::new();
     for number in 0..3 {
         let mut arguments = vec!["--rpc-addr".to_owned(), "127.0.0.1:0".to_owned()];
         arguments.extend(["--cluster-secret-file".to_owned(), secret.display().to_string()]);
+        arguments.extend(["--config".to_owned(), settings.display().to_string()]);
         if let Some(first) = nodes.first().and_then(|first| first.rpc_port) {
             arguments.extend(["--join".to_owned(), format!("127.0.0.1:{first}")]);
+        } else {
+            arguments.push("--found".to_owned());
         }
         nodes.push(start(&folder.join(format!("node{number}")), &arguments));
     }
@@ -169,7 +175,7 @@ async fn run(port: u16, path: PathBuf, way: Way) -> Result<(), Failed> {
     };
     runner.shutdown_async().await;
     // Idle replica sets send heartbeats for minutes: those of all files together would starve the later ones.
-    let dropped = admin.execute(&format!("DROP TENANT IF EXISTS \"{tenant}\"")).await;
+    let dropped = admin.execute(&format!("DROP TENANT IF EXISTS \"{tenant}\" CASCADE")).await;
     outcome?;
     dropped?;
     Ok(())

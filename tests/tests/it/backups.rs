@@ -22,6 +22,16 @@ fn a_backup_of_one_node_is_restored_on_three_with_its_users_and_rights() {
 }
 
 #[test]
+fn a_tenant_gets_no_secret_of_another_and_its_folder_goes_only_by_cascade() {
+    run("tenants.py", &[]);
+}
+
+#[test]
+fn restores_and_dumps_bring_back_policies_alerts_and_instances_and_pause_what_affects_others() {
+    run("complete.py", &[]);
+}
+
+#[test]
 fn a_backup_in_s3_is_whole_or_absent_whatever_the_store_does() {
     run("s3.py", &[]);
 }

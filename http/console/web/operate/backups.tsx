@@ -194,7 +194,7 @@ export function BackupsScreen(): JSX.Element {
       {store.value.includes("/") && !store.value.includes("://") && (
         <Note tone="plain">
           By default this folder is in the data directory of one node, and is lost with its disk. For real backups, name
-          a store in the settings.
+          a store in the settings. A backup of everything is kept apart from the files of tenants.
         </Note>
       )}
       <List

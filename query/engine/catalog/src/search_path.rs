@@ -114,7 +114,7 @@ pub(crate) fn first_name(text: &str) -> String {
 }
 
 /// Splits a list, and folds the names without quotes. The strings of SET arrive in single quotes.
-pub(crate) fn names(text: &str) -> Option<Vec<String>> {
+pub fn names(text: &str) -> Option<Vec<String>> {
     let (mut names, mut rest) = (Vec::new(), text.trim());
     while !rest.is_empty() && names.len() < NAMES_MAX {
         let (name, after) = match rest.chars().next()? {

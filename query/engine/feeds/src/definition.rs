@@ -9,7 +9,7 @@ use intake::options::switch;
 use meta::{ReaderKind, ReaderName, ScheduleDefinition, TableRole};
 use model::series_key::hash_bytes;
 use model::time::{HOUR_NS, Span, parse_span};
-use model::{DatabaseId, TableSchema, sqlstate};
+use model::{TableSchema, sqlstate};
 use runtime::access::Need;
 use serde::{Deserialize, Serialize};
 use session::Session;
@@ -75,8 +75,6 @@ pub struct Options {
     /// Whether the others are, which may reach rows of other senders.
     pub deletes_ranges: bool,
     pub flush_interval: Duration,
-    /// Whether it shows its receiver that it runs, also while it has no changes.
-    pub renews_lease: bool,
     pub message_bytes_max: usize,
     /// Whether lines have unsigned integers, which InfluxDB 1 refuses.
     pub writes_unsigned: bool,
@@ -132,10 +130,8 @@ impl Subscription {
         let (deletes, copies_data, _) = (flag("deletes")?, flag("copy_data")?, flag("enabled")?);
         let writes_unsigned = flag("unsigned_integers")?.unwrap_or(true);
         let sends_row_ids = flag("row_ids")?.unwrap_or(system == System::Cnosdb);
-        let renews_lease = flag("lease")?.unwrap_or(false);
-        if renews_lease && system != System::Cnosdb {
-            return Err(invalid("only a CnosDB as the destination can hold a lease"));
-        }
+        // Stored subscriptions and dumps of 0.5.0 may have this option, which has no effect.
+        flag("lease")?;
         let topic = unread.remove("topic").unwrap_or_default();
         let format = match (system, unread.remove("format").as_deref()) {
             (_, Some(other)) if !["json", "line_protocol"].contains(&other) => {
@@ -187,7 +183,6 @@ impl Subscription {
             tags,
             flush_interval,
             writes_unsigned,
-            renews_lease,
             sends_row_ids,
         })
     }

@@ -181,9 +181,6 @@ async fn check(session: &Session, database: &Database, record: &ScheduleDefiniti
             "a subscription has up to {DESTINATIONS_MAX} different destinations"
         )));
     }
-    if new.options.contains_key("lease") {
-        require_formats(session, meta::Formats::OWNERSHIP, "the option lease").await?;
-    }
     for route in new.routes(record) {
         let options = new.options_for(route.connections(session)?[0].system)?;
         let skipped = skipped_tables(&session.catalog(), database.id, &new, &options);

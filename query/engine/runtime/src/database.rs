@@ -209,8 +209,9 @@ impl QueryRuntime {
         }
         let (running, usage) = (Arc::default(), Usage::default());
         let sequences = Arc::default();
+        let folder = config.files.folder.clone();
         let (listeners, backends) =
-            messages::receive(cluster.relay(), &meta, &running, Arc::clone(&sequences));
+            messages::receive(cluster.relay(), &meta, &running, Arc::clone(&sequences), folder);
         Ok(Arc::new(Self {
             meta,
             cluster,

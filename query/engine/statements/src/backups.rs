@@ -8,6 +8,8 @@ pub mod log_tasks;
 mod owners;
 pub mod ownership;
 mod restore;
+mod restored_schedules;
+mod row_security;
 pub mod scheduled;
 pub(crate) mod standby;
 
@@ -24,7 +26,7 @@ use model::DatabaseId;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use runtime::database::QueryRuntime;
-use runtime::files::location::{files_error, locate};
+use runtime::files::location::{files_error, locate_backups, locate_cluster_backups};
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::backups::{BackupAction, BackupStatement, RestoreTarget};
@@ -48,6 +50,44 @@ const COLUMNS: [&str; 9] = [
 ];
 /// Statements that a node runs on stores at once; each has its chunks in memory.
 const RUNNING_MAX: usize = 4;
+
+/// The stores that the location in a statement stands for.
+struct Stores {
+    own: Store,
+    /// Where an administrator's `BACKUP ALL` goes instead of a tenant's folder.
+    of_cluster: Option<Store>,
+}
+
+impl Stores {
+    fn all(&self) -> Vec<&Store> {
+        self.of_cluster.iter().chain([&self.own]).collect()
+    }
+
+    /// Returns the one that has the backup of a name, if any has.
+    async fn holding(&self, name: &str) -> Result<&Store> {
+        let Some(store) = &self.of_cluster else { return Ok(&self.own) };
+        let names = backup::list_names(store).await.map_err(backup_error)?;
+        Ok(if names.iter().any(|one| one == name) { store } else { &self.own })
+    }
+
+    /// Does [`Backup::find`] in all of them.
+    async fn find(
+        &self,
+        choice: Choice<'_>,
+        visible: &(dyn Fn(&List) -> bool + Sync),
+        holds: &(dyn Fn(&Backup) -> bool + Sync),
+    ) -> Result<Option<Backup>> {
+        let stores = match choice {
+            Choice::Named(name) => vec![self.holding(name).await?],
+            Choice::Newest | Choice::NewestOf(_) => self.all(),
+        };
+        let mut found = Vec::new();
+        for store in stores {
+            found.extend(Backup::find(store, choice, visible, holds).await.map_err(backup_error)?);
+        }
+        Ok(found.into_iter().max_by_key(|backup| backup.list.time_ns))
+    }
+}
 
 /// Returns the columns of a statement that gives rows.
 pub(crate) fn columns(statement: &BackupStatement) -> Option<SchemaRef> {
@@ -104,12 +144,8 @@ pub(crate) fn run<'a>(
 
 async fn take(session: &Session, statement: &BackupStatement, name: Option<&str>) -> Result<List> {
     let database = backed_up(session, name)?;
-    let store = open(session, statement).await?;
-    if database.is_none() && !is_name(&statement.store) && statement.connection.is_empty() {
-        let message = "owners of this tenant can read these files, which hold all tenants and the password \
-                       verifiers: a store that the settings name is for administrators alone";
-        session.notice(Notice::warning("01000", message));
-    }
+    let Stores { own, of_cluster } = open(session, statement).await?;
+    let store = of_cluster.filter(|_| database.is_none()).unwrap_or(own);
     let wanted = Wanted { database, ..Wanted::default() };
     let job = begin(session)?;
     let list = backup::take(&job, &store, &wanted).await;
@@ -124,18 +160,22 @@ fn send_warning(session: &Session, progress: &Progress) {
 }
 
 async fn show(session: &Session, statement: &BackupStatement) -> Result<Vec<Vec<String>>> {
-    let (store, mut lines) = (open(session, statement).await?, Vec::new());
-    for name in backup::list_names(&store).await.map_err(backup_error)? {
-        match backup::read_list(&store, &name).await {
-            Ok(list) if may_use(session, &list.scope) => lines.push(line(&list)),
-            Ok(_) | Err(backup::Error::NotFound(_)) => {}
-            Err(error @ backup::Error::Store(_)) => return Err(backup_error(error)),
-            Err(error) => {
-                let unknown = vec![String::new(); COLUMNS.len() - 2];
-                lines.push([vec![name], unknown, vec![error.to_string()]].concat());
+    let (stores, mut lines) = (open(session, statement).await?, Vec::new());
+    for store in stores.all() {
+        for name in backup::list_names(store).await.map_err(backup_error)? {
+            match backup::read_list(store, &name).await {
+                Ok(list) if may_use(session, &list.scope) => lines.push(line(&list)),
+                Ok(_) | Err(backup::Error::NotFound(_)) => {}
+                Err(error @ backup::Error::Store(_)) => return Err(backup_error(error)),
+                Err(error) => {
+                    let unknown = vec![String::new(); COLUMNS.len() - 2];
+                    lines.push([vec![name], unknown, vec![error.to_string()]].concat());
+                }
             }
         }
     }
+    // A name is the time of its backup.
+    lines.sort_unstable();
     Ok(lines)
 }
 
@@ -144,12 +184,11 @@ async fn verify(
     statement: &BackupStatement,
     name: Option<&str>,
 ) -> Result<List> {
-    let (store, job) = (open(session, statement).await?, begin(session)?);
+    let (stores, job) = (open(session, statement).await?, begin(session)?);
     let choice = name.map_or(Choice::Newest, Choice::Named);
-    let found =
-        Backup::find(&store, choice, &|list| may_use(session, &list.scope), &|_| true).await;
-    let none = || missing(format!("store \"{}\" has no backup", store.name()));
-    let backup = found.map_err(backup_error)?.ok_or_else(none)?;
+    let found = stores.find(choice, &|list| may_use(session, &list.scope), &|_| true).await?;
+    let none = || missing(format!("store \"{}\" has no backup", statement.store));
+    let backup = found.ok_or_else(none)?;
     backup.verify(&job.progress).await.map_err(backup_error)?;
     Ok(backup.list)
 }
@@ -160,8 +199,9 @@ async fn drop_backup(
     name: &str,
     if_exists: bool,
 ) -> Result<Output> {
-    let (store, tag) = (open(session, statement).await?, statement.action.tag());
-    let exists = match backup::read_list(&store, name).await {
+    let (stores, tag) = (open(session, statement).await?, statement.action.tag());
+    let store = stores.holding(name).await?;
+    let exists = match backup::read_list(store, name).await {
         Ok(list) => may_use(session, &list.scope),
         Err(backup::Error::NotFound(_)) => false,
         // Nobody can tell whose it was.
@@ -174,7 +214,7 @@ async fn drop_backup(
         return skipped.ok_or_else(|| missing(message));
     }
     let progress = begin(session)?.progress;
-    let removed = backup::remove(&store, name, &progress).await;
+    let removed = backup::remove(store, name, &progress).await;
     send_warning(session, &progress);
     if let Removed { kept_for: Some(error), .. } = removed.map_err(backup_error)? {
         session.notice(Notice::warning("01000", format!("no space was freed, because {error}")));
@@ -228,8 +268,8 @@ fn is_name(store: &str) -> bool {
     !store.contains('/')
 }
 
-/// Opens the store of a statement, unless no backup can exist for the session.
-async fn open(session: &Session, statement: &BackupStatement) -> Result<Store> {
+/// Opens the stores of a statement, unless no backup can exist for the session.
+async fn open(session: &Session, statement: &BackupStatement) -> Result<Stores> {
     let BackupStatement { store, connection, .. } = statement;
     let (who, catalog) = (session.identity(), session.catalog());
 
@@ -244,14 +284,19 @@ async fn open(session: &Session, statement: &BackupStatement) -> Result<Store> {
         })?;
     }
     if !is_name(store) {
-        let location = locate(session.database(), who, store, connection).await?;
-        return Ok(Store::new(location, store));
+        let location = locate_backups(session.database(), who, store, connection).await?;
+        let of_cluster = match session.check(Need::Administer) {
+            Ok(()) => locate_cluster_backups(session.database(), &location).await?,
+            Err(_) => None,
+        };
+        let of_cluster = of_cluster.map(|location| Store::new(location, store));
+        return Ok(Stores { own: Store::new(location, store), of_cluster });
     }
     if !connection.is_empty() {
         let message = format!("store \"{store}\" takes its CONNECTION from the settings");
         return Err(Error::new("22023", message));
     }
-    named_store(session, store).await
+    Ok(Stores { own: named_store(session, store).await?, of_cluster: None })
 }
 
 async fn named_store(session: &Session, name: &str) -> Result<Store> {

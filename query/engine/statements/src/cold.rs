@@ -96,12 +96,12 @@ pub(crate) async fn alter(
 }
 
 /// Returns the statements that set the options again.
-pub(crate) fn definitions(database: &Database) -> impl Iterator<Item = String> {
+pub(crate) fn definitions(kind: &'static str, database: &Database) -> impl Iterator<Item = String> {
     let after = database.cold.after_ns.map(|ns| exact_span(Span::Ns(ns)));
     let name = quoting::name(&database.name);
     [("COLD_STORE", database.cold.store.clone()), ("COLD_AFTER", after)].into_iter().filter_map(
         move |(option, value)| {
-            Some(format!("ALTER DATABASE {name} SET {option} {}", quoting::text(&value?)))
+            Some(format!("ALTER {kind} {name} SET {option} {}", quoting::text(&value?)))
         },
     )
 }

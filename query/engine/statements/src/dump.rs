@@ -3,11 +3,15 @@
 //! Run in their order, in the tenants that `\change_tenant` names, they make tenants, users, roles, databases,
 //! tables, sequences and views as they are here. Passwords are told as their verifiers.
 
+mod grants;
+mod instances;
+mod users;
+
 use std::fmt::Write;
 use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
-use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, Used, User, View};
+use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, Used, View};
 use model::time::{Span, exact_span};
 use model::{Dialect, TableSchema, UserId};
 use session::owners::OWNER_SETTING;
@@ -18,7 +22,9 @@ use table_definitions::written::series;
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::ddl::{api_tokens, comments, enums};
+use self::instances::DumpedInstance;
+use self::users::DumpedUsers;
+use crate::ddl::{comments, enums};
 use crate::external::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
 use catalog::pg_catalog::routines::functions;
@@ -26,69 +32,63 @@ use catalog::uses::{self, in_order};
 use runtime::access::{Need, Object, has_lost_owner};
 use session::Session;
 use session::planning::files::CLAUSES;
-use session::state::notice::Notice;
 
-/// Returns the statements that make some tenants, or all, and the users of the installation.
-pub(crate) async fn ddl_lines(session: &Session, tenants: &[String]) -> Result<Vec<Vec<String>>> {
+/// Returns the statements that make some tenants with their members, or all tenants and users.
+pub(crate) async fn ddl_lines(session: &Session, named: &[String]) -> Result<Vec<Vec<String>>> {
     session.check(Need::Administer)?;
-    let catalog = session.catalog();
-    if let Some(unknown) = tenants.iter().find(|name| catalog.tenant(name).is_none()) {
+    let (catalog, runtime) = (session.catalog(), session.database());
+    if let Some(unknown) = named.iter().find(|name| catalog.tenant(name).is_none()) {
         return Err(Error::new("3D000", format!("tenant \"{unknown}\" does not exist")));
     }
-    leave_instances_out(session, tenants)?;
-    let users = || catalog.users().filter(|user| is_dumped(&catalog, user));
-    let mut lines: Vec<String> = users().map(|user| user_line(user)).collect();
-    lines.extend(users().flat_map(|user| api_tokens::dump_lines(user)));
-    lines.extend(catalog.policies().map(|policy| policy_line(policy)));
-    let wanted = |tenant: &&Tenant| tenants.is_empty() || tenants.contains(&tenant.name);
-    let all: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
-    let all =
-        all.into_iter().filter(|tenant| tenant.drop_at.is_none() && tenant.postgres.is_none());
-    let dumped: Vec<&Tenant> = all.filter(wanted).collect();
-    for &tenant in &dumped {
-        let relations = catalog.databases(tenant.id).flat_map(|one| catalog.relations(one.id));
-        let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
-        let (mut numbers, database) = (Numbers::new(), session.database());
-        for one in sequences {
-            numbers.insert(one.id, database.sequences().state(database.cluster(), one).await?);
-        }
-        tenant_lines(&catalog, tenant, &numbers, &mut lines);
+    let mut tenants: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
+    tenants.retain(|one| one.drop_at.is_none() && (named.is_empty() || named.contains(&one.name)));
+    let databases = tenants.iter().flat_map(|tenant| catalog.databases(tenant.id));
+    let relations = databases.flat_map(|one| catalog.relations(one.id));
+    let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
+    let mut numbers = Numbers::new();
+    for one in sequences {
+        numbers.insert(one.id, runtime.sequences().state(runtime.cluster(), one).await?);
     }
-    // These come last, so that they do not change how the statements before them are read.
-    lines.extend(users().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
-    lines.extend(dumped.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
+    let users = DumpedUsers::new(&catalog, &tenants, named.is_empty());
+    let lines = all_lines(&catalog, &tenants, &users, &numbers);
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
 
-/// Refuses a tenant in PostgreSQL mode that is named. If none is named, it warns of each.
-fn leave_instances_out(session: &Session, named: &[String]) -> Result<()> {
-    const REMEDY: &str = "use pg_dumpall or BACKUP ALL for it";
-    for tenant in session.catalog().tenants().filter(|one| one.postgres.is_some()) {
-        let what = format!("\"{}\", which is in PostgreSQL mode,", tenant.name);
-        if named.contains(&tenant.name) {
-            return Err(Error::unsupported(format!("SHOW DDL of {what}")).hint(REMEDY));
-        }
-        if named.is_empty() {
-            session.notice(Notice::warning(
-                model::sqlstate::WARNING,
-                format!("{what} is left out: {REMEDY}"),
-            ));
-        }
+fn all_lines(
+    catalog: &Catalog,
+    tenants: &[&Tenant],
+    users: &DumpedUsers<'_>,
+    numbers: &Numbers,
+) -> Vec<String> {
+    let instances = DumpedInstance::all(catalog, tenants, users);
+    // PostgreSQL mode reads the statements about users and tenants in another way.
+    let leave_mode = || (!instances.is_empty()).then(|| change_tenant(meta::FIRST_TENANT));
+    let mut lines = Vec::from_iter(leave_mode());
+    lines.extend(users.creations());
+    let policies =
+        catalog.policies().filter(|one| users.is_whole() || follows_policy(catalog, tenants, one));
+    lines.extend(policies.map(|policy| policy_line(policy)));
+    instances.iter().for_each(|instance| instance.creation_lines(&mut lines));
+    lines.extend(leave_mode());
+    lines.extend(users.credentials());
+    instances.iter().for_each(|instance| instance.role_lines(&mut lines));
+    for tenant in tenants {
+        lines.extend(leave_mode());
+        tenant_lines(catalog, tenant, users, numbers, &mut lines);
     }
-    Ok(())
+    // These come last, so that they do not change how the statements before them are read.
+    instances.iter().for_each(|instance| instance.setting_lines(&mut lines));
+    lines.extend(leave_mode());
+    lines.extend(users.all().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
+    lines.extend(tenants.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
+    lines
 }
 
-/// Returns whether a user is not left to `pg_dumpall`.
-fn is_dumped(catalog: &Catalog, user: &User) -> bool {
-    let mut roles = catalog.tenants().filter_map(|one| one.postgres.as_ref()?.roles.get(&user.id));
-    let is_outside = user.admin
-        || roles.all(|role| role.creator.is_none())
-        || catalog.tenants().any(|one| one.members.contains_key(&user.id));
-    // These options of PostgreSQL mode would be lost, which would let the user in.
-    is_outside
-        && !user.no_login
-        && user.valid_until_us.is_none()
-        && user.verifier.as_deref() != Some("")
+/// Returns whether a database of some tenants has a placement policy, or would get it.
+fn follows_policy(catalog: &Catalog, tenants: &[&Tenant], policy: &PlacementPolicy) -> bool {
+    let defaults = tenants.iter().filter_map(|one| one.postgres.as_ref()?.schema_options.as_ref());
+    let databases = tenants.iter().flat_map(|one| catalog.databases(one.id));
+    databases.map(|one| &one.options).chain(defaults).any(|one| one.placement == Some(policy.id))
 }
 
 /// Returns the statements that make one table or view.
@@ -123,26 +123,6 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
     Ok(lines.into_iter().map(|line| vec![line]).collect())
 }
 
-fn user_line(user: &User) -> String {
-    let mut line = format!("CREATE USER IF NOT EXISTS {} WITH", quoting::name(&user.name));
-    if let Some(verifier) = &user.verifier {
-        put(&mut line, format_args!(" hash_password = {},", quoting::text(verifier)));
-    }
-    if let Some(key) = &user.rsa_public_key {
-        put(&mut line, format_args!(" rsa_public_key = {},", quoting::text(key)));
-    }
-    if user.replication {
-        line.push_str(" replication = true,");
-    }
-    if !user.login.is_password() {
-        put(&mut line, format_args!(" login = {},", quoting::text(user.login.name())));
-    }
-    put(&mut line, format_args!(" granted_admin = {},", user.admin));
-    put(&mut line, format_args!(" must_change_password = {},", user.must_change_password));
-    put(&mut line, format_args!(" comment = {}", quoting::text(&user.comment)));
-    line
-}
-
 /// Returns the statement that gives a user or a tenant its default dialect, if it has one.
 fn dialect_line(kind: &str, name: &str, dialect: Option<Dialect>) -> Option<String> {
     let (name, value) = (quoting::name(name), quoting::text(dialect?.name()));
@@ -169,7 +149,13 @@ fn put(line: &mut String, what: std::fmt::Arguments<'_>) {
     line.write_fmt(what).expect("a text takes what is written");
 }
 
-fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
+fn tenant_lines(
+    catalog: &Catalog,
+    tenant: &Tenant,
+    users: &DumpedUsers<'_>,
+    numbers: &Numbers,
+    lines: &mut Vec<String>,
+) {
     let name = quoting::name(&tenant.name);
     let mut options = vec![format!("comment = {}", quoting::text(&tenant.comment))];
     if let Some(ns) = tenant.drop_after_ns {
@@ -185,7 +171,8 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         let parts = rate.named().map(|(name, value)| format!("{name} = {value}"));
         options.push(format!("{} {}", group.name(), parts.join(" ")));
     }
-    lines.push(format!("CREATE TENANT IF NOT EXISTS {name}"));
+    let is_mode = tenant.postgres.is_some();
+    lines.extend((!is_mode).then(|| format!("CREATE TENANT IF NOT EXISTS {name}")));
     lines.push(format!("ALTER TENANT {name} SET {}", options.join(", ")));
     lines.push(change_tenant(&tenant.name));
     for (role, custom) in &tenant.roles {
@@ -199,20 +186,46 @@ fn tenant_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
             .iter()
             .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {}", quoting::name(name))),
     );
-    object_lines(catalog, tenant, numbers, lines);
+    if is_mode && catalog.database(tenant.id, meta::FIRST_DATABASE).is_none() {
+        lines.push(format!("DROP SCHEMA IF EXISTS {}", meta::FIRST_DATABASE));
+    }
+    object_lines(catalog, tenant, users, numbers, lines);
     lines.extend(
         tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
     );
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
-    privilege_lines(catalog, tenant, lines);
-    // They begin to run at once, so their owners need their privileges first.
+    match is_mode {
+        true => lines.extend(grants::lines(catalog, tenant, users)),
+        false => privilege_lines(catalog, tenant, users, lines),
+    }
+    // Their owners need their privileges first.
     for (owner, line) in schedule_lines(catalog, tenant) {
-        lines.extend(owned_by(catalog, Some(owner), vec![line]));
+        match users.heir(owner).filter(|_| is_mode) {
+            Some(owner) => {
+                let name = quoting::name(&owner.name);
+                lines.extend([format!("SET ROLE {name}"), line, "RESET ROLE".to_owned()]);
+            }
+            None => lines.extend(owned_by(users, Some(owner), vec![line])),
+        }
     }
 }
 
 /// Adds the databases and their objects, each after those that it uses.
-fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
+fn object_lines(
+    catalog: &Catalog,
+    tenant: &Tenant,
+    users: &DumpedUsers<'_>,
+    numbers: &Numbers,
+    lines: &mut Vec<String>,
+) {
+    // In PostgreSQL mode the owners follow, and sessions start in the dialect that definitions mark.
+    let is_mode = tenant.postgres.is_some();
+    let owned_by = |owner: Option<UserId>, own| owned_by(users, owner.filter(|_| !is_mode), own);
+    let dialect = |own: Dialect| {
+        is_mode.then(|| format!("SET {} = {}", Dialect::SETTING, quoting::text(own.name())))
+    };
+    lines.extend(is_mode.then(|| "SET check_function_bodies = off".to_owned()));
+    lines.extend(dialect(Dialect::Cnosdb));
     let databases = || catalog.databases(tenant.id);
     let used =
         |id| uses::of(catalog, Dependent::Relation(id)).objects.clone().into_iter().map(|it| it.1);
@@ -220,11 +233,14 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         database_lines(catalog, database, lines);
         lines.extend(enums::statements(catalog, database));
     }
+    lines.extend(dialect(Dialect::Postgresql));
     lines.extend(
         databases()
             .flat_map(|one| functions(one))
             .flat_map(|one| [one.statement()].into_iter().chain(one.comment_statement())),
     );
+    lines.extend(is_mode.then(|| "RESET check_function_bodies".to_owned()));
+    lines.extend(dialect(Dialect::Cnosdb));
     let needs = |id| {
         let tables = catalog.relations(id).filter(|one| catalog.snapshot(one.id).is_none());
         let relations = tables.flat_map(|one| used(one.id));
@@ -238,8 +254,9 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
         let kind = meta::ScheduleKind::Retention;
         let retention = catalog.schedule(tenant.id, Some(id), kind, catalog::timescale::RETENTION);
         let owner = retention.map(|schedule| schedule.definition.owner);
-        lines.extend(owned_by(catalog, owner, statements(catalog, id, numbers)));
+        lines.extend(owned_by(owner, statements(catalog, id, numbers)));
     }
+    lines.extend(instances::partition_lines(catalog, tenant));
     let mut views: Vec<_> =
         databases().flat_map(|it| catalog.views_and_snapshots(it.id)).map(|it| it.id).collect();
     views.sort_unstable();
@@ -247,12 +264,18 @@ fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &m
     for view in
         views.iter().filter_map(|id| catalog.view_by_id(*id)).filter(|it| is_dumped(&it.database))
     {
-        lines.extend(owned_by(catalog, view.owner, Vec::from_iter(view_line(catalog, view))));
+        lines.extend(owned_by(view.owner, Vec::from_iter(view_line(catalog, view))));
         lines.extend(statements_of_snapshot(catalog, view.id));
     }
+    lines.extend(dialect(Dialect::Postgresql));
 }
 
-fn privilege_lines(catalog: &Catalog, tenant: &Tenant, lines: &mut Vec<String>) {
+fn privilege_lines(
+    catalog: &Catalog,
+    tenant: &Tenant,
+    users: &DumpedUsers<'_>,
+    lines: &mut Vec<String>,
+) {
     // A grant would make whoever restores the owner of such a view, and lend that user's privileges.
     let is_orphan = |object| {
         matches!(object, GrantObject::Table(id)
@@ -267,8 +290,8 @@ fn privilege_lines(catalog: &Catalog, tenant: &Tenant, lines: &mut Vec<String>) 
     }
     let name = quoting::name(&tenant.name);
     for (user, role) in &tenant.members {
-        if let Some(user) = catalog.user_by_id(*user) {
-            let (user, role) = (quoting::name(&user.name), quoting::name(role.name()));
+        if let Some(user) = users.name(*user) {
+            let role = quoting::name(role.name());
             lines.push(format!("ALTER TENANT {name} ADD USER {user} AS {role}"));
         }
     }
@@ -296,9 +319,8 @@ fn schedule_lines(catalog: &Catalog, tenant: &Tenant) -> Vec<(UserId, String)> {
 
 /// Returns statements so that what they create belongs to a user. What the first user owns goes to
 /// whoever restores, who is an administrator too.
-fn owned_by(catalog: &Catalog, owner: Option<UserId>, mut lines: Vec<String>) -> Vec<String> {
-    let owner = owner.and_then(|id| catalog.user_by_id(id));
-    if let Some(owner) = owner.filter(|owner| owner.name != meta::FIRST_USER) {
+fn owned_by(users: &DumpedUsers<'_>, owner: Option<UserId>, mut lines: Vec<String>) -> Vec<String> {
+    if let Some(owner) = owner.and_then(|id| users.heir(id)) {
         lines.insert(0, format!("SET {OWNER_SETTING} = {}", quoting::text(&owner.name)));
         lines.push(format!("RESET {OWNER_SETTING}"));
     }
@@ -334,67 +356,88 @@ fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {
     let (name, options) = (quoting::name(&database.name), &database.options);
     let duration = exact_span(Span::Ns(options.vnode_duration_ns));
-    let mut created = format!(
-        "CREATE DATABASE IF NOT EXISTS {name} WITH TTL {} SHARD {} VNODE_DURATION {} REPLICA {} \
-         PRECISION '{}' STRICT_WRITE '{}'",
-        quoting::text(&exact_span(options.ttl)),
-        options.shards,
-        quoting::text(&duration),
-        options.replicas,
-        options.precision.sql(),
-        options.strict_write,
-    );
-    if let Some(bytes) = options.max_memcache_bytes {
-        put(&mut created, format_args!(" MAX_MEMCACHE_SIZE '{bytes}'"));
-    }
-    if let Some(count) = options.memcache_partitions {
-        put(&mut created, format_args!(" MEMCACHE_PARTITIONS {count}"));
-    }
-    if let Some(bytes) = options.wal_max_file_bytes {
-        put(&mut created, format_args!(" WAL_MAX_FILE_SIZE '{bytes}'"));
-    }
-    if let Some(count) = options.max_cache_readers {
-        put(&mut created, format_args!(" MAX_CACHE_READERS {count}"));
-    }
-    if let Some(policy) = options.placement.and_then(|id| catalog.policy_by_id(id)) {
-        put(&mut created, format_args!(" PLACEMENT_POLICY {}", quoting::name(&policy.name)));
-    }
-    let mut rollups = Vec::new();
-    if options.windows_off {
-        rollups.push("WINDOWS 'off'".to_owned());
-    }
-    if !options.downsample.is_off() {
-        rollups.push(format!("DOWNSAMPLE '{}'", options.downsample));
-    }
-    rollups.iter().for_each(|option| put(&mut created, format_args!(" {option}")));
-    lines.push(created);
+    let kind = if catalog.instance(database.tenant).is_some() { "SCHEMA" } else { "DATABASE" };
+    lines.push(format!(
+        "CREATE {kind} IF NOT EXISTS {name} WITH {}",
+        database_options(catalog, options)
+    ));
     if database.name == meta::FIRST_DATABASE {
         // It came with its tenant.
         let changes = [
             format!("TTL {}", quoting::text(&exact_span(options.ttl))),
             format!("SHARD {}", options.shards),
             format!("VNODE_DURATION {}", quoting::text(&duration)),
-            format!("REPLICA {}", options.replicas),
-            format!("STRICT_WRITE '{}'", options.strict_write),
         ];
+        let strict_write = format!("STRICT_WRITE '{}'", options.strict_write);
+        let changes =
+            changes.into_iter().chain(replica_option(catalog, options)).chain([strict_write]);
         // DOWNSAMPLE comes before the TTL, or buckets could expire in between.
-        let changes = rollups.into_iter().chain(changes);
-        lines.extend(changes.map(|change| format!("ALTER DATABASE {name} SET {change}")));
+        let changes = rollup_options(options).into_iter().chain(changes);
+        lines.extend(changes.map(|change| format!("ALTER {kind} {name} SET {change}")));
     }
-    lines.extend(later_options(options).map(|set| format!("ALTER DATABASE {name} SET {set}")));
-    lines.extend(crate::cold::definitions(database));
+    lines.extend(later_options(options).map(|set| format!("ALTER {kind} {name} SET {set}")));
+    lines.extend(crate::cold::definitions(kind, database));
     let meta::Retention { name: own, is_dropped, default, .. } = &database.retention;
     let policies = [
         own.as_deref().map(|own| format!("RETENTION_POLICY {}", quoting::name(own))),
         default.as_deref().map(|one| format!("DEFAULT_RETENTION_POLICY {}", quoting::name(one))),
         is_dropped.then(|| "RETENTION_POLICY NULL".to_owned()),
     ];
-    lines.extend(policies.iter().flatten().map(|set| format!("ALTER DATABASE {name} SET {set}")));
+    lines.extend(policies.iter().flatten().map(|set| format!("ALTER {kind} {name} SET {set}")));
     for table in catalog.tables(database.id).filter(|table| table.hypertable().is_none()) {
-        let definition =
-            series::declared_definition(table).unwrap_or_else(|| series::definition(table));
+        let definition = match catalog.instance(database.tenant) {
+            Some(_) => series::with_kind(table),
+            None => series::declared_definition(table).unwrap_or_else(|| series::definition(table)),
+        };
         lines.push(table_line(&name, table, &definition));
     }
+}
+
+/// Returns the options of CREATE DATABASE.
+fn database_options(catalog: &Catalog, options: &meta::DatabaseOptions) -> String {
+    let duration = exact_span(Span::Ns(options.vnode_duration_ns));
+    let mut clause = format!(
+        "TTL {} SHARD {} VNODE_DURATION {}{} \
+         PRECISION '{}' STRICT_WRITE '{}'",
+        quoting::text(&exact_span(options.ttl)),
+        options.shards,
+        quoting::text(&duration),
+        replica_option(catalog, options).map(|one| format!(" {one}")).unwrap_or_default(),
+        options.precision.sql(),
+        options.strict_write,
+    );
+    if let Some(bytes) = options.max_memcache_bytes {
+        put(&mut clause, format_args!(" MAX_MEMCACHE_SIZE '{bytes}'"));
+    }
+    if let Some(count) = options.memcache_partitions {
+        put(&mut clause, format_args!(" MEMCACHE_PARTITIONS {count}"));
+    }
+    if let Some(bytes) = options.wal_max_file_bytes {
+        put(&mut clause, format_args!(" WAL_MAX_FILE_SIZE '{bytes}'"));
+    }
+    if let Some(count) = options.max_cache_readers {
+        put(&mut clause, format_args!(" MAX_CACHE_READERS {count}"));
+    }
+    if let Some(policy) = options.placement.and_then(|id| catalog.policy_by_id(id)) {
+        put(&mut clause, format_args!(" PLACEMENT_POLICY {}", quoting::name(&policy.name)));
+    }
+    rollup_options(options).iter().for_each(|option| put(&mut clause, format_args!(" {option}")));
+    clause
+}
+
+/// Returns nothing for a database that follows the cluster, so that it also follows the next one.
+fn replica_option(catalog: &Catalog, options: &meta::DatabaseOptions) -> Option<String> {
+    let is_fixed = !catalog.follows_cluster(options) || options.wal_sync_off;
+    is_fixed.then(|| format!("REPLICA {}", options.replicas))
+}
+
+fn rollup_options(options: &meta::DatabaseOptions) -> Vec<String> {
+    let downsample = &options.downsample;
+    let all = [
+        options.windows_off.then(|| "WINDOWS 'off'".to_owned()),
+        (!downsample.is_off()).then(|| format!("DOWNSAMPLE '{downsample}'")),
+    ];
+    all.into_iter().flatten().collect()
 }
 
 /// Returns the options that are set by ALTER DATABASE, because the first database exists already.
@@ -422,8 +465,14 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
     let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
     if view.materialized.is_some() {
-        let with = catalog::views::continuous_clause(catalog, view)
-            .map(|options| format!(" WITH {options}"));
+        let options = catalog::views::continuous_clause(catalog, view);
+        // Without this option, PostgreSQL mode makes a snapshot.
+        let options = match (catalog.instance(database.tenant), options) {
+            (Some(_), Some(own)) => Some(own.replacen('(', "(timescaledb.continuous, ", 1)),
+            (Some(_), None) => Some("(timescaledb.continuous)".to_owned()),
+            (None, options) => options,
+        };
+        let with = options.map(|options| format!(" WITH {options}"));
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
         return Some(format!("{head}{} AS {query}", with.unwrap_or_default()));
     }

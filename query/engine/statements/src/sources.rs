@@ -85,6 +85,25 @@ pub async fn rejects_table(
     ensure_table(session, &name, columns).await.map(|()| Fragment::dotted(name))
 }
 
+/// Gives a position to each paused source whose dump was restored without it.
+pub(crate) async fn add_missing_positions(session: &Session) {
+    let (runtime, catalog) = (session.database(), session.catalog());
+    for record in catalog.sources().filter(|one| one.progress.is_paused && !catalog.is_read_only())
+    {
+        let (source, database) = (&record.definition.name, record.definition.database);
+        let Some(database) = database.and_then(|id| catalog.database_by_id(id)) else { continue };
+        let insert = async {
+            let owner = Arc::new(crate::supervision::owner_session(runtime, &record.definition)?);
+            PositionRow { session: &owner, database: &database.name, source }.insert().await
+        };
+        // Its runs would fail in the same way, and must not keep the others from starting.
+        if let Err(error) = insert.boxed().await {
+            let message = format!("source \"{source}\" cannot run: {}", error.message);
+            session.notice(Notice::warning(sqlstate::WARNING, message));
+        }
+    }
+}
+
 pub(crate) fn define<'a>(
     session: &'a Arc<Session>,
     statement: &'a SourceStatement,
@@ -194,7 +213,8 @@ impl<'a> Named<'a> {
         }
         require_formats(session, Formats::SOURCES, "a source").await?;
         self.check(&source).boxed().await?;
-        if !self.row().insert().await? {
+        // The rows of a dump bring its position.
+        if !session.pauses_new_tasks() && !self.row().insert().await? {
             let message = format!(
                 "source \"{}\" goes on from the position that {} has for its name",
                 self.name,
@@ -222,6 +242,7 @@ impl<'a> Named<'a> {
         let mut commands =
             vec![Command::DropSchedule { schedule: old.id }, self.record(&source, owner)];
         if old.progress.is_paused && *change == SourceAction::Enable {
+            self.row().insert().await?;
             commands.push(Command::Ownership(meta::OwnershipCommand::ResumeNewest));
         }
         self.session.submit_all(commands).await?;

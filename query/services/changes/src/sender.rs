@@ -8,7 +8,6 @@
 //! | `choice`    | the columns and rows that the subscription asks for; its tags   |
 //! | `batch`, `messages` | what is gathered for CnosDB, and for the others         |
 //! | `link`      | the way to the destination                                      |
-//! | `lease`     | the sign at a CnosDB that the cluster runs                      |
 //!
 //! Invariant: a position is stored only when all changes before it are acknowledged.
 
@@ -16,7 +15,6 @@ mod batch;
 mod choice;
 mod copy;
 mod ddl;
-pub mod lease;
 mod link;
 mod messages;
 mod progress;
@@ -86,7 +84,6 @@ struct Sender {
     batch: Batch,
     messages: Messages,
     gathered_at: Option<Instant>,
-    delivered_at: Instant,
     memory: MemoryReservation,
     bytes_max: usize,
 }
@@ -206,7 +203,6 @@ impl Sender {
             batch: Batch::default(),
             messages: Messages::new(&options, &database.name),
             gathered_at: None,
-            delivered_at: Instant::now(),
             bytes_max: match pool.memory_limit() {
                 MemoryLimit::Finite(bytes) => {
                     (bytes / POOL_SHARE).clamp(USUAL_SHARE, BATCH_BYTES_MAX)
@@ -269,12 +265,7 @@ impl Sender {
         });
         let is_far_ahead =
             cut.is_none() && self.position.cut >= self.progress.reader.position + BATCH_CUTS_MAX;
-        let renews_lease =
-            self.options.renews_lease && self.delivered_at.elapsed() >= lease::RENEW_INTERVAL;
-        if renews_lease {
-            self.gathered_at.get_or_insert_with(Instant::now);
-        }
-        if is_due || renews_lease || is_far_ahead || self.is_full() || self.gathered_at.is_none() {
+        if is_due || is_far_ahead || self.is_full() || self.gathered_at.is_none() {
             self.flush().await?;
         }
         Ok(())
@@ -418,7 +409,6 @@ impl Sender {
             }
             sleep(backoff.next_pause()).await;
         };
-        self.delivered_at = Instant::now();
         rejects.extend(answer.rejects);
         let count = answer
             .receipt

@@ -210,15 +210,21 @@ impl Function {
         )
     }
 
+    /// Returns its name with its schema and its arguments.
+    pub fn signature(&self) -> String {
+        let (schema, name) = (quoted(&self.schema_name), quoted(&self.defined.name));
+        format!("{schema}.{name}({})", self.arguments(|_| None))
+    }
+
+    /// Returns it as the object that has an owner.
+    pub fn securable(&self) -> meta::Securable {
+        self.object
+    }
+
     /// Returns the statement that gives it its comment.
     pub fn comment_statement(&self) -> Option<String> {
-        let (schema, name, text) =
-            (quoted(&self.schema_name), quoted(&self.defined.name), self.defined.comment.as_ref()?);
-        Some(format!(
-            "COMMENT ON ROUTINE {schema}.{name}({}) IS {}",
-            self.arguments(|_| None),
-            quoting::text(text)
-        ))
+        let text = quoting::text(self.defined.comment.as_ref()?);
+        Some(format!("COMMENT ON ROUTINE {} IS {text}", self.signature()))
     }
 
     pub(crate) fn language(&self) -> &'static str {

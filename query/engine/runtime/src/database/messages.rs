@@ -1,6 +1,7 @@
 //! What sessions send to those on other nodes: notifications, signals, and questions about running statements.
 // FORMAT: docs/formats/rpc.md, v1
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster::Relay;
@@ -17,6 +18,7 @@ use crate::database::QueryRuntime;
 use crate::database::backends::{Backends, Signal, Signalled, is_of_node};
 use crate::database::notifications::{Listeners, Notification};
 use crate::database::running::AllRunning;
+use crate::files::tenant_folders::FolderRequest;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "instance::database::messages";
@@ -53,6 +55,7 @@ enum Message {
     SequenceSet {
         sequence: TableId,
     },
+    Folder(FolderRequest),
 }
 
 fn encode(message: &impl Serialize) -> String {
@@ -65,6 +68,7 @@ pub(super) fn receive(
     meta: &MetaClient,
     running: &Arc<AllRunning>,
     sequences: Arc<Sequences>,
+    files_folder: PathBuf,
 ) -> (Arc<Listeners>, Arc<Backends>) {
     let made = (Arc::new(Listeners::new(Arc::downgrade(relay))), Arc::<Backends>::default());
     let ((listeners, backends), catalog) = (made.clone(), meta.watch());
@@ -75,7 +79,15 @@ pub(super) fn receive(
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&backends.signal(&catalog, Identity::of(user, tenant), pid, signal));
             }
-            Ok(Message::ListConnections { tenant }) => { let own = backends.all().into_iter().filter(|one| one.who.tenant == tenant); return encode(&own.map(|one| one.pid()).collect::<Vec<_>>()); } Ok(Message::ListQueries { tenant, user }) => {
+            Ok(Message::ListConnections { tenant }) => {
+                let own = backends.all().into_iter().filter(|one| one.who.tenant == tenant);
+                return encode(&own.map(|one| one.pid()).collect::<Vec<_>>());
+            }
+            Ok(Message::Folder(request)) => {
+                let catalog = Arc::clone(&catalog.borrow());
+                return encode(&request.answer(&files_folder, &catalog));
+            }
+            Ok(Message::ListQueries { tenant, user }) => {
                 let catalog = Arc::clone(&catalog.borrow());
                 return encode(&running.lines(&catalog, Identity::of(user, tenant)));
             }
@@ -173,6 +185,17 @@ pub async fn kill_query(
     id: u64,
 ) -> Result<bool> {
     ask(database, node, &Message::KillQuery { tenant: from.tenant, user: from.user, id }).await
+}
+
+/// Asks a node about the folder of a tenant.
+pub(crate) async fn ask_folder(
+    database: &QueryRuntime,
+    node: NodeId,
+    request: FolderRequest,
+) -> Result<bool> {
+    let answer: std::result::Result<bool, String> =
+        ask(database, node, &Message::Folder(request)).await?;
+    answer.map_err(|reason| Error::new(model::sqlstate::IO_ERROR, reason))
 }
 
 async fn ask<T: DeserializeOwned>(

@@ -1,13 +1,20 @@
 //! Where the files of a tenant are, and errors of stores as PostgreSQL reports them.
 
+use std::sync::Arc;
+
 use blob_store::{Cause, Location, NamedStore};
 use meta::Tenant;
 use model::sqlstate;
 use sql::statement::FileOptions;
 use values::error::{Error, Result};
 
+use super::without_backups::WithoutBackups;
 use crate::access::Identity;
 use crate::database::QueryRuntime;
+
+/// Holds the backups of the whole cluster that name a folder. No tenant's folder has such a name.
+// FORMAT: docs/formats/backup.md, v1
+const CLUSTER_FOLDER: &str = "_cluster";
 
 /// Returns the error of a statement that a store refused.
 pub fn files_error(error: impl Into<blob_store::Error>) -> Error {
@@ -33,8 +40,33 @@ pub fn files_error(error: impl Into<blob_store::Error>) -> Error {
     }
 }
 
-/// Returns the place that a URL means to somebody.
+/// Returns the place that a URL means to somebody. The contents of backups cannot be read there.
 pub async fn locate(
+    database: &QueryRuntime,
+    who: Identity,
+    url: &str,
+    connection: &FileOptions,
+) -> Result<Location> {
+    let location = locate_backups(database, who, url, connection).await?;
+    Ok(Location { store: Arc::new(WithoutBackups(location.store)), ..location })
+}
+
+/// Returns where the backups of the whole cluster go instead of a place in a tenant's folder.
+/// Returns `None` for a place in a cloud.
+pub async fn locate_cluster_backups(
+    database: &QueryRuntime,
+    instead_of: &Location,
+) -> Result<Option<Location>> {
+    if instead_of.folder.is_none() {
+        return Ok(None);
+    }
+    let path = instead_of.path.as_ref();
+    let located = blob_store::locate(database.files(), CLUSTER_FOLDER, path, &[]).await;
+    located.map(Some).map_err(files_error)
+}
+
+/// Returns the place that a URL means to somebody in a statement of backups.
+pub async fn locate_backups(
     database: &QueryRuntime,
     who: Identity,
     url: &str,
@@ -48,7 +80,7 @@ pub async fn locate(
 }
 
 /// Returns the folder of a tenant. A name may come again once its tenant is dropped; the first is never.
-fn folder_of(tenant: &Tenant) -> String {
+pub(super) fn folder_of(tenant: &Tenant) -> String {
     if tenant.name == meta::FIRST_TENANT {
         return tenant.name.clone();
     }

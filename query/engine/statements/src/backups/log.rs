@@ -42,7 +42,7 @@ pub(super) async fn point_lines(
     session: &Session,
     statement: &BackupStatement,
 ) -> Result<Vec<Vec<String>>> {
-    let (store, mut lines) = (open(session, statement).await?, Vec::new());
+    let (store, mut lines) = (open(session, statement).await?.own, Vec::new());
     let is_visible = |list: &List| may_use(session, &list.scope);
     for range in backup::restore_ranges(&store, &is_visible).await.map_err(backup_error)? {
         let events = range.events(EVENTS_MAX).await.map_err(backup_error)?;

@@ -3,27 +3,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Store, Target};
+use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Target};
 use catalog::descriptions::time_text;
 use catalog::uses::names::{in_database, renamed};
 use execution::storage_error::storage_error;
-use futures::future::OptionFuture;
 use meta::{Database, Formats, Table};
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
-use sql::statement::backups::{BackupStatement, RestoreTarget, Restored, Schedules};
+use sql::statement::backups::{BackupStatement, RestoreTarget, Restored};
 use values::error::{Error, Result};
 use values::time_zone::parse_zoned_timestamp;
 
 use super::log::{archive_before_gap, live_feeds, wait_for_archives, warn_of_lost};
-use super::ownership::{fate_of_schedules, protect_original};
+use super::ownership::list_paused;
+use super::restored_schedules::{self, Origin};
 use super::{
-    backup_error, begin, check_is_no_policy, jobs, may_use, missing, open, own_identities, owners,
+    Stores, backup_error, begin, check_is_no_policy, jobs, may_use, missing, open, own_identities,
+    owners, row_security,
 };
 use crate::ddl::databases::ttl;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::sealing::swaps::Swap;
 
@@ -31,7 +31,7 @@ use crate::sealing::swaps::Swap;
 struct Source<'a> {
     session: &'a Session,
     job: Job,
-    store: Store,
+    stores: Stores,
     /// The backup that the statement names.
     name: Option<&'a str>,
     target: Option<Target>,
@@ -51,36 +51,20 @@ pub(super) async fn restore(
     if session.catalog().is_read_only() {
         return Err(storage_error(cluster::Error::ReadOnly));
     }
-    if *what == Restored::All(Schedules::Paused) {
-        require_formats(session, Formats::OWNERSHIP, "PAUSED").await?;
-    }
     let target = target.map(|target| target_of(session, target)).transpose()?;
     let source = Source {
         session,
         target,
-        store: open(session, statement).await?,
+        stores: open(session, statement).await?,
         job: begin(session)?,
         clusters: own_identities(session).await?,
         name,
     };
     let (backup, mut staged) = match what {
-        Restored::All(_) => Box::pin(source.all()).await,
+        Restored::All => Box::pin(source.all()).await,
         Restored::Database(old, new) => Box::pin(source.database(old, new)).await,
         Restored::Table(old, new) => Box::pin(source.table(old, new)).await,
     }?;
-    let mut outreach = None;
-    if let Restored::All(wanted) = what {
-        let decided = protect_original(
-            session.database(),
-            &source.job,
-            &source.store,
-            &backup,
-            &mut staged,
-            *wanted,
-        );
-        outreach = Box::pin(decided).await.then_some(*wanted);
-        staged.excerpt_mut().into_iter().for_each(|saved| owners::protect_founder(session, saved));
-    }
     let feeds = live_feeds(session).await?;
     if !feeds.is_empty() {
         // Older formats lose each slot of the tenant.
@@ -102,7 +86,7 @@ pub(super) async fn restore(
     if let Some(running) = session.running_now().upgrade() {
         running.begin_to_apply()?;
     }
-    let notices = std::mem::take(&mut staged.notices);
+    let (notices, before) = (std::mem::take(&mut staged.notices), session.database().catalog());
     Box::pin(commit(session, what, staged)).await?;
     if let Restored::Table(old, new) = what {
         let saved = source.saved_table(&backup, old).map(|(_, table)| table.id);
@@ -110,9 +94,8 @@ pub(super) async fn restore(
     }
     tell_of_origin(session, &backup);
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
-    let of_indexes = turn.rebuild_now(session.database()).await;
-    let fate = outreach.map(|wanted| fate_of_schedules(session.database(), wanted));
-    let warnings = warnings.into_iter().chain(OptionFuture::from(fate).await).chain(of_indexes);
+    list_paused(session, |one| before.schedule_by_id(one.id).is_none());
+    let warnings = warnings.into_iter().chain(turn.rebuild_now(session.database()).await);
     warnings.for_each(|text| session.notice(Notice::warning("01000", text)));
     warn_of_lost(session, |reader| feeds.contains(&reader.id)).await;
     Ok(Output::Done("RESTORE"))
@@ -129,7 +112,7 @@ fn tell_of_origin(session: &Session, backup: &Backup) {
 async fn commit(session: &Arc<Session>, what: &Restored, staged: Restore) -> Result<()> {
     let is_committed = match what {
         Restored::Table(_, name) => Swap::admit_restored(session, name, &staged).await,
-        Restored::All(_) | Restored::Database(..) => Ok(false),
+        Restored::All | Restored::Database(..) => Ok(false),
     };
     if matches!(is_committed, Ok(false)) {
         return staged.commit().await.map_err(backup_error);
@@ -143,7 +126,12 @@ impl Source<'_> {
         let is_all = |backup: &Backup| backup.list.scope == Scope::All;
         let backup = self.find("the whole cluster", None, &is_all).await?;
         let staged = Restore::stage(&self.job, &backup, backup.catalog().clone(), None).await;
-        Ok((backup, staged.map_err(backup_error)?))
+        let mut staged = staged.map_err(backup_error)?;
+        staged.pause_outbound(&self.job, &backup).await.map_err(backup_error)?;
+        if let Some(saved) = staged.excerpt_mut() {
+            owners::protect_founder(self.session, saved);
+        }
+        Ok((backup, staged))
     }
 
     async fn database(&self, old: &str, new: &str) -> Result<(Backup, Restore)> {
@@ -161,6 +149,9 @@ impl Source<'_> {
         let database = self.saved_database(&backup, old).ok_or_else(lost)?;
         owners::check_definers(self.session, backup.catalog(), database)?;
         let mut excerpt = backup.database_as(database, new);
+        for table in &excerpt.tables {
+            row_security::check(self.session, &excerpt, table)?;
+        }
         // The copy uses its own objects wherever the original did.
         let (rename, mut failure) = (|_, path: &[String]| in_database(path, old, new), None);
         if old != new {
@@ -170,7 +161,11 @@ impl Source<'_> {
             });
         }
         failure.map_or(Ok(()), Err)?;
-        let notices = jobs::adapt(self.session, &mut excerpt, old, new);
+        let mut notices = jobs::adapt(self.session, &mut excerpt, old, new);
+        let is_own_cluster = self.clusters.contains(&backup.list.original());
+        let origin =
+            Origin { saved: backup.catalog(), is_own_cluster, old_name: old, new_name: new };
+        notices.extend(restored_schedules::adapt(self.session, &mut excerpt, &origin)?);
         let into = Some(self.session.identity().tenant);
         let staged = Restore::stage(&self.job, &backup, excerpt, into).await;
         let mut staged = staged.map_err(|error| with_remedy(backup_error(error)))?;
@@ -186,8 +181,12 @@ impl Source<'_> {
         let holds = |backup: &Backup| self.saved_table(backup, old).is_some();
         let backup = self.find(&format!("table \"{from}.{own}\""), Some(&from), &holds).await?;
         let (_, table) = self.saved_table(&backup, old).ok_or_else(lost)?;
+        let protect = row_security::restore(self.session, backup.catalog(), table, &new)?;
         let staged = Restore::stage_table(&self.job, &backup, table, &new).await;
-        Ok((backup, staged.map_err(|error| with_remedy(backup_error(error)))?))
+        let mut staged = staged.map_err(|error| with_remedy(backup_error(error)))?;
+        // In the same commit, so that the table is never seen without its policies.
+        protect.into_iter().for_each(|command| staged.push(command));
+        Ok((backup, staged))
     }
 
     /// Returns a database of the session's tenant in a backup, where that may have had another name.
@@ -246,18 +245,20 @@ impl Source<'_> {
             return Box::pin(self.recover(what, database, target, &is_wanted, holds)).await;
         }
         let choice = self.name.map_or(Choice::Newest, Choice::Named);
-        let found = Backup::find(&self.store, choice, &visible, holds).await;
-        let newest = found.map_err(backup_error)?.ok_or_else(|| match self.name {
-            Some(name) => missing(format!("backup \"{name}\" does not hold {what}")),
-            None => missing(format!("no backup in store \"{}\" holds {what}", self.store.name())),
-        })?;
+        let newest =
+            self.stores.find(choice, &visible, holds).await?.ok_or_else(|| match self.name {
+                Some(name) => missing(format!("backup \"{name}\" does not hold {what}")),
+                None => missing(format!(
+                    "no backup in store \"{}\" holds {what}",
+                    self.stores.own.name()
+                )),
+            })?;
         // A trial cluster may run the schedules that it has restored, into the same store.
         if self.name.is_some() || self.clusters.contains(&newest.list.original()) {
             return Ok(newest);
         }
-        let own =
-            Backup::find(&self.store, Choice::NewestOf(&self.clusters), &visible, holds).await;
-        let Some(own) = own.map_err(backup_error)? else { return Ok(newest) };
+        let own = self.stores.find(Choice::NewestOf(&self.clusters), &visible, holds).await?;
+        let Some(own) = own else { return Ok(newest) };
         let message = format!(
             "the newer backup \"{0}\" is of another cluster, and is not used: BACKUP '{0}' chooses it",
             newest.list.name
@@ -276,14 +277,14 @@ impl Source<'_> {
         holds: &(dyn Fn(&Backup) -> bool + Sync),
     ) -> Result<Backup> {
         let tenant = self.session.identity().tenant;
-        let list = || backup::restore_ranges(&self.store, is_wanted);
+        let list = || backup::restore_ranges(&self.stores.own, is_wanted);
         let mut ranges = list().await.map_err(backup_error)?;
         if target == Target::Latest || !ranges.iter().any(|range| target.is_within(range)) {
             wait_for_archives(self.session, |one| one.tenant == tenant).await;
             ranges = list().await.map_err(backup_error)?;
         }
         if ranges.is_empty() {
-            let message = format!("store \"{}\" has no log of {what}", self.store.name());
+            let message = format!("store \"{}\" has no log of {what}", self.stores.own.name());
             return Err(
                 missing(message).hint("BACKUP … EVERY … LOG writes one, from its first backup on")
             );

@@ -39,7 +39,7 @@ pub(super) async fn create(
     if let Some(log_ns) = log_ns {
         check_log(session, log_ns).await?;
     }
-    backup::list_names(&open(session, statement).await?).await.map_err(backup_error)?;
+    backup::list_names(&open(session, statement).await?.own).await.map_err(backup_error)?;
     let what =
         database_name.map_or("ALL".to_owned(), |name| format!("DATABASE {}", quoting::name(name)));
     let clause = |word: &str, ns| format!(" {word} '{}'", exact_span(Span::Ns(ns)));

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use values::error::{Error, Result};
 
 use super::log::warn_of_lost;
+use super::ownership::list_paused;
 use super::{backup_error, begin, is_name, job_of, named_store, open};
 use crate::output::{Output, rows};
 
@@ -42,7 +43,7 @@ pub(super) async fn follow(
         let hint = "name the store in the settings of each node, as [stores.NAME]";
         return Err(Error::new(INVALID_PARAMETER_VALUE, "a standby needs a named store").hint(hint));
     }
-    let (store, job) = (open(session, statement).await?, begin(session)?);
+    let (store, job) = (open(session, statement).await?.own, begin(session)?);
     if matches!(session.catalog().role(), ClusterRole::Demoted | ClusterRole::Fenced) {
         check_all_archived(session).await?;
     }
@@ -108,13 +109,18 @@ pub(crate) async fn promote(session: &Session, how: Promotion) -> Result<Output>
             let meta = session.database().meta();
             let primary = meta.readers().await.map_err(storage_error)?.primary;
             let mut commands = vec![Command::Role(RoleCommand::ForcePromote)];
-            // This may be a drill beside a primary that runs.
-            commands.extend(primary.map(OwnershipCommand::Doubt).map(Command::Ownership));
+            // The primary may still run, as in a drill. A demoted cluster is that primary itself.
+            if from != ClusterRole::Demoted {
+                let original = primary.unwrap_or_else(|| session.catalog().identity());
+                let derived = OwnershipCommand::Derived { original, is_trial: true };
+                commands.push(Command::Ownership(derived));
+            }
             meta.submit(&Command::All(commands)).await.map_err(storage_error)?;
             session.notice(Notice::warning(
                 WARNING,
                 "no fence was set: make sure that no other primary takes writes",
             ));
+            list_paused(session, |_| true);
         }
         ClusterRole::Standby(standby) => {
             take_over(session, standby).await.map_err(|error| error.hint(FORCE_HINT))?

@@ -1,9 +1,11 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
+use execution::storage_error::storage_error;
 use meta::{Command, Formats, ObjectLimits, Rates, TenantChange};
 use model::sqlstate;
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
+use values::quoting;
 
 use crate::backups::log::wait_for_archives;
 use crate::ddl::skip;
@@ -14,8 +16,18 @@ use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::roles::role_named;
 use runtime::access::Need;
+use runtime::files::tenant_folders::TenantFolder;
 use session::Session;
 use session::state::notice::Notice;
+
+/// What becomes of the files of a tenant that is dropped.
+#[derive(Clone, Copy)]
+pub(crate) enum Files {
+    /// It must have none.
+    Refuse,
+    /// They are deleted once it cannot be recovered.
+    Delete,
+}
 
 pub(super) async fn define_tenant(session: &Session, definition: &Definition) -> Result<Output> {
     match definition {
@@ -42,8 +54,16 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
             submit(session, create, "CREATE TENANT").await
         }
         Definition::AlterTenant { name, action } => alter_tenant(session, name, action).await,
-        Definition::DropTenant { name, if_exists, after } => {
-            drop_tenant(session, name, *if_exists, *after).await
+        Definition::DropTenant { name, if_exists, cascade, after } => {
+            session.check(Need::Administer)?;
+            let files = if *cascade { Files::Delete } else { Files::Refuse };
+            match session.catalog().tenant(name) {
+                Some(tenant) => Box::pin(remove(session, tenant, files, *after)).await,
+                None if *if_exists => {
+                    Ok(skip(session, "tenant", name, "does not exist", "DROP TENANT"))
+                }
+                None => Err(missing("tenant", name)),
+            }
         }
         Definition::RecoverTenant { name, if_exists } => {
             recover_tenant(session, name, *if_exists).await
@@ -149,38 +169,66 @@ fn warn_of_removed_limits(session: &Session, tenant: &str, old: &ObjectLimits, n
     }
 }
 
-async fn drop_tenant(
-    session: &Session,
-    name: &str,
-    if_exists: bool,
-    after: Option<i64>,
-) -> Result<Output> {
-    session.check(Need::Administer)?;
-    match session.catalog().tenant(name) {
-        Some(tenant) => remove(session, tenant, after).await,
-        None if if_exists => Ok(skip(session, "tenant", name, "does not exist", "DROP TENANT")),
-        None => Err(missing("tenant", name)),
-    }
-}
-
 /// Drops a tenant, or hides it for a while. The caller checks privileges.
 pub(crate) async fn remove(
     session: &Session,
     tenant: &meta::Tenant,
+    files: Files,
     after: Option<i64>,
 ) -> Result<Output> {
-    let (tenant, after) = (tenant.id, after.or(tenant.drop_after_ns));
+    let (id, after, runtime) = (tenant.id, after.or(tenant.drop_after_ns), session.database());
     let command = match after {
-        None => {
-            wait_for_archives(session, |one| one.tenant == tenant).await;
-            Command::DropTenant { tenant }
-        }
+        None => Command::DropTenant { tenant: id },
         Some(after) => {
-            let drop_at = session.database().old_by_ns().saturating_add(after);
-            Command::HideTenant { tenant, drop_at }
+            Command::HideTenant { tenant: id, drop_at: runtime.old_by_ns().saturating_add(after) }
         }
     };
-    submit(session, command, "DROP TENANT").await
+    // No folder is marked whose tenant cannot be dropped.
+    session.catalog().with(&command).map_err(storage_error)?;
+    let folder = TenantFolder::find(runtime, tenant).await;
+    let may_have_files = !(folder.holders.is_empty() && folder.silent.is_empty());
+    match files {
+        Files::Refuse => check_has_no_files(session, tenant, &folder)?,
+        Files::Delete if may_have_files => folder.mark(runtime).await?,
+        Files::Delete => {}
+    }
+    if after.is_none() {
+        wait_for_archives(session, |one| one.tenant == id).await;
+    }
+    let output = submit(session, command, "DROP TENANT").await?;
+    // In a transaction, the tenant goes only at COMMIT.
+    if !folder.holders.is_empty() && runtime.catalog().tenant_by_id(id).is_none() {
+        folder.wait_until_deleted(runtime).await;
+    }
+    Ok(output)
+}
+
+/// Refuses to leave the rows of a tenant on a disk. They may also be its only backup.
+fn check_has_no_files(
+    session: &Session,
+    tenant: &meta::Tenant,
+    folder: &TenantFolder,
+) -> Result<()> {
+    let (name, catalog) = (&tenant.name, session.catalog());
+    let remedy = format!("DROP TENANT {} CASCADE deletes the folder", quoting::name(name));
+    if let Some(node) = folder.holders.first() {
+        let message = format!(
+            "cannot drop tenant \"{name}\" because its folder \"{}\" has files on node {node}",
+            folder.name
+        );
+        return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .hint(format!("move the files that you need out of files.folder: {remedy}")));
+    }
+    let Some(node) = folder.silent.first() else { return Ok(()) };
+    let unknown = format!("node {node} does not say whether folder \"{}\" has files", folder.name);
+    // A tenant without tables can be dropped while a node is down.
+    if catalog.databases(tenant.id).all(|one| catalog.relations(one.id).next().is_none()) {
+        session.notice(Notice::plain(format!("{unknown}: they stay there")));
+        return Ok(());
+    }
+    let message = format!("cannot drop tenant \"{name}\" because {unknown}");
+    Err(Error::new(sqlstate::CANNOT_CONNECT_NOW, message)
+        .hint(format!("start or upgrade that node: {remedy} when it returns")))
 }
 
 async fn recover_tenant(session: &Session, name: &str, if_exists: bool) -> Result<Output> {

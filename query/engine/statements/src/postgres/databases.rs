@@ -252,7 +252,9 @@ impl<'a> Draft<'a> {
             )));
         }
         self.wait_until_unused(tenant, is_forced).await?;
-        tenants::remove(self.session, tenant, None).await.map(drop)
+        Box::pin(tenants::remove(self.session, tenant, tenants::Files::Refuse, None))
+            .await
+            .map(drop)
     }
 
     pub(super) fn store_setting(

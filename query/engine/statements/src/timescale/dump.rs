@@ -10,12 +10,14 @@ use meta::{Catalog, JobPolicy, JobSettings, JobWork, ScheduledJob, ScheduledJobC
 use model::{Dialect, TenantId, UserId, sqlstate};
 use runtime::access::Need;
 use runtime::access::postgres::Actor;
+use serde_json::{Map, Value};
 use session::Session;
 use session::state::notice::Notice;
 use values::error::{Error, Result};
 use values::quoting::{dotted, text};
 
 use super::jobs::{check_intervals, check_owns, new_job, routine_named, submit};
+use super::policies::CONFIG_MEMBERS;
 use super::runs::next_after_success;
 
 /// Returns the statements for the jobs of a tenant, each with the user who has to own what it creates.
@@ -34,8 +36,10 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
     let named = |name: &str| text(&dotted(&[database.clone(), name.to_owned()]));
     let id = match work {
         JobWork::Policy(JobPolicy::Retention, id) => *id,
-        // Only PostgreSQL mode has the others, and SHOW DDL refuses that.
-        JobWork::Policy(..) => return None,
+        JobWork::Policy(policy, id) => {
+            let relation = named(catalog.relation_name(*id)?.1);
+            return Some(vec![needless_policy(catalog, *policy, &relation, found)?]);
+        }
         JobWork::Routine(name) => {
             let add = format!("add_job({}, '1 day', scheduled => false)", named(name));
             return Some(vec![
@@ -52,6 +56,35 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
         format!("CALL remove_retention_policy({relation}, if_exists => true)"),
         altered(catalog, &add, found),
     ])
+}
+
+/// Returns the statement for a policy whose work CnosDB does by itself. Only PostgreSQL mode has those.
+fn needless_policy(
+    catalog: &Catalog,
+    policy: JobPolicy,
+    relation: &str,
+    found: &ListedJob,
+) -> Option<String> {
+    let (function, more) = match policy {
+        JobPolicy::Refresh => ("add_continuous_aggregate_policy", ", schedule_interval => '1 day'"),
+        JobPolicy::Compression => ("add_compression_policy", ""),
+        JobPolicy::Reorder => ("add_reorder_policy", ""),
+        JobPolicy::Retention => return None,
+    };
+    let config: Map<String, Value> =
+        serde_json::from_str(found.job.settings.config.as_deref()?).ok()?;
+    let argument = |name: &str| {
+        let value = match config.get(name)? {
+            Value::Null => "NULL".to_owned(),
+            Value::String(value) => text(value),
+            other => other.to_string(),
+        };
+        Some(format!(", {name} => {value}"))
+    };
+    let arguments: String = CONFIG_MEMBERS.split_whitespace().filter_map(argument).collect();
+    let add = format!("{function}({relation}{arguments}{more}, if_not_exists => true)");
+    // The number of a policy that exists is -1, which alter_job then skips.
+    Some(altered(catalog, &format!("{add}, if_exists => true"), found))
 }
 
 /// Returns the statement that gives the job which a call adds the settings of another.

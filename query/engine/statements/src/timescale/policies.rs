@@ -37,7 +37,7 @@ const NO_JOB: i32 = -1;
 /// Unless it has an initial start, a policy first runs after its interval, or after this time.
 const FIRST_RUN_NS_MAX: i64 = HOUR_NS;
 /// The arguments that become members of a policy's config.
-const CONFIG_MEMBERS: &str = "drop_after compress_after compress_created_before index_name \
+pub(super) const CONFIG_MEMBERS: &str = "drop_after compress_after compress_created_before index_name \
     start_offset end_offset buckets_per_batch max_batches_per_execution";
 
 pub(super) async fn add(

@@ -11,7 +11,7 @@ use crate::parser::schedules::duration;
 use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
 use crate::statement::Statement;
 use crate::statement::backups::{
-    BackupAction, BackupStatement, Regularly, RestoreTarget, Restored, Schedules,
+    BackupAction, BackupStatement, Regularly, RestoreTarget, Restored,
 };
 
 /// Reads the statement up to its store, then its clauses in any order.
@@ -19,6 +19,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
     let mut action = action(p)?;
     expect(p, if matches!(action, BackupAction::Take(..)) { "TO" } else { "FROM" })?;
     let (store, mut connection) = (quoted(p)?, None);
+    let mut says_paused = false;
     loop {
         match (word(p, 0).as_str(), &mut action) {
             ("CONNECTION", _) if connection.is_none() => {
@@ -50,16 +51,14 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
             ("TO" | "FOLLOW", BackupAction::Restore(what, _, to @ None)) => {
                 *to = Some(target(p, what)?)
             }
-            ("PAUSED", BackupAction::Restore(Restored::All(how @ Schedules::Automatic), ..)) => {
-                p.advance_token();
-                *how = Schedules::Paused;
+            // It only says what each restore does to the tasks that affect other systems.
+            ("PAUSED", BackupAction::Restore(Restored::All, ..)) if !says_paused => {
+                says_paused = take(p, "PAUSED");
             }
             _ => break,
         }
     }
-    if let BackupAction::Restore(Restored::All(Schedules::Paused), _, Some(RestoreTarget::Follow)) =
-        action
-    {
+    if says_paused && matches!(action, BackupAction::Restore(.., Some(RestoreTarget::Follow))) {
         let error = Error::new(SYNTAX_ERROR, "FOLLOW cannot be combined with PAUSED");
         return Err(error.hint("a standby runs no schedule of its primary anyway").into());
     }
@@ -90,7 +89,7 @@ fn action(p: &mut Parser<'_>) -> Parsed<BackupAction> {
     }
     expect(p, "RESTORE")?;
     let what = if take(p, "ALL") {
-        Restored::All(Schedules::Automatic)
+        Restored::All
     } else if take(p, "TABLE") {
         let old = object_name(p)?;
         let new = if take(p, "AS") { object_name(p)? } else { old.clone() };
@@ -108,7 +107,7 @@ fn target(p: &mut Parser<'_>, what: &Restored) -> Parsed<RestoreTarget> {
     if take(p, "FOLLOW") {
         let error = Error::unsupported("a standby of less than the whole cluster")
             .hint("write RESTORE ALL");
-        return if matches!(what, Restored::All(_)) {
+        return if matches!(what, Restored::All) {
             Ok(RestoreTarget::Follow)
         } else {
             Err(error.into())

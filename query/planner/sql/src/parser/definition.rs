@@ -319,7 +319,8 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
         },
         "SHARD" if take_auto(p) => Ok(AlterDatabaseOption::AutoShards),
         "SHARD" => Ok(AlterDatabaseOption::Shard(count(p, "SHARD")?)),
-        "REPLICA" => Ok(AlterDatabaseOption::Replica(count(p, "REPLICA")?)),
+        "REPLICA" if take_auto(p) => Ok(AlterDatabaseOption::Replica(None)),
+        "REPLICA" => Ok(AlterDatabaseOption::Replica(Some(count(p, "REPLICA")?))),
         "PRECISION" => {
             let text = p.parse_literal_string()?;
             let precision = match text.to_ascii_lowercase().as_str() {
@@ -587,7 +588,11 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
     let if_exists = if_exists(p);
     let dropped = match what.as_str() {
-        "TENANT" => Definition::DropTenant { name: name(p)?, if_exists, after: after(p)? },
+        "TENANT" => {
+            let (name, cascades_first, after) = (name(p)?, cascade(p), after(p)?);
+            let cascade = cascades_first || cascade(p);
+            Definition::DropTenant { name, if_exists, cascade, after }
+        }
         "DOMAIN" | "TYPE" => return enums::drop_types(p, if_exists),
         "USER" => Definition::DropUser { name: name(p)?, if_exists },
         "ROLE" => Definition::DropRole { name: name(p)?, if_exists },

@@ -78,20 +78,11 @@ pub struct Regularly {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restored {
     /// Everything.
-    All(Schedules),
+    All,
     /// A database: its name in the backup, and its new one.
     Database(String, String),
     /// A table: its name in the backup, and its new one.
     Table(Vec<String>, Vec<String>),
-}
-
-/// What becomes of the restored schedules that affect other systems.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Schedules {
-    /// They run, unless the original cluster is seen to run.
-    Automatic,
-    /// `PAUSED`.
-    Paused,
 }
 
 impl BackupAction {
@@ -132,7 +123,7 @@ impl fmt::Display for BackupStatement {
             }
             BackupAction::Restore(what, backup, target) => {
                 match what {
-                    Restored::All(_) => f.write_str(" ALL"),
+                    Restored::All => f.write_str(" ALL"),
                     Restored::Database(old, new) => {
                         write!(f, " DATABASE {} AS {}", name(old), name(new))
                     }
@@ -142,9 +133,6 @@ impl fmt::Display for BackupStatement {
                 }?;
                 write!(f, " FROM {store}")?;
                 backup.iter().try_for_each(|backup| write!(f, " BACKUP {}", text(backup)))?;
-                if *what == Restored::All(Schedules::Paused) {
-                    f.write_str(" PAUSED")?;
-                }
                 match target {
                     None => Ok(()),
                     Some(RestoreTarget::Time(time)) => write!(f, " TO TIME {}", text(time)),

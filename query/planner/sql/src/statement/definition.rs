@@ -22,6 +22,8 @@ pub enum Definition {
     DropTenant {
         name: String,
         if_exists: bool,
+        /// Whether its folder of files is deleted too.
+        cascade: bool,
         /// How long it can be brought back, nanoseconds.
         after: Option<i64>,
     },
@@ -458,7 +460,8 @@ pub enum AlterDatabaseOption {
     Shard(u32),
     AutoShards,
     VnodeDuration(i64),
-    Replica(u32),
+    /// `None` is `REPLICA 'auto'`.
+    Replica(Option<u32>),
     Precision(meta::Precision),
     StrictWrite(bool),
     MaxMemcacheSize(u64),

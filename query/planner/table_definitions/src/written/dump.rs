@@ -9,6 +9,7 @@ use model::hypertable::Hypertable;
 use model::ordinary::{
     ColumnDefault, ColumnType, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence,
 };
+use model::partitions::Strategy;
 use model::user_type::UserType;
 use model::{DatabaseId, TableId, TableSchema};
 use sql::dialect_marks::unmarked;
@@ -245,7 +246,12 @@ fn table_statements(
         table.columns.iter().map(column).chain(keys).chain(valid_checks(table)).collect();
     let hypertable = catalog.table_by_id(id).and_then(|one| one.hypertable());
     let kind = hypertable.map_or_else(|| "USING heap".to_owned(), hypertable_clause);
-    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({}) {kind}", parts.join(", ")));
+    let partitioned = table.partitioning.as_ref().zip(table.partition_key()).map(|(own, key)| {
+        let strategy = if own.strategy == Strategy::Range { "RANGE" } else { "LIST" };
+        format!("PARTITION BY {strategy} ({}) ", writer.name(&key.name))
+    });
+    let (parts, partitioned) = (parts.join(", "), partitioned.unwrap_or_default());
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({parts}) {partitioned}{kind}"));
     index_statements(&name, table, lines);
 }
 

@@ -94,7 +94,7 @@ impl Session {
             }
             let warnings = self.warnings_of_views(&commands);
             let is_alone = commands.len() == 1;
-            let commands = self.with_owners(commands)?;
+            let commands = self.with_owners(self.with_pauses(commands).await?)?;
             match commands.as_slice() {
                 [] => Ok(()),
                 _ if self.held().is_none() => {

@@ -1,0 +1,162 @@
+//! The statements that give the objects of PostgreSQL mode their owners, grants and policies.
+//!
+//! They follow the objects, which belong to whoever restores until then.
+
+use catalog::pg_catalog::policies;
+use catalog::pg_catalog::routines::functions;
+use meta::{
+    Acl, AclItem, Catalog, Database, FIRST_USER, PUBLIC_ROLE, Privileges, Securable, SecurableKind,
+    SecurableName, Tenant,
+};
+use model::{TableId, UserId};
+use values::quoting;
+
+use super::users::DumpedUsers;
+
+/// Writes the statements of one database.
+struct GrantWriter<'a> {
+    catalog: &'a Catalog,
+    users: &'a DumpedUsers<'a>,
+    lines: Vec<String>,
+}
+
+/// Returns the statements for a database and all objects in it.
+pub(super) fn lines(catalog: &Catalog, tenant: &Tenant, users: &DumpedUsers<'_>) -> Vec<String> {
+    let mut writer = GrantWriter { catalog, users, lines: Vec::new() };
+    let name = format!("DATABASE {}", quoting::name(&tenant.name));
+    writer.add_object(Securable::Database(tenant.id), &name);
+    // A role that passes a privilege on needs the schema of the object.
+    for schema in catalog.databases(tenant.id) {
+        let name = format!("SCHEMA {}", quoting::name(&schema.name));
+        writer.add_object(Securable::Schema(schema.id), &name);
+    }
+    catalog.databases(tenant.id).for_each(|schema| writer.add_contents(schema));
+    for defaults in tenant.postgres.iter().flat_map(|mode| &mode.default_privileges) {
+        let schema = defaults.schema.map(|id| catalog.database_by_id(id));
+        if !matches!(schema, Some(None)) {
+            writer.add_defaults(schema.flatten().map(AsRef::as_ref), defaults.kind, &defaults.acl);
+        }
+    }
+    writer.lines
+}
+
+impl GrantWriter<'_> {
+    fn add_contents(&mut self, schema: &Database) {
+        let catalog = self.catalog;
+        let full = |name: String| quoting::dotted(&[schema.name.clone(), name]);
+        for function in functions(schema) {
+            self.add_object(function.securable(), &format!("ROUTINE {}", function.signature()));
+        }
+        for object in catalog.securables(schema) {
+            match (object, catalog.name_of(object)) {
+                (_, Some(SecurableName::Type(_, name))) => {
+                    self.add_object(object, &format!("TYPE {}", full(name)));
+                }
+                (Securable::Relation(id), Some(SecurableName::Relation(_, name))) => {
+                    self.add_relation(id, &full(name));
+                }
+                _ => {}
+            }
+        }
+        // These have their owners only now, through their tables.
+        for sequence in catalog.relations(schema.id) {
+            if sequence.sequence().is_some_and(|own| own.owner.is_some()) {
+                let name = format!("SEQUENCE {}", full(sequence.name.clone()));
+                self.add_grants(Securable::Relation(sequence.id), &name);
+            }
+        }
+    }
+
+    fn add_relation(&mut self, id: TableId, name: &str) {
+        let (catalog, object) = (self.catalog, Securable::Relation(id));
+        if catalog.owned_with(id).is_some_and(|main| main != id) {
+            return;
+        }
+        // The definition of a continuous view has its policies.
+        if let Some(rows) = catalog.row_security(id).filter(|_| catalog.view_by_id(id).is_none()) {
+            let names = rows.policies.iter().map(|policy| quoting::name(&policy.name));
+            self.lines.extend(names.map(|own| format!("DROP POLICY IF EXISTS {own} ON {name}")));
+            self.lines.extend(policies::statements(catalog, id));
+        }
+        let kind = catalog.kind_of(object).name().to_uppercase();
+        self.add_object(object, &format!("{kind} {name}"));
+    }
+
+    /// `name` begins with the kind of the object.
+    fn add_object(&mut self, object: Securable, name: &str) {
+        let owner = self.owner_name(self.catalog.acl(object).owner);
+        self.lines.push(format!("ALTER {name} OWNER TO {owner}"));
+        self.add_grants(object, name);
+    }
+
+    fn add_grants(&mut self, object: Securable, name: &str) {
+        let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
+        // The schema `public` begins with other grants than a new one.
+        let is_usual = kind != SecurableKind::Schema
+            && acl.items == Acl::new(kind, acl.owner).items
+            && acl.columns.is_empty();
+        if is_usual {
+            return;
+        }
+        let holders = self.first_holders(kind, acl.owner);
+        self.lines.push(format!("REVOKE ALL ON {name} FROM {holders} CASCADE"));
+        let of_columns = acl
+            .columns
+            .iter()
+            .flat_map(|(name, items)| items.iter().map(move |it| (Some(name), it)));
+        for (column, item) in acl.items.iter().map(|item| (None, item)).chain(of_columns) {
+            let column = column.map(|name| format!(" ({})", quoting::name(name)));
+            let grants = self.grants(item, acl.owner, &column.unwrap_or_default(), name);
+            // An administrator grants in the name of the owner.
+            match self.users.heir(item.grantor).filter(|_| item.grantor != acl.owner) {
+                Some(grantor) if !grants.is_empty() => {
+                    self.lines.push(format!("SET ROLE {}", quoting::name(&grantor.name)));
+                    self.lines.extend(grants);
+                    self.lines.push("RESET ROLE".to_owned());
+                }
+                _ => self.lines.extend(grants),
+            }
+        }
+    }
+
+    fn add_defaults(&mut self, schema: Option<&Database>, kind: SecurableKind, acl: &Acl) {
+        let within = schema.map(|one| format!(" IN SCHEMA {}", quoting::name(&one.name)));
+        let (owner, within) = (self.owner_name(acl.owner), within.unwrap_or_default());
+        let objects = format!("{}S", kind.name().to_uppercase());
+        let holders = self.first_holders(kind, acl.owner);
+        let revoke = schema.is_none().then(|| format!("REVOKE ALL ON {objects} FROM {holders}"));
+        let grants = acl.items.iter().flat_map(|item| self.grants(item, acl.owner, "", &objects));
+        let changes: Vec<_> = revoke.into_iter().chain(grants).collect();
+        let line = |change| format!("ALTER DEFAULT PRIVILEGES FOR ROLE {owner}{within} {change}");
+        self.lines.extend(changes.into_iter().map(line));
+    }
+
+    /// Returns the GRANT of the privileges without the grant option, and that of the others.
+    fn grants(&self, item: &AclItem, owner: UserId, column: &str, objects: &str) -> Vec<String> {
+        let grantee = match item.grantee {
+            PUBLIC_ROLE => Some("PUBLIC".to_owned()),
+            role if role == owner => Some(self.owner_name(owner)),
+            role => self.users.name(role),
+        };
+        let Some(grantee) = grantee else { return Vec::new() };
+        let line = |(privileges, option): (Privileges, &str)| {
+            let names: Vec<_> =
+                privileges.each().map(|(.., name)| format!("{name}{column}")).collect();
+            let line = format!("GRANT {} ON {objects} TO {grantee}{option}", names.join(", "));
+            (!names.is_empty()).then_some(line)
+        };
+        let parts = [(item.privileges - item.options, ""), (item.options, " WITH GRANT OPTION")];
+        parts.into_iter().filter_map(line).collect()
+    }
+
+    /// Returns the roles that have privileges on a new object, and can lose them.
+    fn first_holders(&self, kind: SecurableKind, owner: UserId) -> String {
+        let public = if kind == SecurableKind::Type { "" } else { "PUBLIC, " };
+        format!("{public}{}", self.owner_name(owner))
+    }
+
+    /// The first user takes the place of an administrator that the dump leaves out.
+    fn owner_name(&self, owner: UserId) -> String {
+        self.users.name(owner).unwrap_or_else(|| quoting::name(FIRST_USER))
+    }
+}
