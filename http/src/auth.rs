@@ -176,7 +176,10 @@ impl Authenticator {
             return organizations::tenant_of_bucket(&catalog, user, bucket_id);
         }
         let mut named = parameters.org.iter().chain(&parameters.org_id);
-        named.find_map(|organization| organizations::tenant_of(&catalog, user, organization))
+        let tenant = named.find_map(|one| organizations::tenant_of(&catalog, user, one));
+        // A new bucket names its organization in the body, which is read after the login.
+        let is_listing = matches!(route, "buckets" | "orgs");
+        tenant.or_else(|| organizations::only_tenant(&catalog, user).filter(|_| is_listing))
     }
 
     /// Returns who asks, proved.

@@ -80,7 +80,7 @@ const RUNS: &[&str] = &[
     "clients/random_plans.py 200000",
     "clients/random_plans.py 2000 --nodes=3",
     "clients/random_plans.py 1000 --pool=8 --rows=10000",
-    "clients/random_shapes.py 500 --pool=2 --rows=10000",
+    "clients/random_shapes.py 500 --pool=3 --rows=3000",
     "plans/small_pool.py ManyGroups ManySorts",
     "plans/small_pool.py --nodes=3 Joins Groups Sorts",
     "clients/life_of_data.py 200",

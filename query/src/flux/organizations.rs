@@ -23,6 +23,14 @@ pub fn tenant_of_bucket(catalog: &Catalog, user: &str, bucket_id: &str) -> Optio
     name_for(catalog, user, catalog.tenant_by_id(database.tenant)?)
 }
 
+/// Returns the name of a user's tenant, if it has exactly one.
+pub fn only_tenant(catalog: &Catalog, user: &str) -> Option<String> {
+    let user = catalog.user(user)?;
+    let mut tenants = catalog.tenants_of(user).filter(|tenant| may_enter(catalog, user, tenant));
+    let first = tenants.next()?;
+    tenants.next().is_none().then(|| first.name.clone())
+}
+
 fn name_for(catalog: &Catalog, user: &str, tenant: &Tenant) -> Option<String> {
     may_enter(catalog, catalog.user(user)?, tenant).then(|| tenant.name.clone())
 }
