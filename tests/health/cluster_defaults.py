@@ -94,11 +94,11 @@ class Replicas(PodTest):
         pods = self.pods(3, f"[stores.store]\nurl = '{self.enterContext(tempfile.TemporaryDirectory())}'", default_replicas=0)
         start(*pods)
         db = pods[1].connect()
-        for statement in "CREATE DATABASE influx", "CREATE DATABASE policy WITH DURATION 1d":
+        for statement in "CREATE DATABASE influx", "CREATE DATABASE daily WITH DURATION 1d":
             self.assertEqual(status(pods[1], "/query", urllib.parse.urlencode({"q": statement}).encode()), 200)
         self.assertEqual(status(pods[1], "/api/v2/buckets", json.dumps({"name": "bucket"}).encode()), 201)
         db.execute("CREATE DATABASE plain")
-        self.assertEqual({replicas(db, name) for name in ("public", "plain", "influx", "policy", "bucket")}, {3})
+        self.assertEqual({replicas(db, name) for name in ("public", "plain", "influx", "daily", "bucket")}, {3})
         self.assertEqual(outcome(db, "CREATE DATABASE unsynced WITH WAL_SYNC 'false'"), "22023")
         tenants = {"free": ("", 3), "pg": ("WITH mode = 'postgresql'", 3), "two": ("WITH object_config max_replicate_number = 2", 1)}
         for name, (options, count) in tenants.items():

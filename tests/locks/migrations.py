@@ -171,7 +171,8 @@ class CutOffWriter(unittest.TestCase):
                 self.assertEqual(outcome(db, f"{last}; COMMIT".replace(" t ", f" {table} ")), "40001", (table, first))
                 db.execute("ROLLBACK")
         db.execute("; ".join(MOVE).replace(" t ", " series "))
-        self.assertEqual(outcome(writer, insert(4, "series")), "55006")
+        writer.execute("SET consistency = 'quorum'")
+        self.assertEqual(outcome(writer, insert(4, "series")), "57P03")
         for table in tables:
             self.assertEqual(outcome(db, f"SELECT v FROM {table} ORDER BY v"), [(1,), (2,), (3,)])
 
@@ -186,6 +187,7 @@ class CutOffWriter(unittest.TestCase):
         writer.execute("SET consistency = 'any'")
         writer.execute(insert(2))
         db.execute("; ".join(MOVE))
+        writer.execute("SET consistency = 'quorum'")
         refusal = outcome(writer, insert(3))
         db.execute(insert(4))
         self.assertEqual((refusal, outcome(db, "SELECT v FROM t ORDER BY v")), ("57P03", [(1,), (2,), (4,)]))

@@ -25,7 +25,7 @@ fn definitions_are_seen_on_every_node_once_they_are_acknowledged() {
 }
 
 #[test]
-fn a_node_without_the_catalog_warns_or_refuses() {
+fn a_node_without_the_catalog_refuses_statements() {
     run(&["WithoutCatalog"]);
 }
 
