@@ -9,10 +9,11 @@ ADD ${ARCHIVE} /opt/
 RUN ln -s /opt/cnosdb-*/bin/* /usr/local/bin/
 USER cnosdb
 ENV CNOSDB_DATA_DIR=/var/lib/cnosdb CNOSDB_CONFIG=/opt/container.toml PGHOST=127.0.0.1 \
-    CNOSDB_PG_ADDR=0.0.0.0:5432 CNOSDB_HTTP_ADDR=0.0.0.0:8902 CNOSDB_STATUS_ADDR=0.0.0.0:8904
+    CNOSDB_PG_ADDR=[::]:5432 CNOSDB_HTTP_ADDR=[::]:8902 CNOSDB_STATUS_ADDR=[::]:8904
 COPY --chown=root container.toml /opt/container.toml
 COPY --chown=root container-start.sh /opt/container-start.sh
 VOLUME /var/lib/cnosdb
 EXPOSE 5432 8902 8904
 HEALTHCHECK --start-period=30s CMD ["cnosdb-cli", "ready"]
-CMD ["/opt/container-start.sh"]
+ENTRYPOINT ["/opt/container-start.sh"]
+CMD ["cnosdb", "run"]

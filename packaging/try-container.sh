@@ -14,7 +14,7 @@ unshare --mount debootstrap --variant=minbase "${2:-bookworm}" "$root" ${DEBIAN_
 
 # Turns a list of JSON into words of the shell.
 words() { python3 -c 'import json, shlex, sys; print(shlex.join(json.loads(sys.argv[1])))' "$1"; }
-user=root environment="PATH=/usr/local/bin:/usr/sbin:/usr/bin CNOSDB_ROOT_PASSWORD=secret"
+user=root environment="PATH=/usr/local/bin:/usr/sbin:/usr/bin"
 # Without -r, read joins lines that end in a backslash.
 while read -u 3 instruction rest; do
   case $instruction in
@@ -24,6 +24,7 @@ while read -u 3 instruction rest; do
     USER) user=$rest ;;
     ENV) environment+=" $rest" ;;
     HEALTHCHECK) health=$(words "${rest#*CMD}") ;;
+    ENTRYPOINT) entrypoint=$(words "$rest") ;;
     CMD) command=$(words "$rest") ;;
     '#' | '' | FROM | ARG | VOLUME | EXPOSE) ;;
     *) echo "Dockerfile: $instruction is not carried out here" >&2; exit 1 ;;
@@ -33,10 +34,11 @@ done 3<Dockerfile
 inside="chroot --userspec=$user $root env -i $environment"
 unshare --net --pid --fork --mount-proc="$root/proc" bash -ec "
   ip link set lo up
-  $inside $command &
+  $inside $entrypoint $command &
   for _ in {1..300}; do $inside $health 2>/dev/null && break || sleep 0.1; done
   $inside $health
-  $inside PGPASSWORD=secret cnosdb-cli -c 'CREATE TABLE air (t DOUBLE); INSERT INTO air VALUES (now(), 21.5); SELECT t FROM air' | grep 21.5
+  if $inside PGPASSFILE=/dev/null cnosdb-cli -w -c 'SELECT 1'; then echo 'root has no password' >&2; exit 1; fi
+  $inside cnosdb-cli -c 'CREATE TABLE air (t DOUBLE); INSERT INTO air VALUES (now(), 21.5); SELECT t FROM air' | grep 21.5
   kill %1 && wait %1
 "
 echo "The container works: $archive"

@@ -19,13 +19,12 @@ cat > "$work/inside.sh" <<'INSIDE'
 set -euo pipefail
 cd /trial
 unit=/usr/lib/systemd/system/cnosdb.service
-export PGPASSWORD=first-password
 server=
 trap 'if [ -n "$server" ]; then kill "$server" 2>/dev/null || true; fi' EXIT
 ask() { cnosdb-cli -p "$port" --format csv -c "$1"; }
 # Runs a command as a user, on free ports, until it tells that it is ready.
 start() {
-  setpriv --reuid "$1" --clear-groups env CNOSDB_ROOT_PASSWORD=$PGPASSWORD "${@:2}" > server.log 2>&1 &
+  setpriv --reuid "$1" --clear-groups env "${@:2}" > server.log 2>&1 &
   server=$!
   for _ in $(seq 300); do
     port=$(sed -n 's/^Ready.* -p \([0-9]*\).*/\1/p' server.log)
@@ -37,14 +36,17 @@ start() {
 }
 # As the unit does.
 start_service() {
-  start cnosdb CNOSDB_PG_ADDR=127.0.0.1:0 CNOSDB_HTTP_ADDR=127.0.0.1:0 $(sed -n 's/^ExecStart=//p' "$unit")
+  start cnosdb $(grep '^CNOSDB' /etc/default/cnosdb) CNOSDB_PG_ADDR=127.0.0.1:0 CNOSDB_HTTP_ADDR=127.0.0.1:0 $(sed -n 's/^ExecStart=//p' "$unit")
 }
 stop() { kill "$server"; wait "$server" || true; server=; }
 expect() { if [ "$1" != "$2" ]; then echo "expected $2, not $1" >&2; exit 1; fi; }
 
 begun=$(date +%s%N)
 dpkg -i cnosdb.deb >/dev/null
+expect "$(stat -c %a /etc/default/cnosdb)" 600
 start_service
+if ask 'SELECT 1' </dev/null 2>/dev/null; then echo "root has no password" >&2; exit 1; fi
+export PGPASSWORD=$(sed -n 's/^CNOSDB_ROOT_PASSWORD=//p' /etc/default/cnosdb)
 ask "CREATE TABLE air (temperature DOUBLE, TAGS(station))" >/dev/null
 ask "INSERT INTO air VALUES ('2026-01-01', 'a', 21.5)" >/dev/null
 expect "$(ask 'SELECT temperature FROM air' | tail -1)" 21.5
@@ -69,7 +71,7 @@ tar -C anybody -xJf cnosdb.tar.xz
 chown -R nobody anybody
 PATH=$(echo "$PWD"/anybody/cnosdb-*/bin):$PATH
 start nobody CNOSDB_DATA_DIR="$PWD/anybody/data" CNOSDB_CONFIG="$PWD/container.toml" \
-  CNOSDB_PG_ADDR=0.0.0.0:0 CNOSDB_HTTP_ADDR=0.0.0.0:0 cnosdb run
+  CNOSDB_ROOT_PASSWORD=$PGPASSWORD CNOSDB_PG_ADDR='[::]:0' CNOSDB_HTTP_ADDR='[::]:0' cnosdb run
 expect "$(ask 'SELECT 1 + 1 AS n' | tail -1)" 2
 stop
 INSIDE
