@@ -200,11 +200,11 @@ impl Connection {
     fn open_session(&self, params: &Params) -> PgWireResult<()> {
         let user = params.get("user").map(String::as_str).unwrap_or_default();
         let name = params.get("database").map_or(user, String::as_str);
-        let mut settings: Vec<(String, String)> = Vec::new();
+        // As in PostgreSQL, a parameter of its own overrides the same setting in `options`.
+        let mut settings = params.get("options").map_or(Ok(Vec::new()), |text| options(text))?;
         for (name, value) in params {
             match name.as_str() {
-                "user" | "database" | "replication" => {}
-                "options" => settings.extend(options(value)?),
+                "user" | "database" | "replication" | "options" => {}
                 name if name.starts_with("_pq_.") => {}
                 _ => settings.push((name.clone(), value.clone())),
             }
@@ -218,8 +218,12 @@ impl Connection {
         for (name, value) in settings {
             match session.set_initial(&name, &value) {
                 Ok(()) => {}
-                // Drivers send the zone of their machine unasked: it must not keep them out.
-                Err(_) if name.eq_ignore_ascii_case("timezone") => {
+                // Drivers send the zone of their machine unasked: it must not keep them out. A
+                // zone in `options` was asked for.
+                Err(_)
+                    if name.eq_ignore_ascii_case("timezone")
+                        && params.get(&name) == Some(&value) =>
+                {
                     tracing::debug!(value, "a client's time zone is not supported: it gets UTC");
                 }
                 Err(error) => return Err(user_error(error, "FATAL")),

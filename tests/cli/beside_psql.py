@@ -80,6 +80,7 @@ class Clients(unittest.TestCase):
             (True, ["keepalives_idle=5 keepalives_interval=1 keepalives_count=2 tcp_user_timeout=9000"], {}),
             (False, ["keepalives_idle=soon"], {}),
             (False, [], {"PGSERVICE": "missing"}),
+            (False, [], {"PGOPTIONS": "-c timezone=Asia/Tokio"}),
             (False, [], {"PGTARGETSESSIONATTRS": "standby"}),
             (False, [], {"PGGSSENCMODE": "require"}),
             (False, [], {"PGREQUIRESSL": "1"}),
@@ -100,6 +101,11 @@ class Clients(unittest.TestCase):
         (self.node.folder / ".pgpass").write_text("localhost:*:*:ann:secret\n*:*:*:*:wrong\n")
         (self.node.folder / ".pgpass").chmod(0o600)
         self.assertEqual(self.cli("-U", "ann", "-Atc", "SELECT current_user", PGHOST=""), "ann\n")
+
+    def test_a_script_reads_times_in_the_zone_of_pgtz_and_refuses_an_unknown_one(self):
+        query = "SELECT extract(epoch FROM timestamptz '1970-01-02 09:00')::int"
+        self.assertEqual(self.cli("-Atc", query, PGTZ="Asia/Tokyo"), "86400\n")
+        self.assertEqual(self.call(self.node.cli, "-c", query, PGTZ="Asia/Tokio").returncode, 2)
 
     def test_a_plain_dump_runs_as_a_script(self):
         self.db.execute(METERS)
