@@ -52,8 +52,8 @@ class Files(unittest.TestCase):
             self.openssl(f"ca -config ca -cert {issuer}.crt -keyfile {issuer}.key {task}")
 
     def call(self, client, parameters, query="SELECT true", **variables):
-        known = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "PGPASSWORD": PASSWORD, "PGUSER": "reader"}
-        command = [client, f"host=localhost hostaddr=127.0.0.1 port={self.port} dbname=cnosdb {parameters}", "-XAtwc", query]
+        known = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "PGPASSWORD": PASSWORD, "PGUSER": "reader", "PGHOSTADDR": "127.0.0.1"}
+        command = [client, f"host=localhost port={self.port} dbname=cnosdb {parameters}", "-XAtwc", query]
         return subprocess.run(command, env=known | variables, cwd=self.folder, capture_output=True, text=True, check=False)
 
 
@@ -98,11 +98,11 @@ class BesidePsql(Files):
             ("out_of_bounds", False, False, "db.test", "bound"),
             ("of_client", False, False, "db.test", "root", "extendedKeyUsage=clientAuth"),
         ]:
-            with self.subTest(name):
+            with self.subTest(certificate=name):
                 self.issue(name, *request)
                 self.serve(name)
                 self.expect("t", "")
-                self.expect("t" * is_trusted, "sslmode=require", PGSSLROOTCERT="root.crt")
+                self.expect("t" * is_trusted, "host=db.test sslmode=require", PGSSLROOTCERT="root.crt")
                 self.expect("t" * names_host, "host=db.test sslrootcert=root.crt", PGSSLMODE="verify-full")
 
     def test_a_self_signed_certificate_needs_its_name_and_its_validity(self):
@@ -150,7 +150,7 @@ class BesidePsql(Files):
         self.expect("t", "")
         self.assertEqual([self.call(CLI, "", PGSSLCERTMODE=mode).returncode for mode in ("require", "disable")], [0, 2])
         for encrypted, user in ("f", self.data.owner()), ("", "daemon"):
-            self.expect(encrypted, f"host={self.data.parent} hostaddr='' sslmode=require", PGREQUIREPEER=user)
+            self.expect(encrypted, f"host={self.data.parent} sslmode=require", PGHOSTADDR="", PGREQUIREPEER=user)
 
 
 class Impostor(Files):

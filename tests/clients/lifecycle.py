@@ -159,7 +159,7 @@ def make_certificate(folder, name, days):
     """Writes NAME.pem and NAME.key, and returns the certificate in DER."""
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", str(days)]
     command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
-    command += ["-subj", "/CN=localhost", "-keyout", folder / f"{name}.key", "-out", folder / f"{name}.pem"]
+    command += ["-subj", "/CN=server", "-keyout", folder / f"{name}.key", "-out", folder / f"{name}.pem"]
     subprocess.run(command, check=True, capture_output=True)
     return ssl.PEM_cert_to_DER_cert((folder / f"{name}.pem").read_text())
 
