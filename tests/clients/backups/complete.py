@@ -98,7 +98,8 @@ def notices(db, statement):
 def output(*command, given=None):
     done = subprocess.run(command, input=given, capture_output=True, text=True, check=False)
     assert done.returncode == 0 and "ERROR" not in done.stderr, (command, done.stderr[-2000:])
-    return done.stdout
+    # A partitioned table gets this option, which has no effect, only from a dump.
+    return done.stdout.replace(", timescaledb.columnstore = 'true'", "")
 
 
 def client(cluster, *arguments, given=None):
@@ -119,7 +120,7 @@ def firing(db, database):
 def restored_table_keeps_its_policies(cluster):
     with cluster.connect(tenant="shop") as root, cluster.connect(user="north", tenant="shop") as north:
         root.execute("DROP TABLE s.readings")
-        for old, new in ("s.bills", "public.copy"), ("s.readings", "s.readings"):
+        for old, new in ("s.bills", "s.copy"), ("s.readings", "s.readings"), ("s.readings", "public.moved"):
             root.execute(f"RESTORE TABLE {old} AS {new} FROM 'archive'")
             root.execute(f"GRANT SELECT ON {new} TO north")
             assert rows(north, f"SELECT customer FROM {new}") == [("north",)], new
@@ -153,6 +154,7 @@ def dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, cop
     for tenant in "cnosdb", "shop":
         dump = pg_tool(original, "pg_dump", "--data-only", tenant)
         pg_tool(copy, "psql", "-Xqv", "ON_ERROR_STOP=1", tenant, given=dump)
+    copy.connect(tenant="shop").execute("REFRESH MATERIALIZED VIEW s.names")
     assert pg_tool(copy, "pg_dump", "--create", "shop") == pg_tool(original, "pg_dump", "--create", "shop")
     roles = [pg_tool(one, "pg_dumpall", "--roles-only", "-l", "shop") for one in (original, copy)]
     assert sorted(roles[0].splitlines()) == sorted(roles[1].splitlines()), roles
@@ -169,6 +171,17 @@ def dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, cop
         wait_until(lambda: rows(root, "SELECT n FROM d.closings"))
     # It may be run again, also the part of one database.
     client(copy, "restore-dump-ddl", "-", given=client(original, "dump-ddl", "--tenant", "shop"))
+
+
+def dump_takes_over_no_administrator(original, copy):
+    copy.connect().execute("CREATE USER boss WITH granted_admin = true")
+    try:
+        client(copy, "restore-dump-ddl", "-", given=client(original, "dump-ddl", "--tenant", "annex"))
+    except AssertionError as error:
+        assert 'role "boss" already exists' in str(error), error
+    else:
+        raise AssertionError("the dump was restored")
+    copy.connect().execute("DROP TENANT annex; DROP TENANT shop; DROP USER boss")
 
 
 def plain_tenant_takes_no_table_with_policies(cluster):
@@ -192,6 +205,7 @@ def main(binary, count):
             with Cluster(binary, count, settings) as copy:
                 dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, copy)
             with Cluster(binary, count, settings) as copy:
+                dump_takes_over_no_administrator(original, copy)
                 restored_cluster_waits_for_resume(copy)
             restored_table_keeps_its_policies(original)
             restored_database_has_its_alerts_and_rules(original)

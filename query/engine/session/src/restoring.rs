@@ -14,14 +14,14 @@ use crate::state::notice::Notice;
 const RESTORING_SETTING: &str = "cnosdb.restoring";
 
 impl Session {
-    /// Returns whether the tasks that the session creates start paused.
-    pub fn pauses_new_tasks(&self) -> bool {
+    /// Returns whether the session runs what `dump-ddl` has printed.
+    pub fn restores_ddl(&self) -> bool {
         self.own_setting(RESTORING_SETTING).is_some_and(|value| value == "on")
     }
 
     /// In a restore, follows each command that creates such a task by one that pauses it.
     pub(crate) async fn with_pauses(&self, commands: Vec<Command>) -> Result<Vec<Command>> {
-        if commands.iter().all(|one| task_of(one).is_none()) || !self.pauses_new_tasks() {
+        if commands.iter().all(|one| task_of(one).is_none()) || !self.restores_ddl() {
             return Ok(commands);
         }
         if !self.database().cluster().enable_formats(Formats::RESTORED_SCHEDULES).await {

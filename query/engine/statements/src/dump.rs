@@ -81,6 +81,14 @@ fn all_lines(
     lines.extend(leave_mode());
     lines.extend(users.all().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
     lines.extend(tenants.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
+    // Of several changes of the tenant in a row, only the last counts.
+    lines.dedup_by(|next, last| {
+        let is_needless = next.starts_with('\\') && last.starts_with('\\');
+        if is_needless {
+            std::mem::swap(next, last);
+        }
+        is_needless
+    });
     lines
 }
 

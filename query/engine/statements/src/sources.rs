@@ -214,7 +214,7 @@ impl<'a> Named<'a> {
         require_formats(session, Formats::SOURCES, "a source").await?;
         self.check(&source).boxed().await?;
         // The rows of a dump bring its position.
-        if !session.pauses_new_tasks() && !self.row().insert().await? {
+        if !session.restores_ddl() && !self.row().insert().await? {
             let message = format!(
                 "source \"{}\" goes on from the position that {} has for its name",
                 self.name,

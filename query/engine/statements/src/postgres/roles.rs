@@ -33,9 +33,16 @@ impl<'a> Draft<'a> {
         let is_dumped = |id| {
             self.actor.is_superuser
                 && options.count == 0
+                && !self.session.restores_ddl()
                 && [self.actor.id, meta::FIRST_USER_ID].contains(&id)
         };
-        if self.actor.instance.role_named(name).is_some_and(|id| if_not_exists || is_dumped(id)) {
+        // Our own dump goes on to set the password, which must not be that of an administrator here.
+        let is_same = |id| {
+            let own = self.actor.instance.roles.get(&id);
+            !self.session.restores_ddl() || own.is_some_and(|role| role.creator.is_some())
+        };
+        let is_skipped = |id| (if_not_exists && is_same(id)) || is_dumped(id);
+        if self.actor.instance.role_named(name).is_some_and(is_skipped) {
             self.skip("role", name, "already exists");
             return Ok(());
         }

@@ -38,13 +38,13 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
         JobWork::Policy(JobPolicy::Retention, id) => *id,
         JobWork::Policy(policy, id) => {
             let relation = named(catalog.relation_name(*id)?.1);
-            return Some(vec![needless_policy(catalog, *policy, &relation, found)?]);
+            return Some(vec![needless_policy(*policy, &relation, found)?]);
         }
         JobWork::Routine(name) => {
             let add = format!("add_job({}, '1 day', scheduled => false)", named(name));
             return Some(vec![
                 format!("SET {} = {}", Dialect::SETTING, text(settings.dialect.name())),
-                altered(catalog, &add, found),
+                altered(&add, &found.job, found.config(catalog)),
                 format!("RESET {}", Dialect::SETTING),
             ]);
         }
@@ -54,24 +54,19 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
     let add = format!("add_retention_policy({relation}, {age}, initial_start => 'infinity')");
     Some(vec![
         format!("CALL remove_retention_policy({relation}, if_exists => true)"),
-        altered(catalog, &add, found),
+        altered(&add, &found.job, found.config(catalog)),
     ])
 }
 
 /// Returns the statement for a policy whose work CnosDB does by itself. Only PostgreSQL mode has those.
-fn needless_policy(
-    catalog: &Catalog,
-    policy: JobPolicy,
-    relation: &str,
-    found: &ListedJob,
-) -> Option<String> {
+fn needless_policy(policy: JobPolicy, relation: &str, found: &ListedJob) -> Option<String> {
     let (function, more) = match policy {
         JobPolicy::Refresh => ("add_continuous_aggregate_policy", ", schedule_interval => '1 day'"),
         JobPolicy::Compression => ("add_compression_policy", ""),
         JobPolicy::Reorder => ("add_reorder_policy", ""),
         JobPolicy::Retention => return None,
     };
-    let config: Map<String, Value> =
+    let mut config: Map<String, Value> =
         serde_json::from_str(found.job.settings.config.as_deref()?).ok()?;
     let argument = |name: &str| {
         let value = match config.get(name)? {
@@ -83,20 +78,23 @@ fn needless_policy(
     };
     let arguments: String = CONFIG_MEMBERS.split_whitespace().filter_map(argument).collect();
     let add = format!("{function}({relation}{arguments}{more}, if_not_exists => true)");
+    // The relation gets another id.
+    config.retain(|name, _| !name.ends_with("hypertable_id"));
     // The number of a policy that exists is -1, which alter_job then skips.
-    Some(altered(catalog, &format!("{add}, if_exists => true"), found))
+    let add = format!("{add}, if_exists => true");
+    Some(altered(&add, &found.job, Some(Value::Object(config).to_string())))
 }
 
 /// Returns the statement that gives the job which a call adds the settings of another.
-fn altered(catalog: &Catalog, add: &str, found: &ListedJob) -> String {
-    let ScheduledJob { settings, state, .. } = &found.job;
+fn altered(add: &str, job: &ScheduledJob, config: Option<String>) -> String {
+    let ScheduledJob { settings, state, .. } = job;
     let arguments = [
         ("schedule_interval", Some(interval_text(settings.every))),
         ("max_runtime", Some(interval_text(settings.runtime_max))),
         ("max_retries", Some(settings.retries_max.to_string())),
         ("retry_period", Some(interval_text(settings.retry_period))),
         ("scheduled", Some(settings.is_scheduled.to_string())),
-        ("config", found.config(catalog)),
+        ("config", config),
         ("next_start", state.next_start_ns.map(time_text)),
         ("check_config", settings.check.as_ref().map(|name| dotted(name))),
         ("fixed_schedule", Some(settings.is_fixed.to_string())),

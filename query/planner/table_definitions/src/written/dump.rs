@@ -248,10 +248,10 @@ fn table_statements(
     let kind = hypertable.map_or_else(|| "USING heap".to_owned(), hypertable_clause);
     let partitioned = table.partitioning.as_ref().zip(table.partition_key()).map(|(own, key)| {
         let strategy = if own.strategy == Strategy::Range { "RANGE" } else { "LIST" };
-        format!("PARTITION BY {strategy} ({}) ", writer.name(&key.name))
+        format!(" PARTITION BY {strategy} ({})", writer.name(&key.name))
     });
     let (parts, partitioned) = (parts.join(", "), partitioned.unwrap_or_default());
-    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({parts}) {partitioned}{kind}"));
+    lines.push(format!("CREATE TABLE IF NOT EXISTS {name} ({parts}) {kind}{partitioned}"));
     index_statements(&name, table, lines);
 }
 
