@@ -14,6 +14,7 @@
 //! | `guarded`         | the skeleton of functions whose arguments are looked at first            |
 //! | `epoch`           | `extract(epoch FROM x)`                                                  |
 //! | `replaced`        | the skeleton of DataFusion's aggregates of which parts are our own       |
+//! | `distinct_rows`   | `DISTINCT` for the aggregates that would ignore it                       |
 //! | `sums`            | `sum` of whole numbers, which never wraps                                |
 //! | `extremes`        | `min` and `max`, for which NaN is the greatest number                    |
 //! | `interval_sums`   | `sum` and `avg` of intervals                                             |
@@ -79,6 +80,7 @@ mod date_trunc;
 mod degrees;
 mod digests;
 pub mod distinct;
+pub(crate) mod distinct_rows;
 pub mod domains;
 pub mod each_element;
 pub mod enums;

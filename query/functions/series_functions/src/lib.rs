@@ -33,6 +33,7 @@ mod value_counts;
 use std::sync::Arc;
 
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
+use expressions::registry;
 
 pub use candlestick::{Price, Prices};
 pub use downsample::{kurtosis, lttb, moving_average, roughness};
@@ -65,5 +66,11 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
         selectors::sample(),
         value_counts::aggregate(),
     ];
-    ordered.map(time_ordered::aggregate).chain(others.map(Arc::new)).collect()
+    let all = ordered.map(time_ordered::aggregate).map(Arc::unwrap_or_clone).chain(others);
+    // A declared aggregate obeys DISTINCT.
+    let declared = |function: AggregateUDF| {
+        let properties = registry::aggregate(&function);
+        Arc::new(registry::declare(function, properties))
+    };
+    all.map(declared).collect()
 }

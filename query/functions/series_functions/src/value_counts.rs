@@ -44,10 +44,7 @@ impl AggregateUDFImpl for Histogram {
         Ok(DataType::new_list(DataType::Int32, true))
     }
 
-    fn accumulator(&self, arguments: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        if arguments.is_distinct {
-            return Err(Error::unsupported("histogram with DISTINCT").into());
-        }
+    fn accumulator(&self, _: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
         Ok(Box::<Counts>::default())
     }
 }

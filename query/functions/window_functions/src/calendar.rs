@@ -14,7 +14,9 @@ use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Accumulator, PartitionEvaluator};
+use datafusion::logical_expr::{
+    Accumulator, PartitionEvaluator, WindowFrameBound, WindowFrameUnits,
+};
 use datafusion::physical_expr::window::{StandardWindowFunctionExpr, WindowExpr};
 use datafusion::physical_plan::InputOrderMode;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
@@ -26,7 +28,7 @@ use crate::frames::FrameBounds;
 use crate::kernel::{Kernel, aggregate_function, window_function};
 use crate::{Plan, SortedWindowExec};
 
-/// Gives each call of a window its own operator, if one of them has such a frame.
+/// Gives each call of a window its own operator, if one of them has such a frame, or one that [`misses_null_peers`].
 pub(crate) fn one_by_one(node: &Plan) -> Result<Option<Plan>> {
     let (calls, input, keys) = if let Some(whole) = node.downcast_ref::<WindowAggExec>() {
         (whole.window_expr(), whole.input(), whole.partition_keys())
@@ -38,22 +40,45 @@ pub(crate) fn one_by_one(node: &Plan) -> Result<Option<Plan>> {
         return Ok(None);
     };
     let is_own = |call: &Arc<dyn WindowExpr>| CalendarFrames::of(call, &input.schema()).is_some();
-    if !calls.iter().any(is_own) {
+    let misses_peers =
+        |call: &Arc<dyn WindowExpr>| misses_null_peers(call.as_ref(), &input.schema());
+    let may_miss_peers = node.is::<BoundedWindowAggExec>() && calls.iter().any(misses_peers);
+    if !may_miss_peers && !calls.iter().any(is_own) {
         return Ok(None);
     }
     let (mut plan, has_keys) = (Arc::clone(input), !keys.is_empty());
     for call in calls {
         let alone = vec![Arc::clone(call)];
-        plan = if is_own(call) || call.uses_bounded_memory() {
-            Arc::new(BoundedWindowAggExec::try_new(alone, plan, InputOrderMode::Sorted, has_keys)?)
-        } else {
-            Arc::new(WindowAggExec::try_new(alone, plan, has_keys)?)
-        };
-        if let Some(own) = SortedWindowExec::of(&plan) {
-            plan = Arc::new(own);
+        if is_own(call) || call.uses_bounded_memory() {
+            let (calls, input) = (alone.clone(), Arc::clone(&plan));
+            let bounded: Plan = Arc::new(BoundedWindowAggExec::try_new(
+                calls,
+                input,
+                InputOrderMode::Sorted,
+                has_keys,
+            )?);
+            if let Some(own) = SortedWindowExec::of(&bounded) {
+                plan = Arc::new(own);
+                continue;
+            }
+            if !misses_peers(call) {
+                plan = bounded;
+                continue;
+            }
         }
+        plan = Arc::new(WindowAggExec::try_new(alone, plan, has_keys)?);
     }
     Ok(Some(plan))
+}
+
+/// Returns whether DataFusion's streaming operator may answer before it has all rows of a frame.
+///
+/// It takes a `RANGE` that ends before the row for complete. But the frame of a NULL has all NULLs, also later ones.
+fn misses_null_peers(call: &dyn WindowExpr, input: &Schema) -> bool {
+    let frame = call.get_window_frame();
+    frame.units == WindowFrameUnits::Range
+        && matches!(frame.end_bound, WindowFrameBound::Preceding(_))
+        && call.order_by().iter().any(|key| key.expr.nullable(input).unwrap_or(true))
 }
 
 /// The state of a function within one partition.

@@ -1,4 +1,4 @@
-//! `bit_xor` over a moving frame. DataFusion's gives 0 instead of NULL once all values have left.
+//! `bit_xor`. DataFusion's ignores `DISTINCT` in groups, and gives 0 instead of NULL once all values have left a frame.
 
 use std::sync::Arc;
 
@@ -19,6 +19,10 @@ pub(super) fn aggregate() -> Arc<AggregateUDF> {
 struct BitXor;
 
 impl Parts for BitXor {
+    fn knows_distinct(&self) -> bool {
+        false
+    }
+
     fn sliding(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
         let bits = bit_xor_udaf().create_sliding_accumulator(args.clone()).ok()?;
         Some(Box::new(CountingFrame { bits, value_count: 0 }))

@@ -122,23 +122,35 @@ impl ScalarUDFImpl for DateTrunc {
             let cut = self.cut_in_zone(&args, &zone)?.with_timezone(name);
             return scalar_if(&args.args, cast(&cut, args.return_type())?);
         }
+        if let [_, ColumnarValue::Scalar(time)] = args.args.as_slice()
+            && matches!(time.data_type(), DataType::Timestamp(..))
+        {
+            // DataFusion cuts a constant towards 1970, but a column downwards.
+            args.args[1] = ColumnarValue::Array(time.to_array()?);
+            args.number_rows = 1;
+            let cut = self.invoke_with_args(args)?.into_array(1)?;
+            return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&cut, 0)?));
+        }
         let width = width_of(args.args.first());
         let Some(ColumnarValue::Array(instants)) = args.args.get_mut(1) else {
             return self.one_by_one.invoke_with_args(args);
         };
-        let DataType::Timestamp(TimeUnit::Nanosecond, Some(zone)) = instants.data_type() else {
+        let DataType::Timestamp(TimeUnit::Nanosecond, zone) = instants.data_type() else {
             return self.one_by_one.invoke_with_args(args);
         };
-        let zone = Arc::clone(zone);
+        let zone = zone.clone();
         let given = instants.as_primitive::<TimestampNanosecondType>();
-        if is_utc(&zone) {
-            if let Some(cut) = width.and_then(|width| cut_by(given, width)) {
-                return Ok(ColumnarValue::Array(Arc::new(cut.with_timezone(zone))));
+        if zone.as_deref().is_none_or(is_utc) {
+            if let Some(width) = width {
+                // DataFusion's function would wrap around.
+                let too_early = || Error::new(DATETIME_FIELD_OVERFLOW, "timestamp out of range");
+                let cut = cut_by(given, width).ok_or_else(too_early)?;
+                return Ok(ColumnarValue::Array(Arc::new(cut.with_timezone_opt(zone))));
             }
             *instants = Arc::new(given.clone().with_timezone_opt(None::<Arc<str>>));
             let cut = self.one_by_one.invoke_with_args(args)?.into_array(1)?;
             let cut = cut.as_primitive::<TimestampNanosecondType>().clone();
-            return Ok(ColumnarValue::Array(Arc::new(cut.with_timezone(zone))));
+            return Ok(ColumnarValue::Array(Arc::new(cut.with_timezone_opt(zone))));
         }
         self.one_by_one.invoke_with_args(args)
     }
@@ -206,7 +218,12 @@ fn cut_by(
     let mut cuts = Vec::with_capacity(instants.len());
     let mut rest: &[i64] = instants.values();
     while let Some(first) = rest.first() {
-        let cut = first.checked_sub(first.rem_euclid(width))?;
+        let Some(cut) = first.checked_sub(first.rem_euclid(width)) else {
+            // The slot of a NULL may hold any number.
+            instants.is_null(cuts.len()).then(|| cuts.push(0))?;
+            rest = &rest[1..];
+            continue;
+        };
         let window = cut..=cut.saturating_add(width - 1);
         let count = rest.iter().take_while(|instant| window.contains(instant)).count();
         cuts.resize(cuts.len() + count, cut);

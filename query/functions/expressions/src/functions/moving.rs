@@ -53,7 +53,18 @@ pub(super) fn moving() -> impl Iterator<Item = Arc<AggregateUDF>> {
         (regr::regr_syy_udaf(), Statistic::Syy),
         (regr::regr_sxy_udaf(), Statistic::Sxy),
     ];
-    all.into_iter().map(|(inner, statistic)| replaced(inner, statistic)).chain([correlation()])
+    all.into_iter()
+        .map(|(inner, statistic)| replaced(inner, statistic))
+        .chain([correlation(), replaced(regr::regr_count_udaf(), PairCount)])
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct PairCount;
+
+impl Parts for PairCount {
+    fn knows_distinct(&self) -> bool {
+        false
+    }
 }
 
 /// Returns the aggregate that our plans have in the place of `corr`.
@@ -69,6 +80,10 @@ struct Correlation;
 impl Parts for Correlation {
     fn name(&self) -> Option<&'static str> {
         Some("__corr")
+    }
+
+    fn knows_distinct(&self) -> bool {
+        false
     }
 
     fn all(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
@@ -113,6 +128,11 @@ fn takes_all_doubles(args: &AccumulatorArgs<'_>) -> bool {
 }
 
 impl Parts for Statistic {
+    /// Those that know it at all take 0 and -0 for two values.
+    fn knows_distinct(&self) -> bool {
+        false
+    }
+
     fn all(&self, args: &AccumulatorArgs<'_>) -> Option<Box<dyn Accumulator>> {
         (*self != Self::Mean && takes_all_doubles(args)).then(|| self.accumulator())
     }

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::functions::interval_sums::{self, Total};
-use crate::functions::interval_type;
+use crate::functions::{distinct_rows, interval_type};
 use values::error::Error;
 
 /// The parts that are our own; `None` leaves a call to DataFusion.
@@ -38,6 +38,11 @@ pub(crate) trait Parts: Debug + PartialEq + Eq + Hash + Send + Sync + 'static {
     /// Returns what it makes of intervals, where it takes them beside what DataFusion's takes.
     fn of_intervals(&self) -> Option<Total> {
         None
+    }
+
+    /// Returns whether DataFusion's aggregate is right in all plans if a call has `DISTINCT`.
+    fn knows_distinct(&self) -> bool {
+        true
     }
 
     /// Returns the columns of a partial result.
@@ -159,6 +164,9 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        if args.is_distinct && !self.parts.knows_distinct() {
+            return Ok(distinct_rows::state_fields(args.name));
+        }
         if self.of_intervals(args.input_fields).is_some() && !args.is_distinct {
             return Ok(interval_sums::state_fields(args.name));
         }
@@ -169,6 +177,9 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        if args.is_distinct && !self.parts.knows_distinct() {
+            return distinct_rows::accumulator(args, |args| self.accumulator(args));
+        }
         if let Some(total) = self.of_intervals(args.expr_fields) {
             return interval_accumulator(total, &args);
         }
@@ -182,6 +193,9 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
         &self,
         args: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn Accumulator>> {
+        if args.is_distinct && !self.parts.knows_distinct() {
+            return self.accumulator(args);
+        }
         if let Some(total) = self.of_intervals(args.expr_fields) {
             return interval_accumulator(total, &args);
         }
@@ -193,6 +207,7 @@ impl<P: Parts> AggregateUDFImpl for Replaced<P> {
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
         self.of_intervals(args.expr_fields).is_none()
+            && (!args.is_distinct || self.parts.knows_distinct())
             && (self.parts.groups(&args).is_some() || self.inner.groups_accumulator_supported(args))
     }
 

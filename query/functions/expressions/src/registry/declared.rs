@@ -1,6 +1,7 @@
 //! An aggregate that carries its properties, so that its own file can state them in any crate.
 //!
-//! Invariant: DataFusion sees the aggregate itself, because every method is passed on.
+//! Invariant: DataFusion sees the aggregate itself, because every method is passed on. Only `DISTINCT` is
+//! applied here, so that no aggregate can ignore it.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use datafusion::logical_expr::{
 };
 
 use super::AggregateProperties;
+use crate::functions::distinct_rows;
 
 /// Returns an aggregate of which [`aggregate`](super::aggregate) reports these properties.
 pub fn declare(function: AggregateUDF, properties: AggregateProperties) -> AggregateUDF {
@@ -103,15 +105,21 @@ impl AggregateUDFImpl for Declared {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        if args.is_distinct {
+            return distinct_rows::accumulator(args, |args| self.function.accumulator(args));
+        }
         self.function.inner().accumulator(args)
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        if args.is_distinct {
+            return Ok(distinct_rows::state_fields(args.name));
+        }
         self.function.inner().state_fields(args)
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
-        self.function.inner().groups_accumulator_supported(args)
+        !args.is_distinct && self.function.inner().groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(
@@ -125,6 +133,9 @@ impl AggregateUDFImpl for Declared {
         &self,
         args: AccumulatorArgs<'_>,
     ) -> Result<Box<dyn Accumulator>> {
+        if args.is_distinct {
+            return self.accumulator(args);
+        }
         self.function.inner().create_sliding_accumulator(args)
     }
 

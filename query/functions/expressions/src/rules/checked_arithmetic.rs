@@ -159,7 +159,7 @@ pub fn checked_functions() -> impl Iterator<Item = ScalarUDF> {
 }
 
 /// Makes 0 of -0.
-pub(super) fn unsigned_zero(number: Expr) -> Expr {
+pub fn unsigned_zero(number: Expr) -> Expr {
     call(Checked::UnsignedZero, vec![number])
 }
 

@@ -349,13 +349,21 @@ impl Analyzer<'_> {
             clauses.nulls.is_some() && !function.supports_null_handling_clause(),
             &format!("IGNORE NULLS or RESPECT NULLS of {name}"),
         )])?;
-        let (arguments, fields) = match name {
+        let (mut arguments, fields) = match name {
             // Its arguments are keys as they are.
             "grouping" => {
                 (arguments.into_iter().map(|argument| argument.expr).collect(), Vec::new())
             }
             _ => fit(function.as_ref(), arguments)?,
         };
+        if let ([_, second], [_, field]) = (arguments.as_mut_slice(), fields.as_slice())
+            && clauses.is_distinct
+            && field.data_type().is_floating()
+            && second.any_column_refs()
+        {
+            // DataFusion takes two equal arguments for one, and then fails to plan the call.
+            *second = expressions::rules::checked_arithmetic::unsigned_zero(second.clone());
+        }
         let ty = match name {
             "grouping" => SqlType::of_form(DataType::Int32),
             _ => SqlType::of_field(
