@@ -14,6 +14,7 @@ use object_store::{
     ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
+use crate::keys::{ends_with_placeholder, without_placeholders};
 use crate::s3::Bucket;
 
 /// A store of object_store, with what it lacks.
@@ -38,11 +39,13 @@ impl std::fmt::Display for CloudStore {
 /// Returns whether an empty object of a listing is a folder. `next` is the object after it.
 async fn is_marker(store: &dyn ObjectStore, empty: &Path, next: Option<&Path>) -> Result<bool> {
     // Hadoop writes its markers with this ending.
-    if empty.as_ref().ends_with("_$folder$") || next.is_some_and(|next| next.prefix_matches(empty))
+    if empty.as_ref().ends_with("_$folder$")
+        || ends_with_placeholder(empty)
+        || next.is_some_and(|next| next.prefix_matches(empty))
     {
         return Ok(true);
     }
-    match store.head(empty).await {
+    match store.head(&without_placeholders(empty)?).await {
         Ok(_) => Ok(false),
         Err(Error::NotFound { .. }) => Ok(true),
         Err(error) => Err(error),
@@ -57,6 +60,7 @@ impl ObjectStore for CloudStore {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
+        let path = &without_placeholders(path)?;
         match &self.s3 {
             Some(bucket) => bucket.put(&*self.store, path, payload, options).await,
             None => self.store.put_opts(path, payload, options).await,
@@ -68,17 +72,20 @@ impl ObjectStore for CloudStore {
         path: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        self.store.put_multipart_opts(path, options).await
+        self.store.put_multipart_opts(&without_placeholders(path)?, options).await
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
-        self.store.get_opts(path, options).await
+        let mut result = self.store.get_opts(&without_placeholders(path)?, options).await?;
+        result.meta.location = path.clone();
+        Ok(result)
     }
 
     fn delete_stream(
         &self,
         paths: BoxStream<'static, Result<Path>>,
     ) -> BoxStream<'static, Result<Path>> {
+        let paths = paths.map(|path| without_placeholders(&path?)).boxed();
         let Some(bucket) = self.s3.clone() else { return self.store.delete_stream(paths) };
         let delete = move |path: Path| {
             let bucket = Arc::clone(&bucket);
@@ -91,7 +98,11 @@ impl ObjectStore for CloudStore {
         // Users may be allowed to read what is below a prefix, but not to ask for the prefix itself.
         let own = prefix.cloned().unwrap_or_default();
         let below = move |object: &ObjectMeta| futures::future::ready(object.location != own);
-        let listed = Box::pin(self.store.list(prefix).try_filter(below).peekable());
+        let prefix = match prefix.map(without_placeholders).transpose() {
+            Ok(prefix) => prefix,
+            Err(error) => return futures::stream::iter([Err(error)]).boxed(),
+        };
+        let listed = Box::pin(self.store.list(prefix.as_ref()).try_filter(below).peekable());
         let start = (listed, Arc::clone(&self.store));
         let files = futures::stream::try_unfold(start, |(mut listed, store)| async move {
             while let Some(object) = listed.try_next().await? {
@@ -111,12 +122,14 @@ impl ObjectStore for CloudStore {
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         // The markers of the folders below are among the common prefixes.
-        let mut listed = self.store.list_with_delimiter(prefix).await?;
+        let requested = prefix.map(without_placeholders).transpose()?;
+        let mut listed = self.store.list_with_delimiter(requested.as_ref()).await?;
         listed.objects.retain(|object| Some(&object.location) != prefix);
         Ok(listed)
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.store.copy_opts(from, to, options).await
+        let (from, to) = (without_placeholders(from)?, without_placeholders(to)?);
+        self.store.copy_opts(&from, &to, options).await
     }
 }

@@ -83,6 +83,12 @@ impl From<object_store::Error> for Error {
             object_store::Error::InvalidPath { .. } => Cause::Invalid,
             _ => Cause::Store,
         };
-        Self::new(cause, error.to_string())
+        let converted = Self::new(cause, error.to_string());
+        match error {
+            object_store::Error::InvalidPath { .. } => converted.hint(
+                "rename the object: its name may have no control character, and no part . or ..",
+            ),
+            _ => converted,
+        }
     }
 }

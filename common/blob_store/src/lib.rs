@@ -6,6 +6,7 @@
 //! | `connection`     | the options by which a cloud is reached               |
 //! | `s3`, `clouds`   | the stores of S3; of Google Cloud Storage and Azure   |
 //! | `cloud_store`    | listings without folder markers                       |
+//! | `keys`           | keys with an empty segment, such as `in//z.csv`       |
 //! | `transport`      | HTTP requests, repeated while a store is busy or away |
 //! | `filtered_store` | a store without the files others keep for themselves  |
 //! | `upload`         | bytes to an object that nobody sees until it is whole |
@@ -23,6 +24,7 @@ mod durable;
 pub mod encryption;
 mod error;
 mod filtered_store;
+mod keys;
 mod location;
 mod s3;
 mod transport;
@@ -30,5 +32,6 @@ mod upload;
 
 pub use error::{Cause, Error, Result};
 pub use filtered_store::FilteredStore;
+pub use keys::key_of;
 pub use location::{ConnectionReader, FilesConfig, Location, NamedStore, locate};
 pub use upload::{SendError, Sent, send};

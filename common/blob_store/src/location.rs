@@ -11,6 +11,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::connection::{Connection, Source};
 use crate::error::{Cause, Error, Result};
+use crate::keys::{key_of, with_placeholders};
 use crate::{clouds, s3};
 
 /// The most files that are read by one statement.
@@ -142,7 +143,7 @@ fn in_cloud(
         return Err(invalid());
     }
     // Of a path as it is taken, not as it is written: `a/../b` is none.
-    let path = Path::parse(path.trim_end_matches('/')).map_err(|_| invalid())?;
+    let path = Path::parse(with_placeholders(path.trim_end_matches('/'))).map_err(|_| invalid())?;
     let account = match scheme {
         // Containers are an account's, and names of accounts are known to all.
         "az" | "azblob" => format!("{}/", connection.account()?),
@@ -150,7 +151,8 @@ fn in_cloud(
     };
     let named = format!("{scheme}://{account}{bucket}/{path}");
     if allowed.is_some_and(|urls| !urls.iter().any(|allowed| is_below(&named, allowed))) {
-        return Err(Error::outside(&named, "files.urls"));
+        let shown = format!("{scheme}://{account}{bucket}/{}", key_of(&path));
+        return Err(Error::outside(&shown, "files.urls"));
     }
     let store = match scheme {
         "s3" => s3::s3(bucket, connection)?,

@@ -16,12 +16,16 @@ use object_store::client::{
 };
 use tokio::time::{Instant, sleep};
 
+use crate::keys::listing_with_placeholders;
+
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Short enough for the lease of a store to be renewed before it counts as abandoned.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The errors of S3 that pass, although their status says that the request is at fault.
 const PASSING_CODES: [&str; 2] =
     ["<Code>RequestTimeout</Code>", "<Code>ConditionalRequestConflict</Code>"];
+/// What marks a request for a listing: in S3 and Google Cloud Storage, and in Azure.
+const LISTING_PARAMETERS: [&str; 2] = ["list-type=2", "comp=list"];
 
 /// Makes the HTTP clients of one store.
 #[derive(Clone, Copy, Debug)]
@@ -59,12 +63,17 @@ impl HttpService for Transport {
         if request.headers().get("authorization").is_some_and(|value| value == "Bearer ") {
             request.headers_mut().remove("authorization");
         }
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let is_listing = parameters.any(|one| LISTING_PARAMETERS.contains(&one));
         let client = self.client()?;
         let (start, mut backoff) = (Instant::now(), Backoff::new(FIRST_PAUSE, PAUSE_MAX));
         loop {
             let (outcome, asks_again) = match client.execute(request.clone()).await {
                 Ok(response) if matches!(response.status().as_u16(), 400 | 409) => {
                     read_refusal(response).await
+                }
+                Ok(response) if is_listing && response.status().is_success() => {
+                    (read_listing(response).await, false)
                 }
                 outcome => (outcome, false),
             };
@@ -75,6 +84,15 @@ impl HttpService for Transport {
             sleep(backoff.next_pause()).await;
         }
     }
+}
+
+/// Returns a listing whose keys object_store accepts.
+async fn read_listing(response: HttpResponse) -> Result<HttpResponse, HttpError> {
+    let (head, body) = response.into_parts();
+    let body = body.bytes().await?;
+    let body =
+        str::from_utf8(&body).map_or(body.clone(), |xml| listing_with_placeholders(xml).into());
+    Ok(HttpResponse::from_parts(head, body.into()))
 }
 
 /// Returns a refusal again, and whether its code asks for the same request once more.
