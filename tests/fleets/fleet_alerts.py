@@ -55,12 +55,16 @@ class Alerts(unittest.TestCase):
 
 
 class Stores(unittest.TestCase):
-    def test_a_backup_warns_of_a_store_that_ignores_conditions(self):
-        moto, ignored, warnings = DomainDispatcherApplication(create_backend_app), [], []
+    def test_a_store_that_ignores_conditions_has_one_backup_at_a_time(self):
+        moto, rivals = DomainDispatcherApplication(create_backend_app), []
         logging.getLogger("werkzeug").setLevel(logging.ERROR)
 
         def serve(request, respond):
-            return moto({name: it for name, it in request.items() if name not in ignored}, respond)
+            # The write of a rival arrives just before the backup reads its own lease back.
+            if rivals and request["REQUEST_METHOD"] == "GET" and request["PATH_INFO"].endswith("/leases/2"):
+                key = request["PATH_INFO"].removeprefix("/bucket/")
+                stores.client(boto3, store.port).put_object(Bucket="bucket", Key=key, Body=rivals.pop())
+            return moto({name: it for name, it in request.items() if name != "HTTP_IF_NONE_MATCH"}, respond)
 
         store = make_server("127.0.0.1", 0, serve, threaded=True)
         threading.Thread(target=store.serve_forever, daemon=True).start()
@@ -69,13 +73,10 @@ class Stores(unittest.TestCase):
         endpoint = f"http://127.0.0.1:{store.port}"
         server = self.enterContext(node.started(sys.argv[1], f"[files]\nurls = ['s3://bucket/']\nendpoints = ['{endpoint}']"))
         db = self.enterContext(server.connect())
-        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
         backup = f"BACKUP DATABASE public TO 's3://bucket/b/' CONNECTION = ({stores.KEYS} endpoint_url = '{endpoint}')"
         db.execute(backup)
-        self.assertEqual(warnings, [])
-        ignored.append("HTTP_IF_NONE_MATCH")
-        db.execute(backup)
-        self.assertIn("ignores If-None-Match", str(warnings))
+        rivals.append(b"held rival 0\n")
+        self.assertEqual(node.refusal(db, backup), "55P03")
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 //!
 //! Leases are numbered objects, each created only if it is not there, and the highest counts. Its holder rewrites it every
 //! second. One that stays the same while a contender watches it is abandoned, so no clocks are compared.
+//! In a store that ignores that condition, contenders wait for each other's writes, and the last one wins.
 
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use crate::store::{Folder, Store, random_name};
 const RENEWAL: Duration = Duration::from_secs(1);
 /// A lease that is not renewed for this long is taken over.
 const ABANDONED_AFTER: Duration = Duration::from_secs(10);
+/// How long the write of another contender may be under way.
+const CONTENTION_MAX: Duration = Duration::from_secs(3);
 /// How often a contender looks.
 const WATCH: Duration = Duration::from_millis(250);
 // FORMAT: docs/formats/backup.md, v1
@@ -51,7 +54,7 @@ impl Lease {
         progress.begin("waiting for the store", 0);
         let start = Instant::now();
         loop {
-            match Self::try_take(store, progress).await? {
+            match Self::try_take(store).await? {
                 Some(lease) => return Ok(lease),
                 None if start.elapsed() >= patience => return Err(busy(store)),
                 None => sleep(RENEWAL).await,
@@ -74,7 +77,7 @@ impl Lease {
         outcome
     }
 
-    async fn try_take(store: &Store, progress: &Progress) -> Result<Option<Self>> {
+    async fn try_take(store: &Store) -> Result<Option<Self>> {
         let older = numbers(store).await?;
         let last = older.last().copied();
         if let Some(last) = last
@@ -83,7 +86,7 @@ impl Lease {
             return Ok(None);
         }
         let (number, holder) = (last.map_or(1, |last| last.saturating_add(1)), random_name()?);
-        if !store.create(Folder::Leases, &number.to_string(), held(&holder, 0)).await? {
+        if !create_alone(store, &number.to_string(), &holder).await? {
             return Ok(None);
         }
         let (stop, stopped) = oneshot::channel();
@@ -94,16 +97,6 @@ impl Lease {
             Err(Error::Busy(_)) => return Ok(None),
             confirmed => confirmed?,
         }
-        // Creating it again must fail. No renewal writes these bytes.
-        match store.create(Folder::Leases, &number.to_string(), held(&random_name()?, 0)).await {
-            Ok(false) => {}
-            Ok(true) => progress.warn(format!(
-                "store \"{}\" ignores If-None-Match, so its lease does not keep others out: \
-                 never run two backups or removals in it at once",
-                store.name()
-            )),
-            Err(error) => tracing::debug!(%error, "the second creation of a lease was refused"),
-        }
         for old in older {
             if let Err(error) = store.remove(Folder::Leases, &old.to_string()).await {
                 tracing::debug!(%error, "an old lease stays");
@@ -111,6 +104,26 @@ impl Lease {
             }
         }
         Ok(Some(lease))
+    }
+}
+
+/// Creates a lease. Returns false if another contender has it.
+async fn create_alone(store: &Store, name: &str, holder: &str) -> Result<bool> {
+    if !store.create(Folder::Leases, name, held(holder, 0)).await? {
+        return Ok(false);
+    }
+    // Creating it again must fail, also with other bytes.
+    let probe = held(&random_name()?, 0);
+    match store.create(Folder::Leases, name, probe.clone()).await {
+        Ok(false) => Ok(true),
+        Ok(true) => {
+            sleep(CONTENTION_MAX).await;
+            Ok(store.get(Folder::Leases, name, BYTES_MAX).await? == Some(probe))
+        }
+        Err(error) => {
+            tracing::debug!(%error, "the second creation of a lease was refused");
+            Ok(true)
+        }
     }
 }
 

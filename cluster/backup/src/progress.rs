@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct Progress {
     step: Mutex<Step>,
-    warning: Mutex<Option<String>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,17 +19,6 @@ struct Step {
 }
 
 impl Progress {
-    /// Returns the warning about the store, if there is one.
-    pub fn take_warning(&self) -> Option<String> {
-        self.warning.lock().take()
-    }
-
-    /// Also logs the warning, because a schedule has no client.
-    pub(crate) fn warn(&self, message: String) {
-        tracing::warn!("{message}");
-        *self.warning.lock() = Some(message);
-    }
-
     pub(crate) fn begin(&self, doing: &'static str, total_bytes: u64) {
         *self.step.lock() = Step { doing, bytes: 0, total_bytes };
     }

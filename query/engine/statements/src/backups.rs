@@ -148,15 +148,7 @@ async fn take(session: &Session, statement: &BackupStatement, name: Option<&str>
     let store = of_cluster.filter(|_| database.is_none()).unwrap_or(own);
     let wanted = Wanted { database, ..Wanted::default() };
     let job = begin(session)?;
-    let list = backup::take(&job, &store, &wanted).await;
-    send_warning(session, &job.progress);
-    list.map_err(backup_error)
-}
-
-fn send_warning(session: &Session, progress: &Progress) {
-    if let Some(message) = progress.take_warning() {
-        session.notice(Notice::warning(sqlstate::WARNING, message));
-    }
+    backup::take(&job, &store, &wanted).await.map_err(backup_error)
 }
 
 async fn show(session: &Session, statement: &BackupStatement) -> Result<Vec<Vec<String>>> {
@@ -215,7 +207,6 @@ async fn drop_backup(
     }
     let progress = begin(session)?.progress;
     let removed = backup::remove(store, name, &progress).await;
-    send_warning(session, &progress);
     if let Removed { kept_for: Some(error), .. } = removed.map_err(backup_error)? {
         session.notice(Notice::warning("01000", format!("no space was freed, because {error}")));
     }
