@@ -216,18 +216,7 @@ impl Connection {
         let permit =
             self.shared.places.take(&session).map_err(|error| user_error(error, "FATAL"))?;
         for (name, value) in settings {
-            match session.set_initial(&name, &value) {
-                Ok(()) => {}
-                // Drivers send the zone of their machine unasked: it must not keep them out. A
-                // zone in `options` was asked for.
-                Err(_)
-                    if name.eq_ignore_ascii_case("timezone")
-                        && params.get(&name) == Some(&value) =>
-                {
-                    tracing::debug!(value, "a client's time zone is not supported: it gets UTC");
-                }
-                Err(error) => return Err(user_error(error, "FATAL")),
-            }
+            session.set_initial(&name, &value).map_err(|error| user_error(error, "FATAL"))?;
         }
         drop(session.take_reports());
         let permit = (permit, self.shared.open_sessions.token());

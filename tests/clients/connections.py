@@ -7,6 +7,7 @@ import base64
 import hashlib
 import hmac
 import json
+import os
 import pathlib
 import socket
 import subprocess
@@ -87,6 +88,13 @@ def test_a_backslash_escapes_blanks_in_options(node):
     with node.connect(options=r"-c default_transaction_isolation=repeatable\ read  --my.path=a\\b\ c") as connection:
         assert connection.execute("SHOW default_transaction_isolation").fetchone() == ("repeatable read",)
         assert connection.execute("SHOW my.path").fetchone() == ("a\\b c",)
+
+
+def test_an_unknown_time_zone_refuses_the_login_instead_of_becoming_utc(node):
+    for zone, shown in ("Asia/Calcutta", "05:30"), ("GMT-08:00", "08"), ("Europe/Berln", "invalid value"):
+        command = ["psql", "-XAtc", "SELECT timestamptz '2026-01-01Z'", node.url]
+        done = subprocess.run(command, env=os.environ | {"PGTZ": zone}, capture_output=True, text=True, check=False)
+        assert shown in done.stdout + done.stderr, (zone, done)
 
 
 def test_the_first_lines_of_newer_dumps_are_accepted(node):
