@@ -50,8 +50,9 @@ impl Nodes {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("secret"), "s".repeat(32)).unwrap();
         // A dead node's vnodes come back soon. A test that needs more replicas asks for them.
-        let usual = "silence_seconds = 2\nrebuild_seconds = 6\ndefault_replicas = 1";
-        let settings = format!("[cluster]\n{usual}\n{settings}");
+        let one = if settings.contains("default_replicas") { "" } else { "default_replicas = 1" };
+        let settings =
+            format!("[cluster]\nsilence_seconds = 2\nrebuild_seconds = 6\n{one}\n{settings}");
         let (rpc_ports, servers) = (Vec::new(), Vec::new());
         let mut nodes = Self { folder, settings, rpc_ports, servers, library: None };
         (0..count).for_each(|_| nodes.add());

@@ -3,7 +3,7 @@
 use tests::Server;
 
 use crate::clients::python;
-use crate::nodes::{Nodes, lines};
+use crate::nodes::Nodes;
 
 #[test]
 fn concurrent_transactions_lose_no_update_and_an_abandoned_one_is_logged() {

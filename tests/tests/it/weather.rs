@@ -41,9 +41,9 @@ fn the_quick_start_answers_as_postgresql_does() {
 
 #[test]
 fn a_replicated_database_of_a_tenant_keeps_its_answers_when_a_node_is_killed() {
-    let mut nodes = Nodes::start(3);
+    let mut nodes = Nodes::start_with(3, "default_replicas = 0\n");
     run_client(nodes.port(0), "cnosdb", &["-c", "CREATE TENANT airports"]);
-    let create = "CREATE DATABASE weather WITH TTL '36500d' SHARD 3 REPLICA 3";
+    let create = "CREATE DATABASE weather WITH TTL '36500d' SHARD 3";
     run_client(nodes.port(0), "airports", &["-c", create]);
     load_sample(nodes.port(0), "airports");
 
