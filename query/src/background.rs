@@ -7,7 +7,7 @@ use meta::{Catalog, DataDirectory};
 use runtime::database::QueryRuntime;
 use runtime::database::dropped_tenants::ForgetTask;
 use runtime::database::supervisor::{Supervisor, Task};
-use runtime::files::tenant_folders::DeleteFoldersTask;
+use runtime::database::tenant_folders::DeleteFoldersTask;
 use statements::backups::{log_tasks, ownership};
 use statements::outdated_indexes::RebuildTask;
 use statements::sealing::ttl::SealTask;

@@ -474,6 +474,8 @@ class Roles(WithApplication):
         root.execute("ALTER USER root PASSWORD 'secret'")
         root.execute("RESTORE ALL FROM 'safe'")
         self.refuses("password", "postgres")
+        root.execute("ALTER USER guest PASSWORD 'secret'; ALTER USER app PASSWORD 'secret'")
+        self.node.url += "?password=secret"
         check("readings")
 
 

@@ -45,6 +45,7 @@ async fn only_a_reader_at_a_cut_of_the_standby_outlasts_a_promotion_and_none_out
     assert_eq!(cuts.iter().map(|cut| cut.number).collect::<Vec<_>>(), [13, 13 + CUTS_SKIPPED]);
 
     submit(&node, json!({"Ownership": {"Start": [1, {"path": "/d", "fingerprint": 1}, 0]}})).await;
+    submit(&node, json!({"Ownership": "PauseNewest"})).await;
     submit(&node, json!({"Ownership": {"Copied": 5}})).await;
     assert_eq!(node.client().catalog().identity(), 5);
     assert!(node.client().readers().await.unwrap().readers.is_empty());

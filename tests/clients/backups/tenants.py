@@ -86,7 +86,8 @@ def folder_goes_only_by_cascade_and_once_nothing_can_be_recovered(cluster):
         refused(root, "DROP TENANT rival", "2BP01")
         # The folder of a tenant that 0.5.0 has dropped may hold its only backup.
         (kept := folder.with_name("former.99")).mkdir()
-        root.execute("DROP TENANT rival AFTER '1s' CASCADE")
+        # The deadlines of tenants are checked once a minute, so only one of the runs waits for that.
+        root.execute("DROP TENANT rival AFTER '1s' CASCADE" if last else "DROP TENANT rival CASCADE")
         wait_until(lambda: not folder.exists())
         assert kept.exists()
 

@@ -27,6 +27,7 @@ pub mod sources;
 pub mod statistics;
 pub mod supervisor;
 pub mod system_tables;
+pub mod tenant_folders;
 pub mod threads;
 pub mod transaction_ids;
 pub mod usage;

@@ -4,7 +4,6 @@
 //! | module     | holds                                      |
 //! |------------|--------------------------------------------|
 //! | `location` | where the files of a tenant are            |
-//! | `tenant_folders` | those of tenants that are dropped    |
 //! | `without_backups` | what a tenant sees of a store       |
 //! | `format`   | how rows are written in them               |
 //! | `listing`  | files as a table, read by DataFusion       |
@@ -21,6 +20,5 @@ mod int96;
 pub mod listing;
 pub mod location;
 pub mod rows;
-pub mod tenant_folders;
 pub mod text;
 mod without_backups;

@@ -17,7 +17,6 @@
 pub mod owners;
 pub mod partitions;
 pub mod planning;
-mod restoring;
 pub mod state;
 pub mod timescale;
 pub mod view_changes;

@@ -18,7 +18,7 @@ use crate::database::QueryRuntime;
 use crate::database::backends::{Backends, Signal, Signalled, is_of_node};
 use crate::database::notifications::{Listeners, Notification};
 use crate::database::running::AllRunning;
-use crate::files::tenant_folders::FolderRequest;
+use crate::database::tenant_folders::FolderRequest;
 
 /// The name of these messages in `log.filter`.
 const LOG_TARGET: &str = "instance::database::messages";

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use blob_store::{Cause, Location, NamedStore};
-use meta::Tenant;
 use model::sqlstate;
 use sql::statement::FileOptions;
 use values::error::{Error, Result};
@@ -11,6 +10,7 @@ use values::error::{Error, Result};
 use super::without_backups::WithoutBackups;
 use crate::access::Identity;
 use crate::database::QueryRuntime;
+use crate::database::tenant_folders::folder_of;
 
 /// Holds the backups of the whole cluster that name a folder. No tenant's folder has such a name.
 // FORMAT: docs/formats/backup.md, v1
@@ -77,19 +77,6 @@ pub async fn locate_backups(
     let folder = folder.ok_or_else(dropped)?;
     let located = blob_store::locate(database.files(), &folder, url, connection).await;
     located.map_err(files_error)
-}
-
-/// Returns the folder of a tenant. A name may come again once its tenant is dropped; the first is never.
-pub(super) fn folder_of(tenant: &Tenant) -> String {
-    if tenant.name == meta::FIRST_TENANT {
-        return tenant.name.clone();
-    }
-    // A database of PostgreSQL mode can be renamed.
-    format!(
-        "{}.{}",
-        if tenant.postgres.is_some() { meta::POSTGRES } else { &tenant.name },
-        tenant.id
-    )
 }
 
 /// Returns a store of the settings.

@@ -22,7 +22,8 @@ use object_store::{
 pub(super) struct WithoutBackups(pub(super) Arc<dyn ObjectStore>);
 
 /// Returns whether a path is that of a chunk, of a draft, or of an object of a log.
-// FORMAT: docs/formats/backup.md and docs/formats/log.md, v1
+// FORMAT: docs/formats/backup.md, v1
+// FORMAT: docs/formats/log.md, v1
 fn is_of_backup(path: &Path) -> bool {
     let is_hex = |name: &str, digits: usize| {
         name.len() == digits && name.bytes().all(|byte| byte.is_ascii_hexdigit())

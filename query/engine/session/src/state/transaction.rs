@@ -16,6 +16,7 @@ pub mod compound;
 pub mod definitions;
 pub(crate) mod digest;
 pub mod held;
+mod restoring;
 pub(crate) mod snapshot;
 
 use std::collections::HashSet;

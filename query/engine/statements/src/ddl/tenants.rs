@@ -16,7 +16,7 @@ use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::roles::role_named;
 use runtime::access::Need;
-use runtime::files::tenant_folders::TenantFolder;
+use runtime::database::tenant_folders::TenantFolder;
 use session::Session;
 use session::state::notice::Notice;
 

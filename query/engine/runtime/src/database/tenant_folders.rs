@@ -1,4 +1,4 @@
-//! The folders of tenants that are dropped. Each node has its own, unless the nodes share one.
+//! The folders of tenants, and their deletion. Each node has its own, unless the nodes share one.
 //!
 //! `DROP TENANT … CASCADE` leaves a *mark* on each node that answers. A node deletes a folder once its
 //! tenant is gone and any node has its mark, so one that was down catches up.
@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use values::error::{Error, Result};
 
-use super::location::folder_of;
 use crate::database::supervisor::{Attempt, Place, Task};
 use crate::database::{QueryRuntime, messages};
 
@@ -125,6 +124,19 @@ impl Task for DeleteFoldersTask {
             }
         })))
     }
+}
+
+/// Returns the folder of a tenant. A name may come again once its tenant is dropped; the first is never.
+pub(crate) fn folder_of(tenant: &Tenant) -> String {
+    if tenant.name == meta::FIRST_TENANT {
+        return tenant.name.clone();
+    }
+    // A database of PostgreSQL mode can be renamed.
+    format!(
+        "{}.{}",
+        if tenant.postgres.is_some() { meta::POSTGRES } else { &tenant.name },
+        tenant.id
+    )
 }
 
 /// Returns the nodes that say yes, and those that do not answer.
