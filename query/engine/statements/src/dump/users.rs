@@ -15,8 +15,8 @@ pub(super) struct DumpedUsers<'a> {
     catalog: &'a Catalog,
     /// Whether the dump is of named tenants.
     is_partial: bool,
-    /// By name.
-    users: BTreeMap<&'a str, &'a User>,
+    /// In the order of their creation, which a restore keeps.
+    users: BTreeMap<UserId, &'a User>,
     /// Those whose credentials are left out. They exist only to own something.
     locked: BTreeSet<UserId>,
     /// Those that a dumped instance has created, and creates again.
@@ -39,7 +39,7 @@ impl<'a> DumpedUsers<'a> {
                 || (!user.admin && (members.contains(&user.id) || owners.contains(&user.id)))
         };
         let users: BTreeMap<_, _> = (catalog.users().map(AsRef::as_ref).filter(is_dumped))
-            .map(|user| (user.name.as_str(), user))
+            .map(|user| (user.id, user))
             .collect();
         // Only an instance can say that a user may not log in.
         let is_locked = |user: &&&User| {
@@ -65,7 +65,7 @@ impl<'a> DumpedUsers<'a> {
     /// Returns the quoted name of a user or a predefined role that exists after the restore.
     pub(super) fn name(&self, id: UserId) -> Option<String> {
         let name = self.catalog.role_name(id)?;
-        let is_left_out = self.catalog.user_by_id(id).is_some() && !self.users.contains_key(name);
+        let is_left_out = self.catalog.user_by_id(id).is_some() && !self.users.contains_key(&id);
         (id == FIRST_USER_ID || !is_left_out).then(|| quoting::name(name))
     }
 
