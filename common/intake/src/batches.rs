@@ -2,31 +2,29 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, new_null_array};
-use arrow::compute::cast;
+use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use chrono::DateTime;
-use model::calendar::Calendar;
+use model::calendar::{Calendar, DateOrder};
 use model::input_error::{Error, Result};
 use model::sqlstate;
 
-use crate::cells::{Cell, CellBuilder, CellReader};
+use crate::cells::{Cell, CellReader};
+use crate::columns::ColumnBuilder;
 use crate::examine::{Examined, Margins, examine};
 use crate::input::{self, Input};
 use crate::json::JsonRecords;
 use crate::names::{Places, listed, names_of, pair};
-use crate::numbers::{NumberStyle, invalid, without_zero_fraction};
 use crate::objects::PlacedObjects;
 use crate::options::Options;
 use crate::records::Records;
 use crate::report::Report;
 use crate::sample::{SAMPLE_ROWS, Sampled, detect_numbers};
 use crate::times::{NumericDate, Source};
-use crate::types::iso_date;
 
-/// A batch ends after so many rows, or so many bytes of the file.
+/// A batch ends after so many rows, so many bytes of the file, or so many values within lists and objects.
 const BATCH_ROWS: usize = 8_192;
 const BATCH_BYTES: usize = 8 << 20;
+const BATCH_NESTED_VALUES: usize = 1 << 20;
 
 /// The kinds of text files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,15 +50,11 @@ enum Parser {
 
 /// A wanted column.
 struct Output {
-    field: Field,
     /// Its index in the table.
     place: usize,
     /// Its field, if a CSV file has it.
     source: Option<usize>,
-    /// Whether it is gathered as text and cast by the batch.
-    is_cast: bool,
-    builder: CellBuilder,
-    reader: CellReader,
+    builder: ColumnBuilder,
 }
 
 /// Reads one file.
@@ -72,6 +66,7 @@ pub struct Batches {
     /// The line of each row of the current batch.
     lines: Vec<u64>,
     bytes: usize,
+    nested_count: usize,
     refuses_other_keys: bool,
 }
 
@@ -106,28 +101,22 @@ impl TextTable {
         let mut options = report.options;
         detect_numbers(&sample, &places, &columns, &mut options);
         let outputs = wanted.iter().map(|place| {
-            let field = columns[*place].clone();
+            let field = &columns[*place];
             let source = places.iter().position(|other| *other == Some(*place));
-            let zone = match field.data_type() {
-                DataType::Timestamp(_, zone) => zone.as_deref(),
-                _ => None,
-            };
-            let mut reader = CellReader::new((self.calendar)(zone), Source::File, &options);
-            let is_open = |found: &Sampled| {
-                found.values.first().is_some_and(|first| NumericDate::of(first.trim()).is_some())
-            };
-            if field.data_type().is_temporal()
-                && reader.times.lacks_order()
-                && let Some(at) = source.filter(|at| sample.get(*at).is_some_and(is_open))
-            {
-                reader.times.order = match &mut parser {
-                    Parser::Csv(records, ..) => records.find_date_order(at),
-                    Parser::Json(_) => sample[at].date_order(),
+            let mut new_reader = |data_type: &DataType| {
+                let zone = match data_type {
+                    DataType::Timestamp(_, zone) => zone.as_deref(),
+                    _ => None,
                 };
-            }
-            let builder = CellBuilder::of_type(field.data_type());
-            let is_cast = builder.is_text() && !field.data_type().is_string();
-            Output { field, place: *place, source, is_cast, builder, reader }
+                let mut reader = CellReader::new((self.calendar)(zone), Source::File, &options);
+                if data_type.is_temporal() && reader.times.lacks_order() {
+                    reader.times.order = source.and_then(|at| parser.date_order(&sample, at));
+                }
+                reader
+            };
+            let builder =
+                ColumnBuilder::new(field.name().clone(), field.data_type(), &mut new_reader);
+            Output { place: *place, source, builder }
         });
         let outputs = outputs.collect();
         let schema = Arc::new(schema.project(wanted)?);
@@ -138,6 +127,7 @@ impl TextTable {
             outputs,
             lines: Vec::new(),
             bytes: 0,
+            nested_count: 0,
             refuses_other_keys: false,
         })
     }
@@ -165,6 +155,17 @@ impl TextTable {
     }
 }
 
+impl Parser {
+    /// Finds the order of day and month in a field, if its first value leaves that open.
+    fn date_order(&mut self, sample: &[Sampled], at: usize) -> Option<DateOrder> {
+        NumericDate::of(sample.get(at)?.values.first()?.trim())?;
+        match self {
+            Self::Csv(records, ..) => records.find_date_order(at),
+            Self::Json(_) => sample[at].date_order(),
+        }
+    }
+}
+
 impl Batches {
     /// Makes a key of JSON that has no column an error, instead of skipping it.
     pub fn refuse_other_keys(&mut self) {
@@ -184,7 +185,10 @@ impl Batches {
     /// # Errors
     /// An invalid row, with its column and line.
     pub fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
-        while self.lines.len() < BATCH_ROWS && self.bytes < BATCH_BYTES {
+        while self.lines.len() < BATCH_ROWS
+            && self.bytes < BATCH_BYTES
+            && self.nested_count < BATCH_NESTED_VALUES
+        {
             let pushed = self.push_row();
             let line = match &self.parser {
                 Parser::Csv(records, ..) => records.line,
@@ -198,11 +202,11 @@ impl Batches {
                 return Ok(None);
             }
         }
-        let arrays = self.outputs.iter_mut().map(|output| output.finish(&self.lines));
+        let arrays = self.outputs.iter_mut().map(|output| output.builder.finish(&self.lines));
         let arrays = arrays.collect::<Result<_>>()?;
         let rows = RecordBatchOptions::new().with_row_count(Some(self.lines.len()));
         self.lines.clear();
-        self.bytes = 0;
+        (self.bytes, self.nested_count) = (0, 0);
         Ok(Some(RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &rows)?))
     }
 
@@ -221,7 +225,8 @@ impl Batches {
                 }
                 self.bytes += objects.records.text.len();
                 for output in &mut self.outputs {
-                    output.push(objects.cell(output.place, &self.options))?;
+                    let cell = objects.cell(output.place, &self.options);
+                    output.builder.push(cell, &mut self.nested_count)?;
                 }
             }
             Parser::Csv(records, names) => {
@@ -241,66 +246,13 @@ impl Batches {
                 let text = input::text(records.text())?;
                 self.bytes += text.len();
                 for output in &mut self.outputs {
-                    output.push(
-                        output.source.map_or(Ok(Cell::Null), |at| {
-                            records.fields[at].cell(text.as_bytes())
-                        })?,
-                    )?;
+                    let field = output.source.map(|at| records.fields[at].cell(text.as_bytes()));
+                    output
+                        .builder
+                        .push(field.unwrap_or(Ok(Cell::Null))?, &mut self.nested_count)?;
                 }
             }
         }
         Ok(true)
-    }
-}
-
-impl Output {
-    fn push(&mut self, cell: Cell<'_>) -> Result<()> {
-        let pushed = match cell {
-            Cell::Text(text) | Cell::Number(text) if self.is_cast => {
-                self.push_to_cast(cell, text.trim())
-            }
-            _ => self.builder.push(cell, &mut self.reader),
-        };
-        pushed.map_err(|error| error.in_column(self.field.name()))
-    }
-
-    /// Pushes a value in the form that Arrow's cast reads.
-    fn push_to_cast(&mut self, cell: Cell<'_>, text: &str) -> Result<()> {
-        if text.is_empty() {
-            return self.builder.push(Cell::Null, &mut self.reader);
-        }
-        let data_type = self.field.data_type();
-        let is_iso = || text.get(..10).and_then(iso_date).is_some();
-        let is_styled = self.reader.style != NumberStyle::PLAIN && matches!(cell, Cell::Text(_));
-        let rewritten = match data_type {
-            DataType::Date32 | DataType::Timestamp(..) if !is_iso() => {
-                Some(DateTime::from_timestamp_nanos(self.reader.times.read(cell)?).to_rfc3339())
-            }
-            _ if is_styled && data_type.is_numeric() => {
-                Some(self.reader.style.plain(text).ok_or_else(|| invalid("numeric", text))?)
-            }
-            _ => None,
-        };
-        let text = rewritten.as_deref().unwrap_or(text);
-        let text = if data_type.is_integer() { without_zero_fraction(text) } else { text };
-        self.builder.push(Cell::Text(text), &mut self.reader)
-    }
-
-    fn finish(&mut self, lines: &[u64]) -> Result<ArrayRef> {
-        let (gathered, data_type) = (self.builder.finish(), self.field.data_type());
-        if data_type.is_null() {
-            return Ok(new_null_array(data_type, lines.len()));
-        }
-        let array = cast(&gathered, data_type)?;
-        if array.null_count() > gathered.null_count()
-            && let Some(row) =
-                (0..lines.len()).find(|row| array.is_null(*row) && gathered.is_valid(*row))
-        {
-            let value = gathered.as_string::<i32>().value(row);
-            let error =
-                Error::new("22P02", format!("value \"{value}\" does not fit the column's type"));
-            return Err(error.in_column(self.field.name()).on_line(lines[row]));
-        }
-        Ok(array)
     }
 }

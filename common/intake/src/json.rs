@@ -19,7 +19,7 @@ pub(crate) const KEYS_MAX: usize = 4 * COLUMNS_MAX;
 /// The most values of a list or an object that is taken apart in memory.
 pub(crate) const CHILDREN_MAX: usize = 1_000_000;
 /// An object that lies deeper, or under a longer path, stays one value.
-const DEPTH_MAX: usize = 16;
+pub(crate) const DEPTH_MAX: usize = 16;
 const PATH_BYTES_MAX: usize = 512;
 
 /// Which objects within a row give their members to it, under keys such as `tags.meter`.
@@ -62,6 +62,8 @@ pub(crate) struct JsonRecords {
     pub(crate) input: Input,
     pub(crate) nesting: Option<Nesting>,
     is_in_array: bool,
+    /// Whether each object that was read stands on one line, and in no array.
+    pub(crate) is_line_delimited: bool,
     /// How many line ends were read.
     lines: u64,
     /// The line on which the current object begins.
@@ -81,6 +83,7 @@ impl JsonRecords {
             input,
             nesting: None,
             is_in_array: false,
+            is_line_delimited: true,
             lines: 0,
             line: 1,
             text: String::new(),
@@ -110,6 +113,7 @@ impl JsonRecords {
             0,
         )?;
         self.lines += memchr_iter(b'\n', object.as_bytes()).count() as u64;
+        self.is_line_delimited &= !self.is_in_array && self.lines < self.line;
         self.input.at += len;
         Ok(true)
     }
@@ -141,13 +145,7 @@ impl JsonRecords {
 
     /// Returns the value of a member; a nested one as its text.
     pub(crate) fn cell(&self, member: &Member) -> Cell<'_> {
-        let text = &self.text[member.value.clone()];
-        match member.kind {
-            Kind::Null => Cell::Null,
-            Kind::Bool => Cell::Bool(text == "true"),
-            Kind::Number => Cell::Number(text),
-            Kind::Text | Kind::Nested => Cell::Text(text),
-        }
+        member.kind.cell(&self.text[member.value.clone()])
     }
 
     /// Returns the paths to the values within a member that is an object, up to its first error.
@@ -201,7 +199,23 @@ impl JsonRecords {
     }
 }
 
+impl Kind {
+    fn cell(self, text: &str) -> Cell<'_> {
+        match self {
+            Self::Null => Cell::Null,
+            Self::Bool => Cell::Bool(text == "true"),
+            Self::Number => Cell::Number(text),
+            Self::Text | Self::Nested => Cell::Text(text),
+        }
+    }
+}
+
 impl Child {
+    /// Returns its value; a nested one as its text.
+    pub(crate) fn cell(&self) -> Cell<'_> {
+        self.kind.cell(&self.text)
+    }
+
     pub(crate) fn value(&self) -> Option<&str> {
         (self.kind != Kind::Null).then_some(&self.text)
     }

@@ -17,7 +17,8 @@
 //! | `clock`, `replaced`         | the hour that clocks repeat; rows that replace each other    |
 //! | `decoder`, `objects`        | delimited text and JSON to such rows                         |
 //! | `messages`                  | the fields of a broker's message                             |
-//! | `types`, `batches`          | columns and rows of external tables                          |
+//! | `types`, `nested`           | the types of the columns of external tables                  |
+//! | `batches`, `columns`        | their rows and values                                        |
 //! | `tidy`                      | the table and the time within an export; a new table for it  |
 //! | `proposal`                  | the table that a script gets without the option `tidy`       |
 //! | `influx`                    | the files of InfluxDB 1.x; line protocol                     |
@@ -29,6 +30,7 @@ mod binary;
 pub mod bytes;
 pub mod cells;
 pub mod clock;
+mod columns;
 pub mod declared;
 pub mod decoder;
 pub mod encoding;
@@ -40,6 +42,7 @@ mod json;
 mod margins;
 pub mod messages;
 pub mod names;
+mod nested;
 mod numbers;
 pub mod objects;
 pub mod options;

@@ -17,6 +17,8 @@ pub struct Report {
     pub warnings: Vec<String>,
     /// Rows that `on_error = 'ignore'` skipped.
     pub rejected: u64,
+    /// Whether inference met nested JSON that is not one row on each line, or whose values have no common type.
+    pub is_nested_document: bool,
 }
 
 /// How many skipped rows are reported one by one.

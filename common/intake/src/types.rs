@@ -16,6 +16,7 @@ use crate::examine::{Margins, examine};
 use crate::input::Input;
 use crate::json::{JsonRecords, KEYS_MAX};
 use crate::names::folded;
+use crate::nested::nested_type;
 use crate::numbers::{NumberStyle, detect_style, is_digits};
 use crate::options::Options;
 use crate::report::Report;
@@ -36,6 +37,8 @@ pub struct Inference {
     rows_per_file: usize,
     columns: Vec<Sampled>,
     bytes: usize,
+    /// How much of each file of JSON is worth reading.
+    bytes_per_file: usize,
     report: Report,
 }
 
@@ -49,8 +52,16 @@ impl Inference {
             rows_per_file,
             columns: Vec::new(),
             bytes: 0,
+            bytes_per_file: BYTES_MAX / files.max(1),
             report: Report::new(options),
         }
+    }
+
+    /// Returns whether it would look at more of a file than `input` holds. In JSON, any row may bring a new column.
+    pub fn wants_more(&self, input: &Input) -> bool {
+        self.kind == TextKind::Json
+            && !input.holds(self.bytes_per_file)
+            && memchr::memchr_iter(b'\n', input.rest()).count() < self.rows_per_file
     }
 
     /// Adds a file, of which `input` holds a sample.
@@ -108,8 +119,12 @@ impl Inference {
 
     fn sample(&mut self, input: Input) -> Result<Vec<Sampled>> {
         if self.kind == TextKind::Json {
+            let mut records = JsonRecords::new(input);
+            let mut sample = records.sample(self.rows_per_file)?;
+            let is_nested = |key: &Sampled| key.data_type.as_ref().is_some_and(DataType::is_nested);
+            self.report.is_nested_document |=
+                !records.is_line_delimited && sample.iter().any(is_nested);
             // Keys have no order.
-            let mut sample = JsonRecords::new(input).sample(self.rows_per_file)?;
             sample.sort_by(|one, other| one.name.cmp(&other.name));
             return Ok(sample);
         }
@@ -131,8 +146,7 @@ impl Inference {
         Ok(file.sample)
     }
 
-    /// Returns the columns, and a report with the options that the table must keep. Instants get `zone`; nested
-    /// JSON is a struct without fields.
+    /// Returns the columns, and a report with the options that the table must keep. Instants get `zone`.
     pub fn finish(mut self, zone: &str) -> (Vec<Field>, Report) {
         let options = &mut self.report.options;
         if self.kind == TextKind::Csv {
@@ -153,6 +167,11 @@ impl Inference {
         let mut fields = Vec::new();
         for column in std::mem::take(&mut self.columns) {
             let data_type = match column.data_type.clone() {
+                Some(data_type) if data_type.is_nested() => {
+                    let data_type = nested_type(&column.values);
+                    self.report.is_nested_document |= !data_type.is_nested();
+                    data_type
+                }
                 Some(data_type) => data_type,
                 None if points_may_group && has_grouping_points(&column) => {
                     self.keep_text(&column, SEPARATORS_REMEDY)

@@ -23,6 +23,11 @@ fn loads_keep_all_rows_or_say_how_many_are_lost() {
 }
 
 #[test]
+fn queries_of_files_give_the_answers_of_stored_tables() {
+    crate::guarantees::run_script("file_queries.py", &[]);
+}
+
+#[test]
 fn a_settings_file_from_windows_has_its_effect() {
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("cnosdb.toml");

@@ -70,7 +70,8 @@ impl DatabaseSchema {
                     let object = Object::table(self.database.id, view.id);
                     check(&catalog, self.catalogs.identity, Need::Read(object))?;
                     let (database, who) = (&self.catalogs.database, self.catalogs.identity);
-                    return Ok(Some(Arc::new(ExternalTable::of(database, who, view)?)));
+                    let table = ExternalTable::of(database, who, view, &self.catalogs.zone)?;
+                    return Ok(Some(Arc::new(table)));
                 }
                 return Ok(Some(Arc::new(ViewShape::of(view))));
             }

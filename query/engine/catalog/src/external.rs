@@ -1,29 +1,39 @@
 //! External tables: files that are read as a table is, and never written.
+//!
+//! A time without an offset is read in the zone that the table was made in. A query then gets each instant in the zone
+//! of its own session, because functions compute in the zone of a column's type.
 
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session as Planning, TableProvider};
+use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::listing::ListingTable;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, cast};
 use execution::plan_nodes::PlannedPlan;
 use execution::scan_by;
+use expressions::walk::Walk;
 use meta::View;
 use serde_json::Value;
 use sql::statement::FileOptions;
 use values::error::{Error, Result};
+use values::time_zone::Zone;
 
 use crate::views::view_schema;
 use runtime::access::Identity;
 use runtime::database::QueryRuntime;
 use runtime::files::format::FileForm;
-use runtime::files::listing::Listing;
+use runtime::files::listing::columns::{from_catalog, in_zone};
+use runtime::files::listing::{Listing, for_query};
 use runtime::files::location::locate;
 
 /// An external table of the catalog, or the files that a query reads by a function such as `read_csv`.
 #[derive(Debug)]
 pub struct ExternalTable {
+    /// The columns as the session sees them.
     schema: SchemaRef,
+    /// The columns as the files are read.
+    stored: SchemaRef,
     /// The name its store is registered by; `None` if it lasts for one statement.
     name: Option<String>,
     database: Arc<QueryRuntime>,
@@ -60,9 +70,16 @@ pub fn external_parts(view: &View) -> Result<ExternalParts> {
 
 impl ExternalTable {
     /// Makes a table of what the catalog holds.
-    pub(crate) fn of(database: &Arc<QueryRuntime>, who: Identity, view: &View) -> Result<Self> {
+    pub(crate) fn of(
+        database: &Arc<QueryRuntime>,
+        who: Identity,
+        view: &View,
+        zone: &Zone,
+    ) -> Result<Self> {
+        let stored = from_catalog(&view_schema(view));
         Ok(Self {
-            schema: view_schema(view),
+            schema: in_zone(&stored, zone.arrow()),
+            stored,
             name: Some(format!("table{}", view.id)),
             database: Arc::clone(database),
             who,
@@ -77,7 +94,8 @@ impl ExternalTable {
         schema: SchemaRef,
         parts: ExternalParts,
     ) -> Self {
-        Self { schema, name: None, database: Arc::clone(database), who, parts }
+        let stored = Arc::clone(&schema);
+        Self { schema, stored, name: None, database: Arc::clone(database), who, parts }
     }
 
     async fn open(&self, state: &dyn Planning) -> Result<ListingTable> {
@@ -86,8 +104,8 @@ impl ExternalTable {
         let location = locate(&self.database, self.who, url, options).await?;
         let listing = Listing { location, form, partitions: partitions.clone() };
         match &self.name {
-            Some(name) => listing.open(state, name, Some(&self.schema)).await,
-            None => listing.open_once(state, Some(&self.schema)).await,
+            Some(name) => listing.open(state, name, Some(&self.stored)).await,
+            None => listing.open_once(state, Some(&self.stored)).await,
         }
     }
 }
@@ -129,7 +147,25 @@ impl ExternalTable {
             };
             let places = wanted.iter().map(|at| columns.index_of(self.schema.field(*at).name()));
             let places = places.collect::<std::result::Result<Vec<_>, _>>()?;
-            files.scan(state, Some(&places), filters, limit).await
+            let filters = filters.iter().map(|filter| self.of_stored_columns(filter.clone()));
+            let filters = filters.collect::<datafusion::common::Result<Vec<_>>>()?;
+            for_query(files.scan(state, Some(&places), &filters, limit).await?, &self.schema, state)
         })
+    }
+
+    /// Rewrites a filter so that it can be tested on the values of folders, which have the stored types.
+    fn of_stored_columns(&self, filter: Expr) -> datafusion::common::Result<Expr> {
+        let rewritten = filter.transform_up(|part| {
+            let index =
+                part.try_as_col().and_then(|column| self.schema.index_of(&column.name).ok());
+            let differs = |index: &usize| self.schema.field(*index) != self.stored.field(*index);
+            Ok(match index.filter(differs) {
+                Some(index) => {
+                    Transformed::yes(cast(part, self.schema.field(index).data_type().clone()))
+                }
+                None => Transformed::no(part),
+            })
+        })?;
+        Ok(rewritten.data)
     }
 }

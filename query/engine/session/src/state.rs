@@ -451,6 +451,8 @@ impl Session {
         let names = self.names();
         let options = config.options_mut();
         options.execution.time_zone = Some(self.zone().arrow().to_owned());
+        // A folder is read with all folders below it, as COPY INTO reads it.
+        options.execution.listing_table_ignore_subdirectory = false;
         if let Some(order) = self.settings.lock().date_order() {
             options.extensions.insert(DateStyle(order));
         }

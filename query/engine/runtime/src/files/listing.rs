@@ -1,14 +1,24 @@
 //! Files as a table: readers over a store, under a name that nothing else is registered by.
+//!
+//! | module       | holds                                                  |
+//! |--------------|--------------------------------------------------------|
+//! | `columns`    | the NULLs, zones and NaN of files as a query sees them |
+//! | `pruning`    | the conditions that Parquet's bounds may decide        |
+//! | `statistics` | the statistics of Parquet that must not be used        |
+
+pub mod columns;
+mod pruning;
+mod statistics;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use blob_store::{FilteredStore, Location};
+use blob_store::{FilteredStore, Location, key_of};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session as Planning, TableProvider};
+use datafusion::common::DataFusionError;
 use datafusion::datasource::file_format::FileFormat;
 use datafusion::datasource::file_format::avro::AvroFormat;
-use datafusion::datasource::file_format::json::JsonFormat;
 use datafusion::datasource::listing::{
     ListingOptions, ListingTable, ListingTableConfig, ListingTableUrl,
 };
@@ -16,9 +26,13 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::physical_expr_adapter::{
     DefaultPhysicalExprAdapterFactory, PhysicalExprAdapter, PhysicalExprAdapterFactory,
 };
+use datafusion::physical_plan::ExecutionPlan;
+use futures::{StreamExt, TryStreamExt};
 use intake::batches::TextKind;
 use intake::report::Report;
 use intake::types::Inference;
+use model::schema::TIME_ZONE;
+use model::sqlstate;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use values::error::{Error, Result};
@@ -26,11 +40,14 @@ use values::error::{Error, Result};
 use crate::database::threads::beside_the_network;
 use crate::files::format::{FileForm, FileKind};
 use crate::files::int96;
+use crate::files::listing::pruning::GuardingAdapter;
 use crate::files::location::files_error;
 use crate::files::text::{FileBytes, TextFormat, calendar, in_file};
 
 /// The most files whose columns are looked at when a table is made.
 const SAMPLED_FILES_MAX: usize = 1_000;
+/// So many files of Parquet or Avro are asked for their columns at once.
+const SCHEMAS_AT_ONCE: usize = 16;
 
 /// Numbers the stores that are registered for one plan.
 static NEXT_STORE: AtomicU64 = AtomicU64::new(1);
@@ -44,24 +61,31 @@ pub struct Listing {
     pub partitions: Vec<String>,
 }
 
-/// Deregisters a store when the last plan that reads it is dropped.
+/// Makes the adapters of a table's scans.
 ///
 /// A scan looks its store up only when it starts, and optimizer rules rebuild it. Its adapter factory is the part
-/// that every copy of the scan keeps, so this stands in for the default one.
+/// that every copy of the scan keeps, so this also holds the registration of a store that lasts for one statement.
+#[derive(Debug)]
+struct AdapterFactory {
+    _registration: Option<Registration>,
+}
+
+impl PhysicalExprAdapterFactory for AdapterFactory {
+    fn create(
+        &self,
+        logical: SchemaRef,
+        file: SchemaRef,
+    ) -> datafusion::common::Result<Arc<dyn PhysicalExprAdapter>> {
+        let adapter = DefaultPhysicalExprAdapterFactory.create(logical, Arc::clone(&file))?;
+        Ok(Arc::new(GuardingAdapter { adapter, file }))
+    }
+}
+
+/// Deregisters a store when the last plan that reads it is dropped.
 #[derive(Debug)]
 struct Registration {
     runtime: Arc<RuntimeEnv>,
     store: ListingTableUrl,
-}
-
-impl PhysicalExprAdapterFactory for Registration {
-    fn create(
-        &self,
-        logical: SchemaRef,
-        physical: SchemaRef,
-    ) -> datafusion::common::Result<Arc<dyn PhysicalExprAdapter>> {
-        DefaultPhysicalExprAdapterFactory.create(logical, physical)
-    }
 }
 
 impl Drop for Registration {
@@ -86,6 +110,15 @@ pub fn url_of(name: &str, path: &Path, is_folder: bool) -> Result<ListingTableUr
     Ok(ListingTableUrl::try_new(url, None)?)
 }
 
+/// Prepares the scan of a listing for a query, whose columns have the types that `wanted` has under their names.
+pub fn for_query(
+    scan: Arc<dyn ExecutionPlan>,
+    wanted: &Schema,
+    state: &dyn Planning,
+) -> datafusion::common::Result<Arc<dyn ExecutionPlan>> {
+    columns::convert(statistics::hide_unreliable(scan), wanted, state.config_options())
+}
+
 impl Listing {
     /// Opens the files under a name. Their columns are found out where none are given.
     pub async fn open(
@@ -94,7 +127,9 @@ impl Listing {
         name: &str,
         columns: Option<&Schema>,
     ) -> Result<ListingTable> {
-        Ok(ListingTable::try_new(self.configure(state, name, columns).await?)?)
+        let config = self.configure(state, name, columns).await?;
+        let adapters = Arc::new(AdapterFactory { _registration: None });
+        Ok(ListingTable::try_new(config.with_expr_adapter_factory(adapters))?)
     }
 
     /// Opens the files for one statement. Nothing stays registered once the table and its scans are dropped.
@@ -107,19 +142,18 @@ impl Listing {
         let store = url_of(&name, &Path::default(), true)?;
         let registration = Registration { runtime: Arc::clone(state.runtime_env()), store };
         let config = self.configure(state, &name, columns).await?;
-        Ok(ListingTable::try_new(config.with_expr_adapter_factory(Arc::new(registration)))?)
+        let adapters = Arc::new(AdapterFactory { _registration: Some(registration) });
+        Ok(ListingTable::try_new(config.with_expr_adapter_factory(adapters))?)
     }
 
     /// Finds the columns of the files, and reports what was detected. Instants get `zone`.
     pub async fn columns(&self, state: &dyn Planning, zone: &str) -> Result<(SchemaRef, Report)> {
         if let FileKind::Text(kind) = self.form.kind {
             let (columns, report) = self.infer(kind, zone).await?;
-            if !has_nested(&columns) {
-                return Ok((Arc::new(columns), report));
-            }
+            return Ok((Arc::new(columns), report));
         }
         let opened = self.open_once(state, None).await?;
-        Ok((opened.schema(), Report::new(self.form.reading.clone())))
+        Ok((columns::in_zone(&opened.schema(), zone), Report::new(self.form.reading.clone())))
     }
 
     async fn configure(
@@ -133,6 +167,7 @@ impl Listing {
         let store = FilteredStore::of(Arc::clone(&self.location.store), place.clone());
         state.runtime_env().register_object_store(base.as_ref(), Arc::new(store));
         let files = self.files().await?;
+        self.check_partitions(&files)?;
         let first = &files[0];
         let is_file = files.len() == 1 && first.location == *place;
         let url = url_of(name, place, !is_file)?;
@@ -141,15 +176,57 @@ impl Listing {
             let known = columns.and_then(|columns| columns.field_with_name(name).ok());
             (name.clone(), known.map_or(DataType::Utf8, |field| field.data_type().clone()))
         });
-        let options = ListingOptions::new(inferring)
+        let options = ListingOptions::new(reading)
             .with_file_extension("")
             .with_table_partition_cols(partitions.collect());
-        let config = ListingTableConfig::new(url).with_listing_options(options.clone());
-        let config = match columns {
-            Some(columns) => config.with_schema(self.in_files(columns)),
-            None => config.infer_schema(state).await?,
+        let in_files = match columns {
+            Some(columns) => self.in_files(columns),
+            None => self.in_files(&self.merge_columns(state, inferring.as_ref(), &files).await?),
         };
-        Ok(config.with_listing_options(ListingOptions { format: reading, ..options }))
+        Ok(ListingTableConfig::new(url).with_listing_options(options).with_schema(in_files))
+    }
+
+    /// Refuses a file that has no value for each partition column. DataFusion would skip its rows in silence.
+    fn check_partitions(&self, files: &[ObjectMeta]) -> Result<()> {
+        for file in files.iter().filter(|file| file.size > 0) {
+            let mut below = file.location.parts().skip(self.location.path.parts_count());
+            for name in &self.partitions {
+                let part = below.next();
+                if part.is_none_or(|part| !part.as_ref().starts_with(&format!("{name}="))) {
+                    let key = key_of(&file.location);
+                    let message = format!("file \"{key}\" lies in no folder \"{name}=…\"");
+                    let hint = "the folders of all partition columns must follow the location, in \
+                                their order: move the file, or begin its name with _ to skip it";
+                    return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the columns that any of some Parquet or Avro files has. Instants get the zone of `state`.
+    async fn merge_columns(
+        &self,
+        state: &dyn Planning,
+        format: &dyn FileFormat,
+        files: &[ObjectMeta],
+    ) -> Result<Schema> {
+        let zone = state.config_options().execution.time_zone.as_deref().unwrap_or(TIME_ZONE);
+        let mut requests = Vec::new();
+        for file in files.iter().filter(|file| file.size > 0) {
+            requests.push(format.infer_schema(
+                state,
+                &self.location.store,
+                std::slice::from_ref(file),
+            ));
+        }
+        let mut schemas = futures::stream::iter(requests).buffered(SCHEMAS_AT_ONCE);
+        let mut merged = Schema::empty();
+        while let Some(schema) = schemas.try_next().await? {
+            let schema = Arc::unwrap_or_clone(columns::in_zone(&schema, zone));
+            merged = Schema::try_merge([merged, schema]).map_err(DataFusionError::from)?;
+        }
+        Ok(merged)
     }
 
     /// Returns the columns that are in the files themselves.
@@ -174,10 +251,6 @@ impl Listing {
                 return (Arc::new(sample.inferring()), Arc::new(sample.reading()));
             }
             FileKind::Avro => Arc::new(AvroFormat),
-            FileKind::Text(TextKind::Json) if columns.is_none_or(has_nested) => {
-                let compression = self.form.compression(files[0].location.as_ref());
-                Arc::new(JsonFormat::default().with_file_compression_type(compression))
-            }
             FileKind::Text(kind) => Arc::new(TextFormat {
                 kind,
                 form: self.form.clone(),
@@ -196,7 +269,10 @@ impl Listing {
         for file in &files {
             let added = async {
                 let mut bytes = FileBytes::open(&self.location, file, &self.form, None).await?;
-                let input = bytes.sample(&self.form).await?;
+                let mut input = bytes.sample(&self.form).await?;
+                while found.wants_more(&input) {
+                    bytes.feed(&mut input).await?;
+                }
                 Ok(beside_the_network(|| found.add(input))?)
             };
             added.await.map_err(|error| in_file(error, &file.location))?;
@@ -218,9 +294,4 @@ impl Listing {
         }
         Ok(files)
     }
-}
-
-/// Returns whether there are objects or arrays, for which JSON needs DataFusion's reader.
-pub fn has_nested(columns: &Schema) -> bool {
-    columns.fields().iter().any(|field| field.data_type().is_nested())
 }

@@ -160,7 +160,7 @@ pub fn in_file(mut error: Error, path: &Path) -> Error {
         // What a reader makes of a damaged file is no fault of the server.
         error.sqlstate = "22P04";
     }
-    error.message = format!("file \"{path}\": {}", error.message);
+    error.message = format!("file \"{}\": {}", blob_store::key_of(path), error.message);
     error
 }
 

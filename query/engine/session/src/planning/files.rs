@@ -19,7 +19,7 @@ use intake::report::Report;
 use model::sqlstate;
 use runtime::access::Need;
 use runtime::files::format::{FileForm, FileKind};
-use runtime::files::listing::{Listing, has_nested};
+use runtime::files::listing::Listing;
 use runtime::files::location::locate;
 use sql::ast::quoted;
 use sql::parser::external::add_option;
@@ -78,7 +78,7 @@ impl Session {
             Some(columns) => (columns, Report::new(listing.form.reading.clone())),
             None => listing.columns(&self.state()?, self.zone().arrow()).await?,
         };
-        if matches!(listing.form.kind, FileKind::Text(_)) && !has_nested(&columns) {
+        if matches!(listing.form.kind, FileKind::Text(_)) {
             for (name, value) in report.options.detectable() {
                 if parts.format.iter().all(|(given, _)| given != name) {
                     parts.format.push((name.to_owned(), value));
@@ -87,7 +87,7 @@ impl Session {
         } else if let Some((name, _)) =
             parts.format.iter().find(|(name, _)| !CLAUSES.contains(&name.as_str()))
         {
-            let message = format!("option {name} for Parquet, Avro or nested JSON");
+            let message = format!("option {name} for Parquet or Avro");
             return Err(Error::unsupported(message));
         }
         let is_missing = |name: &&String| columns.field_with_name(name).is_err();

@@ -19,7 +19,7 @@ use model::sqlstate;
 use runtime::database::threads::beside_the_network;
 use runtime::database::usage::Counted;
 use runtime::files::format::{FileForm, FileKind};
-use runtime::files::listing::{Listing, has_nested};
+use runtime::files::listing::Listing;
 use values::error::{Error, Result};
 
 use crate::supervision::Supervision;
@@ -81,10 +81,18 @@ impl Upload {
     async fn sample(&self, mut listing: Listing) -> Result<(Sample, Report)> {
         let state = self.session.state()?;
         let (found, report) = listing.columns(&state, "+00:00").await?;
+        if report.is_nested_document && listing.form.reading.tidy.is_on != Some(false) {
+            // Its rows may be within it, where only tidying looks for them.
+            return Err(Error::new(
+                sqlstate::BAD_COPY_FILE_FORMAT,
+                "the file is a document of JSON",
+            ));
+        }
         listing.form.reading = report.options.clone();
         let fields: Vec<Field> =
             found.fields().iter().map(|field| field.as_ref().clone()).collect();
-        let is_plain_text = matches!(listing.form.kind, FileKind::Text(_)) && !has_nested(&found);
+        let has_nested = fields.iter().any(|field| field.data_type().is_nested());
+        let is_plain_text = matches!(listing.form.kind, FileKind::Text(_)) && !has_nested;
         let as_read = if is_plain_text {
             Arc::new(TextBatch::schema_for(&fields))
         } else {

@@ -117,7 +117,8 @@ fn state(session: &Session) -> Result<SessionState> {
         .with_object_store_registry(Arc::new(DefaultObjectStoreRegistry::new()))
         .with_cache_manager(CacheManagerConfig::default())
         .build_arc()?;
-    let config = template.config().clone().with_target_partitions(1);
+    let mut config = template.config().clone().with_target_partitions(1);
+    config.options_mut().execution.time_zone = Some(session.zone().arrow().to_owned());
     let state = SessionStateBuilder::new_from_existing(template.clone());
     Ok(state.with_config(config).with_runtime_env(runtime).build())
 }
