@@ -139,6 +139,9 @@ test("forms take, verify and restore a backup, and their statements are audited"
   await user.click(/^Restore 2/);
   await user.submit("Restore", { "New name": ODD });
   assert.deepEqual(await server.sql(`SELECT count(*) FROM "<b>o'""d".air`), [["180"]]);
+  await user.click("Take a backup");
+  assert.equal(await user.submit("Back up"), "BACKUP ALL TO 'backups/';");
+  assert.equal((await server.sql("SHOW BACKUPS FROM 'backups/'")).length, 2);
   await user.click("Schedule backups");
   await user.submit("Schedule", { What: "public", Store: "archive", Every: "3650 days", "Log interval": "1s" });
   const hasPoint = (text: string) => async () =>
