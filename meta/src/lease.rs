@@ -11,11 +11,12 @@
 pub(crate) mod grants;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use model::NodeId;
 use replication::Group;
 use replication::transport::{Answer, CallError, Service};
@@ -33,10 +34,12 @@ pub(crate) const CACHE: &str = "meta-cache";
 const LEASE: Duration = Duration::from_secs(2);
 /// How long others honour it. The difference allows for clocks that run at different rates.
 const LEASE_HONOURED: Duration = Duration::from_millis(2_200);
-/// How long one request to the leader may take.
+/// After so long without an answer, the leader is asked once more.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long statements wait for a renewal. It outlasts an election.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long they wait if a leader answers, but this node's cache lags behind it.
+const SLOW_RENEWAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a statement that would be refused waits once renewals have failed for that long.
 const LAST_RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -151,15 +154,18 @@ impl MetaClient {
         }
     }
 
+    /// Repeats the request until one is granted. Earlier ones stay open, because a busy leader or a
+    /// slow disk may delay every answer beyond the next request.
     async fn renew(&self, node: NodeId) {
-        let mut waited = Duration::ZERO;
+        let (was_granted, mut waited) = (AtomicBool::new(false), Duration::ZERO);
+        let mut requests = FuturesUnordered::new();
         loop {
             let sent = Instant::now();
             let slack = self.transport.as_ref().map_or(Duration::ZERO, |way| way.vitals().slack());
-            if let Ok(Some(duration)) =
-                timeout(REQUEST_TIMEOUT + slack, self.ask_for_lease(node)).await
+            requests.push(timeout(SLOW_RENEWAL_TIMEOUT, self.ask_for_lease(node, &was_granted)));
+            if let Ok(Some(Ok(Some(end)))) = timeout(REQUEST_TIMEOUT + slack, requests.next()).await
             {
-                let state = State { valid_until: Some(sent + duration), is_failing: false };
+                let state = State { valid_until: Some(end), is_failing: false };
                 if self.lease.state.send_replace(state).is_failing {
                     tracing::info!("the catalog of this node is confirmed again");
                 }
@@ -169,21 +175,25 @@ impl MetaClient {
             sleep(if waited < RENEWAL_TIMEOUT { RETRY_PAUSE } else { FAILING_PAUSE }).await;
             // Time in which the process stood still says nothing about the leader.
             waited += sent.elapsed().min(REQUEST_TIMEOUT);
-            if waited >= RENEWAL_TIMEOUT && self.lease.fail() {
+            let is_slow = was_granted.load(Ordering::Relaxed);
+            let patience = if is_slow { SLOW_RENEWAL_TIMEOUT } else { RENEWAL_TIMEOUT };
+            if waited >= patience && self.lease.fail() {
                 tracing::warn!("no leader of the catalog answers: this node has lost its lease");
             }
         }
     }
 
-    /// Returns for how long the leader has granted a lease, once the cache is as new as its catalog.
-    async fn ask_for_lease(&self, node: NodeId) -> Option<Duration> {
+    /// Returns the end of a lease that the leader has granted, once the cache is as new as its catalog.
+    async fn ask_for_lease(&self, node: NodeId, was_granted: &AtomicBool) -> Option<Instant> {
+        let sent = Instant::now();
         let (version, duration) = match self.ask(request(LeaseRequest::Grant(node))).await.ok()? {
             Response::Leased(version) => (version, LEASE),
             // An older release grants nothing: its answer serves the statements that wait now.
             Response::Version(version) => (version, Duration::ZERO),
             _ => return None,
         };
-        self.wait_for(version, Instant::now() + REQUEST_TIMEOUT).await.ok().map(|()| duration)
+        was_granted.store(true, Ordering::Relaxed);
+        self.wait_for(version, sent + SLOW_RENEWAL_TIMEOUT).await.ok().map(|()| sent + duration)
     }
 }
 

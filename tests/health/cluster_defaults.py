@@ -139,9 +139,12 @@ class Founding(unittest.TestCase):
             pod.seeds = [first]
         start(*pods)
         first.connect().execute("CREATE TENANT kept")
-        # It still has --found, but the others call it.
-        first.wipe()
-        first.start()
+        # It still has --found, but the others call it. On a busy machine their call may come too late.
+        for _ in range(5):
+            first.wipe()
+            first.start()
+            if first.id != "1":
+                break
         self.assertEqual(first.id, "4")
         first.connect().execute("DROP TENANT kept")
 

@@ -245,7 +245,7 @@ async fn a_drained_node_gives_away_the_only_replica_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_node_that_lost_its_directory_begins_another_cluster_and_disturbs_nobody() {
+async fn a_first_node_that_lost_its_directory_joins_its_cluster_again() {
     let mut nodes = Nodes::start(3);
     let writers = ClusterWriters::start(&nodes, "REPLICA 3 SHARD 2").await;
     writers.go_on(60).await;
@@ -254,7 +254,7 @@ async fn a_first_node_that_lost_its_directory_begins_another_cluster_and_disturb
     nodes.restart(0);
     let client = nodes.client(0).await;
     let databases = lines(&client, "SHOW DATABASES").await;
-    assert!(databases.iter().all(|database| database[0] != "c"), "{databases:?}");
+    assert!(databases.iter().any(|database| database[0] == "c"), "{databases:?}");
     nodes.stop(0);
     writers.use_nodes(&nodes);
     writers.go_on(40).await;

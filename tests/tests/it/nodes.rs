@@ -153,9 +153,11 @@ impl Nodes {
             "--config".to_owned(),
             self.config(node).display().to_string(),
         ];
-        if node > 0 {
-            let seeds: Vec<String> =
-                self.rpc_ports[..node].iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        // The first node asks the others if it has lost its directory.
+        let has_lost_it = node == 0 && !self.data_dir(0).exists();
+        let seeds = if has_lost_it { &self.rpc_ports[1..] } else { &self.rpc_ports[..node] };
+        if !seeds.is_empty() {
+            let seeds: Vec<String> = seeds.iter().map(|port| format!("127.0.0.1:{port}")).collect();
             arguments.extend(["--join".to_owned(), seeds.join(",")]);
         } else {
             arguments.push("--found".to_owned());
