@@ -2,6 +2,7 @@
 //!
 //! A backup exists for administrators, and that of a database also for who owns it or its tenant.
 
+mod foreign_keys;
 mod jobs;
 pub(crate) mod log;
 pub mod log_tasks;

@@ -32,12 +32,8 @@ impl Fetching<'_> {
         (old, new): (&Table, &NewTable),
         notices: &mut Vec<String>,
     ) -> Result<Vec<Command>> {
-        let mut excerpt = definitions(
-            self.backup,
-            &self.with_callable_triggers(old, new, notices),
-            &new.name,
-            notices,
-        );
+        let mut excerpt =
+            definitions(self.backup, &self.with_callable_triggers(old, new, notices), &new.name);
         let ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let table = excerpt.tables[0].ordinary().cloned().unwrap_or_default();
@@ -67,12 +63,8 @@ impl Fetching<'_> {
         new: &NewTable,
         notices: &mut Vec<String>,
     ) -> Result<SeriesCopy> {
-        let mut excerpt = definitions(
-            self.backup,
-            &self.with_callable_triggers(old, new, notices),
-            &new.name,
-            notices,
-        );
+        let mut excerpt =
+            definitions(self.backup, &self.with_callable_triggers(old, new, notices), &new.name);
         let mut ids = reserve(self.job, &mut excerpt, false).await?.unwrap_or_default();
         excerpt.renumber(&ids).map_err(|error| Error::damaged(&self.backup.list.name, error))?;
         let Table { id, relation, .. } = excerpt.tables.remove(0);
@@ -174,15 +166,15 @@ fn creations(relations: Vec<Table>, database: DatabaseId) -> Vec<Command> {
 }
 
 /// Returns the table, then its sequences, under their new names and old ids.
-fn definitions(backup: &Backup, old: &Table, name: &str, notices: &mut Vec<String>) -> Excerpt {
+fn definitions(backup: &Backup, old: &Table, name: &str) -> Excerpt {
     let renamed = |own: &str| match own.strip_prefix(&old.name).filter(|rest| rest.starts_with('_'))
     {
         Some(rest) => format!("{name}{rest}"),
         None => format!("{name}_{own}"),
     };
     let mut table = old.definition().cloned().unwrap_or_default();
-    let left_out = table.foreign_keys.drain(..);
-    notices.extend(left_out.map(|key| format!("foreign key \"{}\" is not restored", key.name)));
+    // The statement adds them once the table has its name.
+    table.foreign_keys.clear();
     table.indexes.retain(|index| index.kind != IndexKind::Hidden);
     table.indexes.iter_mut().for_each(|index| index.name = renamed(&index.name));
     let catalog = &backup.contents.catalog;

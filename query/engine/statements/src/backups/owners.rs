@@ -32,13 +32,13 @@ pub(super) fn check_definers(session: &Session, saved: &Excerpt, schema: &Databa
 pub(super) async fn give_table(
     session: &Session,
     saved: &Excerpt,
-    old: Option<TableId>,
+    old: TableId,
     new: &[String],
 ) -> Result<()> {
     let (catalog, tenant) = (session.catalog(), session.identity().tenant);
     let Some(instance) = catalog.instance(tenant) else { return Ok(()) };
     let (into, new) = session.split_table(new)?;
-    let former = old.and_then(|table| owner_name(saved, Securable::Relation(table)));
+    let former = owner_name(saved, Securable::Relation(old));
     let owner = former.and_then(|name| instance.role_named(name));
     let owner = owner.unwrap_or_else(|| catalog.acl(Securable::Database(tenant)).owner);
     let table = meta::SecurableName::Relation(session.user_database(&into)?.id, new.to_owned());

@@ -20,8 +20,8 @@ use super::log::{archive_before_gap, live_feeds, wait_for_archives, warn_of_lost
 use super::ownership::list_paused;
 use super::restored_schedules::{self, Origin};
 use super::{
-    Stores, backup_error, begin, check_is_no_policy, jobs, may_use, missing, open, own_identities,
-    owners, row_security,
+    Stores, backup_error, begin, check_is_no_policy, foreign_keys, jobs, may_use, missing, open,
+    own_identities, owners, row_security,
 };
 use crate::ddl::databases::ttl;
 use crate::output::Output;
@@ -89,8 +89,9 @@ pub(super) async fn restore(
     let (notices, before) = (std::mem::take(&mut staged.notices), session.database().catalog());
     Box::pin(commit(session, what, staged)).await?;
     if let Restored::Table(old, new) = what {
-        let saved = source.saved_table(&backup, old).map(|(_, table)| table.id);
-        Box::pin(owners::give_table(session, backup.catalog(), saved, new)).await?;
+        let (_, saved) = source.saved_table(&backup, old).ok_or_else(lost)?;
+        Box::pin(owners::give_table(session, backup.catalog(), saved.id, new)).await?;
+        Box::pin(foreign_keys::restore(session, backup.catalog(), saved, new)).await?;
     }
     tell_of_origin(session, &backup);
     notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
