@@ -168,7 +168,7 @@ impl Authenticator {
     }
 
     /// Returns the tenant that a request to InfluxDB 2's API names by its organization, or by the ID
-    /// of its bucket.
+    /// of its bucket. A user of one tenant need not name it.
     fn organization(&self, head: &Parts, parameters: &Parameters, user: &str) -> Option<String> {
         let route = head.uri.path().strip_prefix("/api/v2/")?;
         let catalog = self.database.catalog();
@@ -177,9 +177,7 @@ impl Authenticator {
         }
         let mut named = parameters.org.iter().chain(&parameters.org_id);
         let tenant = named.find_map(|one| organizations::tenant_of(&catalog, user, one));
-        // A new bucket names its organization in the body, which is read after the login.
-        let is_listing = matches!(route, "buckets" | "orgs");
-        tenant.or_else(|| organizations::only_tenant(&catalog, user).filter(|_| is_listing))
+        tenant.or_else(|| organizations::only_tenant(&catalog, user))
     }
 
     /// Returns who asks, proved.

@@ -12,6 +12,9 @@ pub trait Source {
     /// Lists the buckets.
     fn buckets(&self) -> Result<Vec<Bucket>>;
 
+    /// Returns whether the name or the ID of an organization is that of another tenant.
+    fn is_other_tenant(&self, organization: &str) -> bool;
+
     /// Finds the measurements of a bucket that have one of some names, or else all that may be read.
     fn measurements(
         &self,

@@ -16,7 +16,7 @@ use session::Session;
 use values::error::{Error, Result};
 
 use super::run::Run;
-use super::{PUSHDOWN, buckets};
+use super::{PUSHDOWN, buckets, organizations};
 use crate::influxql::into::write_to;
 use crate::influxql::select::batch::ArrowBatch;
 use crate::influxql::select::sql::{EndTimes, Writer};
@@ -33,6 +33,12 @@ struct Table {
 impl Source for Storage {
     fn buckets(&self) -> flux::Result<Vec<Bucket>> {
         buckets::list(&self.0.session).map_err(|error| self.0.failure(error))
+    }
+
+    fn is_other_tenant(&self, organization: &str) -> bool {
+        let session = &self.0.session;
+        organizations::tenant_of(&session.catalog(), session.user_name(), organization)
+            .is_some_and(|tenant| tenant != session.tenant_name())
     }
 
     fn measurements(

@@ -47,7 +47,7 @@ pub(crate) fn from(call: &Arguments<'_>) -> Result<Value> {
     Ok(Plan { has_series_keys: true, ..plan }.into())
 }
 
-fn refuse_other_hosts(call: &Arguments<'_>) -> Result<()> {
+fn refuse_other_places(call: &Arguments<'_>) -> Result<()> {
     if !call.text_or("host", "")?.is_empty() {
         return invalid(
             "host is not supported, because scripts reach no other server; send the script to that server",
@@ -56,11 +56,18 @@ fn refuse_other_hosts(call: &Arguments<'_>) -> Result<()> {
     if !call.text_or("token", "")?.is_empty() {
         return invalid("token is not supported; send the request with that token");
     }
+    for parameter in ["org", "orgID"] {
+        if call.ctx.source.is_other_tenant(&call.text_or(parameter, "")?) {
+            return invalid(format!(
+                "{parameter} names another tenant, but a script reaches only the tenant of its request"
+            ));
+        }
+    }
     Ok(())
 }
 
 fn bucket(call: &Arguments<'_>) -> Result<BucketName> {
-    refuse_other_hosts(call)?;
+    refuse_other_places(call)?;
     match (call.optional("bucket")?, call.optional("bucketID")?) {
         (Some(name), None) => Ok(BucketName::Name(name)),
         (None, Some(id)) => Ok(BucketName::Id(id)),
@@ -69,7 +76,7 @@ fn bucket(call: &Arguments<'_>) -> Result<BucketName> {
 }
 
 fn buckets(call: &Arguments<'_>) -> Result<Value> {
-    refuse_other_hosts(call)?;
+    refuse_other_places(call)?;
     let buckets = call.ctx.source.buckets()?;
     let Some(first) = buckets.first() else { return call.literal(Vec::new()) };
     let strings = |name: &str, cell: fn(&Bucket) -> &str| {

@@ -33,6 +33,10 @@ impl Source for Recorder {
         Ok(vec![Bucket { name, id, organization_id, retention_policy, retention_ns: 0 }])
     }
 
+    fn is_other_tenant(&self, _: &str) -> bool {
+        false
+    }
+
     fn measurements(&self, _: &str, _: Option<&[String]>) -> Result<Vec<Rc<dyn Measurement>>> {
         self.reads.update(|reads| reads + 1);
         Ok(Vec::new())
