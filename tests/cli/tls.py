@@ -112,6 +112,13 @@ class BesidePsql(Files):
             self.expect("t" * (days > 0), f"sslmode=verify-full sslrootcert={name}.crt")
             self.expect("", f"sslmode=verify-full sslrootcert={name}.crt host=127.0.0.1")
 
+    def test_a_listed_server_cannot_sign_for_another(self):
+        self.issue("listed", "localhost", None, "basicConstraints=CA:FALSE")
+        self.issue("signed", "db.test", "listed", "subjectAltName=DNS:localhost")
+        for name, encrypted in ("listed", "t"), ("signed", ""):
+            self.serve(name)
+            self.expect(encrypted, "sslmode=verify-full sslrootcert=listed.crt")
+
     def test_modes_files_and_revocation_lists_are_those_of_psql(self):
         self.expect("f", "", PGSSLROOTCERT="missing")
         self.expect("", "", PGSSLMODE="require")

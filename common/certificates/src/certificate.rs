@@ -12,6 +12,11 @@ pub(crate) const EXTENSIONS_TAG: u8 = 0xa3;
 pub(crate) const DNS_NAME_TAG: u8 = 0x82;
 pub(crate) const IP_ADDRESS_TAG: u8 = 0x87;
 pub(crate) const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 17];
+const KEY_USAGE: &[u8] = &[0x55, 0x1d, 15];
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
+/// The bit `keyCertSign` in the first byte of a key usage.
+const SIGNS_CERTIFICATES: u8 = 0x04;
+const BOOLEAN_TAG: u8 = 1;
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// A certificate, split into its fields.
@@ -29,6 +34,7 @@ pub struct Certificate<'a> {
 
 pub(crate) struct Extension<'a> {
     pub(crate) id: &'a [u8],
+    value: &'a [u8],
     pub(crate) encoded: &'a [u8],
 }
 
@@ -52,7 +58,7 @@ impl<'a> Certificate<'a> {
                 if id == SUBJECT_ALT_NAME {
                     alternative_names.extend(Element::parse(value)?.children()?);
                 }
-                extensions.push(Extension { id, encoded: extension.encoded });
+                extensions.push(Extension { id, value, encoded: extension.encoded });
             }
         }
         Some(Self { parts, version, fields, extensions, alternative_names, encoded })
@@ -87,6 +93,24 @@ impl<'a> Certificate<'a> {
             _ => return None,
         };
         Some(digest::digest(hash, self.encoded).as_ref().to_vec())
+    }
+
+    /// Returns whether it may sign other certificates, by the rules of OpenSSL.
+    pub(crate) fn is_authority(&self) -> bool {
+        let extension = |id| {
+            let extension = self.extensions.iter().find(|extension| extension.id == id)?;
+            Element::parse(extension.value)
+        };
+        // A bit string begins with the number of its unused bits.
+        let may_sign = extension(KEY_USAGE)
+            .map(|usage| usage.content.get(1).is_some_and(|bits| bits & SIGNS_CERTIFICATES != 0));
+        let is_declared = extension(BASIC_CONSTRAINTS).map(|constraints| {
+            let members = constraints.children().unwrap_or_default();
+            members.first().is_some_and(|ca| ca.tag == BOOLEAN_TAG && ca.content != [0])
+        });
+        let [_, _, issuer, _, subject, _] = self.fields;
+        let is_old_root = self.version == 1 && issuer.encoded == subject.encoded;
+        may_sign != Some(false) && is_declared.or(may_sign).unwrap_or(is_old_root)
     }
 
     pub(crate) fn public_key(&self) -> &'a [u8] {

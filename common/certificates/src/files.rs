@@ -61,9 +61,13 @@ impl Authorities {
         self.revocation_lists.values().flatten().map(|(rewritten, list)| (rewritten, list)).unzip()
     }
 
-    /// Returns those that a chain may end in. webpki itself would take an expired one.
-    pub(crate) fn anchors(&self, now: UnixTime) -> Vec<TrustAnchor<'_>> {
-        let valid = self.listed.iter().filter(|listed| is_valid(listed, now));
+    /// Returns those that the chain of a server's certificate may end in. webpki itself would take an
+    /// expired one, and let any server in the file sign for others.
+    pub(crate) fn anchors(&self, server: &[u8], now: UnixTime) -> Vec<TrustAnchor<'_>> {
+        let may_sign = |listed: &[u8]| {
+            listed == server || Certificate::parse(listed).is_some_and(|one| one.is_authority())
+        };
+        let valid = self.listed.iter().filter(|listed| is_valid(listed, now) && may_sign(listed));
         let listed = valid.filter_map(|listed| webpki::anchor_from_trusted_cert(listed).ok());
         let mut anchors: Vec<TrustAnchor<'_>> = self.public.clone();
         anchors.extend(listed);

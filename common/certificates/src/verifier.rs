@@ -9,7 +9,9 @@ use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{
+    CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime,
+};
 use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, OtherError,
     SignatureScheme, SupportedProtocolVersion,
@@ -87,11 +89,12 @@ impl ServerCertVerifier for Verifier {
         if is_listed && self.trusts_listed {
             return Ok(ServerCertVerified::assertion());
         }
+        let anchors = authorities.anchors(certificate, now);
         let (certificate, host) = (parse(certificate)?, name.to_str());
         let names = certificate.names_for(&host);
         let names_host = names.iter().any(|name| is_name_of(name, &host));
         let rewritten = Rewritten::server(&certificate, names_host.then_some(&*host));
-        verify_chain(&rewritten, intermediates, authorities, now)
+        verify_chain(&rewritten, intermediates, &anchors, authorities, now)
             .map_err(|error| refusal(&self.describe(&error)))?;
         if self.checks_host && !names_host {
             let remedy = self.remedy;
@@ -129,6 +132,7 @@ impl ServerCertVerifier for Verifier {
 fn verify_chain(
     server: &Rewritten,
     intermediates: &[CertificateDer<'_>],
+    anchors: &[TrustAnchor<'_>],
     authorities: &Authorities,
     now: UnixTime,
 ) -> Result<(), webpki::Error> {
@@ -142,10 +146,10 @@ fn verify_chain(
     let revocation = RevocationOptionsBuilder::new(&lists)
         .map(|options| options.with_expiration_policy(ExpirationPolicy::Enforce).build())
         .ok();
-    let (encoded, anchors) = (CertificateDer::from(&server.encoded[..]), authorities.anchors(now));
+    let encoded = CertificateDer::from(&server.encoded[..]);
     let usage = KeyUsage::server_auth();
     EndEntityCert::try_from(&encoded)?
-        .verify_for_usage(&algorithms, &anchors, intermediates, now, usage, revocation, None)
+        .verify_for_usage(&algorithms, anchors, intermediates, now, usage, revocation, None)
         .map(drop)
 }
 
