@@ -279,8 +279,7 @@ class Text(Case):
         self.refused("22P04", r'file "d\d+": a line has no timestamp, line 2', load, save("m x=1 1\nm x=2\n"))
 
     def test_seconds_need_the_option_precision(self):
-        load(save("m x=1 1700000000"))
-        self.told("all times lie in 1970")
+        self.refused("22P04", "precision=s", load, save("m x=1 1700000000"))
         self.assertEqual({value[3] for value in stored(load(save("m x=1 1700000000"), ", precision = 's'"))}, {1700000000 * 10**9})
 
     def test_values_of_another_type_than_their_column_are_kept(self):

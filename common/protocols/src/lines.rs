@@ -618,11 +618,7 @@ fn parse_value<'a>(bytes: &'a [u8], value: &mut Value<'a>) -> Result<&'a [u8], S
 fn parse_time(bytes: &[u8], precision: Precision) -> Result<i64, String> {
     let wrong = || format!("not a time: {}", String::from_utf8_lossy(bytes));
     let number = lexical_core::parse::<i64>(bytes).map_err(|_| wrong())?;
-    if let Some(unit) = precision.forgotten_unit(number) {
-        return Err(format!(
-            "in nanoseconds the time {number} lies in 1970: name its unit with precision={unit}, or with precision=ns"
-        ));
-    }
+    precision.check(number)?;
     number.checked_mul(precision.unit_ns(number)).ok_or_else(wrong)
 }
 

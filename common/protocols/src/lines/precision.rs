@@ -57,14 +57,22 @@ impl Precision {
         }
     }
 
-    /// Returns the unit that a sender has probably forgotten to name for a time.
+    /// Refuses a time whose unit the sender has probably forgotten to name.
+    ///
+    /// # Errors
+    /// The reason, with the unit.
     #[inline]
-    pub(crate) fn forgotten_unit(self, time: i64) -> Option<&'static str> {
+    pub fn check(self, time: i64) -> Result<(), String> {
         if self != Self::Unstated || time >= OUR_YEARS_SECONDS.end * 1_000_000 {
-            return None;
+            return Ok(());
         }
         let units = [("s", 1), ("ms", 1_000), ("us", 1_000_000)];
-        let is_of_our_years = |per_second: i64| OUR_YEARS_SECONDS.contains(&(time / per_second));
-        units.into_iter().find(|(_, per_second)| is_of_our_years(*per_second)).map(|(unit, _)| unit)
+        match units.iter().find(|(_, per_second)| OUR_YEARS_SECONDS.contains(&(time / per_second)))
+        {
+            Some((unit, _)) => Err(format!(
+                "in nanoseconds the time {time} lies in 1970: name its unit with precision={unit}, or with precision=ns"
+            )),
+            None => Ok(()),
+        }
     }
 }

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use influxql::PolicyOptions;
 use intake::encoding::Encoding;
 use intake::influx::{Remarks, TableRows};
+use protocols::lines::Precision;
 use runtime::access::Need;
 use runtime::database::running::CopyProgress;
 use runtime::files::location::locate;
@@ -45,7 +46,7 @@ struct Request {
     /// Whether the files of a shard must come with InfluxDB's log, which has the newest rows.
     needs_wal: bool,
     /// Of line protocol: the unit of timestamps, the encoding, the compression.
-    unit_ns: i64,
+    precision: Precision,
     encoding: Encoding,
     compression: Option<String>,
 }
@@ -155,7 +156,7 @@ impl Request {
             database: None,
             policy: None,
             needs_wal: true,
-            unit_ns: 1,
+            precision: Precision::Unstated,
             encoding: Encoding::Utf8,
             compression: None,
         };
@@ -169,10 +170,10 @@ impl Request {
                 ("database", _) => request.database = Some(value.clone()),
                 ("retention_policy", _) => request.policy = Some(value.clone()),
                 ("wal", _) => request.needs_wal = intake::options::switch(name, value)?,
-                ("precision", "ns" | "n") => request.unit_ns = 1,
-                ("precision", "us" | "u") => request.unit_ns = 1_000,
-                ("precision", "ms") => request.unit_ns = 1_000_000,
-                ("precision", "s") => request.unit_ns = 1_000_000_000,
+                ("precision", "ns" | "n") => request.precision = Precision::Ns,
+                ("precision", "us" | "u") => request.precision = Precision::Us,
+                ("precision", "ms") => request.precision = Precision::Ms,
+                ("precision", "s") => request.precision = Precision::S,
                 ("precision", _) => return Err(invalid("ns, us, ms or s")),
                 ("encoding", _) => {
                     let wanted = "UTF8, WIN1252, LATIN1 or LATIN9";

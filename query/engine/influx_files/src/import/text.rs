@@ -6,7 +6,8 @@ use std::sync::Arc;
 use blob_store::Location;
 use futures::StreamExt;
 use influxql::{Parameters, PolicyOptions, Statement};
-use intake::influx::{Joiner, Remarks, TextEvent, TextReader};
+use intake::influx::{Joiner, Remarks, TableRows, TextEvent, TextReader};
+use model::sqlstate::BAD_COPY_FILE_FORMAT;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use runtime::database::running::CopyProgress;
 use runtime::files::format::compression_of;
@@ -101,10 +102,16 @@ impl<'a> Reading<'a> {
         remarks: Remarks,
     ) -> Result<Remarks> {
         let (outbox, policy) = (self.outbox, RefCell::new(String::new()));
-        let mut hand_over = |batches| outbox.send(Message::Rows(policy.borrow().clone(), batches));
+        let precision = self.request.precision;
+        let mut hand_over = |batches: Vec<TableRows>| {
+            let mut times = batches.iter().flat_map(|batch| &batch.times);
+            let checked = times.try_for_each(|time| precision.check(*time));
+            checked.map_err(|reason| intake::Error::new(BAD_COPY_FILE_FORMAT, reason))?;
+            outbox.send(Message::Rows(policy.borrow().clone(), batches))
+        };
         let mut joiner = Joiner::new(&mut hand_over);
         joiner.remarks = remarks;
-        let mut reader = TextReader::new(self.request.encoding, self.request.unit_ns);
+        let mut reader = TextReader::new(self.request.encoding, precision.unit_ns(0));
         // Lines without a header are of no database and no policy that could be asked for.
         let mut is_wanted = self.request.database.is_none();
         reader.skips_values = !is_wanted || self.request.policy.is_some();

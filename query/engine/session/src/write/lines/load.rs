@@ -8,7 +8,6 @@ use datafusion::arrow::datatypes::DataType;
 use futures::future::BoxFuture;
 use intake::influx::TableRows;
 use model::sqlstate;
-use model::time::{DAY_NS, SECOND_NS};
 use model::{ColumnKind, RowBatch, TableSchema, TagSet, ValueType};
 use values::error::{Error, Result};
 
@@ -20,14 +19,11 @@ use crate::write::points::too_new;
 
 /// The most fields whose change of type is reported.
 const REPORTED_MAX: usize = 20;
-/// Seconds, milliseconds and microseconds of our time fall into this range when they are taken for nanoseconds.
-const YEAR_1970_NS: std::ops::Range<i64> = SECOND_NS..365 * DAY_NS;
 
 /// What was loaded into one database.
 #[derive(Debug, Default)]
 pub struct Load {
     values: u64,
-    values_in_1970: u64,
     too_old: u64,
     /// How many values were refused, and why the first was.
     refused: Option<(u64, Error)>,
@@ -95,8 +91,6 @@ impl Load {
             }
             let written = session.write_batches_to(database, &kept).await?;
             for batch in &kept {
-                let in_1970 = batch.times.iter().filter(|time| YEAR_1970_NS.contains(time)).count();
-                self.values_in_1970 += (in_1970 * batch.fields.len()) as u64;
                 self.values += (batch.times.len() * batch.fields.len()) as u64;
             }
             for (part, mut error) in written.refused {
@@ -127,9 +121,6 @@ impl Load {
             warn(format!(
                 "{too_old} values are older than the TTL of database \"{database}\" and are left out"
             ));
-        }
-        if values > 0 && self.values_in_1970 == values {
-            warn("all times lie in 1970: if they are not nanoseconds, name their unit with the option precision".to_owned());
         }
         for ((table, field), outcome) in self.changed {
             warn(format!(
