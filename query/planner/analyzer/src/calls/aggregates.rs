@@ -345,10 +345,17 @@ impl Analyzer<'_> {
     ) -> Result<Typed> {
         let function =
             Arc::clone(self.state.aggregate_functions().get(name).ok_or_else(|| unfit(name))?);
-        refuse(&[(
-            clauses.nulls.is_some() && !function.supports_null_handling_clause(),
-            &format!("IGNORE NULLS or RESPECT NULLS of {name}"),
-        )])?;
+        refuse(&[
+            (
+                clauses.nulls.is_some() && !function.supports_null_handling_clause(),
+                &format!("IGNORE NULLS or RESPECT NULLS of {name}"),
+            ),
+            // DataFusion would ignore it.
+            (
+                clauses.is_distinct && name.starts_with("approx_percentile_cont"),
+                "DISTINCT in an approximate percentile",
+            ),
+        ])?;
         let (mut arguments, fields) = match name {
             // Its arguments are keys as they are.
             "grouping" => {
