@@ -581,6 +581,9 @@ pub enum DatabaseChange {
     VnodeDuration(i64),
     /// Another, fixed number of replicas.
     Replicas(u32),
+    /// A fixed number that may be only a default of its sender. Existing replica sets stay as they are.
+    /// Needs [`Formats::AUTO_REPLICAS`].
+    UnrecordedReplicas(u32),
     /// Lets the number of replicas follow the cluster. Needs [`Formats::AUTO_REPLICAS`].
     AutoReplicas,
     /// Notes that all replica sets have so many replicas. Needs [`Formats::AUTO_REPLICAS`].

@@ -58,7 +58,8 @@ impl NodeLoad {
 }
 
 /// Returns the nodes that can take vnodes of a database's new sets, best first. Nodes that do not answer are
-/// among them only where the others do not suffice: a set of three may begin with two.
+/// among them only where the others do not suffice: a set of three may begin with two. Cordoned nodes come
+/// last, and only for a database that follows the cluster.
 pub(crate) fn candidates(
     catalog: &Catalog,
     database: DatabaseId,
@@ -67,16 +68,21 @@ pub(crate) fn candidates(
 ) -> Vec<NodeId> {
     let replicas =
         catalog.database_by_id(database).map_or(1, |one| catalog.replicas_of(one) as usize);
+    let takes_cordoned =
+        catalog.database_by_id(database).is_some_and(|one| catalog.follows_cluster(&one.options));
     let policy = catalog.policy_of(database);
     let held = catalog.vnodes_by_node();
     let takes = |node: &&std::sync::Arc<Node>| {
         let allowed = policy.is_none_or(|policy| policy.terms.allows(node));
-        node.roles.data && node.state == NodeState::Ready && allowed && !load(node.id).is_full()
+        let is_open =
+            node.state == NodeState::Ready || (takes_cordoned && node.state == NodeState::Cordoned);
+        node.roles.data && is_open && allowed && !load(node.id).is_full()
     };
     let mut nodes: Vec<Candidate<'_>> = catalog
         .nodes()
         .filter(takes)
         .map(|node| Candidate {
+            is_cordoned: node.state == NodeState::Cordoned,
             silent: !answers(node.id),
             held: held.get(&node.id).copied().unwrap_or(0),
             free: Reverse(load(node.id).disk_free / FREE_UNIT),
@@ -85,10 +91,10 @@ pub(crate) fn candidates(
         })
         .collect();
     nodes.sort_unstable();
-    let silent = nodes.iter().position(|one| one.silent).unwrap_or(nodes.len());
-    let (answering, silent) = nodes.split_at(silent);
+    let (ready, cordoned) = nodes.split_at(nodes.partition_point(|one| !one.is_cordoned));
+    let (answering, silent) = ready.split_at(ready.partition_point(|one| !one.silent));
     let mut chosen = in_turn(answering);
-    for node in in_turn(silent) {
+    for node in in_turn(silent).into_iter().chain(in_turn(cordoned)) {
         if choose(catalog, policy.map(AsRef::as_ref), (&chosen, 0), replicas).is_ok() {
             break;
         }
@@ -103,6 +109,7 @@ const FREE_UNIT: u64 = 1 << 30;
 /// A node that can take vnodes; the best is the least.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate<'a> {
+    is_cordoned: bool,
     silent: bool,
     held: usize,
     free: Reverse<u64>,

@@ -77,9 +77,8 @@ class Replicas(PodTest):
 
         db.execute("ALTER NODE 3 CORDON")
         db.execute("INSERT INTO s VALUES ('2022-01-01', 2)")
-        self.assertIn("too few replicas", problems(db)["public"])
+        self.assertEqual(set_sizes(db, "public"), {3})
         db.execute("ALTER NODE 3 UNCORDON")
-        until(lambda: set_sizes(db, "public") == {3} and not problems(db))
 
         third.stop()
         until(lambda: rows(db, "SHOW NODES")[2]["state"] == "silent")
@@ -94,7 +93,8 @@ class Replicas(PodTest):
         pods = self.pods(3, f"[stores.store]\nurl = '{self.enterContext(tempfile.TemporaryDirectory())}'", default_replicas=0)
         start(*pods)
         db = pods[1].connect()
-        for statement in "CREATE DATABASE influx", "CREATE DATABASE daily WITH DURATION 1d":
+        statements = ["CREATE DATABASE influx", "CREATE DATABASE daily WITH DURATION 1d REPLICATION 1"]
+        for statement in *statements, "ALTER RETENTION POLICY autogen ON influx REPLICATION 1":
             self.assertEqual(status(pods[1], "/query", urllib.parse.urlencode({"q": statement}).encode()), 200)
         self.assertEqual(status(pods[1], "/api/v2/buckets", json.dumps({"name": "bucket"}).encode()), 201)
         db.execute("CREATE DATABASE plain")
@@ -119,6 +119,11 @@ class Replicas(PodTest):
         with urllib.request.urlopen(f"{pods[1].http}/api/v1/dump/sql/ddl?tenant=cnosdb") as dump:
             fixed = [line for line in dump.read().decode().splitlines() if " REPLICA " in line]
         self.assertEqual(["restored" in line for line in fixed], [True])
+
+        # A dump of 0.5.0 names its default.
+        fill(db, "public")
+        pods[1].connect(options="-c cnosdb.restoring=on").execute("ALTER DATABASE public SET REPLICA 1")
+        self.assertEqual((set_sizes(db, "public"), list(problems(db))), ({3}, ["public"]))
 
         pods[1].stop()
         db = pods[0].connect()
@@ -155,6 +160,7 @@ class CutOff(unittest.TestCase):
         keeper, lonely = cluster.add("meta,query"), cluster.add("data,query")
         db, admin = keeper.connect(), lonely.connect()
         fill(db, "public")
+        db.execute("CREATE FUNCTION peek() RETURNS bigint LANGUAGE sql AS 'SELECT max(v) FROM s'")
         db.execute("CREATE USER ann WITH password = 'a-long-secret'")
         db.execute("ALTER TENANT cnosdb ADD USER ann AS owner")
         log_in = functools.partial(lonely.connect, user="ann", password="a-long-secret")
@@ -167,7 +173,7 @@ class CutOff(unittest.TestCase):
         self.assertRaisesRegex(psycopg.OperationalError, "cannot reach a leader", log_in)
         writer = log_in(options="-c consistency=any -c read_from=unconfirmed")
         self.assertEqual(outcome(writer, "INSERT INTO s VALUES ('2020-01-02', 2)"), None)
-        for statement in "SELECT v FROM s", "INSERT INTO s SELECT * FROM s", "DELETE FROM s":
+        for statement in "SELECT v FROM s", "INSERT INTO s SELECT * FROM s", "INSERT INTO s VALUES (now(), peek())", "DELETE FROM s":
             self.assertEqual(outcome(writer, statement), "57P03", statement)
         requests = {"/api/v1/sql?consistency=any": b"SELECT v FROM s", "/query?db=public": b"q=SELECT v FROM s"}
         requests["/api/v1/login"] = json.dumps({"user": "ann", "password": "a-long-secret"}).encode()

@@ -281,6 +281,10 @@ fn alter_database(
         DatabaseChange::GrowShards(_) => return Ok(()),
         DatabaseChange::VnodeDuration(ns) => options.vnode_duration_ns = *ns,
         DatabaseChange::Replicas(count) => set_replicas(catalog, &mut database, Some(*count)),
+        DatabaseChange::UnrecordedReplicas(count) => {
+            (options.replicas, options.replica_mode) = (*count, ReplicaMode::Unrecorded);
+            (options.is_resizing, database.retention.replication) = (false, None);
+        }
         DatabaseChange::AutoReplicas => set_replicas(catalog, &mut database, None),
         DatabaseChange::Resized(count) => return end_resizing(catalog, id, *count, changes),
         DatabaseChange::StrictWrite(strict) => options.strict_write = *strict,

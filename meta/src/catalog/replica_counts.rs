@@ -137,7 +137,7 @@ impl Catalog {
     }
 
     /// Returns the replicas with which a new set begins on some of `candidates`. A database that
-    /// follows the cluster takes rows also while a node is cordoned or full; the set grows later.
+    /// follows the cluster takes rows also while a node's disk is full; the set grows later.
     pub(crate) fn replicas_of_new_set(&self, database: &Database, candidates: &[NodeId]) -> usize {
         let wanted = self.replicas_of(database) as usize;
         if !self.follows_cluster(&database.options) {

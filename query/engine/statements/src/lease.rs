@@ -3,11 +3,14 @@
 //! A client can end its transaction, and write with `consistency` `any`. An administrator can see
 //! what is wrong, and rescue rows. Invariant: nobody else reads a row there.
 
+use std::ops::ControlFlow;
+
 use cluster::{Consistency, ReadFrom};
+use datafusion::sql::sqlparser::ast::{CopySource, Expr, ObjectName, TableObject};
 use runtime::access::Need;
 use session::Session;
 use sql::statement::{Show, Statement};
-use sql::visit::any_relation;
+use sql::visit::{any_relation, visit_expressions};
 use values::error::Result;
 
 /// Waits until the catalog is known to be current, if a statement depends on it.
@@ -50,11 +53,45 @@ fn is_queued_write(session: &Session, statement: &Statement) -> bool {
             Statement::Insert(insert) => {
                 let reads =
                     insert.source.as_deref().is_some_and(|rows| any_relation(rows, &|_| true));
-                !reads && insert.returning.is_none() && insert.on.is_none()
+                !reads
+                    && insert.returning.is_none()
+                    && insert.on.is_none()
+                    && matches!(&insert.table, TableObject::TableName(name) if lacks_triggers(session, name))
+                    && !calls_routine(session, statement)
             }
-            Statement::Copy(copy) => !copy.to,
+            Statement::Copy(copy) => {
+                !copy.to
+                    && copy.filter.is_none()
+                    && matches!(&copy.source, CopySource::Table { table_name, .. } if lacks_triggers(session, table_name))
+            }
             _ => false,
         }
+}
+
+/// Returns whether a name can only mean tables without triggers, which could read rows.
+fn lacks_triggers(session: &Session, name: &ObjectName) -> bool {
+    let (catalog, name) = (session.catalog(), last_part(name));
+    let schemas = catalog.schemas(session.identity().tenant);
+    let mut tables = schemas.filter_map(|schema| catalog.relation(schema.id, &name)).peekable();
+    tables.peek().is_some()
+        && tables.all(|table| table.definition().is_none_or(|it| it.triggers.is_empty()))
+}
+
+/// Returns whether a statement may call a stored function, which could read rows.
+fn calls_routine(session: &Session, statement: &Statement) -> bool {
+    let (catalog, tenant) = (session.catalog(), session.identity().tenant);
+    let is_stored = |name: String| {
+        catalog.schemas(tenant).flat_map(|schema| &schema.routines).any(|one| one.name == name)
+    };
+    let found = visit_expressions(statement, |expression| match expression {
+        Expr::Function(call) if is_stored(last_part(&call.name)) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
+fn last_part(name: &ObjectName) -> String {
+    sql::ast::parts(name).ok().and_then(|mut parts| parts.pop()).unwrap_or_default()
 }
 
 /// Returns whether an administrator reads what this node has, and knows that rows may be missing.

@@ -51,7 +51,11 @@ pub(super) async fn define_database(
             if *if_not_exists && catalog.database(tenant, name).is_some() {
                 return Ok(skip(session, "database", name, "already exists", "CREATE DATABASE"));
             }
-            let (written, options) = (options, options_of(options, &catalog, tenant)?);
+            let (written, mut options) = (options, options_of(options, &catalog, tenant)?);
+            if session.restores_ddl() && options.replica_mode == ReplicaMode::Fixed {
+                // A dump does not tell whether somebody chose the number.
+                options.replica_mode = ReplicaMode::Unrecorded;
+            }
             cold::check(session, written, None).await?;
             check_replicas(options.replicas, &catalog)?;
             require_formats_of(session, &options).await?;
@@ -225,8 +229,12 @@ async fn set_replicas(
 ) -> Result<Output> {
     let change = match count {
         Some(count) => {
-            check_replicas(count, &session.catalog())?;
-            DatabaseChange::Replicas(count)
+            let catalog = session.catalog();
+            check_replicas(count, &catalog)?;
+            match catalog.database_by_id(database).filter(|_| session.restores_ddl()) {
+                Some(found) => replicas_without_loss(&catalog, found, count),
+                None => DatabaseChange::Replicas(count),
+            }
         }
         None => {
             require_formats(session, Formats::AUTO_REPLICAS, "REPLICA 'auto'").await?;
@@ -241,6 +249,20 @@ async fn set_replicas(
         session.notice(Notice::plain(format!("REPLICA is changed, but for now {error}")));
     }
     Ok(Output::Done("ALTER DATABASE"))
+}
+
+/// Returns the change to a number that a dump or an InfluxQL script names. It may be only their
+/// default, so it takes no replica from existing rows, and `problems` lists the database.
+pub(crate) fn replicas_without_loss(
+    catalog: &Catalog,
+    database: &meta::Database,
+    count: u32,
+) -> DatabaseChange {
+    if count <= catalog.replicas_of(database) && catalog.uses_formats(Formats::AUTO_REPLICAS) {
+        DatabaseChange::UnrecordedReplicas(count)
+    } else {
+        DatabaseChange::Replicas(count)
+    }
 }
 
 /// Warns if a change of DOWNSAMPLE shows dropped chunks again, so that the next drop can seal or remove them.

@@ -18,7 +18,7 @@ use sql::statement::definition::{Definition, DropSpelling};
 use values::error::{Error, Result};
 
 use crate::ddl;
-use crate::ddl::databases::{bucket_duration_ns, options_of, ttl};
+use crate::ddl::databases::{bucket_duration_ns, options_of, replicas_without_loss, ttl};
 
 /// A retention policy's terms as InfluxQL shows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,9 +158,9 @@ pub async fn create_policy(
     let terms = Terms::new(policy, &defaults)?;
     let (database, catalog) = (database(session, name)?, session.catalog());
     if let Some(existing) = catalog.retention_policy(&database, Some(&policy.name)) {
-        let shown = Some(shown_replication(&catalog, existing));
-        let present = Terms::of(existing);
-        if present != terms && (Terms { replication: shown, ..present }) != terms {
+        if (Terms { replication: terms.replication, ..Terms::of(existing) }) != terms
+            || !has_replication(&catalog, existing, policy)
+        {
             return Err(Error::new("42710", "retention policy already exists"));
         }
         let is_default = database.retention.default_name() == policy.name;
@@ -199,7 +199,7 @@ pub async fn alter_policy(
         Some(asked) => shard_duration_ns(Some(asked), duration_ns),
         None => before.shard_duration_ns,
     };
-    let replication = policy.replication.or(before.replication);
+    let replication = asked_replication(policy, before.replication);
     let terms = Terms { duration_ns, shard_duration_ns, replication }.checked()?;
     let mut commands = Vec::new();
     let mut own = terms.apply(&session.catalog(), &holder, &mut commands);
@@ -238,7 +238,7 @@ impl Terms {
     fn new(policy: &PolicyOptions, defaults: &DatabaseOptions) -> Result<Self> {
         let duration_ns = checked_duration(policy.duration.unwrap_or(0))?;
         let shard_duration_ns = shard_duration_ns(policy.shard_duration, duration_ns);
-        let replication = policy.replication.or(fixed_replicas(defaults));
+        let replication = asked_replication(policy, fixed_replicas(defaults));
         Self { duration_ns, shard_duration_ns, replication }.checked()
     }
 
@@ -272,7 +272,6 @@ impl Terms {
         let nodes = catalog.nodes().filter(|node| node.roles.data).count();
         let most = u32::try_from(nodes).unwrap_or(u32::MAX);
         let replicas = self.replication.unwrap_or(1).min(most).max(1);
-        // InfluxQL demands REPLICATION, and scripts say 1 without meaning it. So `problems` lists it.
         let replica_mode =
             if self.replication.is_some() { ReplicaMode::Unrecorded } else { ReplicaMode::Auto };
         let vnode_duration_ns =
@@ -298,7 +297,7 @@ impl Terms {
         let mut retention = Retention { shard_duration_ns, ..holder.retention.clone() };
         if self.replication != Self::of(holder).replication {
             changes.push(match self.replication {
-                Some(_) => DatabaseChange::Replicas(options.replicas),
+                Some(_) => replicas_without_loss(catalog, holder, options.replicas),
                 None => DatabaseChange::AutoReplicas,
             });
             retention.replication = replication;
@@ -314,6 +313,17 @@ fn fixed_replicas(options: &DatabaseOptions) -> Option<u32> {
     (options.replica_mode != ReplicaMode::Auto).then_some(options.replicas)
 }
 
+/// Returns the replication after a statement. InfluxQL demands REPLICATION, and scripts say 1 without
+/// meaning it. So that lets a database go on following the cluster.
+fn asked_replication(policy: &PolicyOptions, before: Option<u32>) -> Option<u32> {
+    policy.replication.filter(|count| *count > 1 || before.is_some()).or(before)
+}
+
+fn has_replication(catalog: &Catalog, holder: &Database, policy: &PolicyOptions) -> bool {
+    asked_replication(policy, Terms::of(holder).replication)
+        .is_none_or(|count| count == shown_replication(catalog, holder))
+}
+
 fn shown_replication(catalog: &Catalog, holder: &Database) -> u32 {
     holder.retention.replication.unwrap_or_else(|| catalog.replicas_of(holder))
 }
@@ -322,7 +332,7 @@ fn shown_replication(catalog: &Catalog, holder: &Database) -> u32 {
 fn has_terms(catalog: &Catalog, holder: &Database, policy: &PolicyOptions) -> bool {
     let terms = Terms::of(holder);
     policy.duration.is_none_or(|duration| duration == terms.duration_ns)
-        && policy.replication.is_none_or(|count| count == shown_replication(catalog, holder))
+        && has_replication(catalog, holder, policy)
         && shard_duration_ns(policy.shard_duration, terms.duration_ns) == terms.shard_duration_ns
 }
 
