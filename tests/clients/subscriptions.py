@@ -217,7 +217,7 @@ class Quick(Servers):
             "'cloud' WITH (colour = 'red')": "22023",
             f"'{self.cloud_node.http}/write?p=secret'": "22023",
             "'cloud' ON missing": "42P01",
-            "'cloud' ON heap": "42809",
+            "'cloud' ON heap WITH (row_ids = false)": "42809",
             "'cloud' ON t (missing)": "42703",
             "'cloud' ON t FILTER_BY v + 1": "42804",
         }.items():

@@ -52,6 +52,11 @@ class Plant(LogTest):
             self.db.execute(f"CREATE TABLE {name} ({columns}) {kind}")
         self.db.execute(f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL 'cloud' {options}")
 
+    def resume_copy(self):
+        self.wait(lambda: "paused until" in self.pods[0].log())
+        self.wait(lambda: self.shown()["state"], "paused")
+        self.db.execute("ALTER SYSTEM RESUME")
+
     def use(self, pods):
         self.pods, self.db = pods, pods[-1].connect(options=SESSION)
 
@@ -432,11 +437,12 @@ class Successors(Plant):
         self.assert_arrives()
         self.db.execute(ICEBERG)
 
-    def test_a_moved_directory_goes_on_and_a_copy_beside_it_pauses(self):
+    def test_a_moved_directory_goes_on_once_it_is_resumed_and_a_copy_beside_it_pauses(self):
         self.begin()
         archive(self.db)
         self.pods = [self.copy_directory()]
         self.restart()
+        self.resume_copy()
         self.insert(1)
         self.assert_arrives()
         further = self.copy_directory()
@@ -456,6 +462,7 @@ class Successors(Plant):
         first, older = self.copy_directory(), self.copy_directory()
         self.pods = [first]
         self.restart()
+        self.resume_copy()
         for n in range(5):
             self.insert(n)
             self.assert_arrives()
@@ -463,6 +470,7 @@ class Successors(Plant):
         self.pods[0].stop()
         self.pods = [older]
         self.restart()
+        self.resume_copy()
         self.insert(5)
         self.wait(lambda: "not in the log of this server" in self.pg_log())
         self.wait(lambda: contents(self.cloud, TABLES).total(), 6 * len(TABLES))

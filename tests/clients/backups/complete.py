@@ -173,15 +173,16 @@ def dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, cop
     client(copy, "restore-dump-ddl", "-", given=client(original, "dump-ddl", "--tenant", "shop"))
 
 
-def dump_takes_over_no_administrator(original, copy):
-    copy.connect().execute("CREATE USER boss WITH granted_admin = true")
-    try:
-        client(copy, "restore-dump-ddl", "-", given=client(original, "dump-ddl", "--tenant", "annex"))
-    except AssertionError as error:
-        assert 'role "boss" already exists' in str(error), error
-    else:
-        raise AssertionError("the dump was restored")
-    copy.connect().execute("DROP TENANT annex; DROP TENANT shop; DROP USER boss")
+def dump_takes_over_no_other_user(original, copy):
+    copy.connect().execute("CREATE USER boss WITH granted_admin = true; CREATE USER ada PASSWORD 'of another'")
+    for tenant, name in ("annex", "boss"), ("cnosdb", "ada"):
+        try:
+            client(copy, "restore-dump-ddl", "-", given=client(original, "dump-ddl", "--tenant", tenant))
+        except AssertionError as error:
+            assert f'"{name}" already exists' in str(error), error
+        else:
+            raise AssertionError("the dump was restored")
+    copy.connect().execute("DROP TENANT annex; DROP TENANT shop; DROP USER boss; DROP USER ada")
 
 
 def plain_tenant_takes_no_table_with_policies(cluster):
@@ -205,7 +206,7 @@ def main(binary, count):
             with Cluster(binary, count, settings) as copy:
                 dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, copy)
             with Cluster(binary, count, settings) as copy:
-                dump_takes_over_no_administrator(original, copy)
+                dump_takes_over_no_other_user(original, copy)
                 restored_cluster_waits_for_resume(copy)
             restored_table_keeps_its_policies(original)
             restored_database_has_its_alerts_and_rules(original)

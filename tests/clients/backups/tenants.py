@@ -98,7 +98,7 @@ def database_of_an_instance_keeps_its_folder_too(cluster):
         with cluster.connect(tenant="annex") as db:
             db.execute("COPY INTO 'x.csv' FROM (SELECT 1 AS n)")
         refused(shop, "DROP DATABASE annex", "2BP01")
-    cluster.connect().execute("DROP TENANT annex CASCADE")
+        shop.execute("DROP DATABASE annex WITH (FORCE)")
     assert not folder_of(cluster, 0, "postgres")
 
 
@@ -108,7 +108,8 @@ def node_that_was_down_deletes_the_folder_when_it_returns(cluster):
         cluster.connect(tenant="late").execute(OF_TENANT)
         cluster.connect(2, tenant="late").execute("COPY INTO 'x.csv' FROM t")
         cluster.kill(2)
-        refused(root, "DROP TENANT late", "57P03")
+        root.execute("CREATE TENANT unused")
+        root.execute("DROP TENANT unused")
         root.execute("DROP TENANT late CASCADE")
     assert folder_of(cluster, 2, "late")
     cluster.start(2)

@@ -100,6 +100,7 @@ async fn the_default_dialect_is_the_users_else_the_tenants_else_the_servers_and_
     let server = Server::start_with(&folder.path().join("restored"), &envs);
     let root = connect(server.port, "user=root dbname=cnosdb").await.unwrap();
     lines(&root, "RESTORE ALL FROM 'all/'").await;
+    lines(&root, "ALTER USER ann PASSWORD 'secret'").await;
     // This root keeps its password, and gets the dialect of the backup.
     assert_eq!(defaults(server.port).await, ["postgresql", "cnosdb", "cnosdb"]);
     lines(&root, "ALTER USER root RESET ALL").await;

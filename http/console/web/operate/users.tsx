@@ -146,6 +146,18 @@ function Grants({ roles }: { roles: string[] }): JSX.Element {
   );
 }
 
+function dropTenant(own: string): void {
+  openForm({
+    title: "Drop tenant",
+    verb: "Drop",
+    explanation: "This cannot be undone. It also deletes the tenant's files, with the backups among them.",
+    confirmedBy: own,
+    statements: () => [`DROP TENANT ${name(own)} CASCADE`],
+    done: `Dropped tenant ${own}`,
+    after: identify,
+  });
+}
+
 function Tenants(): JSX.Element {
   const drop = ({ tenant_name: own = "" }: NamedRow): JSX.Element | false =>
     own !== "cnosdb" &&
@@ -154,7 +166,7 @@ function Tenants(): JSX.Element {
         label="Drop"
         description={`Drop tenant ${own}`}
         look="quiet"
-        onClick={() => openDropForm("tenant", own, `DROP TENANT ${name(own)}`, identify)}
+        onClick={() => dropTenant(own)}
       />
     );
   const add = <Button label="New tenant" icon="plus" onClick={() => openForm(newTenantForm())} />;

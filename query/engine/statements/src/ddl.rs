@@ -195,7 +195,8 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             if options.dialect.is_some() {
                 return Err(dialect_in_create("USER"));
             }
-            if *if_not_exists && catalog.user(name).is_some() {
+            if let Some(user) = catalog.user(name).filter(|_| *if_not_exists) {
+                restore::check_same_user(session, user, options)?;
                 return Ok(skip(session, "user", name, "already exists", "CREATE ROLE"));
             }
             let verifier = verifier_of(options)?;

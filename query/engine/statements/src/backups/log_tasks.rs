@@ -161,12 +161,15 @@ async fn drop_unused_readers(runtime: &QueryRuntime) -> cluster::Result<()> {
     if !runtime.meta().catch_up().await {
         return Err(cluster::Error::Busy);
     }
-    let archives = archives(&runtime.catalog());
+    let catalog = runtime.catalog();
+    // A paused copy must not end the log of its original.
+    let (archives, owns_log) =
+        (archives(&catalog), catalog.is_successor() || catalog.is_read_only());
     for reader in readers.into_iter().map(|one| one.reader) {
         if reader.name.kind != ReaderKind::Archive || archives.contains_key(&reader.name) {
             continue;
         }
-        if let Some(archive) = Archive::of_reader(&reader)
+        if let Some(archive) = Archive::of_reader(&reader).filter(|_| owns_log)
             && let Ok(named) = store_in_settings(runtime, &archive.store)
         {
             let closed =

@@ -1,11 +1,11 @@
 //! Keeps a restored or copied cluster from doing the work of its original.
 //!
-//! A restore pauses the tasks that affect other systems, until ALTER SYSTEM RESUME. A copied data
-//! directory does so if the directory that it was copied from is in use, and else takes its place.
+//! A restore pauses the tasks that affect other systems, until ALTER SYSTEM RESUME. So does a start
+//! on copied data directories, unless they are those of an older release, which is being upgraded.
 
-use std::fs::{File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -26,12 +26,16 @@ use crate::output::Output;
 
 /// The longest pause before a task starts again. No schedule runs meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The fingerprint that the directory had when its cluster was last known to be no new copy.
+// FORMAT: docs/formats/data_directory.md, v1
+const SETTLED_FILE: &str = "settled";
 
 #[derive(Debug)]
 enum Work {
     Register(DataDirectory),
     /// With the identity of the original.
-    EndDoubt(u64),
+    EndDoubt(u64, DataDirectory),
+    NoteSettled(DataDirectory),
 }
 
 /// Describes a data directory by its file `format`, which is written once. Blocks on the disk.
@@ -57,7 +61,10 @@ pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Ve
         None if is_needed && is_member => all.push(Work::Register(own.clone())),
         _ => {}
     }
-    all.extend(catalog.doubted_original().map(Work::EndDoubt));
+    all.push(match catalog.doubted_original() {
+        Some(original) => Work::EndDoubt(original, own.clone()),
+        None => Work::NoteSettled(own.clone()),
+    });
     all.into_iter().map(|work| Arc::new(work) as _).collect()
 }
 
@@ -90,12 +97,13 @@ impl Task for Work {
     fn key(&self) -> String {
         match self {
             Self::Register(_) => "the data directory".to_owned(),
-            Self::EndDoubt(original) => format!("the original cluster {original:x}"),
+            Self::EndDoubt(original, _) => format!("the original cluster {original:x}"),
+            Self::NoteSettled(_) => "the settled data directory".to_owned(),
         }
     }
 
     fn place(&self) -> Place {
-        if matches!(self, Self::Register(_)) { Place::Everywhere } else { Place::Leader }
+        if matches!(self, Self::EndDoubt(..)) { Place::Leader } else { Place::Everywhere }
     }
 
     fn pause_max(&self) -> Duration {
@@ -106,7 +114,11 @@ impl Task for Work {
         let runtime = &*attempt.runtime;
         Box::pin(attempt.until_stopped(match self {
             Self::Register(own) => Box::pin(register(runtime, own)),
-            Self::EndDoubt(original) => Box::pin(end_doubt(runtime, *original)),
+            Self::EndDoubt(original, own) => Box::pin(end_doubt(runtime, *original, own)),
+            Self::NoteSettled(own) => Box::pin(async move {
+                on_disk(own, note_settled).await?;
+                futures::future::pending().await
+            }),
         }))
     }
 }
@@ -147,9 +159,41 @@ fn is_in_use(original: &DataDirectory, own: &DataDirectory) -> io::Result<bool> 
         && matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-async fn end_doubt(runtime: &QueryRuntime, original: u64) -> Result<()> {
-    // A node of 0.5.0 has restored or promoted this cluster, and has left the decision open.
-    if original != runtime.catalog().identity() {
+async fn on_disk<T: Send + 'static>(
+    own: &DataDirectory,
+    work: fn(&DataDirectory) -> io::Result<T>,
+) -> Result<T> {
+    let own = own.clone();
+    let done = tokio::task::spawn_blocking(move || work(&own)).await;
+    done.map_err(Error::internal)?.map_err(Error::internal)
+}
+
+/// Returns whether a directory has been copied since it was settled; `None` if it never was.
+fn is_new_copy(own: &DataDirectory) -> io::Result<Option<bool>> {
+    match fs::read_to_string(Path::new(&own.path).join(SETTLED_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        line => Ok(Some(line?.trim_end() != own.fingerprint.to_string())),
+    }
+}
+
+fn note_settled(own: &DataDirectory) -> io::Result<()> {
+    if is_new_copy(own)? == Some(false) {
+        return Ok(());
+    }
+    let mut file = File::create(Path::new(&own.path).join(SETTLED_FILE))?;
+    writeln!(file, "{}", own.fingerprint)?;
+    file.sync_all()
+}
+
+/// Runs on the leader. If that is no new copy, the copied node has only rejoined its own cluster.
+async fn end_doubt(runtime: &QueryRuntime, original: u64, own: &DataDirectory) -> Result<()> {
+    let catalog = runtime.catalog();
+    // With another identity, a node of 0.5.0 has restored or promoted this cluster.
+    let is_copy = original != catalog.identity() || on_disk(own, is_new_copy).await? == Some(true);
+    if is_copy && catalog.reaches_out() {
+        tracing::warn!(
+            "this cluster is a copy: what affects other systems is paused until ALTER SYSTEM RESUME"
+        );
         return submit(runtime, OwnershipCommand::Derived { original, is_trial: true }).await;
     }
     tracing::warn!(

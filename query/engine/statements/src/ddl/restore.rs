@@ -20,6 +20,27 @@ pub(crate) fn is_restoring(session: &Session) -> bool {
     session.setting("check_function_bodies").is_ok_and(|value| value == "off")
 }
 
+/// Refuses to take a user of this cluster for the one of that name in a dump, whose tokens and
+/// memberships it would get. The administrators of two clusters may have different passwords.
+pub(super) fn check_same_user(
+    session: &Session,
+    user: &meta::User,
+    dumped: &sql::statement::definition::UserOptions,
+) -> Result<()> {
+    // A former member comes by its name alone, and gets neither.
+    let Some(is_admin) = dumped.admin.filter(|_| session.restores_ddl()) else { return Ok(()) };
+    let verifier = user.verifier.as_ref().filter(|verifier| !verifier.is_empty());
+    let has_same_credentials = verifier == dumped.verifier.as_ref()
+        && user.rsa_public_key.is_some() == dumped.rsa_public_key.is_some()
+        && user.login == dumped.login.unwrap_or_default();
+    if is_admin == user.admin && (is_admin || has_same_credentials) {
+        return Ok(());
+    }
+    let message = format!("user \"{}\" already exists with other credentials", user.name);
+    Err(Error::new(model::sqlstate::DUPLICATE_OBJECT, message)
+        .hint("rename it here or in the dump; if it is the same user, remove its CREATE USER"))
+}
+
 /// While it lives, what the session creates belongs to the user that a dump names.
 pub(crate) struct NotedOwner<'a>(&'a Session, SavedSettings);
 

@@ -209,8 +209,11 @@ fn check_has_no_files(
     tenant: &meta::Tenant,
     folder: &TenantFolder,
 ) -> Result<()> {
-    let (name, catalog) = (&tenant.name, session.catalog());
-    let remedy = format!("DROP TENANT {} CASCADE deletes the folder", quoting::name(name));
+    let (name, quoted) = (&tenant.name, quoting::name(&tenant.name));
+    let remedy = match tenant.first() == tenant.id {
+        true => format!("DROP TENANT {quoted} CASCADE deletes the folder"),
+        false => format!("DROP DATABASE {quoted} WITH (FORCE) deletes the folder"),
+    };
     if let Some(node) = folder.holders.first() {
         let message = format!(
             "cannot drop tenant \"{name}\" because its folder \"{}\" has files on node {node}",
@@ -219,16 +222,14 @@ fn check_has_no_files(
         return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
             .hint(format!("move the files that you need out of files.folder: {remedy}")));
     }
-    let Some(node) = folder.silent.first() else { return Ok(()) };
-    let unknown = format!("node {node} does not say whether folder \"{}\" has files", folder.name);
-    // A tenant without tables can be dropped while a node is down.
-    if catalog.databases(tenant.id).all(|one| catalog.relations(one.id).next().is_none()) {
-        session.notice(Notice::plain(format!("{unknown}: they stay there")));
-        return Ok(());
+    // A node that is down must not keep a tenant from being dropped.
+    for node in &folder.silent {
+        session.notice(Notice::plain(format!(
+            "node {node} does not answer: any files in its folder \"{}\" stay there",
+            folder.name
+        )));
     }
-    let message = format!("cannot drop tenant \"{name}\" because {unknown}");
-    Err(Error::new(sqlstate::CANNOT_CONNECT_NOW, message)
-        .hint(format!("start or upgrade that node: {remedy} when it returns")))
+    Ok(())
 }
 
 async fn recover_tenant(session: &Session, name: &str, if_exists: bool) -> Result<Output> {

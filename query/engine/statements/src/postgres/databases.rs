@@ -252,9 +252,8 @@ impl<'a> Draft<'a> {
             )));
         }
         self.wait_until_unused(tenant, is_forced).await?;
-        Box::pin(tenants::remove(self.session, tenant, tenants::Files::Refuse, None))
-            .await
-            .map(drop)
+        let files = if is_forced { tenants::Files::Delete } else { tenants::Files::Refuse };
+        Box::pin(tenants::remove(self.session, tenant, files, None)).await.map(drop)
     }
 
     pub(super) fn store_setting(
