@@ -79,7 +79,7 @@ def test_an_organization_is_a_tenant(binary):
             assert "acme" not in requests.get(f"{node.http}/api/v2/{path}", headers=rival).text
         node.post(204, "/api/v2/write?org=unknown&bucket=b1", "m v=2", headers={"Authorization": "Token acme_owner:secret"})
         script = 'import "array" array.from(rows: [{_measurement: "m", _field: "v", _value: 1, _time: now()}]) |> to(bucket: "public", org: "acme")'
-        assert "another tenant" in node.post(400, "/api/v2/query?org=cnosdb", script).text
+        assert "another tenant" in node.post(400, "/api/v2/query?org=cnosdb", script, headers={"Content-Type": "application/vnd.flux"}).text
         node.post(204, "/api/v2/write?org=unknown&bucket=public", "other v=1")
         assert root.execute("SELECT table_name FROM information_schema.tables WHERE table_schema IN ('public', 'b0', 'b1')").fetchall() == [("other",)]
 
