@@ -43,6 +43,11 @@ pub fn bound_loop_joins(plan: Plan) -> Result<Plan> {
     plan.transform_up(replace).data()
 }
 
+/// Returns the join by nested loops that a node is, or that it has replaced.
+pub(crate) fn as_loop_join(node: &Plan) -> Option<&NestedLoopJoinExec> {
+    node.downcast_ref::<LoopJoinExec>().map_or(node, |join| &join.planned).downcast_ref()
+}
+
 #[derive(Debug)]
 pub(crate) struct LoopJoinExec {
     /// Holds the inputs and the properties. It never runs.

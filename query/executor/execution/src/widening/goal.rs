@@ -15,8 +15,8 @@ use datafusion::physical_plan::aggregates::{
     AggregateExec, AggregateInputMode, AggregateOutputMode,
 };
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::joins::utils::build_join_schema;
-use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -29,6 +29,7 @@ use expressions::walk::Walk;
 
 use super::{Plan, ScanKind, SteppedScan};
 use crate::cancellation::CheckedExec;
+use crate::loop_join::as_loop_join;
 use crate::plan_nodes::{index_of, passes_all_rows, statistics};
 use crate::plan_template::values_template::ValuesTemplateExec;
 use crate::range_join::as_hash_join;
@@ -168,14 +169,13 @@ impl Goal {
         use JoinType::{
             Inner, Left, LeftAnti, LeftMark, LeftSemi, Right, RightAnti, RightMark, RightSemi,
         };
-        let (join_type, kept) =
-            match (as_hash_join(node), node.downcast_ref::<NestedLoopJoinExec>()) {
-                (Some(join), _) if join.fetch().is_none() && !join.null_aware => {
-                    (join.join_type, join.projection.as_deref())
-                }
-                (_, Some(join)) => (*join.join_type(), join.projection().as_deref()),
-                _ => return None,
-            };
+        let (join_type, kept) = match (as_hash_join(node), as_loop_join(node)) {
+            (Some(join), _) if join.fetch().is_none() && !join.null_aware => {
+                (join.join_type, join.projection.as_deref())
+            }
+            (_, Some(join)) => (*join.join_type(), join.projection().as_deref()),
+            _ => return None,
+        };
         let inputs = node.children();
         let (_, columns) = build_join_schema(&inputs[0].schema(), &inputs[1].schema(), &join_type);
         let of_side = |side: usize| {
