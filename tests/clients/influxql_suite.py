@@ -23,7 +23,7 @@ def query(text, parameters={}):
 
 def write(writes):
     for one in writes:
-        parameters = {name: one[name] for name in ("db", "rp", "precision") if name in one}
+        parameters = {"precision": "ns"} | {name: one[name] for name in ("db", "rp", "precision") if name in one}
         answer = http.post(URL + "/write", one["lines"].encode(), params=parameters)
         assert answer.status_code == one.get("status", 204), answer.text
 

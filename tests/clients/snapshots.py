@@ -156,11 +156,22 @@ class Alone(unittest.TestCase):
         there = self.enterContext(cloud.connect())
         subscribe = f"CREATE SUBSCRIPTION up ON public DESTINATIONS ALL '{cloud.http.replace('http://', 'cnosdb://')}' ON daily"
         self.run_all(DAILY)
-        self.assertEqual((answer(self.db, subscribe), answer(self.db, "TABLE _sent_daily")), ("42809", "42P01"))
+        self.assertEqual((answer(self.db, f"{subscribe} WITH (row_ids = false)"), answer(self.db, "TABLE _sent_daily")), ("42809", "42P01"))
         self.run_all("ALTER MATERIALIZED VIEW daily ADD PRIMARY KEY (day, k)", subscribe)
         for change in "SELECT 1", "UPDATE h SET v = v + 1; DELETE FROM h WHERE k = 'b'":
             self.run_all(change, "REFRESH MATERIALIZED VIEW _sent_daily")
             eventually(lambda: contents(there, ["daily"]), contents(self.db, ["daily"]), lambda: rows(self.db, "SHOW SUBSCRIPTIONS ON public"))
+
+    def test_another_server_keeps_no_earlier_rows_of_a_view_without_a_key(self):
+        cloud = self.enterContext(node.started(sys.argv[1]))
+        there = self.enterContext(cloud.connect())
+        self.run_all(DAILY, SNAPSHOT("s", "SELECT k, max(v) FROM h GROUP BY k"))
+        for view in "daily", "s":
+            self.run_all(f"CREATE SUBSCRIPTION {view} ON public DESTINATIONS ALL '{cloud.http.replace('http://', 'cnosdb://')}' ON {view}")
+        for change in "SELECT 1", "UPDATE h SET v = v + 1", "DELETE FROM h WHERE k = 'b'":
+            self.run_all(change, "REFRESH MATERIALIZED VIEW _sent_daily", "REFRESH MATERIALIZED VIEW s")
+            for query in "SELECT day, k, max FROM daily ORDER BY 1, 2", "SELECT k, max FROM s ORDER BY 1":
+                eventually(lambda query=query: answer(there, query), answer(self.db, query), lambda: rows(self.db, "SHOW SUBSCRIPTIONS ON public"))
 
 
 class Copies(LogTest):

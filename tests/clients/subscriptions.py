@@ -222,7 +222,7 @@ class Quick(Servers):
             "'cloud' ON t FILTER_BY v + 1": "42804",
         }.items():
             self.assertEqual(refusal(self.db, f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL {rest}"), sqlstate, rest)
-        self.subscribe('"cloud" WITH (enabled = false)')
+        self.subscribe('"cloud" WITH (enabled = false, row_ids = false)')
         self.assertEqual([self.shown()[key] for key in ("state", "skipped_tables")], ["disabled", "heap"])
         self.db.execute("ALTER SUBSCRIPTION up ON d DESTINATIONS ALL 'cloud' ON t (v) FILTER_BY WHERE k = 'it''s'")
         definition = self.shown()["definition"]

@@ -323,9 +323,9 @@ fn a_tenant_that_has_used_up_what_it_may_ask_for_is_refused() {
     sql(&server, "ALTER TENANT small UNSET _limiter");
     assert_eq!(ask("SELECT count(*) FROM m").status, 200);
     sql(&server, "ALTER TENANT small SET object_config max_query_memory = '64KiB'");
-    let sorted =
-        "SELECT x FROM generate_series(1, 2000000) AS g(x) ORDER BY x % 7919, x DESC LIMIT 1000000";
-    let refused = ask(sorted);
+    // A sort would spill, but a join holds one of its sides.
+    let refused = ask("SELECT count(*) FROM generate_series(1, 2000000) AS a(x) \
+                       JOIN generate_series(1, 2000000) AS b(y) ON x * 3 = y * 7");
     let out_of_memory = refused.status == 503 || refused.body.contains("take 65536 bytes at most");
     assert!(out_of_memory, "{} {:.300}", refused.status, refused.body);
 }
