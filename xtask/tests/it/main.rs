@@ -214,6 +214,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
             "sql",
             "blob_store",
+            "protocols",
             "intake",
             "runtime",
             "session",
