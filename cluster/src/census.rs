@@ -250,7 +250,7 @@ fn placements(
     all
 }
 
-/// Returns `None` for a node that is down, or older than 0.4.0.
+/// Returns `None` for a node that does not answer.
 async fn ask(cluster: &Cluster, node: NodeId, request: CensusRequest) -> Option<CensusReply> {
     let request = CensusEnvelope::Census(request);
     let answer = cluster.peers.as_ref()?.ask(node, &request, &[], ANSWER_TIMEOUT).await;

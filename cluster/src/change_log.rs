@@ -27,8 +27,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, Command, Formats, JournalCommand, NewReader, Reader, ReaderKind, ReaderName,
-    ReaderUpdate, Readers, Reply,
+    Catalog, Command, JournalCommand, NewReader, Reader, ReaderKind, ReaderName, ReaderUpdate,
+    Readers, Reply,
 };
 use model::{DatabaseId, ErrorKind, ReplicaSetId};
 use tskv::RecordedChange;
@@ -61,15 +61,9 @@ impl ChangeLog {
     /// Creates a reader, at a cut that has all that was acknowledged before.
     ///
     /// # Errors
-    /// A name that is taken; older nodes; a replica set without a leader.
+    /// A name that is taken; a replica set without a leader.
     pub fn create_reader(&self, reader: NewReader) -> BoxFuture<'_, Result<Reader>> {
         Box::pin(async move {
-            if !self.cluster.has_transactions().await
-                || !self.cluster.enable_formats(Formats::CHANGES).await
-            {
-                let message = "the change log needs all nodes upgraded".to_owned();
-                return Err(Error::of_kind(ErrorKind::Conflict, message));
-            }
             let history = RandomState::new().hash_one(self.cluster.clock.now_ns());
             let reader = self.begin(JournalCommand::CreateReader { reader, history }).await?;
             let started = self.activate(&reader).await;

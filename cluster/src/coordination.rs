@@ -94,7 +94,7 @@ impl Cluster {
         &self.coordination.tables
     }
 
-    /// Returns the row locks of the cluster. They need [`TableLocks::are_enabled`].
+    /// Returns the row locks of the cluster.
     pub fn row_locks(&self) -> &Arc<RowLocks> {
         &self.coordination.rows
     }

@@ -1,6 +1,5 @@
 //! What can go wrong between a query and its data.
 
-use meta::{Catalog, Formats};
 use model::{BucketId, ErrorKind, NodeId, Reason};
 use serde::{Deserialize, Serialize};
 
@@ -259,33 +258,20 @@ impl Error {
     }
 }
 
-/// An error in a message that has no names for its fields, so that older nodes cannot skip one.
+/// An error on its way to another node: its kind, its message and its reason.
 // FORMAT: docs/formats/rpc.md, v3
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-pub enum SentFailure {
-    /// As all nodes send it once they are upgraded.
-    WithReason(ErrorKind, String, Reason),
-    /// As nodes up to 0.3.0 send and read it.
-    Plain(ErrorKind, String),
-}
+pub struct SentFailure(ErrorKind, String, #[serde(default)] Option<Reason>);
 
 impl SentFailure {
-    /// Returns an error in the form that all nodes of a catalog read.
-    pub fn of(error: &Error, catalog: &Catalog) -> Self {
-        match catalog.uses_formats(Formats::REASONS) {
-            true => Self::WithReason(error.kind(), error.to_string(), error.reason()),
-            false => Self::Plain(error.kind(), error.to_string()),
-        }
+    /// Returns the form in which an error is sent.
+    pub fn of(error: &Error) -> Self {
+        Self(error.kind(), error.to_string(), Some(error.reason()))
     }
 
     /// Returns the error that another node has sent.
     pub fn into_error(self) -> Error {
-        match self {
-            Self::WithReason(kind, message, reason) => Error::Remote { kind, reason, message },
-            Self::Plain(kind, message) => {
-                Error::Remote { kind, reason: Reason::of_older_node(kind, &message), message }
-            }
-        }
+        let Self(kind, message, reason) = self;
+        Error::Remote { kind, reason: reason.unwrap_or(Reason::Other), message }
     }
 }

@@ -58,15 +58,7 @@ mod vnode_access;
 
 use std::time::Duration;
 
-use meta::{Catalog, Formats};
-
 /// The name of upkeep's messages in `log.filter`.
 const LOG_TARGET: &str = "cluster::upkeep";
 /// A vnode nobody used for so long gets its idle compaction.
 const COLD: Duration = Duration::from_secs(120);
-
-/// Returns whether every node reads files with window states.
-pub(crate) fn all_read_states(catalog: &Catalog) -> bool {
-    catalog.has_transactions()
-        || catalog.nodes().all(|node| node.reads.catalog >= Formats::WINDOW_STATES)
-}

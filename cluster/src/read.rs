@@ -160,18 +160,6 @@ impl Scan {
         }
     }
 
-    /// Returns whether a node of 0.3.0 or earlier reads. It sorts all tags as strings, and its
-    /// stages yield only stored types.
-    pub fn is_of_older_node(&self) -> bool {
-        match self {
-            Self::Here(_) => false,
-            Self::There(scan) => !scan.has_typed_scans(),
-            Self::Widened(scan) => scan.stored.is_of_older_node(),
-            Self::Sifted(scan) => scan.stored.is_of_older_node(),
-            Self::Decoded(scan) => scan.stored.is_of_older_node(),
-        }
-    }
-
     /// Returns what is known of the rows without reading them; `None` where only reading tells.
     pub fn exact(&self) -> Option<ExactCounts> {
         match self {
@@ -250,7 +238,7 @@ impl Scan {
     pub fn times_held(&self) -> Option<TimeRange> {
         match self {
             Self::Here(scan) => Some(scan.times_held().unwrap_or(TimeRange::EMPTY)),
-            Self::There(scan) => scan.times_held(),
+            Self::There(scan) => Some(scan.times_held()),
             Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => None,
         }
     }
@@ -259,8 +247,8 @@ impl Scan {
     pub fn within(mut self, times: TimeRange) -> Option<Self> {
         match &mut self {
             Self::Here(scan) => scan.narrow(times),
-            Self::There(scan) if scan.times_held().is_some() => scan.narrow(times),
-            Self::There(_) | Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => return None,
+            Self::There(scan) => scan.narrow(times),
+            Self::Widened(_) | Self::Sifted(_) | Self::Decoded(_) => return None,
         }
         Some(self)
     }

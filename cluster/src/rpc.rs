@@ -69,7 +69,6 @@ pub(crate) enum Response<T> {
     Failed {
         kind: ErrorKind,
         message: String,
-        /// Nodes up to 0.3.0 send none.
         #[serde(default)]
         reason: Option<model::Reason>,
     },
@@ -156,8 +155,7 @@ impl<T: Debug> Response<T> {
     pub(crate) fn into_error(self) -> Error {
         match self {
             Self::Failed { kind, message, reason } => {
-                let reason = reason.unwrap_or_else(|| model::Reason::of_older_node(kind, &message));
-                Error::Remote { kind, reason, message }
+                Error::Remote { kind, reason: reason.unwrap_or(model::Reason::Other), message }
             }
             Self::NotLeader { leader } => {
                 let leader = leader.map(|node| (0, node));

@@ -267,8 +267,6 @@ impl Cluster {
                 return Ok(catalog);
             };
             let (now, nodes) = (self.clock.now_ns(), Vec::new());
-            // This writer does not wait, but the limit may be lifted for it.
-            self.pause_before_bucket(&catalog, database, now).await;
             self.meta.submit(&Command::CreateBucket { database, time, nodes, now }).await?;
         }
     }
@@ -292,27 +290,14 @@ impl Cluster {
                 let Some(time) = missing_bucket(&catalog, database, times) else {
                     return Ok(None);
                 };
-                if let Some(pause) = self.pause_before_bucket(&catalog, database, now).await {
+                let limited = catalog.database_by_id(database).filter(|it| !it.has_long_buckets());
+                if let Some(pause) = limited.and_then(|it| meta::pause_before_bucket(it, now)) {
                     return Ok(Some(pause));
                 }
                 let create = Command::CreateBucket { database, time, nodes: Vec::new(), now };
                 self.meta.submit(&create).await?;
             }
         })
-    }
-
-    /// Returns how long a database gets no more buckets for loads. For long buckets it lifts that limit, if it can.
-    async fn pause_before_bucket(
-        &self,
-        catalog: &Catalog,
-        database: DatabaseId,
-        now: i64,
-    ) -> Option<Duration> {
-        let found = catalog.database_by_id(database)?;
-        let pause = meta::pause_before_bucket(found, now)?;
-        let is_lifted =
-            found.has_long_buckets() && self.enable_formats(meta::Formats::LONG_BUCKETS).await;
-        (!is_lifted).then_some(pause)
     }
 
     /// Encodes rows under the next id of their replica set.

@@ -532,11 +532,6 @@ impl Catalog {
         self.counters.cluster
     }
 
-    /// Returns whether the formats of transactions are in use: all nodes read them.
-    pub fn has_transactions(&self) -> bool {
-        self.counters.transactions
-    }
-
     /// Returns a tenant by name.
     pub fn tenant(&self, name: &str) -> Option<&Arc<Tenant>> {
         self.named_tenant(name).filter(|tenant| tenant.drop_at.is_none())

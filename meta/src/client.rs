@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::catalog::Catalog;
-use crate::command::{Command, Formats, Reply};
+use crate::command::{Command, Reply};
 use crate::error::{Error, Result};
 use crate::lease::Lease;
 use crate::limits::RateGroup;
@@ -113,12 +113,12 @@ impl MetaClient {
         })
     }
 
-    /// Returns a ticket if the command needs one to be sent again, and all nodes keep receipts.
+    /// Returns a ticket if the command needs one to be sent again.
     fn ticket_for(&self, command: &Command) -> Option<Ticket> {
         let catalog = self.catalog.borrow();
         let is_needed = self.transport.is_some() && !command.is_repeatable();
-        (is_needed && catalog.uses_formats(Formats::RECEIPTS))
-            .then(|| Ticket::new(catalog.version()))
+        // Before that, the log must stay readable for the release that wrote the directory.
+        (is_needed && catalog.is_upgraded()).then(|| Ticket::new(catalog.version()))
     }
 
     /// Hears of what others have changed, for who did not find what may have been made this moment.

@@ -49,9 +49,9 @@ pub enum Command {
     },
     /// Hands out a number that no other session of writers has or will have.
     NewSession,
-    /// Allows the formats of transactions, and refuses nodes that do not read them from now on.
+    /// Turns on version 4 of [`Formats::catalog`]. Only releases up to 0.5.0 send it.
     EnableTransactions,
-    /// The same for a later version of [`Formats::catalog`], from 5 on.
+    /// Turns on a later version, and refuses the nodes that do not read it from now on.
     EnableFormats(u32),
     /// Commits a prepared transaction, unless it was aborted.
     Commit(Commit),
@@ -87,7 +87,7 @@ pub enum Command {
         /// The table that gets them instead of its own.
         to: TableId,
     },
-    /// Gives a table the object id of the dropped one that it replaces. Needs [`Formats::OBJECT_IDS`].
+    /// Gives a table the object id of the dropped one that it replaces.
     KeepObjectId {
         /// The new table.
         table: TableId,
@@ -217,7 +217,7 @@ pub enum Command {
         /// Whether rows have no key, so that each is kept.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keyless: bool,
-        /// The name of the key, if one is given. Older nodes ignore it.
+        /// The name of the key, if one is given.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         key_name: Option<String>,
     },
@@ -399,25 +399,25 @@ pub enum Command {
         /// The nodes that can take vnodes, best first; filled in by the meta member that leads.
         nodes: Vec<NodeId>,
     },
-    /// Changes cold storage. Needs [`Formats::LAKE`].
+    /// Changes cold storage.
     Cold(ColdCommand),
-    /// Changes cuts or readers. Needs [`Formats::CHANGES`].
+    /// Changes cuts or readers.
     Journal(crate::JournalCommand),
-    /// Changes the role of the cluster, or advances a standby. Needs [`Formats::CHANGES`].
+    /// Changes the role of the cluster, or advances a standby.
     Role(crate::RoleCommand),
-    /// Notes that the cluster was moved or copied. Needs [`Formats::OWNERSHIP`].
+    /// Notes that the cluster was moved or copied.
     Ownership(crate::OwnershipCommand),
-    /// Begins, advances or ends a job. Needs [`Formats::JOBS`].
+    /// Begins, advances or ends a job.
     Job(crate::JobCommand),
-    /// Changes a scheduled job, or records its run. Needs [`Formats::SCHEDULED_JOBS`].
+    /// Changes a scheduled job, or records its run.
     ScheduledJob(crate::ScheduledJobCommand),
-    /// Records or checks what definitions use. Needs [`Formats::USES`].
+    /// Records or checks what definitions use.
     Uses(crate::UsesCommand),
-    /// Changes the ledger of expiry. Needs [`Formats::EXPIRY`].
+    /// Changes the ledger of expiry.
     Expiry(crate::ExpiryCommand),
-    /// Changes the owner or the grants of an object. Needs [`Formats::POSTGRES_MODE`].
+    /// Changes the owner or the grants of an object.
     Acl(crate::SecurableName, AclCommand),
-    /// Changes the databases or the roles of an instance. Needs [`Formats::POSTGRES_MODE`].
+    /// Changes the databases or the roles of an instance.
     Instance(InstanceCommand),
     /// Makes a placement policy.
     CreatePolicy {
@@ -565,7 +565,7 @@ impl Command {
 /// A change of a database's options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DatabaseChange {
-    /// Another name, also for its retention policies. Needs [`Formats::USES`].
+    /// Another name, also for its retention policies.
     Name(String),
     /// Another life time of rows.
     Ttl(model::time::Span),
@@ -573,7 +573,7 @@ pub enum DatabaseChange {
     TtlGrace(TtlGrace),
     /// Another, fixed number of shards in new buckets.
     Shards(u32),
-    /// Lets the number of shards grow by itself. Needs [`Formats::AUTO_SHARDS`].
+    /// Lets the number of shards grow by itself.
     AutoShards,
     /// At least so many shards in new buckets, unless the number is fixed.
     GrowShards(u32),
@@ -594,7 +594,7 @@ pub enum DatabaseChange {
     MaxMemcache(u64),
     /// Other bytes of the log that vnodes may hold back.
     WalMaxFile(u64),
-    /// Whether the log is synced before each acknowledgement. Needs [`Formats::DEFERRED_SYNC`].
+    /// Whether the log is synced before each acknowledgement.
     WalSync(bool),
     /// Another placement policy, of new vnodes, or none.
     Placement(Option<PolicyId>),
@@ -602,9 +602,9 @@ pub enum DatabaseChange {
     Windows(bool),
     /// Other states that outlive the rows.
     Downsample(Downsample),
-    /// Another size by which the oldest buckets expire, or none. Needs [`Formats::QUOTAS`].
+    /// Another size by which the oldest buckets expire, or none.
     MaxSize(Option<u64>),
-    /// Another limit for times in the future, or none. Needs [`Formats::QUOTAS`].
+    /// Another limit for times in the future, or none.
     MaxFuture(Option<i64>),
 }
 

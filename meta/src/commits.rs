@@ -26,11 +26,11 @@ pub struct Commit {
     pub next: u64,
     /// The lower numbers that are neither aborted nor resolved everywhere, ascending.
     pub unfinished: Vec<u64>,
-    /// The replica sets that have prepared it. Older nodes ignore them.
+    /// The replica sets that have prepared it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sets: Vec<ReplicaSetId>,
     /// The term of the leader that keeps its table locks; a leader of another term refuses it. It is
-    /// sent only with `Formats::TABLE_LOCKS`, and is not logged.
+    /// not logged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock_term: Option<u64>,
 }

@@ -265,12 +265,10 @@ impl Discovery {
     }
 }
 
-/// Returns the addresses of members that keep the catalog. A node of 0.2.0 refuses the question, and
-/// may be one.
+/// Returns the addresses of members that keep the catalog.
 fn keepers(answers: &[Greeted]) -> Vec<String> {
-    let keeps = |answer: &Result<Greeting, CallError>| match answer {
-        Ok(greeting) => greeting.stage == Stage::Member && greeting.keeps_catalog,
-        Err(error) => matches!(error, CallError::Refused(_)),
+    let keeps = |answer: &Result<Greeting, CallError>| {
+        answer.as_ref().is_ok_and(|node| node.stage == Stage::Member && node.keeps_catalog)
     };
     answers.iter().filter(|(_, answer)| keeps(answer)).map(|(addr, _)| addr.clone()).collect()
 }

@@ -13,7 +13,7 @@ pub enum Error {
         kind: ErrorKind,
         /// Names the object.
         message: String,
-        /// Read it by [`Error::reason`]: leaders up to 0.3.0 send none.
+        /// Read it by [`Error::reason`].
         #[serde(default)]
         reason: Option<Reason>,
     },
@@ -44,9 +44,7 @@ impl Error {
     /// Returns why it failed.
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Refused { kind, message, reason } => {
-                reason.unwrap_or_else(|| Reason::of_older_node(*kind, message))
-            }
+            Self::Refused { reason, .. } => reason.unwrap_or_default(),
             Self::Unavailable(_) | Self::Unknown(_) | Self::Corrupt(_) => Reason::Other,
         }
     }

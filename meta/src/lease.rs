@@ -186,14 +186,10 @@ impl MetaClient {
     /// Returns the end of a lease that the leader has granted, once the cache is as new as its catalog.
     async fn ask_for_lease(&self, node: NodeId, was_granted: &AtomicBool) -> Option<Instant> {
         let sent = Instant::now();
-        let (version, duration) = match self.ask(request(LeaseRequest::Grant(node))).await.ok()? {
-            Response::Leased(version) => (version, LEASE),
-            // An older release grants nothing: its answer serves the statements that wait now.
-            Response::Version(version) => (version, Duration::ZERO),
-            _ => return None,
-        };
+        let answer = self.ask(request(LeaseRequest::Grant(node))).await.ok()?;
+        let Response::Leased(version) = answer else { return None };
         was_granted.store(true, Ordering::Relaxed);
-        self.wait_for(version, sent + SLOW_RENEWAL_TIMEOUT).await.ok().map(|()| sent + duration)
+        self.wait_for(version, sent + SLOW_RENEWAL_TIMEOUT).await.ok().map(|()| sent + LEASE)
     }
 }
 

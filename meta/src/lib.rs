@@ -21,6 +21,7 @@
 //! | `discovery` | whether a node that starts joins a cluster or founds one              |
 //! | `votes`   | which members vote                                                      |
 //! | `stewardship` | what the leader changes by itself: formats, defaults, lost nodes    |
+//! | `upgrade` | the wait of a stopped, older cluster for all of its nodes               |
 //! | `service` | what members do for other nodes                                         |
 //! | `placement` | which nodes get new vnodes                                            |
 //! | `limits`  | what a tenant may have and ask for                                      |
@@ -53,6 +54,7 @@ mod service;
 mod stewardship;
 mod store;
 mod timetable;
+mod upgrade;
 mod verify;
 mod votes;
 
@@ -122,4 +124,5 @@ pub use stewardship::LeaderSettings;
 pub use store::MetaStore;
 pub use store::engine::{Durability, Edit, Family, StoreEngine};
 pub use timetable::{Outcome, Run, Timetable};
+pub use upgrade::check_may_join;
 pub use verify::{Damage, read_catalog, verify};

@@ -26,7 +26,7 @@ pub struct ObjectLimits {
     /// Series of its vnodes together, on each node.
     #[serde(default)]
     pub series: Option<u64>,
-    /// Tables and views. This and the following need [`crate::Formats::QUOTAS`].
+    /// Tables and views.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<u32>,
     /// Buckets of all its databases.
@@ -51,12 +51,7 @@ impl ObjectLimits {
         self.cpu_weight.unwrap_or(Self::DEFAULT_CPU_WEIGHT)
     }
 
-    /// Returns whether a limit is set that needs [`crate::Formats::QUOTAS`].
-    pub fn needs_quota_formats(&self) -> bool {
-        self.named_quotas().next().is_some()
-    }
-
-    /// Returns the limits with their names in SQL. Those of [`crate::Formats::QUOTAS`] are listed only
+    /// Returns the limits with their names in SQL. The quotas of tables, buckets, disk and CPU are listed only
     /// if they are set, because programs compare the list.
     pub fn named(&self) -> impl Iterator<Item = (&'static str, Option<u64>)> + use<> {
         let always = [

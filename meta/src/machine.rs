@@ -20,7 +20,6 @@ use crate::error::{Error, Result};
 use crate::journal::{JournalAnswer, JournalQuery};
 use crate::store::MetaStore;
 use entry::{Entry, SideState};
-pub(crate) use split_rows::PARTS_MIN;
 use split_rows::{Assembly, SplitRows};
 
 /// Changes that who follows the catalog may lag behind.

@@ -57,7 +57,7 @@ pub(crate) enum Request {
     Nodes { passed_on: bool },
     /// Tokens of a tenant's rate.
     Draw { tenant: TenantId, group: RateGroup, wanted: u64, passed_on: bool },
-    /// How often was the catalog changed? Older releases ignore `lease`.
+    /// How often was the catalog changed?
     Version {
         passed_on: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -47,20 +47,19 @@ pub(crate) async fn run(service: Arc<MetaService>, client: MetaClient, settings:
 fn next_command(service: &MetaService, settings: LeaderSettings) -> Option<Command> {
     let catalog = service.catalog();
     catalog.node(service.node)?;
-    let others = catalog.nodes().filter(|node| node.id != service.node);
+    let others = catalog.nodes().filter(|node| node.id != service.node && !node.is_replaced);
     let read_by_all =
         others.map(|node| service.formats_of(node).catalog).fold(Formats::OWN.catalog, u32::min);
-    if read_by_all < Formats::NODE_TLS && !catalog.uses_formats(Formats::NODE_TLS) {
-        return None;
-    }
-    if !catalog.uses_formats(read_by_all) {
+    if read_by_all >= Formats::PREVIOUS_RELEASE && !catalog.uses_formats(read_by_all) {
         return Some(Command::EnableFormats(read_by_all));
     }
-    if let Some(id) = abandoned_job(service, &catalog, settings) {
-        return Some(Command::Job(JobCommand::Undo(id)));
-    }
-    if catalog.configured_replicas() != settings.default_replicas {
-        return Some(Command::SetDefaultReplicas(settings.default_replicas));
+    if catalog.is_upgraded() {
+        if let Some(id) = abandoned_job(service, &catalog, settings) {
+            return Some(Command::Job(JobCommand::Undo(id)));
+        }
+        if catalog.configured_replicas() != settings.default_replicas {
+            return Some(Command::SetDefaultReplicas(settings.default_replicas));
+        }
     }
     let is_lost = |node: &Node| {
         node.roles.is_query_only() && service.silence_of(node.id) >= settings.lost_after
@@ -77,7 +76,7 @@ fn abandoned_job(
     catalog: &Catalog,
     settings: LeaderSettings,
 ) -> Option<TableId> {
-    if !catalog.uses_formats(Formats::JOBS) || catalog.is_read_only() {
+    if catalog.is_read_only() {
         return None;
     }
     let is_lost =

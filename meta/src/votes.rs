@@ -151,7 +151,7 @@ async fn answers(transport: &dyn Transport, own: NodeId, member: u64) -> bool {
     }
     let patience = transport.round_trip().stretch(ANSWER_TIMEOUT);
     let asked = transport.call(NodeId(member), CACHE, encode(&0_u64), patience).await;
-    // A node of 0.2.0 lacks the service.
+    // A node that is opening its catalog does not offer the service yet.
     matches!(asked, Ok(_) | Err(CallError::Refused(_)))
 }
 

@@ -33,7 +33,7 @@ pub(crate) fn due(catalog: &Catalog) -> Vec<Arc<dyn Task>> {
     let records = catalog.sources().chain(catalog.subscriptions());
     for record in records.filter(|one| !catalog.is_paused(one)) {
         let definition = &record.definition;
-        // Older nodes choose the node by the same text.
+        // Nodes of all releases must choose the node by the same text.
         let place = |number: i64| Place::OneNode(format!("{} {number}", definition.name));
         if definition.kind == ScheduleKind::Subscription {
             if let Some(one) = Subscription::of(definition).ok().filter(Subscription::is_enabled) {

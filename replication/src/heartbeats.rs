@@ -5,7 +5,7 @@
 //! own heartbeats stop. They resume as soon as the leader is not quiet, or a member refuses.
 //!
 //! A member confirms only a beat that tells it nothing new, so a beat changes no state of Raft and opens no member.
-//! A node of 0.4.0 refuses the whole message, and so keeps getting openraft's heartbeats.
+//! A node that refuses the whole message keeps getting openraft's heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};

@@ -11,14 +11,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meta::{
-    Catalog, Command, Discovery, Formats, MetaClient, MetaNode, NewNode, Newcomer, NodeRoles,
-};
+use meta::{Command, Discovery, Formats, MetaClient, MetaNode, NewNode, Newcomer, NodeRoles};
 use model::NodeId;
 use query::{QueryRuntime, StageNetwork};
 use replication::grpc::{GrpcTransport, Handshaker, Mounts, NodeNumber, RpcServer};
 use replication::transport::{NodeNetwork, Services};
-use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tskv::disk::Disk;
 
@@ -140,7 +137,6 @@ impl Membership {
         let node = joiner.take_number().await?;
         let meta = joiner.open_catalog(node).await?;
         let (own, client) = (joiner.new_node(node), meta.client());
-        tasks.spawn(require_tls_once_upgraded(client.watch(), Arc::clone(&rpc.handshaker)));
         if let Err(failure) = joiner.register(&meta, node).await {
             rpc.close().await;
             meta.close().await;
@@ -293,16 +289,6 @@ fn lost_after(config: &Config) -> Duration {
     Duration::from_secs(seconds.min(u32::MAX.into()))
 }
 
-/// Ends plain connections as soon as the catalog says that all nodes use TLS.
-async fn require_tls_once_upgraded(
-    mut catalog: watch::Receiver<Arc<Catalog>>,
-    handshaker: Arc<Handshaker>,
-) {
-    if catalog.wait_for(|catalog| catalog.uses_formats(Formats::NODE_TLS)).await.is_ok() {
-        handshaker.require_tls();
-    }
-}
-
 async fn submit(client: &MetaClient, command: Command) -> Result<(), String> {
     client.submit(&command).await.map(drop).map_err(|error| error.to_string())
 }
@@ -312,6 +298,11 @@ async fn set_defaults(client: &MetaClient, config: &Config) -> Result<(), String
     let (catalog, replicas) = (client.catalog(), config.cluster.default_replicas);
     if catalog.nodes().count() < 2 && !catalog.uses_formats(Formats::OWN.catalog) {
         submit(client, Command::EnableFormats(Formats::OWN.catalog)).await?;
+    }
+    if !client.catalog().is_upgraded() {
+        return Err("the data directory is of a cluster that is not upgraded yet: set rpc_addr, \
+                    and start all of its nodes"
+            .to_owned());
     }
     if catalog.configured_replicas() != replicas {
         submit(client, Command::SetDefaultReplicas(replicas)).await?;

@@ -62,6 +62,22 @@ class Link:
         self.loop.call_at(max(self.loop.time(), self.free_at[direction]) + 2 * self.delay, writer.close)
 
 
+def released_binary(variable, release):
+    path = os.environ.get(variable, "")
+    assert os.path.isfile(path), f"set {variable} to the path of the binary of {release}"
+    return os.path.abspath(path)
+
+
+def last_binary():
+    """Returns the only release whose nodes may run beside those of this one."""
+    return released_binary("CNOSDB_LAST_BINARY", "0.5.0")
+
+
+def old_binary(release):
+    """Returns an earlier release, whose data this one opens."""
+    return released_binary("CNOSDB_OLD_BINARY", release)
+
+
 def environment(may_found):
     """Returns the variables of a node. Releases without `--found` would refuse the flag, but ignore its variable."""
     return {**os.environ, "CNOSDB_FOUND": "true" if may_found else "false"}
@@ -73,8 +89,8 @@ class Node:
         self.number = len(cluster.nodes) + 1
         self.folder = cluster.folder / f"node{self.number}"
         self.folder.mkdir()
-        # Three replicas of every database would triple the cost of most tests. 0.2.0 lacks the setting.
-        if "default_replicas" not in settings and str(self.binary) != os.environ.get("CNOSDB_OLD_BINARY"):
+        # Three replicas of every database would triple the cost of most tests.
+        if "default_replicas" not in settings:
             settings = f"default_replicas = 1\n{settings}"
         (self.folder / "settings.toml").write_text(f"[cluster]\nbalance_seconds = 86400\n{settings}")
         # The port stays bound, so that nobody else is given it while the node is down.

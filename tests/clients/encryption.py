@@ -1,18 +1,13 @@
 """Traffic between nodes is encrypted, and its secrets and certificates change while the nodes run.
 
     encryption.py CNOSDB_BINARY [CLASS]…
-
-With CNOSDB_OLD_BINARY, the binary of 0.2.0, it also tests that a rolling upgrade turns TLS on.
 """
 
-import os
 import signal
 import subprocess
-import unittest
 
-from pods import TAG, Pod, PodTest, eventually, main, start
+from pods import TAG, Pod, PodTest, eventually, main
 
-OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
 OLD, NEW = "s" * 32, "n" * 32
 
 
@@ -91,35 +86,6 @@ class Certificates(PodTest):
         eventually(lambda: all("TLS between nodes" in pod.log() for pod in (foreign, bare)))
         second.connect().execute("CREATE DATABASE d WITH REPLICA 2")
         self.assertEqual(len(second.nodes()), 2)
-
-
-@unittest.skipUnless(OLD_BINARY, "needs the binary of 0.2.0")
-class Upgrade(PodTest):
-    def test_the_last_upgraded_node_ends_plain_traffic_for_good(self):
-        *pods, late = self.pods(4)
-        for pod in *pods, late:
-            pod.binary = OLD_BINARY
-            (pod.folder / "settings.toml").write_text("")
-        start_behind_links(pods)
-        pods[0].connect().execute("ALTER DATABASE public SET REPLICA 3")
-        with self.writing(pods):
-            self.assertTrue(has_read_a_tag(pods))
-            for pod in pods:
-                self.assertFalse(any("EnableFormats" in one.log() for one in pods))
-                pod.stop(signal.SIGTERM)
-                pod.binary = self.cluster.binary
-                pod.start()
-                self.go_on()
-            eventually(lambda: any("EnableFormats" in pod.log() for pod in pods))
-            pods[0].connect().execute("CREATE TABLE seen_by_all (v BIGINT)")
-            for pod in pods:
-                pod.link.seen.clear()
-        self.assertFalse(has_read_a_tag(pods))
-        for pod in pods:
-            pod.stop()
-        start(*pods)
-        late.launch()
-        eventually(lambda: all("the other end uses no TLS" in pod.log() for pod in pods))
 
 
 main()

@@ -1,11 +1,9 @@
 """Expiry loses nothing that windows, copies and subscribers must keep: expiry.py CNOSDB_BINARY [TEST…]
 
-`make test-all` runs all classes but ThreeNodes and Upgrade.
+`make test-all` runs all classes but ThreeNodes.
 """
 
-import os
 import shutil
-import signal
 import subprocess
 import sys
 import unittest
@@ -15,12 +13,8 @@ import feed_kit
 import node
 import psycopg
 import publications
-import servers
 import subscriptions
 from feed_kit import SESSION, contents, eventually
-from log_kit import LogTest
-from pods import Pod
-from switches import LAST_BINARY
 
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, v int, w int"
 KEYED = f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k))"
@@ -624,47 +618,6 @@ class Subscriber(publications.Publisher):
         run(self.db, "BEGIN", "ALTER TABLE t SET (timescaledb.compress_segmentby = 'k')", fill("c", "1, 1"), "COMMIT")
         run(self.db, "DELETE FROM t WHERE k = 'b'", fill("d", "1, 1"))
         self.wait(lambda: dict(contents(self.pg, "t", "k")), {"t ('a',)": 20, "t ('c',)": 1, "t ('d',)": 1})
-
-
-@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY, of 0.3.0")
-class Upgrade(LogTest):
-    def test_beside_older_nodes_a_series_table_changes_but_gets_no_rules(self):
-        (older,) = self.cluster(binary=LAST_BINARY)
-        newer = Pod(older.cluster, roles="data,query")
-        newer.seeds, newer.binary = [older], os.path.abspath(sys.argv[1])
-        newer.start()
-        db = newer.connect()
-        run(db, f"CREATE TABLE h ({COLUMNS}) {CHUNKS}", f"CREATE TABLE t ({COLUMNS})", fill())
-        run(db, "ALTER TABLE t ADD x int DEFAULT 1, DROP w, RENAME v TO n", "ALTER TABLE t ADD PRIMARY KEY (time, k)")
-        for change in "t SET (drop_after = '1 day')", "t ADD CHECK (n > 0)", "t ALTER n TYPE text", "h ADD g int GENERATED ALWAYS AS (v) STORED":
-            self.assertRaises(psycopg.errors.ObjectNotInPrerequisiteState, db.execute, f"ALTER TABLE {change}")
-        self.assertEqual(count(older.connect(), "t WHERE x = n"), 20)
-
-    def test_beside_older_nodes_a_drop_waits_and_a_policy_is_not_sent(self):
-        (leader,), (cloud_pod,) = self.cluster(binary=LAST_BINARY), self.cluster()
-        # Policies run on the leader of the catalog, and 0.3.0 sends their drops under a TTL as deletes.
-        older = Pod(leader.cluster, roles="data,query")
-        older.seeds = [leader]
-        older.start()
-        leader.stop(signal.SIGTERM)
-        leader.binary = os.path.abspath(sys.argv[1])
-        leader.start()
-        run(leader.connect(), "CREATE DATABASE d WITH TTL '100d'")
-        run(cloud_pod.connect(), "CREATE DATABASE d")
-        db, cloud = (pod.connect(options=SESSION) for pod in (leader, cloud_pod))
-        address = cloud_pod.http.replace("http", "cnosdb")
-        run(db, f"{KEYED} {CHUNKS}", fill(), f"CREATE SUBSCRIPTION up ON d DESTINATIONS ALL '{address}' WITH (deletes = true)")
-        pg = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True, options="-c search_path=d"))
-        run(db, "CREATE PUBLICATION p FOR TABLE t")
-        run(pg, "CREATE SCHEMA d", KEYED, f"CREATE SUBSCRIPTION s CONNECTION '{older.url}' PUBLICATION p")
-        eventually(lambda: [len(contents(copy, "t")) for copy in (cloud, pg)], [20, 20])
-        run(db, DROP)
-        self.assertIn("until all nodes are upgraded", " ".join(db.warnings))
-        run(db, POLICY)
-        eventually(lambda: count(db), 5)
-        run(db, fill("after", "1, 1"))
-        eventually(lambda: [count(copy, "t WHERE k = 'after'") for copy in (cloud, pg)], [1, 1])
-        self.assertEqual([count(cloud), count(pg)], [21, 21])
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@
 CNOSDB_DDL_ROUNDS sets the rounds of random DDL beside pauses and kills. CNOSDB_LARGE_WRITE_MIB is the size of a write
 that must cause no election on slow links. With CNOSDB_STALL_SLACK_SECONDS=0, a paused node may block writers for less
 than 6 s, and a lost leader of the catalog may block transactions for less than 4 s.
+`RollingUpgrade` needs 0.5.0 as CNOSDB_LAST_BINARY.
 """
 
 import base64
@@ -24,14 +25,13 @@ import urllib.request
 
 import psycopg
 import servers
-from clusters import Cluster, rows, until
+from clusters import Cluster, last_binary, rows, until
 
 BINARY = os.path.abspath(sys.argv[1])
 DDL_ROUNDS = int(os.environ.get("CNOSDB_DDL_ROUNDS", "0"))
 LARGE_WRITE_MIB = int(os.environ.get("CNOSDB_LARGE_WRITE_MIB", "0"))
 #: A debug build beside other tests gets more time than the goals allow, but less than a lease for each request takes.
 STALL_SLACK_SECONDS = float(os.environ.get("CNOSDB_STALL_SLACK_SECONDS", "3"))
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 #: With more waiting threads for each core, a node may stand still for as long as the silence before an election.
 LOAD_PER_CORE_MAX = 3
 STALE = "cannot reach a leader of the catalog"
@@ -405,10 +405,9 @@ class RowLocks(unittest.TestCase):
         self.holder.execute("COMMIT")
 
 
-@unittest.skipUnless(LAST_BINARY, "needs the binary of the last release")
 class RollingUpgrade(unittest.TestCase):
     def test_writers_lose_nothing_while_nodes_are_replaced_one_by_one(self):
-        with Cluster(LAST_BINARY) as cluster:
+        with Cluster(last_binary()) as cluster:
             nodes, acknowledged, values = [cluster.add() for _ in range(3)], set(), itertools.count()
             nodes[0].connect().execute("CREATE DATABASE d WITH REPLICA 3 SHARD 2; CREATE TABLE d.t (v BIGINT, s STRING, TAGS(k))")
 

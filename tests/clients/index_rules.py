@@ -1,14 +1,10 @@
 """All writers compute the same keys of an index, and an upgrade rebuilds the indexes of earlier versions.
 
 index_rules.py CNOSDB_BINARY [CLASS]…
-
-`RollingUpgrade` runs only if it is named, and needs the binary of 0.2.0 in CNOSDB_OLD_BINARY.
 """
 
-import os
 import pathlib
 import shutil
-import signal
 import subprocess
 import sys
 import tarfile
@@ -45,27 +41,6 @@ def define_old(db):
     for number, zone in enumerate(["Asia/Tokyo", "America/Lima", "UTC"]):
         db.execute(f"SET TIME ZONE '{zone}'")
         db.execute(LOCAL.format(number))
-
-
-class WithChecks(unittest.TestCase):
-    def is_valid(self, db):
-        return db.execute("SELECT indisvalid FROM pg_index WHERE indexrelid = 'old.one_a_day'::regclass").fetchone()[0]
-
-    def check_rebuilt(self, db):
-        """The duplicates stay and are found, and no new one comes while any of them is there."""
-        self.assertEqual(outcome(db, "INSERT INTO old.o VALUES (2, '{t,f}')"), "23505")
-        self.assertFalse(self.is_valid(db))
-        self.assertEqual(outcome(db, "REINDEX INDEX old.one_a_day"), "23505")
-        db.execute(OTHER_SETTINGS)
-        for order in [0, 1, 2], [2, 1, 0], [1, 0, 2]:
-            with db.transaction(force_rollback=True):
-                for at, gone in enumerate(order):
-                    self.assertEqual(outcome(db, "SELECT id FROM old.days WHERE site = 7 ORDER BY id"), sorted(zip(order[at:])))
-                    self.assertEqual(db.execute(LOCAL.format(9) + " ON CONFLICT DO NOTHING").rowcount, 0)
-                    db.execute(f"UPDATE old.days SET site = {gone} WHERE id = {gone}" if at else f"DELETE FROM old.days WHERE id = {gone}")
-                db.execute(LOCAL.format(9))
-        db.execute("DELETE FROM old.days WHERE id < 2; REINDEX TABLE old.days")
-        self.assertEqual((self.is_valid(db), outcome(db, LOCAL.format(9))), (True, "23505"))
 
 
 class Settings(unittest.TestCase):
@@ -114,11 +89,30 @@ class Settings(unittest.TestCase):
             self.assertEqual(outcome(self.usual, statement), wanted, statement)
 
 
-class Upgrade(WithChecks):
+class Upgrade(unittest.TestCase):
     def setUp(self):
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         with tarfile.open(FIXTURES / "old_keys.tar.xz") as archive:
             archive.extractall(self.folder, filter="data")
+
+    def is_valid(self, db):
+        return db.execute("SELECT indisvalid FROM pg_index WHERE indexrelid = 'old.one_a_day'::regclass").fetchone()[0]
+
+    def check_rebuilt(self, db):
+        """The duplicates stay and are found, and no new one comes while any of them is there."""
+        self.assertEqual(outcome(db, "INSERT INTO old.o VALUES (2, '{t,f}')"), "23505")
+        self.assertFalse(self.is_valid(db))
+        self.assertEqual(outcome(db, "REINDEX INDEX old.one_a_day"), "23505")
+        db.execute(OTHER_SETTINGS)
+        for order in [0, 1, 2], [2, 1, 0], [1, 0, 2]:
+            with db.transaction(force_rollback=True):
+                for at, gone in enumerate(order):
+                    self.assertEqual(outcome(db, "SELECT id FROM old.days WHERE site = 7 ORDER BY id"), sorted(zip(order[at:])))
+                    self.assertEqual(db.execute(LOCAL.format(9) + " ON CONFLICT DO NOTHING").rowcount, 0)
+                    db.execute(f"UPDATE old.days SET site = {gone} WHERE id = {gone}" if at else f"DELETE FROM old.days WHERE id = {gone}")
+                db.execute(LOCAL.format(9))
+        db.execute("DELETE FROM old.days WHERE id < 2; REINDEX TABLE old.days")
+        self.assertEqual((self.is_valid(db), outcome(db, LOCAL.format(9))), (True, "23505"))
 
     def test_the_first_start_rebuilds_the_indexes_before_it_takes_clients(self):
         (self.folder / "settings").write_text("")
@@ -147,28 +141,5 @@ class Upgrade(WithChecks):
                 self.check_rebuilt(db)
 
 
-@unittest.skipUnless(os.environ.get("CNOSDB_OLD_BINARY"), "CNOSDB_OLD_BINARY is not set")
-class RollingUpgrade(WithChecks):
-    def test_indexes_work_beside_older_nodes_and_are_rebuilt_after_the_last(self):
-        cluster = self.enterContext(clusters.Cluster(os.environ["CNOSDB_OLD_BINARY"]))
-        nodes = [cluster.add() for _ in range(3)]
-        db = nodes[0].connect()
-        define_old(db)
-        db.execute("CREATE TABLE old.large (id int PRIMARY KEY, t text); CREATE UNIQUE INDEX ON old.large (lower(t))")
-        db.execute("INSERT INTO old.large SELECT n, 'T' || n FROM generate_series(1, 70000) g (n)")
-        for number, one in enumerate(nodes):
-            one.stop(signal.SIGTERM)
-            one.binary = sys.argv[1]
-            one.start()
-            one.connect().execute(f"CREATE TABLE old.t{number} (t text) USING heap; CREATE UNIQUE INDEX ON old.t{number} (lower(t))")
-            insert = f"INSERT INTO old.t{number} VALUES ('a')"
-            self.assertEqual([outcome(writer.connect(), insert) for writer in nodes], [None, "23505", "23505"])
-        db = nodes[0].connect()
-        clusters.until(lambda: not self.is_valid(db))
-        self.check_rebuilt(db)
-        self.assertEqual(outcome(db, "INSERT INTO old.large VALUES (0, 't70000')"), "23505")
-
-
 if __name__ == "__main__":
-    sys.argv += [] if sys.argv[2:] else ["Settings", "Upgrade"]
     main()

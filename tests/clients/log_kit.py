@@ -6,7 +6,6 @@ import itertools
 import os
 import pathlib
 import random
-import signal
 import sys
 import tempfile
 import threading
@@ -17,7 +16,6 @@ import psycopg
 from clusters import Cluster, rows
 from pods import Pod, eventually, start
 
-OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
 ARCHIVE = "BACKUP ALL TO 'archive' EVERY '3650 days' LOG '1s'"
 
 
@@ -68,17 +66,6 @@ class LogTest(unittest.TestCase):
         # Before all vote, the catalog would not outlive the first node.
         eventually(lambda: count == 1 or "voters={1, 2, 3}" in pods[0].log())
         return pods
-
-    def upgrade(self, pods, bank):
-        """Replaces the binary node by node. Yields a connection to each new node while old ones are left."""
-        for pod in pods:
-            bank.go_on()
-            pod.stop(signal.SIGTERM)
-            pod.binary = os.path.abspath(sys.argv[1])
-            pod.start()
-            if pod is not pods[-1]:
-                yield pod.connect()
-        eventually(lambda: any("EnableFormats" in pod.log() for pod in pods))
 
     def refused(self, db, statement, sqlstate, words=""):
         with self.assertRaises(psycopg.Error, msg=statement) as raised:

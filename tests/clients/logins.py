@@ -1,8 +1,6 @@
 """API tokens, OIDC, client certificates, and the identity of a named store.
 
     logins.py CNOSDB_BINARY [CLASS]…
-
-With CNOSDB_OLD_BINARY, the binary of 0.2.0, it also tests tokens during a rolling upgrade.
 """
 
 import base64
@@ -28,9 +26,8 @@ from clusters import rows
 from influxdb_client.client.write_api import SYNCHRONOUS
 from joserfc import jwk, jwt
 from lifecycle import Server, three_nodes, until
-from pods import PodTest, main, start
+from pods import main
 
-OLD_BINARY = os.environ.get("CNOSDB_OLD_BINARY")
 ISSUER = "https://issuer.test"
 
 
@@ -363,27 +360,6 @@ class CloudIdentity(LoginTest):
             with self.assertRaises(psycopg.Error) as raised:
                 self.db.execute(f"SHOW BACKUPS FROM '{store}'")
             self.assertNotIn(token, str(raised.exception) + self.node.log())
-
-
-@unittest.skipUnless(OLD_BINARY, "CNOSDB_OLD_BINARY is not set")
-class Upgrade(PodTest):
-    def test_tokens_wait_until_the_last_node_is_upgraded(self):
-        pods = self.pods(3)
-        for pod in pods:
-            (pod.folder / "settings.toml").write_text("")
-            pod.binary, pod.seeds = OLD_BINARY, [] if pod is pods[0] else pods[:1]
-            start(pod)
-        for pod in pods:
-            pod.stop(signal.SIGTERM)
-            pod.binary = self.cluster.binary
-            start(pod)
-            for statement in ["CREATE TOKEN a", "CREATE USER ada WITH login = 'token'"] * (pod is not pods[-1]):
-                with self.assertRaisesRegex(psycopg.errors.ObjectNotInPrerequisiteState, "all nodes"):
-                    pod.connect().execute(statement)
-        until(lambda: any("EnableFormats" in pod.log() for pod in pods))
-        (token,) = pods[0].connect().execute("CREATE TOKEN a").fetchone()
-        for pod in pods:
-            requests.post(f"{pod.http}/api/v1/sql", "SELECT 1", headers={"Authorization": f"Token {token}"}).raise_for_status()
 
 
 for variable in list(os.environ):

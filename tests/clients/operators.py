@@ -1,9 +1,8 @@
 """What an operator is told about disks and statements, also after a restart and across nodes.
 
-[CNOSDB_OLD_BINARY=RELEASED_BINARY] operators.py CNOSDB_BINARY [CLASS]…
+operators.py CNOSDB_BINARY [CLASS]…
 """
 
-import os
 import pathlib
 import shutil
 import subprocess
@@ -215,14 +214,6 @@ class Nodes(PodTest):
         self.assertEqual(overview(db, "cpu", "total_bytes"), file_bytes(self.cluster.folder, "*.tsm", "*.series"))
         pods[2].stop()
         self.assert_incomplete(db, pods[2])
-
-    @unittest.skipUnless(os.environ.get("CNOSDB_OLD_BINARY"), "it needs a released binary")
-    def test_a_released_node_is_named(self):
-        pods = self.pods(3)
-        pods[2].binary = os.environ["CNOSDB_OLD_BINARY"]
-        db = self.load(pods)
-        self.assert_incomplete(db, pods[2])
-        self.assertGreater(one(db, "SELECT pg_total_relation_size('d.cpu')"), 0)
 
 
 if __name__ == "__main__":

@@ -2,7 +2,6 @@
 
 `make test-all` runs the class Quick. CNOSDB_FEED_KILLS sets how often `Kills` kills (10). With CNOSDB_SUBSCRIBER=18,
 micromamba installs that version of PostgreSQL. `Debezium` installs its jars by pip.
-`Upgrade` needs CNOSDB_OLD_BINARY, the binary of 0.2.0.
 """
 
 import collections
@@ -34,7 +33,6 @@ from feed_kit import (
     create_tables,
     eventually,
 )
-from log_kit import OLD_BINARY, Bank, LogTest
 from node import refusal
 
 
@@ -410,37 +408,6 @@ class Kills(Publisher):
                     self.wait(self.has_crashed)
                 self.wait(self.reconnects)
         self.assert_arrives([*TABLES, "ticks"])
-
-
-@unittest.skipUnless(OLD_BINARY, "needs CNOSDB_OLD_BINARY")
-class Upgrade(LogTest):
-    def test_postgresql_and_a_cloud_get_old_and_new_rows_after_a_rolling_upgrade_under_writers(self):
-        pods, (cloud_pod,) = self.cluster(3, binary=OLD_BINARY), self.cluster()
-        pg = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
-        pg.execute("CREATE SCHEMA bank; CREATE TABLE bank.ledger (n bigint PRIMARY KEY)")
-        pg.execute("CREATE TABLE bank.moves (time timestamptz, account text, n bigint, amount bigint, PRIMARY KEY (time, account))")
-        cloud = cloud_pod.connect()
-        cloud.execute("CREATE DATABASE bank")
-        address = cloud_pod.http.replace("http", "cnosdb")
-        feeds = ["CREATE PUBLICATION p FOR TABLES IN SCHEMA bank", f"CREATE SUBSCRIPTION up ON bank DESTINATIONS ALL '{address}'"]
-        with Bank(pods, 3) as bank:
-            for mixed in self.upgrade(pods, bank):
-                for statement in *feeds, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')":
-                    self.refused(mixed, statement, "55000", "upgrade all nodes")
-            db = pods[0].connect()
-            for statement in feeds:
-                db.execute(statement)
-            pg.execute(f"CREATE SUBSCRIPTION s CONNECTION '{pods[1].url}' PUBLICATION p")
-            eventually(lambda: all(contents(copy, [table]) for copy in (pg, cloud) for table in ("bank.moves", "bank.ledger")))
-            bank.go_on()
-        self.assertLessEqual(set(bank.acknowledged), Bank.audit(db))
-        db.execute("UPDATE bank.moves SET amount = 7 WHERE n < 9; DELETE FROM bank.moves WHERE n < 5; DELETE FROM bank.ledger WHERE n < 5")
-
-        def rows_of(side):
-            return contents(side, ["bank.moves"], "time, account, n, amount") + contents(side, ["bank.ledger"])
-
-        for copy in pg, cloud:
-            eventually(lambda copy=copy: rows_of(copy), rows_of(db))
 
 
 class Debezium(Publisher):

@@ -1,6 +1,6 @@
 """Recovery to a point in time, and standby clusters: recovery.py CNOSDB_BINARY [CLASS]…
 
-CNOSDB_RESTORES sets to how many times `Kills` restores. `Upgrade` needs CNOSDB_OLD_BINARY, the binary of 0.2.0.
+CNOSDB_RESTORES sets to how many times `Kills` restores.
 """
 
 import contextlib
@@ -11,7 +11,6 @@ import shutil
 import subprocess
 import tarfile
 import time
-import unittest
 import urllib.error
 import urllib.request
 
@@ -19,7 +18,6 @@ import psycopg
 from clusters import rows
 from log_kit import (
     ARCHIVE,
-    OLD_BINARY,
     Bank,
     LogTest,
     archive,
@@ -563,23 +561,6 @@ class Privileges(LogTest):
             self.refused(here, f"RESTORE {what} FROM 'archive' TO LATEST", "42501")
             db.execute(f"RESTORE {what} FROM 'archive'")
             self.refused(here, f"SELECT * FROM {table}", "42501")
-
-
-@unittest.skipUnless(OLD_BINARY, "needs CNOSDB_OLD_BINARY")
-class Upgrade(LogTest):
-    def test_the_log_begins_after_a_rolling_upgrade_under_writers_and_has_the_old_rows(self):
-        pods = self.cluster(3, binary=OLD_BINARY)
-        with Bank(pods, 3) as bank:
-            for mixed in self.upgrade(pods, bank):
-                self.refused(mixed, ARCHIVE, "55000", "upgraded")
-                self.assertEqual(rows(mixed, "SHOW READERS"), [])
-            db, standby = pods[0].connect(), self.cluster()[0].connect()
-            archive(db)
-            standby.execute(FOLLOW)
-            bank.go_on()
-        self.wait_until_equal(standby, db, "bank")
-        db.execute("RESTORE DATABASE bank AS again FROM 'archive' TO LATEST")
-        self.assertEqual(set(bank.acknowledged) - Bank.audit(pods[1].connect(), "again"), set())
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Temporary tables answer as those of 0.2.0 did, in the default dialect.
 
-    CNOSDB_OLD_BINARY=RELEASED_BINARY released_temporary.py CNOSDB_BINARY
+    CNOSDB_OLD_BINARY=BINARY_OF_0.2.0 released_temporary.py CNOSDB_BINARY
 
 Both servers run the same statements: each kind of value goes into each type of column by VALUES,
 SELECT, UPDATE and a parameter. What succeeds in the release must give the same tag, columns and
@@ -8,12 +8,12 @@ rows. `sqllogictest/cases/temporary.slt` has a case of each kind, which needs no
 The catalogs of 0.2.0 left out UNIQUE and the given names of keys, so these are not compared.
 """
 
-import os
 import re
 import sys
 
 import psycopg
 import servers
+from clusters import old_binary
 
 TYPES = """smallint; int; bigint; tinyint; int unsigned; bigint unsigned; real; double; float;
     float(10); numeric; numeric(8,2); numeric(50,5); bool; text; string; varchar; varchar(4); char;
@@ -173,10 +173,7 @@ class Comparison:
 
 
 def main():
-    if not (old := os.environ.get("CNOSDB_OLD_BINARY")):
-        print("skipped: CNOSDB_OLD_BINARY is not set")
-        return
-    with servers.cnosdb(old) as released, servers.cnosdb(sys.argv[1]) as present:
+    with servers.cnosdb(old_binary("0.2.0")) as released, servers.cnosdb(sys.argv[1]) as present:
         both = Comparison(released, present)
         both.run_all(SETUP)
         for definition in both.tables(split(DEFINITIONS)):

@@ -1,8 +1,6 @@
 """`cnosdb-cli load-rules` loads Prometheus' rule files, and their templates read as promtool's do.
 
     rule_files.py CNOSDB_BINARY [CLASS]…
-
-`Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
 """
 
 import json
@@ -15,14 +13,10 @@ import time
 import unittest
 
 import node
-import psycopg
 import remote
 from alerts import Inbox, api, receiver
 from clusters import rows
-from log_kit import LogTest
-from pods import Pod, eventually, main
-
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
+from pods import eventually, main
 
 TEMPLATES = [
     "{{ $value }} {{ .Value }} {{ $.Labels.n }} {{ $labels }} {{ $labels.missing }}|{{ . }}",
@@ -264,21 +258,6 @@ class Single(unittest.TestCase):
             self.cli("-f", "script")
             self.assertEqual((self.schedules(), self.schedules("definition"), len(names)), (names, definitions, 6))
         self.assertEqual(set(self.schedules("every")), {"1m"})
-
-
-@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY, of 0.3.0")
-class Upgrade(LogTest):
-    def test_beside_older_nodes_only_what_they_evaluate_is_accepted(self):
-        (older,) = self.cluster(binary=LAST_BINARY)
-        newer = Pod(older.cluster, roles="data,query")
-        newer.seeds, newer.binary = [older], os.path.abspath(sys.argv[1])
-        newer.start()
-        db = newer.connect()
-        for start in "ALERT a EVERY '1s' ANNOTATIONS (s = '{{ $value | humanize }}')", "ALERT a EVERY '1s' NAMED 'b'", "RULE r EVERY '1s' LABELS (k = 'v')":
-            self.assertRaises(psycopg.errors.ObjectNotInPrerequisiteState, db.execute, f"CREATE {start} AS PROMQL '1'")
-        db.execute("CREATE ALERT a EVERY '1s' ANNOTATIONS (s = '{{ $value }}') AS PROMQL '1'; CREATE OR REPLACE RULE r EVERY '1s' AS PROMQL '2'")
-        eventually(lambda: [row["annotations"] for row in rows(db, "SHOW ALERTS")] == ['{"s":"1"}'])
-        eventually(lambda: api(newer.http, "query", query="r")["result"])
 
 
 if __name__ == "__main__":

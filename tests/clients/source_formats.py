@@ -1,6 +1,6 @@
 """Queries and formats of sources, with Mosquitto and independent encoders: source_formats.py CNOSDB_BINARY [TEST…]
 
-CNOSDB_SOURCE_KILLS sets how often the node of a Sparkplug source is killed. `Upgrade` needs 0.3.0 as CNOSDB_LAST_BINARY.
+CNOSDB_SOURCE_KILLS sets how often the node of a Sparkplug source is killed.
 """
 
 import base64
@@ -14,14 +14,11 @@ import pathlib
 import queue
 import random
 import re
-import sys
-import unittest
 import uuid
 
 import authorities
 import brokers
 import cbor2
-import clusters
 import fastavro
 import msgpack
 import psycopg
@@ -366,27 +363,6 @@ class Formats(sources.Sources):
         self.assertEqual(self.query("SELECT * FROM cnosdb_births"), [("s", "spBv1.0/kills/NBIRTH/n", version_2)])
         self.db.execute("DROP SOURCE s")
         self.assertEqual((self.rejects(), self.query("SELECT 1 FROM cnosdb_births")), ([], []))
-
-
-@unittest.skipUnless("CNOSDB_LAST_BINARY" in os.environ, "needs the last release")
-class Upgrade(unittest.TestCase):
-    def test_new_options_are_refused_until_all_nodes_know_them(self):
-        cluster = self.enterContext(clusters.Cluster(os.environ["CNOSDB_LAST_BINARY"]))
-        settings = brokers.connection("bus", brokers.Kafka(cluster.stack).url)
-        nodes = [cluster.add(settings=settings) for _ in range(2)]
-        changes = [f"SET ({it})" for it in ("format = cbor", "compression = gzip", "on_conflict = update", "start_offsets = '0:1'", "timezone = 'UTC'")]
-        for node in nodes:
-            node.stop()
-            node.binary = sys.argv[1]
-            node.start()
-            db = node.connect()
-            db.execute("CREATE TABLE IF NOT EXISTS t (n int PRIMARY KEY)")
-            db.execute("CREATE SOURCE IF NOT EXISTS s FROM 'bus' INTO t WITH (topic = a, enabled = false)")
-            for change in *changes, "AS SELECT payload FROM message":
-                if node is nodes[0]:
-                    self.assertRaisesRegex(psycopg.Error, "all nodes", db.execute, f"ALTER SOURCE s {change}")
-                else:
-                    db.execute(f"ALTER SOURCE s {change}")
 
 
 if __name__ == "__main__":

@@ -1,16 +1,13 @@
 """Slots, subscriptions and copies across a switch, and beside a trial cluster: switches.py CNOSDB_BINARY [TEST…]
 
-`make test-all` runs the class Quick. `Upgrade` needs CNOSDB_LAST_BINARY, the binary of 0.3.0.
+`make test-all` runs the class Quick.
 """
 
 import contextlib
 import itertools
-import os
 import pathlib
 import shutil
 import signal
-import sys
-import unittest
 
 import brokers
 import psycopg
@@ -20,7 +17,6 @@ from feed_kit import SESSION, TABLES, Relay, change, contents, eventually, main,
 from log_kit import ARCHIVE, LogTest, archive, one, points
 from pyiceberg.table import StaticTable
 
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 FOLLOW = "RESTORE ALL FROM 'archive' FOLLOW"
 COLUMNS = "time, k, n, s"
 ICEBERG = "COPY INTO STORE 'lake' FROM d.hyper FILE_FORMAT = (type = 'ICEBERG')"
@@ -475,22 +471,6 @@ class Successors(Plant):
         self.wait(lambda: "not in the log of this server" in self.pg_log())
         self.wait(lambda: contents(self.cloud, TABLES).total(), 6 * len(TABLES))
         self.wait(lambda: len(points(self.db, "first")), 2)
-
-
-@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY")
-class Upgrade(Plant):
-    def test_readers_of_the_last_release_go_on_after_both_clusters_are_upgraded(self):
-        self.begin(binary=LAST_BINARY)
-        self.publish()
-        self.add_standby(LAST_BINARY)
-        for pod in self.standby + self.pods:
-            self.change()
-            self.wait_for_standby()
-            pod.stop(signal.SIGTERM)
-            pod.binary = os.path.abspath(sys.argv[1])
-            pod.start()
-        self.use(self.pods)
-        self.switch_with_a_backlog()
 
 
 if __name__ == "__main__":

@@ -2,15 +2,14 @@
 
     timescale_move.py CNOSDB_BINARY [CLASS]…
 
-timescale_live.py moves a real one. The classes of upgrades need CNOSDB_LAST_BINARY, the binary of 0.3.0.
+timescale_live.py moves a real one. `UpgradeAfterDrop` needs 0.3.0 as CNOSDB_OLD_BINARY.
 """
 
-import os
 import subprocess
 import sys
-import unittest
 
 import psycopg
+from clusters import old_binary
 from moving_in import MoveTest, texts
 from old_databases import PASSWORD
 from pods import eventually, main
@@ -223,44 +222,22 @@ class Aggregates(MoveTest):
         self.assertEqual(self.new.execute("SELECT tableowner FROM pg_tables WHERE tablename = 'notes'").fetchone(), ("keeper",))
 
 
-@unittest.skipUnless(os.environ.get("CNOSDB_LAST_BINARY"), "needs CNOSDB_LAST_BINARY")
-class WithOldNode(MoveTest):
-    BINARY = os.environ.get("CNOSDB_LAST_BINARY")
+class UpgradeAfterDrop(MoveTest):
+    @classmethod
+    def setUpClass(cls):
+        cls.BINARY = old_binary("0.3.0")
+        super().setUpClass()
 
-    def upgrade(self, node):
-        node.stop()
-        node.binary = sys.argv[1]
-        node.start()
-        self.new = self.connect(self.nodes[0])
-
-
-class Upgrade(WithOldNode):
-    def test_a_subscription_goes_on_and_notes_chunks_only_after_the_last_node(self):
-        self.old.execute(AIR)
-        self.subscribe()
-        self.wait_until_equal("air")
-        last = self.cluster.add("data", self.settings)
-        self.upgrade(self.nodes[0])
-        self.old.execute(chunk("c2", 2))
-        self.wait_until_equal("air")
-        self.new.execute("DROP TABLE air")
-        self.old.execute(chunk("c3", 3))
-        self.wait_until_equal("air")
-        self.assertRaises(errors.UndefinedTable, self.new.execute, "SELECT * FROM cnosdb_copied_chunks")
-        self.assertRaises(errors.ObjectNotInPrerequisiteState, self.new.execute, f"CREATE SUBSCRIPTION t CONNECTION '{self.name}' PUBLICATION p WITH (everything)")
-        self.upgrade(last)
-        self.wait_until(lambda: self.new.execute("SELECT count(*) FROM cnosdb_copied_chunks WHERE state = 'copied'").fetchone() == (3,))
-        self.old.execute(unsent("DELETE FROM air WHERE v < 9 AND \"At\" < '2024-01-02Z'"))
-        self.wait_until_equal("air")
-
-
-class UpgradeAfterDrop(WithOldNode):
     def test_rows_that_were_kept_stay_when_their_chunk_returns(self):
         self.old.execute(f"{AIR}; {chunk('c2', 2)}; {chunk('c3', 3)}")
         self.subscribe()
         self.wait_until_equal("air")
         self.old.execute(f"{dropped('c1')}; {dropped('c3')}; {empty_chunk('c3', 3)}")
-        self.upgrade(self.nodes[0])
+        (node,) = self.nodes
+        node.stop()
+        node.binary = sys.argv[1]
+        node.start()
+        self.new = self.connect(node)
         self.wait_until(lambda: self.new.execute("SELECT 1 FROM cnosdb_copied_chunks WHERE state = 'copied'").fetchone())
         self.old.execute("TRUNCATE _timescaledb_internal.c3")
         assert_kept_rows_stay(self, 73 + 70 + 72)

@@ -1,10 +1,6 @@
-"""Many agents, wide measurements, bad bytes and piped settings: fleet_agents.py CNOSDB_BINARY [TEST…]
-
-`Upgrade` needs 0.4.0 or 0.3.0 as CNOSDB_LAST_BINARY.
-"""
+"""Many agents, wide measurements, bad bytes and piped settings: fleet_agents.py CNOSDB_BINARY [TEST…]"""
 
 import http.client
-import os
 import pathlib
 import re
 import resource
@@ -13,7 +9,6 @@ import socket
 import sys
 import unittest
 
-import clusters
 import node
 import psycopg
 import pyarrow as pa
@@ -231,22 +226,6 @@ class Agents(unittest.TestCase):
         piped = ["bash", "-c", 'exec "${@:1:$#-1}" /dev/stdin < <(cat "${@: -1}")', "bash"]
         self.start("[memory]\nbytes = 536870912\n[http]\nconsole = 'off'", piped)
         self.assertEqual(requests.get(f"{self.node.http}/console/").status_code, 404)
-
-
-@unittest.skipUnless("CNOSDB_LAST_BINARY" in os.environ, "needs the last release")
-class Upgrade(unittest.TestCase):
-    def test_the_limit_of_columns_rises_once_all_nodes_know_it(self):
-        cluster = self.enterContext(clusters.Cluster(os.environ["CNOSDB_LAST_BINARY"]))
-        nodes = [cluster.add() for _ in range(3)]
-        self.assertEqual(write_fields(nodes[0], range(4_090)), 204)
-        for one in nodes:
-            until(lambda: write_fields(nodes[0], range(4_090, 4_100)) == 400)
-            one.stop()
-            one.binary = sys.argv[1]
-            one.start()
-        until(lambda: write_fields(nodes[0], range(4_090, 4_100)) == 204)
-        for one in nodes:
-            self.assertEqual(one.connect().execute("SELECT f1, f4099 FROM wide").fetchall(), [(1, 4_099)])
 
 
 if __name__ == "__main__":

@@ -19,11 +19,10 @@ import urllib.parse
 import urllib.request
 
 import psycopg
-from clusters import Cluster, rows, until
+from clusters import Cluster, last_binary, rows, until
 from pods import Pod, PodTest, eventually, main, start
 
 BINARY = os.path.abspath(sys.argv[1])
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 DEFAULT = "default_replicas = 0\n"
 FILL = "CREATE TABLE {0}.s (v BIGINT); INSERT INTO {0}.s VALUES ('2020-01-01', 1); CREATE TABLE {0}.o (id int PRIMARY KEY); INSERT INTO {0}.o VALUES (1)"
 
@@ -200,10 +199,9 @@ class CutOff(unittest.TestCase):
             lost.start()
 
 
-@unittest.skipUnless(LAST_BINARY, "needs the binary of the last release")
 class Upgrade(unittest.TestCase):
-    def test_stored_databases_keep_their_number_and_are_listed(self):
-        cluster = self.enterContext(Cluster(LAST_BINARY))
+    def test_auto_waits_for_the_last_node_and_stored_databases_keep_their_number(self):
+        cluster = self.enterContext(Cluster(last_binary()))
         nodes = [cluster.add() for _ in range(3)]
         fill(nodes[0].connect(), "public")
         for node in nodes:
@@ -212,6 +210,9 @@ class Upgrade(unittest.TestCase):
             (node.folder / "settings.toml").write_text("[cluster]\nstale_catalog = 'warn'")
             node.start()
             node.connect().execute("INSERT INTO s VALUES ('2020-01-02', 1)")
+            if node is not nodes[-1]:
+                for statement in "CREATE DATABASE early WITH REPLICA 'auto'", "ALTER DATABASE public SET REPLICA 'auto'":
+                    self.assertEqual(outcome(node.connect(), statement), "55000", statement)
         db = nodes[0].connect()
         until(lambda: "could have 3" in problems(db).get("public", ""))
         db.execute("CREATE DATABASE later")

@@ -2,7 +2,7 @@
 
     long_runs.py CNOSDB_BINARY [CLASS]
 
-`Upgrade` needs 0.4.0 as CNOSDB_LAST_BINARY. `Overload` takes CNOSDB_OVERLOAD_MINUTES, by default 60.
+`Upgrade` needs 0.5.0 as CNOSDB_LAST_BINARY. `Overload` takes CNOSDB_OVERLOAD_MINUTES, by default 60.
 """
 
 import os
@@ -10,17 +10,15 @@ import signal
 import subprocess
 import sys
 import time
-import unittest
 
-from clusters import rows
+from clusters import last_binary, rows
 from health_kit import ThreeNodes
 from pods import eventually, main
 
 
-@unittest.skipUnless("CNOSDB_LAST_BINARY" in os.environ, "needs the last release")
 class Upgrade(ThreeNodes):
     def prepare(self, pod):
-        pod.binary = os.environ["CNOSDB_LAST_BINARY"]
+        pod.binary = last_binary()
 
     def upgrade(self, pod):
         pod.stop(signal.SIGTERM)

@@ -1,24 +1,19 @@
-"""Leads move between nodes of this release and of the one in CNOSDB_LAST_BINARY.
+"""Leads move between nodes of this release and of 0.5.0, which CNOSDB_LAST_BINARY names.
 
     mixed_releases.py CNOSDB_BINARY
 """
 
 import itertools
-import os
 import signal
-import unittest
 
-from clusters import rows
+from clusters import last_binary, rows
 from health_kit import ThreeNodes
 from pods import eventually, main
 
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 
-
-@unittest.skipUnless(LAST_BINARY, "needs the binary of the last release")
 class MixedReleases(ThreeNodes):
     def prepare(self, pod):
-        self.own_binary, pod.binary = pod.binary, LAST_BINARY
+        self.own_binary, pod.binary = pod.binary, last_binary()
 
     def restart(self, pod, binary, how):
         """Also makes the node miss entries that the others purge."""

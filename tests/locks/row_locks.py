@@ -1,7 +1,7 @@
 """Writers and locking queries wait for rows as in PostgreSQL 15: row_locks.py CNOSDB_BINARY [TEST…]
 
 CNOSDB_LOCK_STEPS is the length of a random schedule, CNOSDB_RANDOM_SEED its seed, and CNOSDB_LOCK_ROUNDS the number of
-transactions of each client in a workload. `Upgrade` needs 0.4.0 as CNOSDB_LAST_BINARY.
+transactions of each client in a workload. `Upgrade` needs 0.5.0 as CNOSDB_LAST_BINARY.
 """
 
 import itertools
@@ -13,7 +13,7 @@ import unittest
 import node
 import psycopg
 import servers
-from clusters import Cluster, until
+from clusters import Cluster, last_binary
 from lent_privileges import outcome
 from pods import main
 from schedules import Schedule
@@ -25,7 +25,6 @@ from table_locks import (
     LockTest,
     NodesTest,
     insert,
-    takes_table_locks,
 )
 from table_locks import HYPERTABLE as KEYLESS
 
@@ -334,10 +333,9 @@ class LostNodes(NodesTest, RowTest):
         self.assertEqual((locked.result(), outcome(self.two, "COMMIT"), self.values()), ([(1,)], "40001", [1]))
 
 
-@unittest.skipUnless(os.environ.get("CNOSDB_LAST_BINARY"), "needs the binary of the last release")
 class Upgrade(unittest.TestCase):
     def test_old_and_new_nodes_wait_for_the_rows_of_each_other(self):
-        cluster = self.enterContext(Cluster(os.environ["CNOSDB_LAST_BINARY"]))
+        cluster = self.enterContext(Cluster(last_binary()))
         nodes = [cluster.add() for _ in range(3)]
         for statement in f"CREATE TABLE t {ORDINARY}", f"CREATE TABLE s {SERIES}", insert(1), insert(0, "s"):
             nodes[0].connect().execute(statement)
@@ -346,7 +344,6 @@ class Upgrade(unittest.TestCase):
             member.binary = sys.argv[1]
             member.start()
             ends = [nodes[at].connect(options="-c lock_timeout=3s") for at in (0, 2)]
-            until(lambda ends=ends, upgraded=upgraded: upgraded < len(nodes) or all(map(takes_table_locks, ends)))
             for holder, waiter in ends, reversed(ends):
                 holder.execute("UPDATE s SET v = v + 1")
                 holder.execute(f"BEGIN; {bump(1)}")

@@ -1,6 +1,6 @@
 """DDL, writers and LOCK TABLE wait for each other as in PostgreSQL 15: table_locks.py CNOSDB_BINARY [TEST…]
 
-CNOSDB_LOCK_STEPS is the length of a random schedule. `Upgrade` needs 0.4.0 as CNOSDB_LAST_BINARY.
+CNOSDB_LOCK_STEPS is the length of a random schedule. `Upgrade` needs 0.5.0 as CNOSDB_LAST_BINARY.
 """
 
 import itertools
@@ -16,7 +16,7 @@ import node
 import psycopg
 import requests
 import servers
-from clusters import Cluster, until
+from clusters import Cluster, last_binary, until
 from lent_privileges import outcome
 from pods import main
 
@@ -340,16 +340,10 @@ class WithoutTheSetting(LockTest):
         self.assertIsNone(outcome(self.one, f"{MOVE[1]}; COMMIT"))
 
 
-def takes_table_locks(db):
-    """Returns whether the node of a connection knows that all nodes are new enough."""
-    return outcome(db, "SELECT pg_blocking_pids(1)") != "0A000"
-
-
 class NewCluster(unittest.TestCase):
     def test_the_first_statements_of_a_cluster_lock_tables_and_rows(self):
         founder = self.enterContext(Cluster(sys.argv[1])).add()
         one, two = founder.connect(options=STRICT), founder.connect(options=f"{STRICT} -c lock_timeout=50")
-        self.assertTrue(takes_table_locks(one))
         one.execute(f"CREATE TABLE t {SERIES}")
         one.execute(insert(1))
         for held, refused in ("SELECT * FROM t FOR UPDATE",) * 2, ("ALTER TABLE t RENAME TO old", insert(2)):
@@ -403,10 +397,9 @@ class LostNodes(NodesTest):
             self.assertEqual((outcome(self.two, f"{MOVE[1]}; COMMIT"), self.values()), ("40001", [1, 2]))
 
 
-@unittest.skipUnless(os.environ.get("CNOSDB_LAST_BINARY"), "needs the binary of the last release")
 class Upgrade(unittest.TestCase):
-    def test_nothing_waits_for_ddl_until_the_last_node_is_upgraded(self):
-        cluster = self.enterContext(Cluster(os.environ["CNOSDB_LAST_BINARY"]))
+    def test_writers_wait_for_the_locks_of_the_other_release(self):
+        cluster = self.enterContext(Cluster(last_binary()))
         nodes = [cluster.add() for _ in range(3)]
         nodes[0].connect().execute(f"CREATE TABLE t {ORDINARY}")
         for upgraded, member in enumerate(nodes, 1):
@@ -415,11 +408,9 @@ class Upgrade(unittest.TestCase):
             member.start()
             one, two = nodes[0].connect(options=STRICT), nodes[2].connect(options="-c lock_timeout=1s")
             until(lambda one=one, upgraded=upgraded: outcome(one, insert(upgraded)) is None)
-            if upgraded == len(nodes):
-                until(lambda one=one, two=two: takes_table_locks(one) and takes_table_locks(two))
-            for statement, expected in ("LOCK t", "55P03"), ("ALTER TABLE t RENAME TO old", "55P03" if upgraded == 3 else None):
+            for statement in "LOCK t", "ALTER TABLE t RENAME TO old":
                 until(lambda one=one, statement=statement: outcome(one, f"ROLLBACK; BEGIN; {statement}") is None)
-                self.assertEqual(outcome(two, insert(0)), expected, (upgraded, statement))
+                self.assertEqual(outcome(two, insert(0)), "55P03", (upgraded, statement))
             one.execute("ROLLBACK")
 
 

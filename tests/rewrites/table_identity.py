@@ -1,6 +1,6 @@
 """A table stays the same object to clients when its rows are copied: table_identity.py CNOSDB_BINARY [TEST…]
 
-`Upgrade` needs 0.4.0 as CNOSDB_LAST_BINARY.
+`Upgrade` needs 0.5.0 as CNOSDB_LAST_BINARY.
 """
 
 import contextlib
@@ -11,10 +11,10 @@ import shutil
 import signal
 import sys
 import threading
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+from clusters import last_binary
 from log_kit import LogTest, archive, one
 from pods import eventually, main
 
@@ -289,10 +289,9 @@ class Nodes(IdentityTest):
         self.assertEqual((set(kept) - children, children - parents), (set(), set()))
 
 
-@unittest.skipUnless("CNOSDB_LAST_BINARY" in os.environ, "needs the last release")
 class Upgrade(IdentityTest):
-    def test_rewrites_work_beside_older_nodes_and_keep_the_oid_once_those_are_gone(self):
-        nodes = self.cluster(3, binary=os.environ["CNOSDB_LAST_BINARY"])
+    def test_rewrites_keep_the_oid_at_each_step_of_a_rolling_upgrade(self):
+        nodes = self.cluster(3, binary=last_binary())
         db = nodes[0].connect()
         db.execute("ALTER DATABASE public SET REPLICA 3")
         db.execute(f"{HYPERTABLE}; {ROWS}; {CHILD}; COMMENT ON TABLE t IS 'whole'")
@@ -300,12 +299,8 @@ class Upgrade(IdentityTest):
             node.stop(signal.SIGTERM)
             node.binary = os.path.abspath(sys.argv[1])
             node.start()
-            db, oid = node.connect(), oid_of(node.connect())
-            if node is nodes[-1]:
-                self.assert_keeps_oid(db, RETYPE)
-            else:
-                db.execute(RETYPE)
-                self.assertNotEqual(oid_of(db), oid)
+            db = node.connect()
+            self.assert_keeps_oid(db, RETYPE)
             for other in (each.connect() for each in nodes):
                 self.assertEqual(oid_of(other), oid_of(db))
                 self.assertEqual(fetch(other, "SELECT k, v FROM t ORDER BY k"), [(1, 10), (2, 20)])

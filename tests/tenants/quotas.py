@@ -3,7 +3,6 @@
 import base64
 import datetime
 import json
-import os
 import pathlib
 import random
 import shutil
@@ -18,7 +17,6 @@ import psycopg
 import requests
 from pods import main
 
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 YEAR = 366 * 86_400
 MIB = 1 << 20
 LIMITS = {"max_tables": 7, "max_buckets": 8, "max_disk_bytes": 9 * MIB, "cpu_weight": 250}
@@ -268,40 +266,6 @@ class Stored(unittest.TestCase):
             with server.connect() as root:
                 root.execute("RESTORE ALL FROM 'old/'")
             self.check(server)
-
-
-@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY, of 0.4.0")
-class Upgrade(unittest.TestCase):
-    def test_new_limits_wait_for_the_last_node_and_the_old_ones_hold_meanwhile(self):
-        cluster = self.enterContext(clusters.Cluster(LAST_BINARY))
-        old, new, third = (cluster.add() for _ in range(3))
-
-        def upgrade(server):
-            server.stop(signal.SIGTERM)
-            server.binary = sys.argv[1]
-            server.start()
-
-        old.connect().execute("CREATE TENANT small WITH object_config max_series = 2")
-        self.assertTrue(write(old, "small", ["m,k=a v=1 1"]).ok)
-        upgrade(new)
-        root = new.connect()
-        for statement in "CREATE TENANT t WITH max_tables = 1", f"CREATE DATABASE d WITH {OPTIONS}", "ALTER DATABASE public SET MAX_SIZE '1GiB'":
-            self.assertEqual(node.refusal(root, statement), "55000")
-        self.assertTrue(write(new, "small", ["second,k=a v=1 1"]).ok)
-        self.assertIn("max_series", write(new, "small", ["third,k=a v=1 1"]).text)
-        self.assertEqual(value(root, "SELECT max(missing_nodes) FROM usage_schema.daily"), "1, 3")
-        upgrade(old)
-        upgrade(third)
-        clusters.until(lambda: value(root, "SELECT count(missing_nodes) FROM usage_schema.daily") == 0)
-
-        def takes_limits():
-            try:
-                return root.execute("ALTER TENANT small SET object_config max_tables = 1")
-            except psycopg.errors.ObjectNotInPrerequisiteState:
-                return False
-
-        clusters.until(takes_limits)
-        self.assertIn("max_tables", write(old, "small", ["fourth v=1 1"]).text)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
-"""Each of a tenant's many roles and grants is a stored row of its own: roles.py CNOSDB_BINARY [CLASS…]"""
+"""Each of a tenant's many roles and grants is a stored row of its own: roles.py CNOSDB_BINARY [CLASS…]
 
-import os
+`Upgrade` needs 0.4.0 as CNOSDB_OLD_BINARY.
+"""
+
 import pathlib
 import re
 import shutil
@@ -15,7 +17,6 @@ import psycopg
 from neighbours import Neighbours
 from pods import main
 
-LAST_BINARY = os.environ.get("CNOSDB_LAST_BINARY")
 #: The options of each tenant, how it creates a role with a grant, and how it removes both.
 TENANTS = {
     "classic": ("", "CREATE ROLE {0}; GRANT READ ON TABLE t TO {0}; CREATE USER {0}_user; GRANT {0} TO {0}_user;", "DROP USER {0}_user; DROP ROLE {0};"),
@@ -125,25 +126,23 @@ class Nodes(unittest.TestCase):
         self.assertEqual(roles_and_grants(cache), roles_and_grants(member))
 
 
-@unittest.skipUnless(LAST_BINARY, "needs CNOSDB_LAST_BINARY, of 0.4.0")
 class Upgrade(unittest.TestCase):
-    def test_roles_are_stored_whole_until_the_last_node_is_upgraded(self):
-        cluster = self.enterContext(clusters.Cluster(LAST_BINARY))
-        first, second, cache = cluster.add(), cluster.add(), cluster.add("query")
-        create_tenants(first)
-        change_roles(first, range(40))
-        for number, server in enumerate([first, second, cache]):
-            server.stop(signal.SIGTERM)
-            self.assertTrue(server is cache or stored_parts_count(server) == 0)
-            server.binary = sys.argv[1]
-            server.start()
-            change_roles(first, [40 + number], [number])
-            self.assertEqual(roles_and_grants(cache), roles_and_grants(first))
-        expected = roles_and_grants(first)
-        second.stop(signal.SIGTERM)
-        self.assertGreater(stored_parts_count(second), 4 * 40)
-        second.start()
-        self.assertEqual(roles_and_grants(second), expected)
+    def test_roles_that_were_stored_whole_are_split_at_their_next_change(self):
+        server = self.enterContext(clusters.Cluster(clusters.old_binary("0.4.0"))).add()
+        create_tenants(server)
+        change_roles(server, range(40))
+        expected = roles_and_grants(server)
+        server.stop(signal.SIGTERM)
+        self.assertEqual(stored_parts_count(server), 0)
+        server.binary = sys.argv[1]
+        server.start()
+        self.assertEqual(roles_and_grants(server), expected)
+        change_roles(server, [40], [0])
+        expected = roles_and_grants(server)
+        server.stop(signal.SIGTERM)
+        self.assertGreater(stored_parts_count(server), 4 * 40)
+        server.start()
+        self.assertEqual(roles_and_grants(server), expected)
 
 
 if __name__ == "__main__":

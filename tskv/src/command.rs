@@ -33,7 +33,7 @@ const CLOSE: u8 = 8;
 const TRANSACTION: u8 = 11;
 const PREPARE: u8 = 12;
 const RESOLVE: u8 = 13;
-/// As `WRITE` and `MOVE`, of tables without a key; nodes of package version 0.1.0 do not read them.
+/// As `WRITE` and `MOVE`, of tables without a key.
 const WRITE_KEYLESS: u8 = 14;
 const MOVE_KEYLESS: u8 = 15;
 const ROWS: u8 = 16;
@@ -200,7 +200,7 @@ pub fn encode_delete_matching(
     out.into()
 }
 
-/// Encodes the expiry of a table's rows within some times. Nodes up to 0.3.0 do not read it.
+/// Encodes the expiry of a table's rows within some times.
 pub fn encode_expire(id: WriteId, time_ns: i64, table: TableId, times: TimeRange) -> Bytes {
     let mut out = begin(EXPIRE, id, time_ns);
     out.put_u32(table.0);
@@ -209,14 +209,14 @@ pub fn encode_expire(id: WriteId, time_ns: i64, table: TableId, times: TimeRange
     out.into()
 }
 
-/// Encodes the end of the rows that a rewrite has copied. Nodes up to 0.3.0 do not read it.
+/// Encodes the end of the rows that a rewrite has copied.
 pub fn encode_copied(id: WriteId, time_ns: i64, table: TableId) -> Bytes {
     let mut out = begin(COPIED, id, time_ns);
     out.put_u32(table.0);
     out.into()
 }
 
-/// Encodes the value that the rows of a table get for a new field. Nodes before package version 0.3.0 do not read it.
+/// Encodes the value that the rows of a table get for a new field.
 pub fn encode_fill(id: WriteId, time_ns: i64, table: TableId, fill: &Fill) -> Bytes {
     let mut out = begin(FILL, id, time_ns);
     out.put_u32(table.0);
@@ -246,7 +246,7 @@ pub fn encode_end(id: WriteId, time_ns: i64, until: i64) -> Bytes {
 }
 
 /// Encodes the closing of a vnode: from its place in the log on it takes no rows, and keeps only these states. Closing it
-/// again can only narrow them. Nodes of package version 0.1.0 do not read it.
+/// again can only narrow them.
 pub fn encode_close(id: WriteId, time_ns: i64, kept: &KeptStates) -> Bytes {
     let mut out = begin(CLOSE, id, time_ns);
     kept.encode(&mut out);

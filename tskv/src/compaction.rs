@@ -23,7 +23,7 @@ use crate::history::History;
 use crate::index::{Postings, Segment, SeriesFilter, merge, segment_path, segments_due};
 use crate::reader::expected::share;
 use crate::reader::{RowReader, RowRequest};
-use crate::schemas::{ChangeFormat, TableStatus};
+use crate::schemas::TableStatus;
 use crate::summary::{FileEntry, VersionEdit};
 use crate::tsm::{Effort, Layer, RowGroup, TableStates, TsmFile, TsmWriter};
 use crate::version::{SuperVersion, Version, VersionFile, file_path, tombstone_path};
@@ -204,9 +204,6 @@ impl Vnode {
 
     /// Begins an edit that covers no more of the log than all before it.
     pub(crate) fn edit_without_progress(&self, whole: &VersionEdit) -> VersionEdit {
-        // The history of a restored vnode starts from its files, so it is stored before they change.
-        let has_history =
-            whole.history.is_some() || self.schemas.change_format() == ChangeFormat::History;
         VersionEdit {
             next_file: self.next_file.load(Ordering::Acquire),
             applied: whole.applied,
@@ -218,7 +215,8 @@ impl Vnode {
             prepared: whole.prepared.clone(),
             row_files: whole.row_files.clone(),
             changed: whole.changed.clone(),
-            history: has_history.then(|| History::of(whole)),
+            // That of a restored vnode starts from its files, so it is stored before they change.
+            history: Some(History::of(whole)),
             ..VersionEdit::default()
         }
     }

@@ -19,7 +19,7 @@ use crate::prepared::Unflushed;
 use crate::prepared::file::{self as prepared, Stored};
 use crate::reader::survivors;
 use crate::rows::files::NumberedFile;
-use crate::schemas::{ChangeFormat, TableStatus};
+use crate::schemas::TableStatus;
 use crate::sessions::Sessions;
 use crate::snapshot::Sources;
 use crate::summary::{FileEntry, Summary, VersionEdit};
@@ -100,15 +100,13 @@ impl Vnode {
                 raft_state: whole.raft_state.clone(),
             }));
         };
-        let format = self.schemas.change_format();
         let mut edit = VersionEdit {
             applied: frozen.progress.applied,
             raft_state: frozen.progress.raft_state.clone(),
             sessions: frozen.sessions.clone(),
             until: frozen.until,
             closed: frozen.closed.clone(),
-            changed: (format == ChangeFormat::United).then(|| frozen.history.united()),
-            history: (format == ChangeFormat::History).then(|| Arc::new(frozen.history.stored())),
+            history: Some(Arc::new(frozen.history.stored())),
             catalog_version: self.schemas.committed_version(),
             row_files: summary.whole().row_files.clone(),
             ..VersionEdit::default()
@@ -158,15 +156,13 @@ impl Vnode {
         let version = Arc::clone(&state.version);
         let (sessions, until, closed) = (state.sessions.clone(), state.until, state.closed.clone());
         let prepared = state.prepared.unflushed();
-        if self.schemas.change_format() == ChangeFormat::History {
-            // The catalog alone does not tell: one that lags takes a new table for dropped.
-            let sources = Sources::of(&state);
-            let with_rows = std::cell::LazyCell::new(|| sources.tables());
-            Arc::make_mut(&mut state.commits.last.history).forget(|table| {
-                matches!(self.schemas.table(table), TableStatus::Dropped { .. })
-                    && !with_rows.contains(&table)
-            });
-        }
+        // The catalog alone does not tell: one that lags takes a new table for dropped.
+        let sources = Sources::of(&state);
+        let with_rows = std::cell::LazyCell::new(move || sources.tables());
+        Arc::make_mut(&mut state.commits.last.history).forget(move |table| {
+            matches!(self.schemas.table(table), TableStatus::Dropped { .. })
+                && !with_rows.contains(&table)
+        });
         Ok(Some(Frozen {
             memcache,
             version,
@@ -275,7 +271,7 @@ impl Vnode {
                 only_run = (number == 0).then(|| run.clone());
                 writer.write_rows(table, run)?;
             }
-            if let Some((run, wishes)) = only_run.zip(self.schemas.windows_of_flush(table)) {
+            if let Some((run, wishes)) = only_run.zip(self.schemas.windows(table)) {
                 write_flushed_states(table, &run, &wishes, &mut writer)?;
             }
         }

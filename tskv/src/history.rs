@@ -26,8 +26,6 @@ const ENTRIES_MAX: usize = 1_024;
 const STORED_SHARE: usize = 8;
 /// It keeps at most so many stamps of a table, and so many openings.
 const STORED_PROOFS_MAX: usize = 8;
-/// The entries of all tables together that nodes of 0.3.0 read.
-const UNITED_ENTRIES_MAX: usize = 16;
 
 /// The state of one table in a replica set.
 // FORMAT: docs/formats/summary.md, v2
@@ -150,15 +148,6 @@ impl History {
 
     pub(crate) fn forget(&mut self, is_gone: impl Fn(TableId) -> bool) {
         self.tables.retain(|table, _| !is_gone(*table));
-    }
-
-    /// Returns the changes of all tables together, for a summary that nodes of 0.3.0 read.
-    pub(crate) fn united(&self) -> ChangedTimes {
-        let tables = self.tables.values().map(|history| &history.times);
-        // The last change may be of a forgotten table, and a cut of cold storage needs its index.
-        let mut before = self.before.clone();
-        before.note(self.last_index, &[TimeRange { min: i64::MIN, max: i64::MIN }], usize::MAX);
-        ChangedTimes::united(tables.chain([&before]), UNITED_ENTRIES_MAX)
     }
 
     /// Returns what the summary keeps.
@@ -298,6 +287,20 @@ mod tests {
             History::of(&VersionEdit { files, applied: 9, raft_state, ..VersionEdit::default() })
         });
         assert_eq!(second.since(TABLE, 0, Some(first.position(TABLE, 0))), [TimeRange::ALL]);
+    }
+
+    #[test]
+    fn a_summary_without_a_history_gives_its_changed_times_to_each_table() {
+        let times = TimeRange { min: 30, max: 40 };
+        let mut united = ChangedTimes::default();
+        united.note(5, &[times], 16);
+        for (changed, expected, index) in [(Some(united), times, 5), (None, TimeRange::ALL, 9)] {
+            let raft_state = "state".into();
+            let edit = VersionEdit { changed, applied: 9, raft_state, ..VersionEdit::default() };
+            let history = History::of(&summary::decode(&summary::encode(&edit)).unwrap());
+            assert_eq!(history.since(TABLE, 0, None), [expected]);
+            assert_eq!(history.last_index(), index);
+        }
     }
 
     #[test]

@@ -130,7 +130,7 @@ pub use records;
 pub use rows::RowSnapshot;
 pub use runs::{Comparison, Number, ValueTest};
 pub use scan::{ScanColumn, ScanRequest, VnodeScan};
-pub use schemas::{ChangeFormat, Schemas, TableStatus};
+pub use schemas::{Schemas, TableStatus};
 pub use seek::{Ends, Probes, Seek};
 pub use sessions::{SESSION_WINDOW, WriteId};
 pub use snapshot::Snapshot;

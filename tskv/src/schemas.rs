@@ -24,17 +24,6 @@ pub enum TableStatus {
     Unknown,
 }
 
-/// The newest form of changed times that all nodes read in a summary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeFormat {
-    /// None at all.
-    Absent,
-    /// A few entries for all tables together.
-    United,
-    /// The history of each table.
-    History,
-}
-
 type Lookup = dyn Fn(TableId) -> TableStatus + Send + Sync;
 type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 
@@ -43,8 +32,6 @@ type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 pub struct Schemas {
     lookup: Arc<Lookup>,
     windows: Arc<WindowLookup>,
-    flushes_states: Arc<dyn Fn() -> bool + Send + Sync>,
-    change_format: Arc<dyn Fn() -> ChangeFormat + Send + Sync>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
     /// The catalog knows the tables of all rows up to this log index.
@@ -57,48 +44,19 @@ impl Schemas {
         Self {
             lookup: Arc::new(lookup),
             windows: Arc::new(|_| None),
-            flushes_states: Arc::new(|| true),
-            change_format: Arc::new(|| ChangeFormat::Absent),
             committed: Arc::default(),
             current_until: Arc::new(u64::MAX.into()),
         }
     }
 
-    /// Asks `lookup` which window states a table shall have. It returns `None` for an unknown table, and while some node
-    /// cannot read TSM 5: then compaction writes neither states nor steps, and rewrites no file because of states.
+    /// Asks `lookup` which window states a table shall have. It returns `None` for an unknown table:
+    /// then compaction writes neither states nor steps, and rewrites no file because of states.
     #[must_use]
     pub fn with_windows(
         self,
         lookup: impl Fn(TableId) -> Option<WindowWishes> + Send + Sync + 'static,
     ) -> Self {
         Self { windows: Arc::new(lookup), ..self }
-    }
-
-    /// Lets flushes write window states only while `is_allowed`. A flush cannot wait, as a
-    /// compaction does, until the catalog refuses the nodes that do not read them.
-    #[must_use]
-    pub fn with_flushed_states(
-        self,
-        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> Self {
-        Self { flushes_states: Arc::new(is_allowed), ..self }
-    }
-
-    pub(crate) fn windows_of_flush(&self, table: TableId) -> Option<WindowWishes> {
-        self.windows(table).filter(|_| (self.flushes_states)())
-    }
-
-    /// Asks `format` how summaries may keep changed times.
-    #[must_use]
-    pub fn with_changed_times(
-        self,
-        format: impl Fn() -> ChangeFormat + Send + Sync + 'static,
-    ) -> Self {
-        Self { change_format: Arc::new(format), ..self }
-    }
-
-    pub(crate) fn change_format(&self) -> ChangeFormat {
-        (self.change_format)()
     }
 
     pub(crate) fn windows(&self, table: TableId) -> Option<WindowWishes> {

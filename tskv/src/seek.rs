@@ -1,7 +1,7 @@
 //! Seeks: requests for only the newest or the oldest rows of series.
 //!
 //! Invariant: a scan that seeks yields at least the requested rows, and may yield any other of its
-//! rows. So a reader can give up where seeking costs too much, and an older node can ignore a seek.
+//! rows. So a reader can give up where seeking costs too much.
 
 use model::{ColumnId, TimeRange};
 use serde::{Deserialize, Serialize};

@@ -71,9 +71,9 @@ pub(crate) struct VersionEdit {
     pub(crate) prepared: Vec<u64>,
     /// All files of ordinary tables, oldest first.
     pub(crate) row_files: Vec<u64>,
-    /// Which times were changed when, up to `applied`. Kept while nodes of 0.3.0 run.
+    /// Which times were changed when, up to `applied`. Only earlier releases began it.
     pub(crate) changed: Option<ChangedTimes>,
-    /// The same for each table. Kept once all nodes read it.
+    /// The same for each table. It is missing after a restore, a repair, or a release before 0.4.0.
     pub(crate) history: Option<Arc<History>>,
     /// The records up to `applied`. An edit without them leaves them as they are.
     pub(crate) records: Option<FlushedLog>,

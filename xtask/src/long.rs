@@ -1,5 +1,6 @@
 //! Runs the tests that take too long for `make test-all`. `docs/contribute/long-runs.md` says what each covers.
 
+use std::path::Path;
 use std::time::Instant;
 
 /// Each is a Rust test with its variables, or a script of `tests` with its arguments.
@@ -67,7 +68,7 @@ const RUNS: &[&str] = &[
     "clients/random_shapes.py 1000 --nodes=3 --rounds=3",
     "clients/random_shapes.py 500 --rows=10000",
     "plans/long_expressions.py 16000",
-    "locks/row_locks.py AllOnThreeNodes Upgrade",
+    "locks/row_locks.py AllOnThreeNodes",
     "locks/snapshots.py ThreeNodes",
     "locks/migrations.py Flyway",
     "writers_and_locking_queries CNOSDB_LOCK_STEPS=1000 CNOSDB_LOCK_ROUNDS=25",
@@ -118,42 +119,64 @@ const RUNS: &[&str] = &[
     "clients/scale.py Throttle RandomShuffles",
     "clients/moving_in.py",
     "clients/frameworks.py",
-    // These skip themselves without CNOSDB_OLD_BINARY or CNOSDB_LAST_BINARY.
-    "clients/expiry.py Upgrade",
-    "fleets/fleet_agents.py Upgrade",
-    "rewrites/table_identity.py Upgrade",
-    "locks/table_locks.py Upgrade",
-    "health/long_runs.py Upgrade",
-    "health/mixed_releases.py",
-    "health/cluster_defaults.py Upgrade",
-    "tenants/quotas.py Upgrade",
-    "tenants/roles.py Upgrade",
-    "clients/guarantees.py RollingUpgrade",
-    "clients/encryption.py Upgrade",
-    "clients/logins.py Upgrade",
-    "clients/index_rules.py RollingUpgrade",
-    "clients/rule_files.py Upgrade",
-    "clients/source_formats.py Upgrade",
-    "clients/timescale_move.py Upgrade UpgradeAfterDrop",
-    "clients/released_temporary.py",
     "kubernetes/chart.py",
+];
+
+/// Runs that need the binary of a release.
+struct Release {
+    version: &'static str,
+    /// The variable that has the binary's path.
+    variable: &'static str,
+    runs: &'static [&'static str],
+}
+
+const RELEASES: &[Release] = &[
+    Release {
+        version: "0.5.0",
+        variable: "CNOSDB_LAST_BINARY",
+        runs: &[
+            "clients/guarantees.py RollingUpgrade",
+            "clients/upgraded_readers.py",
+            "health/cluster_defaults.py Upgrade",
+            "health/long_runs.py Upgrade",
+            "health/mixed_releases.py",
+            "locks/row_locks.py Upgrade",
+            "locks/table_locks.py Upgrade",
+            "rewrites/table_identity.py Upgrade",
+        ],
+    },
+    Release {
+        version: "0.4.0",
+        variable: "CNOSDB_OLD_BINARY",
+        runs: &["health/older_releases.py", "tenants/roles.py Upgrade"],
+    },
 ];
 
 /// Does the runs that contain one of the names, or all. Returns whether all of them passed.
 pub(crate) fn run(names: &[String]) -> bool {
-    if let Some(name) = names.iter().find(|name| !RUNS.iter().any(|line| line.contains(*name))) {
-        eprintln!("No long run has {name:?} in its name. There are:\n{}", RUNS.join("\n"));
-        return false;
-    }
-    if !crate::build_tests() {
+    let of_releases = RELEASES.iter().flat_map(|release| release.runs);
+    let all: Vec<&str> = RUNS.iter().chain(of_releases).copied().collect();
+    if let Some(name) = names.iter().find(|name| !all.iter().any(|line| line.contains(*name))) {
+        eprintln!("No long run has {name:?} in its name. There are:\n{}", all.join("\n"));
         return false;
     }
     let is_chosen = |line: &&&str| names.is_empty() || names.iter().any(|it| line.contains(it));
+    let mut has_binaries = true;
+    for Release { version, variable, runs } in RELEASES {
+        let is_there = std::env::var_os(variable).is_some_and(|path| Path::new(&path).is_file());
+        if !is_there && let Some(line) = runs.iter().find(is_chosen) {
+            eprintln!("Set {variable} to the path of the binary of {version}: {line:?} needs it.");
+            has_binaries = false;
+        }
+    }
+    if !has_binaries || !crate::build_tests() {
+        return false;
+    }
     let timed = |line: &&'static str| {
         let began = Instant::now();
         (run_one(line), began.elapsed().as_secs(), *line)
     };
-    let outcomes: Vec<_> = RUNS.iter().filter(is_chosen).map(timed).collect();
+    let outcomes: Vec<_> = all.iter().filter(is_chosen).map(timed).collect();
     for (has_passed, seconds, line) in &outcomes {
         println!("{:6} {seconds:5} s  {line}", if *has_passed { "ok" } else { "FAILED" });
     }

@@ -40,8 +40,8 @@ pub enum Error {
     /// Somebody else holds the lease of the store.
     #[error("{0}")]
     Busy(String),
-    /// Some nodes run an earlier version.
-    #[error("backups and restores need all nodes upgraded")]
+    /// Some nodes run the previous release, and would lose a part of what is restored.
+    #[error("restoring a database with its alerts and rules needs all nodes upgraded")]
     NotUpgraded,
 }
 

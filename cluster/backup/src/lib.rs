@@ -75,11 +75,6 @@ impl Job {
         }
         Ok(forks.iter().map(|fork| fork.cluster).chain([catalog.identity()]).collect())
     }
-
-    /// Refuses a cluster in which some nodes know no backups. They came with the formats of ordinary tables.
-    async fn check_upgraded(&self) -> Result<()> {
-        if self.cluster.has_ordinary_tables().await? { Ok(()) } else { Err(Error::NotUpgraded) }
-    }
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {

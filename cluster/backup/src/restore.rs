@@ -10,14 +10,13 @@ pub(crate) mod tenant;
 
 use std::collections::BTreeMap;
 
-use alerts::{Alert, RecordingRule};
 use cluster::Staging;
 use cold::SentBase;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use meta::{
     CUTS_SKIPPED, CatalogRow, Command, Database, Excerpt, Formats, JournalCommand,
-    OwnershipCommand, ReplicaSet, Reply, RoleCommand, Schedule,
+    OwnershipCommand, ReplicaSet, Reply, RoleCommand,
 };
 use model::time::MILLISECOND_NS;
 use model::{ErrorKind, TableId, TenantId, VnodeId};
@@ -85,9 +84,8 @@ impl Restore {
         into: Option<TenantId>,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            job.check_upgraded().await?;
-            if let Some(version) = formats_needed(&excerpt)
-                && !job.cluster.enable_formats(version).await
+            if has_own_schedules(&excerpt)
+                && !job.cluster.enable_formats(Formats::RESTORED_SCHEDULES).await
             {
                 return Err(Error::NotUpgraded);
             }
@@ -133,10 +131,6 @@ impl Restore {
         mut rows: Vec<CatalogRow>,
         load: impl FnOnce(Vec<CatalogRow>) -> RoleCommand,
     ) -> Result<Self> {
-        job.check_upgraded().await?;
-        if !job.cluster.enable_formats(Formats::CHANGES).await {
-            return Err(Error::NotUpgraded);
-        }
         let (nodes, mut excerpt) = (job.cluster.ready_nodes().await?, backup.catalog().clone());
         let mut notices = excerpt.place(&job.meta.catalog(), &nodes)?;
         notices.extend(bases::check_stores(job, &mut excerpt).await?);
@@ -184,19 +178,11 @@ impl Restore {
     }
 
     /// Has the schedules that affect other systems start paused, because the original may still run.
-    ///
-    /// # Errors
-    /// `NotUpgraded` if some node could not pause them.
-    pub async fn pause_outbound(&mut self, job: &Job, backup: &Backup) -> Result<()> {
-        if !backup.catalog().schedules.iter().any(|one| one.definition.kind.reaches_out()) {
-            return Ok(());
+    pub fn pause_outbound(&mut self, backup: &Backup) {
+        if backup.catalog().schedules.iter().any(|one| one.definition.kind.reaches_out()) {
+            let original = backup.list.original();
+            self.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial: true }));
         }
-        if !job.cluster.enable_formats(Formats::OWNERSHIP).await {
-            return Err(Error::NotUpgraded);
-        }
-        let original = backup.list.original();
-        self.push(Command::Ownership(OwnershipCommand::Derived { original, is_trial: true }));
-        Ok(())
     }
 
     /// Adds a command to its commit.
@@ -260,104 +246,15 @@ fn check_size(excerpt: &Excerpt) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a schedule is an alert or a recording rule that nodes of 0.3.0 would misread.
-fn has_newer_text(schedule: &Schedule) -> bool {
-    let text = &schedule.definition.text;
-    match schedule.definition.kind {
-        meta::ScheduleKind::Alert => Alert::decode(text).is_ok_and(|one| one.needs_version_2()),
-        meta::ScheduleKind::Rule => RecordingRule::decode(text).needs_version_2(),
-        _ => false,
-    }
-}
-
-/// Returns whether the rows need `Formats::LASTING_HISTORY`.
-fn has_lasting_history(excerpt: &Excerpt) -> bool {
-    let mut publications = excerpt.tenants.iter().flat_map(|one| one.publications.values());
-    let is_newer = |view: &meta::View| {
-        view.materialized.as_ref().is_some_and(|own| own.keeps_pruned)
-            || view.renamed.iter().any(|note| !note.dropped.is_empty())
-    };
-    let has_state_rows = |table: &meta::Table| {
-        excerpt.databases.iter().any(|one| one.expired.has_state_rows(table.id))
-    };
-    excerpt.tables.iter().any(has_state_rows)
-        || publications.any(|one| one.server_logs.is_some())
-        || excerpt.views.iter().any(is_newer)
-}
-
-/// Returns the version of the formats that the rows need, if older nodes would drop a field of them.
-fn formats_needed(excerpt: &Excerpt) -> Option<u32> {
-    let Excerpt { users, tenants, databases, views, .. } = excerpt;
-    let mut kinds = excerpt.schedules.iter().map(|schedule| schedule.definition.kind);
-    let definitions = excerpt.tables.iter().filter_map(|table| table.definition());
-    let mut indexes = definitions.flat_map(|table| &table.indexes);
-    // Only a whole cluster can keep its ids.
-    let keeps_object_ids =
-        !tenants.is_empty() && excerpt.tables.iter().any(|table| table.first_id.is_some());
-    let has_own_schedules =
-        tenants.is_empty() && excerpt.schedules.iter().any(|one| one.job.is_none());
-    let needs = [
-        (Formats::RESTORED_SCHEDULES, has_own_schedules),
-        (Formats::TABLE_RULES, excerpt.tables.iter().any(table::has_newer_rules)),
-        (Formats::KEY_RULES, indexes.any(|index| index.key_rules.is_some())),
-        (Formats::INTEGER_TIMES, excerpt.tables.iter().any(|one| one.has_integer_time())),
-        (Formats::SCHEDULED_JOBS, excerpt.schedules.iter().any(|one| one.job.is_some())),
-        (Formats::SCHEDULED_JOBS, excerpt.schedules.iter().any(has_newer_text)),
-        (Formats::OWNERSHIP, excerpt.schedules.iter().any(|one| one.progress.is_paused)),
-        (Formats::SOURCES, kinds.clone().any(|kind| !kind.is_timed())),
-        (
-            Formats::SOURCES, /*CHANGES*/
-            excerpt.tenants.iter().any(|one| !one.publications.is_empty()),
-        ),
-        (
-            Formats::PUBLISHED_PARTS,
-            excerpt
-                .tenants
-                .iter()
-                .flat_map(|one| one.publications.values())
-                .any(|one| !one.parts.is_empty()),
-        ),
-        (Formats::CHANGES, excerpt.users.iter().any(|user| user.replication)),
-        (Formats::ALERTS, kinds.any(|kind| kind == meta::ScheduleKind::Alert)),
-        (Formats::VIEW_CHANGES, views.iter().any(|view| view.owner.is_some())),
-        (Formats::VIEW_CHANGES, views.iter().any(|view| !view.renamed.is_empty())),
-        (Formats::POSTGRES_MODE, !excerpt.acls.is_empty()),
-        (Formats::ROW_SECURITY, excerpt.acls.iter().any(|(_, acl)| acl.has_restrictions())),
-        (
-            Formats::POSTGRES_MODE,
-            databases.iter().flat_map(|one| &one.routines).any(|one| one.is_newer()),
-        ),
-        (Formats::SNAPSHOTS, views.iter().any(|view| view.snapshot.is_some())),
-        (
-            Formats::SNAPSHOTS,
-            tenants.iter().flat_map(|one| one.publications.values()).any(|one| one.skips_histories),
-        ),
-        (Formats::DIALECTS, users.iter().any(|user| user.dialect.is_some())),
-        (Formats::DIALECTS, tenants.iter().any(|tenant| tenant.dialect.is_some())),
-        (Formats::TOKENS, users.iter().any(|user| !user.tokens.is_empty())),
-        (Formats::TOKENS, users.iter().any(|user| !user.login.is_password())),
-        (Formats::LAKE, databases.iter().any(|database| !database.cold.is_unset())),
-        (
-            Formats::LAKE,
-            excerpt.schedules.iter().any(|one| one.definition.kind == meta::ScheduleKind::Iceberg),
-        ),
-        (Formats::DEFERRED_SYNC, databases.iter().any(|database| database.options.wal_sync_off)),
-        (Formats::QUOTAS, excerpt.needs_quota_formats()),
-        (Formats::OBJECT_IDS, keeps_object_ids),
-        (Formats::LASTING_HISTORY, has_lasting_history(excerpt)),
-        (
-            Formats::DECLARED_SERIES,
-            excerpt.tables.iter().any(|one| one.declared_series().is_some()),
-        ),
-        (Formats::AUTO_SHARDS, databases.iter().any(|database| database.options.auto_shards)),
-    ];
-    needs.into_iter().filter_map(|(version, is_needed)| is_needed.then_some(version)).max()
+/// Returns whether the rows are of databases that bring schedules other than jobs, such as alerts.
+fn has_own_schedules(excerpt: &Excerpt) -> bool {
+    excerpt.tenants.is_empty() && excerpt.schedules.iter().any(|one| one.job.is_none())
 }
 
 /// Leaves out the cuts that an original may have made after one, and all its copies since a time.
 /// Subscribers remember their LSNs.
 pub async fn skip_cuts(job: &Job, last_cut: u64, since_ns: i64) -> Result<()> {
-    if last_cut < SKIPPING_CUT_MAX && job.cluster.enable_formats(Formats::MIRRORS).await {
+    if last_cut < SKIPPING_CUT_MAX {
         let age_ns = job.cluster.now_ns().saturating_sub(since_ns);
         let later = (age_ns / CUT_NS).clamp(0, LATER_CUTS_MAX).unsigned_abs();
         let skip = JournalCommand::SkipCuts(last_cut + later + CUTS_SKIPPED);

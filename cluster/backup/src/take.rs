@@ -76,7 +76,6 @@ struct Taking<'a> {
 /// `Busy`; what the store says; a replica set that stays without a leader. There is no new backup then.
 pub fn take<'a>(job: &'a Job, store: &'a Store, wanted: &'a Wanted) -> BoxFuture<'a, Result<List>> {
     Box::pin(async move {
-        job.check_upgraded().await?;
         let lease = Lease::take(store, wanted.patience, &job.progress).await?;
         let taken = Box::pin(take_under(&lease, job, store, wanted)).await;
         lease.release(taken).await

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::Result;
-use meta::{Command, Formats, OwnershipCommand};
+use meta::{Command, OwnershipCommand};
 use tokio::time::Instant;
 
 use crate::ColdTier;
@@ -94,7 +94,7 @@ impl Epoch {
             }
             Some(_) => self.doubt_until = self.doubt_until.filter(|until| now < *until),
         }
-        if self.is_clone_unrecorded && tier.cluster.enable_formats(Formats::LASTING_HISTORY).await {
+        if self.is_clone_unrecorded {
             tracing::warn!(
                 store,
                 "a clone of this node runs: the present cold rows stay in their store until ALTER SYSTEM RESUME"

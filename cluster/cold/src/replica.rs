@@ -100,9 +100,7 @@ impl Service for ColdService {
                     tier.cluster.node()
                 )));
             }
-            let outcome = answer(&tier, request)
-                .await
-                .map_err(|error| SentFailure::of(&error, &tier.meta.catalog()));
+            let outcome = answer(&tier, request).await.map_err(|error| SentFailure::of(&error));
             Ok(json!(outcome).to_string().into())
         })
     }

@@ -25,7 +25,7 @@ const CLIENT_AGE_MAX: Duration = Duration::from_secs(300);
 
 type Result<T> = std::result::Result<T, StoreError>;
 
-/// The failure of a store. Nodes up to 0.3.0 find its reason by its first words.
+/// The failure of a store.
 #[derive(Clone, Debug)]
 pub struct StoreError(Reason, String);
 

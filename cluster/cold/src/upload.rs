@@ -130,15 +130,6 @@ pub(crate) async fn begin(
     store: &str,
     set: Option<ReplicaSetId>,
 ) -> Result<(Arc<Base>, SentBase)> {
-    if tier.bases.cache.stores.is_encrypted(store)
-        && !tier.cluster.enable_formats(meta::Formats::SEALED_BASES).await
-    {
-        return Err(StoreError::unavailable(
-            store,
-            "it has a key_file, which needs all nodes to run this version",
-        )
-        .into());
-    }
     let prefix = new_prefix(tier, &set.map_or("restored".to_owned(), |set| set.to_string()));
     let now = tier.cluster.old_by_ns();
     tier.submit(ColdCommand::Begin { set, store: store.to_owned(), prefix: prefix.clone(), now })

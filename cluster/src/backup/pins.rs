@@ -214,9 +214,7 @@ impl Cluster {
         let (tell, frozen) = oneshot::channel();
         let flush = tokio::spawn(flush_and_pin(hosted, tell)).map(|flushed| {
             let flushed = flushed.map_err(Error::internal).and_then(|flushed| flushed);
-            flushed.map(Arc::new).map_err(|error| {
-                SentFailure::WithReason(error.kind(), error.to_string(), error.reason())
-            })
+            flushed.map(Arc::new).map_err(|error| SentFailure::of(&error))
         });
         self.held.pins.leases.lock().insert(pin, (flush.boxed().shared(), Instant::now() + LEASE));
         match frozen.await {

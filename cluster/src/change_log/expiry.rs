@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use meta::{
-    Catalog, CatalogRow, Command, ExpiringRows, ExpiryCommand, ExpiryHold, Formats, JournalCommand,
-    Reader, ReaderKind, ReaderReport,
+    Catalog, CatalogRow, Command, ExpiringRows, ExpiryCommand, ExpiryHold, JournalCommand, Reader,
+    ReaderKind, ReaderReport,
 };
 use model::{DatabaseId, TableId, TableSchema};
 
@@ -53,8 +53,6 @@ pub(crate) async fn admit(
     rows: ExpiringRows,
     needs_space: bool,
 ) -> Result<Option<String>> {
-    // Without the ledger, only the present readers would learn of it.
-    cluster.enable_formats(Formats::EXPIRY).await;
     let mut copying = Vec::new();
     for ReaderReport { reader, .. } in readers_of(cluster, rows.database).await? {
         if will_copy(cluster, catalog, &reader, rows).await {
@@ -105,10 +103,7 @@ pub(crate) async fn note_hold(
 ) -> Result<()> {
     let catalog = cluster.catalog();
     let known = catalog.database_by_id(database).and_then(|one| one.expired.hold(table));
-    if known.map(|hold| &hold.reason) != reason.as_ref()
-        && !catalog.is_read_only()
-        && cluster.enable_formats(Formats::EXPIRY).await
-    {
+    if known.map(|hold| &hold.reason) != reason.as_ref() && !catalog.is_read_only() {
         let since_ns = known.map_or_else(|| cluster.clock.now_ns(), |hold| hold.since_ns);
         let hold = reason.map(|reason| ExpiryHold { reason, since_ns });
         cluster.meta.submit(&Command::Expiry(ExpiryCommand::Hold(database, table, hold))).await?;

@@ -50,9 +50,9 @@ pub(super) enum Request {
     /// Answer when the claim is free, or after a round.
     Wait(Claim),
     List(TenantId),
-    /// Open a lease with the locks that an earlier keeper has granted. Nodes up to 0.4.0 refuse it.
+    /// Open a lease with the locks that an earlier keeper has granted.
     Reclaim(Renewal, Vec<Claim>),
-    /// Replace the table locks of a node. This and all later ones need `Formats::TABLE_LOCKS`.
+    /// Replace the table locks of a node.
     Tables(Report),
     Waits(TenantId),
     /// Grant the rows that are free, and queue for the others.

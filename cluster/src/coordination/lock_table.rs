@@ -23,11 +23,11 @@ pub enum LockKey {
     One(i64),
     /// A pair of numbers, which never conflicts with a single one.
     Pair(i32, i32),
-    /// A hash, whose loss ends no session: of a slot, of a view's store, or of a row beside older nodes.
+    /// A hash, whose loss ends no session: of a slot, or of a view's store.
     Row(u64),
     /// A materialized view: any number of dumps hold it in one mode, or of seals in the other.
     View(TableId),
-    /// A table, by LOCK TABLE while some nodes take no table locks.
+    /// A table. Only a node of 0.5.0 has it, from a LOCK TABLE before its catalog had version 7.
     Table(TableId),
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use meta::Formats;
 use model::{NodeId, TenantId};
 use parking_lot::Mutex;
 use replication::transport::{Answer, Service};
@@ -98,11 +97,6 @@ impl TableLocks {
         Self { link, state, has_changed: Notify::new(), was_answered: Notify::new() }
     }
 
-    /// Returns whether all nodes take table locks. Before that, only weak ones may be requested.
-    pub fn are_enabled(&self) -> bool {
-        !self.is_in_cluster() || self.link.here.meta.catalog().uses_formats(Formats::TABLE_LOCKS)
-    }
-
     fn is_in_cluster(&self) -> bool {
         self.link.transport.is_some()
     }
@@ -110,7 +104,7 @@ impl TableLocks {
     /// Asks for a lock. The caller must wait for it unless it is immediate.
     pub fn request(self: &Arc<Self>, request: TableRequest) -> TableLock {
         let (mut state, now) = (self.state.lock(), Instant::now());
-        let may_grant = !self.is_in_cluster() || state.claims.has_lease(now) || !self.are_enabled();
+        let may_grant = !self.is_in_cluster() || state.claims.has_lease(now);
         let claim = state.claims.add(request, may_grant);
         state.last_request = Some(now);
         drop(state);
@@ -162,7 +156,7 @@ impl TableLocks {
     pub fn list(&self, tenant: TenantId) -> BoxFuture<'_, Vec<ListedTableLock>> {
         Box::pin(async move {
             let mut all = self.list_here(tenant);
-            if self.is_in_cluster() && self.are_enabled() {
+            if self.is_in_cluster() {
                 let catalog = self.link.here.meta.catalog();
                 let others = catalog.nodes().map(|node| node.id);
                 let others = others.filter(|node| *node != self.link.here.node);
@@ -193,7 +187,7 @@ impl TableLocks {
             .collect()
     }
 
-    /// Lists who waits for whom in a tenant, for locks of all kinds. It needs `are_enabled`.
+    /// Lists who waits for whom in a tenant, for locks of all kinds.
     ///
     /// # Errors
     /// No meta member leads.
@@ -230,9 +224,7 @@ impl TableLocks {
         let (mut state, node) = (self.state.lock(), self.link.here.node);
         let has_writers = state.claims.all().next().is_some()
             || state.last_request.is_some_and(|time| time.elapsed() < IDLE_AFTER);
-        if state.claims.needs_keeper()
-            || (has_writers && self.is_in_cluster() && self.are_enabled())
-        {
+        if state.claims.needs_keeper() || (has_writers && self.is_in_cluster()) {
             return Some(state.claims.report(node));
         }
         state.is_failing = false;

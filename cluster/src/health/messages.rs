@@ -1,4 +1,4 @@
-//! The messages of the service `health`. Nodes up to 0.4.0 refuse them, which shows that they are alive.
+//! The messages of the service `health`.
 // FORMAT: docs/formats/rpc.md, v3
 
 use std::fmt;

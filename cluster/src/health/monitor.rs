@@ -91,7 +91,7 @@ async fn timed(call: BoxFuture<'static, Answer>, via: Option<NodeId>) -> Option<
     let begun = Instant::now();
     let report = match call.await.and_then(|answer| decode(&answer)) {
         Ok(report) => report,
-        // The node is starting, or of another release.
+        // The node is starting.
         Err(CallError::Refused(_)) => Report::default(),
         Err(CallError::Unreachable { .. } | CallError::Unknown { .. }) => return None,
     };

@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::maintenance::fair_rounds::{FairRound, TenantVnode};
 use crate::maintenance::messages::{MaintenanceReply, MaintenanceRequest, VnodeFiles};
 use crate::maintenance::turns::{Turn, Turns};
-use crate::maintenance::{COLD, all_read_states, reclaim};
+use crate::maintenance::{COLD, reclaim};
 use crate::replicas::vnodes::{HostedVnode, backdate_use, idle};
 use crate::rpc::{Response, done, not_answered};
 
@@ -77,10 +77,6 @@ impl Compactions {
 
 /// Readies the catalog for a rewrite of files. Returns false if dropped tables must stay for now.
 pub(super) async fn prepare_rewrite(cluster: &Cluster, vnode: &Vnode) -> bool {
-    // Window states are a new format: no older node may join once a file may have them.
-    if all_read_states(&cluster.meta.catalog()) && !cluster.has_transactions().await {
-        tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
-    }
     let flushed = vnode.flushed().map_or(0, |flushed| flushed.applied);
     let holds_dropped = vnode.holds_dropped_tables();
     let is_current = holds_dropped && cluster.meta.catch_up().await;

@@ -166,7 +166,7 @@ mod tests {
         apply(&mut catalog, &Command::DropBucket { bucket: BucketId(1) });
         assert_eq!(next(&catalog, due), None);
 
-        apply(&mut catalog, &Command::EnableFormats(meta::Formats::QUOTAS));
+        apply(&mut catalog, &Command::EnableFormats(meta::Formats::OWN.catalog));
         let hold = Some(ExpiryHold { reason: "a reader".to_owned(), since_ns: 0 });
         apply(&mut catalog, &Command::Expiry(ExpiryCommand::Hold(DATABASE, None, hold)));
         assert_eq!(next(&catalog, due), Some(due));

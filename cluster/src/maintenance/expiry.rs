@@ -8,9 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use chrono::{NaiveDate, NaiveTime};
-use meta::{
-    Bucket, Catalog, Command, Database, ExpiringRows, Expiry, Formats, ReplicaSet, Schedule, View,
-};
+use meta::{Bucket, Catalog, Command, Database, ExpiringRows, Expiry, ReplicaSet, Schedule, View};
 use model::time::{DAY_NS, Span};
 use model::windows::{KeptStates, window_of};
 use model::{DatabaseId, TableSchema, TimeRange, VnodeId};
@@ -113,13 +111,7 @@ impl Cluster {
                 }
             }
             tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
-            let has_ledger = self.catalog().uses_formats(Formats::EXPIRY);
-            // Older nodes know only the second. Nothing is downsampled while there may be any.
-            let command = match catalog.has_transactions() || has_ledger {
-                true => Command::ExpireBucket { bucket: bucket.id, now },
-                false => Command::DropBucket { bucket: bucket.id },
-            };
-            self.meta.submit(&command).await?;
+            self.meta.submit(&Command::ExpireBucket { bucket: bucket.id, now }).await?;
             is_unread |= expiry == Expiry::Drop && self.catalog().bucket(bucket.id).is_some();
         }
         let unread = "the changes of a bucket are not read yet: SHOW READERS tells by which reader";

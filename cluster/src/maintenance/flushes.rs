@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::VnodeId;
 use replication::Purge;
@@ -13,13 +12,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tskv::Vnode;
 
+use super::LOG_TARGET;
 use super::fair_rounds::{FairRound, TenantVnode};
-use super::{LOG_TARGET, all_read_states};
 use crate::Cluster;
 use crate::replicas::vnodes::HostedVnode;
 
-/// How long a flush waits for the catalog to allow window states. It writes none otherwise.
-const FORMATS_TIMEOUT: Duration = Duration::from_millis(250);
 /// Tenants that hold little may exceed the limit of all memcaches by that limit divided by this.
 const HEADROOM_DIVISOR: usize = 8;
 /// During a large commit, a vnode holds so many times `flush_bytes`, unless memory is short.
@@ -102,14 +99,7 @@ fn due_vnodes(cluster: &Cluster) -> Vec<TenantVnode> {
 }
 
 async fn flush_large(cluster: &Cluster) {
-    let due = due_vnodes(cluster);
-    if !due.is_empty()
-        && all_read_states(&cluster.meta.catalog())
-        && tokio::time::timeout(FORMATS_TIMEOUT, cluster.has_transactions()).await != Ok(true)
-    {
-        tracing::debug!(target: LOG_TARGET, "the catalog does not refuse older nodes yet");
-    }
-    let mut round = FairRound::new(due);
+    let mut round = FairRound::new(due_vnodes(cluster));
     while let Some(next) = round.next(|| due_vnodes(cluster)) {
         let began = Instant::now();
         if let Some(hosted) = cluster.vnodes.open_one(next.vnode).await {

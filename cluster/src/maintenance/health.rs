@@ -1,6 +1,6 @@
 //! Measurements for a node's probes: its disk space, and whether its replicas have caught up.
 //!
-//! They use only requests that older releases answer, and open no vnode.
+//! They open no vnode.
 
 use std::time::Duration;
 

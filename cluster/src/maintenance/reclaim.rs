@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meta::{Bucket, Catalog, Formats, ReplicaSet};
+use meta::{Bucket, Catalog, ReplicaSet};
 use model::{DatabaseId, ErrorKind, VnodeId};
 use replication::Bounds;
 use tokio::time::{Instant, timeout};
@@ -248,7 +248,7 @@ impl Place<'_> {
     /// Retires the series without rows if this replica leads. Returns false if it must try again.
     async fn retire_series(&self, hosted: &Arc<HostedVnode>) -> Result<bool> {
         let cluster = self.cluster;
-        if !hosted.group.leads() || !cluster.enable_formats(Formats::RETIRED_SERIES).await {
+        if !hosted.group.leads() {
             return Ok(true);
         }
         let vnode = Arc::clone(&hosted.replica.vnode);

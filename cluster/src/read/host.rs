@@ -236,11 +236,11 @@ impl Cluster {
             ordered: scan.is_ordered(),
             exact: scan.exact(),
             commits: scan.seen_commits(),
-            states: Some(StateReport::of(&scan, columns)),
+            states: StateReport::of(&scan, columns),
             keeps_snapshot: true,
             has_typed_scans: true,
-            position: Some(Box::new(scan.position())),
-            times: Some(scan.times_held().unwrap_or(TimeRange::EMPTY)),
+            position: Box::new(scan.position()),
+            times: scan.times_held().unwrap_or(TimeRange::EMPTY),
         };
         let rows = wire_batch::encode_few(&scan).unwrap_or_default();
         self.held.scans.hold(number, scan)?;
@@ -276,7 +276,7 @@ impl Cluster {
     }
 
     fn stream_scan(&self, pinned: &PinnedScan) -> Result<Answers> {
-        let (mut scan, catalog) = (self.held_scan(pinned)?, self.meta.catalog());
+        let mut scan = self.held_scan(pinned)?;
         let (sender, mut answers) = mpsc::channel(BATCHES_AHEAD);
         tokio::task::spawn_blocking(move || {
             let mut encoder = wire_batch::Encoder::default();
@@ -284,7 +284,7 @@ impl Cluster {
                 let message = match scan.next_batch() {
                     Ok(Some(batch)) => encoder.batch(&batch),
                     Ok(None) => Ok(encoder.end(&scan.counts())),
-                    Err(error) => Ok(encoder.failure(&SentFailure::of(&error.into(), &catalog))),
+                    Err(error) => Ok(encoder.failure(&SentFailure::of(&error.into()))),
                 };
                 let ended = encoder.has_ended();
                 let message = message.map_err(|error| CallError::Refused(error.to_string()));

@@ -54,10 +54,10 @@ pub(crate) enum ReadReply {
     Tables {
         snapshot: u64,
         commits: SeenCommits,
-        /// Whether the node answers [`TablesRequest::Segments`], which 0.2.0 does not.
+        /// Always true. Without it, a node of 0.5.0 sends no [`TablesRequest::Segments`].
         #[serde(default)]
         has_segments: bool,
-        /// Whether it answers [`TablesRequest::Estimate`], which 0.4.0 does not.
+        /// The same for [`TablesRequest::Estimate`].
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         has_estimates: bool,
     },
@@ -94,7 +94,7 @@ pub struct PinnedScan {
     pub(crate) scan: u64,
     pub(crate) part: usize,
     pub(crate) parts: usize,
-    /// The only seek that nodes before 0.4.0 know.
+    /// Whether `seek` asks for the last row of each series. A node of 0.5.0 requires the field.
     pub(crate) last_rows: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) seek: Option<tskv::Seek>,
@@ -134,21 +134,17 @@ pub(crate) struct ScanInfo {
     pub(crate) exact: Option<ExactCounts>,
     #[serde(default)]
     pub(crate) commits: SeenCommits,
-    /// Missing from nodes that cannot yield states.
-    #[serde(default)]
-    pub(crate) states: Option<StateReport>,
-    /// Whether the node understands `OpenScanAt`.
+    pub(crate) states: StateReport,
+    /// Always true. Without it, a node of 0.5.0 sends no `OpenScanAt`.
     #[serde(default)]
     pub(crate) keeps_snapshot: bool,
-    /// Whether the node sorts integer tags by value, and gives columns their types in a stage.
+    /// Always true. Without it, a node of 0.5.0 expects all tags sorted as strings, and only
+    /// stored types from a stage.
     #[serde(default)]
     pub(crate) has_typed_scans: bool,
-    /// Missing from nodes that do not understand `ChangedTimes`.
-    #[serde(default)]
-    pub(crate) position: Option<Box<tskv::Position>>,
-    /// Times that include all its rows. Missing from nodes that ignore [`PinnedScan::times`].
-    #[serde(default)]
-    pub(crate) times: Option<TimeRange>,
+    pub(crate) position: Box<tskv::Position>,
+    /// Times that include all its rows.
+    pub(crate) times: TimeRange,
 }
 
 /// What a node tells of a pinned scan before it is known which states are wanted.

@@ -149,10 +149,6 @@ async fn ask_for_same_moment(
     earlier: &RemoteScan,
     request: SetScan<'_>,
 ) -> Result<Option<RemoteScan>> {
-    // An older release neither keeps snapshots nor knows the request.
-    if !earlier.keeps_snapshot() {
-        return Ok(None);
-    }
     let (scan, schema) = wire(request)?;
     let (peers, node) = (earlier.peers(), earlier.node());
     let open = ReadRequest::OpenScanAt { earlier: earlier.pinned().scan, scan };

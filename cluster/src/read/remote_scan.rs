@@ -113,11 +113,6 @@ impl RemoteScan {
         &self.pinned.peers
     }
 
-    /// Returns whether that node can open further scans at the moment of this one.
-    pub(crate) fn keeps_snapshot(&self) -> bool {
-        self.pinned.info.keeps_snapshot
-    }
-
     /// Returns what that node knows the scan by. It is pinned as long as this is kept.
     pub(crate) fn pinned(&self) -> PinnedScan {
         PinnedScan {
@@ -142,12 +137,12 @@ impl RemoteScan {
         self.pinned.sent.is_some() && is_whole && !self.is_of_last_rows()
     }
 
-    pub(crate) fn times_held(&self) -> Option<TimeRange> {
-        self.times.or(self.pinned.info.times)
+    pub(crate) fn times_held(&self) -> TimeRange {
+        self.times.unwrap_or(self.pinned.info.times)
     }
 
     pub(crate) fn narrow(&mut self, times: TimeRange) {
-        self.times = self.times_held().map(|held| held.intersect(&times));
+        self.times = Some(self.times_held().intersect(&times));
     }
 
     pub(crate) fn only_top_times(&mut self, wanted: TopTimes) {
@@ -157,12 +152,10 @@ impl RemoteScan {
     /// Starts from the estimate of its node, and takes the rows to lie evenly over their times.
     pub(crate) fn rows_expected(&self) -> Option<usize> {
         let info = &self.pinned.info;
-        let all = self.state_report().filter(|_| self.states.is_none())?.rows;
-        let seek = self.seek.as_ref().filter(|_| info.has_typed_scans);
-        let sought = seek.and_then(|seek| seek.rows_expected(info.counts.series));
+        let all = self.states.is_none().then_some(info.states.rows)?;
+        let sought = self.seek.as_ref().and_then(|seek| seek.rows_expected(info.counts.series));
         let length = |times: TimeRange| (times.max as f64 - times.min as f64 + 1.0).max(0.0);
-        let narrowed = self.times.zip(info.times);
-        let share = narrowed.map_or(1.0, |(part, held)| length(part) / length(held).max(1.0));
+        let share = self.times.map_or(1.0, |part| length(part) / length(info.times).max(1.0));
         Some(sought.unwrap_or((all as f64 * share) as usize).div_ceil(self.parts))
     }
 
@@ -175,16 +168,12 @@ impl RemoteScan {
         self.pinned.info.commits
     }
 
-    pub(crate) fn position(&self) -> Option<tskv::Position> {
-        self.pinned.info.position.as_deref().copied()
+    pub(crate) fn position(&self) -> tskv::Position {
+        *self.pinned.info.position
     }
 
     pub(crate) fn is_ordered(&self) -> bool {
         self.pinned.info.ordered
-    }
-
-    pub(crate) fn has_typed_scans(&self) -> bool {
-        self.pinned.info.has_typed_scans
     }
 
     pub(crate) fn exact(&self) -> Option<ExactCounts> {
@@ -195,8 +184,8 @@ impl RemoteScan {
         self.seek = Some(seek);
     }
 
-    pub(crate) fn state_report(&self) -> Option<&StateReport> {
-        self.pinned.info.states.as_ref()
+    pub(crate) fn state_report(&self) -> &StateReport {
+        &self.pinned.info.states
     }
 
     pub(crate) fn only_states(mut self, request: &StateRequest) -> Self {

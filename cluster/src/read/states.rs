@@ -40,14 +40,14 @@ impl StateReport {
 }
 
 impl Scan {
-    /// Returns how much stored states spare; `None` if the scan is sifted, or on a node of a version without states.
+    /// Returns how much stored states spare; `None` if the scan is sifted.
     pub fn state_share(&self, request: &StateRequest) -> Option<StateShare> {
         match self {
             Self::Here(scan) => Some(StateShare {
                 rows: scan.rows_expected(),
                 in_states: scan.rows_in_states(request),
             }),
-            Self::There(scan) => Some(scan.state_report()?.share(request)),
+            Self::There(scan) => Some(scan.state_report().share(request)),
             Self::Widened(scan) => scan.stored.state_share(request),
             Self::Sifted(_) => None,
             Self::Decoded(scan) => {

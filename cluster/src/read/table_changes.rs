@@ -40,7 +40,7 @@ pub struct TableChanges {
 struct SetPosition {
     bucket: TimeRange,
     is_thin: bool,
-    /// `None` if a node of 0.3.0 was read.
+    /// `None` in a stored position that was taken from a node of 0.3.0.
     position: Option<Position>,
 }
 
@@ -66,8 +66,8 @@ impl Cluster {
             for (part, set) in parts.iter().zip(&mark.sets) {
                 let bucket = wanted.catalog.replica_set(set.id);
                 let is_thin = bucket.is_some_and(|(bucket, _)| bucket.thin.is_some());
-                let new =
-                    SetPosition { bucket: part.times, is_thin, position: position(&part.scan) };
+                let position = Some(position(&part.scan));
+                let new = SetPosition { bucket: part.times, is_thin, position };
                 let old = gone.remove(&set.id);
                 if !old.is_some_and(|old| old.has_same_rows(&new)) {
                     now.0.insert(set.id, new);
@@ -133,9 +133,9 @@ async fn pin(
     Ok((scans, buckets))
 }
 
-fn position(scan: &Scan) -> Option<Position> {
+fn position(scan: &Scan) -> Position {
     match scan {
-        Scan::Here(scan) => Some(scan.position()),
+        Scan::Here(scan) => scan.position(),
         Scan::There(scan) => scan.position(),
         Scan::Widened(scan) => position(&scan.stored),
         Scan::Decoded(scan) => position(&scan.stored),
@@ -154,7 +154,7 @@ async fn changes_of_set(
     let since = old.and_then(|old| old.position);
     let changed = match scan {
         Scan::Here(scan) => scan.changed_since(since),
-        Scan::There(scan) if new.position.is_some() => {
+        Scan::There(scan) => {
             let request = ReadRequest::ChangedTimes { scan: scan.pinned().scan, since };
             let answer = scan.peers().ask(scan.node(), &request, &[], TIMEOUT).await;
             match answer.map_err(|error| not_answered(&error))?.0 {
@@ -162,9 +162,7 @@ async fn changes_of_set(
                 other => return Err(other.into_error()),
             }
         }
-        Scan::There(_) | Scan::Widened(_) | Scan::Sifted(_) | Scan::Decoded(_) => {
-            vec![TimeRange::ALL]
-        }
+        Scan::Widened(_) | Scan::Sifted(_) | Scan::Decoded(_) => vec![TimeRange::ALL],
     };
     Ok(changed.iter().map(|times| times.intersect(&new.bucket)).collect())
 }

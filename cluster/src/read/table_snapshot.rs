@@ -54,8 +54,6 @@ struct Remote {
     peers: Peers,
     node: NodeId,
     snapshot: u64,
-    has_segments: bool,
-    has_estimates: bool,
 }
 
 impl Cluster {
@@ -101,18 +99,8 @@ impl Cluster {
         let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
         match (pinned_here.lock().take(), response, &self.peers) {
             (Some((snapshot, commits)), ..) => Ok((Source::Here(Arc::new(snapshot)), commits)),
-            (
-                None,
-                Response::Reply(ReadReply::Tables {
-                    snapshot,
-                    commits,
-                    has_segments,
-                    has_estimates,
-                }),
-                Some(peers),
-            ) => {
-                let remote =
-                    Remote { peers: peers.clone(), node, snapshot, has_segments, has_estimates };
+            (None, Response::Reply(ReadReply::Tables { snapshot, commits, .. }), Some(peers)) => {
+                let remote = Remote { peers: peers.clone(), node, snapshot };
                 let (lease, dropped) = oneshot::channel();
                 tokio::spawn(remote.clone().keep(dropped));
                 Ok((Source::There { remote, _lease: lease }, commits))
@@ -132,26 +120,20 @@ impl TableSnapshot {
         }
     }
 
-    /// Divides all keys of one space into segments. `None` if the leader runs a version without them.
+    /// Divides all keys of one space into segments.
     ///
     /// # Errors
     /// A node that is gone.
-    pub fn segments<'a>(
-        &'a self,
-        space: &'a KeyRange,
-    ) -> BoxFuture<'a, Result<Option<Vec<Segment>>>> {
+    pub fn segments<'a>(&'a self, space: &'a KeyRange) -> BoxFuture<'a, Result<Vec<Segment>>> {
         Box::pin(async move {
             match &*self.0 {
-                Source::Here(snapshot) => Ok(Some(snapshot.segments(space))),
-                Source::There { remote, .. } if remote.has_segments => {
-                    remote.segments(space).await.map(Some)
-                }
-                Source::There { .. } => Ok(None),
+                Source::Here(snapshot) => Ok(snapshot.segments(space)),
+                Source::There { remote, .. } => remote.segments(space).await,
             }
         })
     }
 
-    /// Estimates the entries of ranges without reading any. `None` if the leader runs a version that cannot.
+    /// Estimates the entries of ranges without reading any. `None` if they are too many to send to the leader.
     ///
     /// # Errors
     /// A node that is gone.
@@ -232,7 +214,7 @@ impl Remote {
 
     async fn estimate(&self, ranges: &[KeyRange]) -> Result<Option<Estimate>> {
         let bounds = encode_list(ranges.iter().flat_map(|one| [Some(&one.start), Some(&one.end)]));
-        if !self.has_estimates || bounds.len() > KEYS_BYTES {
+        if bounds.len() > KEYS_BYTES {
             return Ok(None);
         }
         let (_, items) =

@@ -195,15 +195,15 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_arrives_with_its_kind_and_its_reason_also_from_an_older_node() {
+    fn a_failure_arrives_with_its_kind_and_its_reason_if_it_has_one() {
         let (kind, text) = (ErrorKind::LimitReached, "the disk of /data is full");
-        for (failure, reason) in [
-            (
-                SentFailure::WithReason(kind, text.to_owned(), Reason::TooManySeries),
-                Reason::TooManySeries,
-            ),
-            (SentFailure::Plain(kind, text.to_owned()), Reason::DiskFull),
-        ] {
+        let error = Error::Remote { kind, reason: Reason::TooManySeries, message: text.to_owned() };
+        let sent = serde_json::to_value(SentFailure::of(&error)).unwrap();
+        assert_eq!(sent, serde_json::json!([kind, text, Reason::TooManySeries]));
+        for (sent, reason) in
+            [(sent, Reason::TooManySeries), (serde_json::json!([kind, text]), Reason::Other)]
+        {
+            let failure: SentFailure = serde_json::from_value(sent).unwrap();
             let message = Encoder::default().failure(&failure);
             let received = Decoder::default().message(&message).err().unwrap();
             assert_eq!((received.kind(), received.reason()), (kind, reason));

@@ -14,13 +14,13 @@ use replication::{Group, GroupConfig, Origin};
 use tokio::time::Instant;
 use tskv::reopening::Carryover;
 use tskv::wal::VnodeLog;
-use tskv::{ChangeFormat, Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
+use tskv::{Schemas, TableStatus, Vnode, VnodeConfig, WriteId};
 
 use crate::backup::staging::Staged;
 use crate::census::vnodes::SizeCache;
 use crate::error::{Error, Result};
 use crate::health::Health;
-use crate::maintenance::{all_read_states, deferred_sync};
+use crate::maintenance::deferred_sync;
 use crate::replicas::change_queue::ChangeQueue;
 use crate::replicas::copies::FetchPacer;
 use crate::replicas::eviction::VnodeBudget;
@@ -357,18 +357,7 @@ impl Cluster {
                 None => TableStatus::Unknown,
             }
         });
-        let for_flushes = self.meta.clone();
-        let schemas = schemas.with_flushed_states(move || for_flushes.catalog().has_transactions());
-        let for_formats = self.meta.clone();
-        let format = move || match for_formats.catalog() {
-            catalog if catalog.uses_formats(meta::Formats::HISTORIES) => ChangeFormat::History,
-            catalog if catalog.uses_formats(meta::Formats::LAKE) => ChangeFormat::United,
-            _ => ChangeFormat::Absent,
-        };
-        schemas.with_changed_times(format).with_windows(move |table| {
-            let catalog = for_windows.catalog();
-            catalog.window_wishes(table).filter(|_| all_read_states(&catalog))
-        })
+        schemas.with_windows(move |table| for_windows.catalog().window_wishes(table))
     }
 }
 

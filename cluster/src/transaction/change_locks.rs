@@ -152,7 +152,7 @@ impl Cluster {
         let scope = &scope;
         let (cluster, lock) = (&self, self.held.lock_id(self.vnodes.session()));
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((cluster.lock_here(hosted, lock, scope.clone(), None, false).await?, Bytes::new()))
+            Ok((cluster.lock_here(hosted, lock, scope.clone(), None).await?, Bytes::new()))
         };
         let asked = Mutex::new(None);
         let request = |vnode| {
@@ -161,7 +161,7 @@ impl Cluster {
             TransactionRequest::Lock {
                 vnode,
                 lock,
-                lease: Some(LEASE),
+                lease: LEASE,
                 renews_while_waiting: true,
                 scope: scope.clone(),
             }

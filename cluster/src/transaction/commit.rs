@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Command, Formats, NodeLoad};
+use meta::{Catalog, Command, NodeLoad};
 use model::{DatabaseId, ReplicaSetId, TableId, TableSchema};
 use rowstore::{CONTROL_TABLE, RowChanges};
-use tskv::{adds_rows, encode_transaction, renumber};
+use tskv::encode_transaction;
 
 use crate::Cluster;
 use crate::change_log::check_writable;
@@ -66,16 +66,7 @@ pub(crate) struct Decision<'a> {
 type Applied = Vec<(ReplicaSetId, u64)>;
 
 impl Cluster {
-    /// Returns whether all nodes read the formats of transactions. Once it is true, older nodes cannot join.
-    pub fn has_transactions(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            self.meta.catalog().has_transactions()
-                || (self.all_nodes_read(Formats::TRANSACTIONS).await
-                    && self.meta.submit(&Command::EnableTransactions).await.is_ok())
-        })
-    }
-
-    /// Returns whether a version of [`Formats`], from 5 on, may be used. Once it is true, older nodes cannot join.
+    /// Returns whether a version of [`meta::Formats`] may be used. Once it is true, older nodes cannot join.
     pub fn enable_formats(&self, version: u32) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.meta.catalog().uses_formats(version)
@@ -96,7 +87,6 @@ impl Cluster {
     }
 
     /// Applies all of a transaction or nothing, and releases its lock. It runs to its end even if the future is dropped.
-    /// Without [`Self::has_transactions`], the changes are applied one after another.
     ///
     /// # Errors
     /// `LockLost`, `ConditionFailed`: read and commit again. `CommitUnknown`: it may have committed.
@@ -134,13 +124,6 @@ impl Cluster {
         let replaceable = replaceable_tables(&self, &changes, &ddl);
         let mut tables: BTreeSet<TableId> = changes.iter().map(UncommittedChange::table).collect();
         tables.extend(rows.first().map(|_| CONTROL_TABLE));
-        // No table set is created without the formats of transactions.
-        if rows.is_empty() && !self.has_transactions().await {
-            if !ddl.is_empty() {
-                self.meta.submit(&Command::All(ddl)).await?;
-            }
-            return self.apply_in_turn(&self.place_changes(&changes).await?.1, lock.as_ref()).await;
-        }
         let check = |catalog: &Catalog| {
             check_tables(catalog, &made_for).and_then(|()| check_stamps(catalog, &changes, &ddl))
         };
@@ -246,32 +229,6 @@ impl Cluster {
                 return Err(partial(changes, "committed, but not applied there yet".to_owned()));
             };
             self.wait_for_all((&changes.bucket, &changes.set), *index).await?;
-        }
-        Ok(())
-    }
-
-    /// Applies changes as ordinary commands, which older nodes read.
-    async fn apply_in_turn(&self, placed: &Placed, lock: Option<&ChangeLock>) -> Result<()> {
-        let mut sets = Vec::new();
-        for changes in placed.values() {
-            sets.push((changes, load(&changes.commands).await?));
-        }
-        // Rows that move are written before they are deleted, as far as the order within each set allows.
-        sets.sort_by_key(|(_, commands)| !commands.iter().any(|command| adds_rows(command)));
-        let mut some_applied = false;
-        for (changes, commands) in sets {
-            for command in &commands {
-                let id = self.vnodes.next_write(changes.set.id);
-                let command =
-                    renumber(command, id, self.clock.now_ns()).map_err(Error::internal)?;
-                match self.propose_under(lock, changes, command).await {
-                    Ok(_) => some_applied = true,
-                    Err(error) if some_applied || matches!(error, Error::Unanswered(_)) => {
-                        return Err(partial(changes, error.to_string()));
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
         }
         Ok(())
     }

@@ -12,10 +12,9 @@ use crate::transaction::messages::TransactionRequest;
 impl Handler for TransactionRequest {
     async fn answer(self, cluster: &Arc<Cluster>, _payload: Bytes) -> Answered<NoReply> {
         match self {
-            Self::Lock { vnode, lock, lease, renews_while_waiting, scope } => {
+            Self::Lock { vnode, lock, lease, scope, .. } => {
                 let hosted = cluster.vnode_by_id(vnode).await?;
-                let response =
-                    cluster.lock_here(hosted, lock, scope, lease, renews_while_waiting).await?;
+                let response = cluster.lock_here(hosted, lock, scope, Some(lease)).await?;
                 return Ok((response, Bytes::new()));
             }
             Self::FindWrite { vnode, id } => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::{Command, Formats, Job, JobCommand, JobKind, JobPhase, JobProgress, MetaClient};
+use meta::{Command, Job, JobCommand, JobKind, JobPhase, JobProgress, MetaClient};
 use model::{Backoff, DatabaseId, TableId, TableSchema};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -24,16 +24,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const UNDO_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(30));
 /// How long [`RunningJob::end`] waits for the undo.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
-/// Publishing a copy changes its version.
-const FIRST_VERSION: u32 = 1;
 
 /// A job of this node. Dropping it undoes the job, unless [`Self::finish`] has been committed.
 #[derive(Debug)]
 pub struct RunningJob {
     meta: MetaClient,
     id: TableId,
-    /// Beside older nodes the catalog has only the copy.
-    is_recorded: bool,
     progress: watch::Sender<JobProgress>,
     keeper: JoinHandle<()>,
 }
@@ -56,13 +52,12 @@ impl Cluster {
         create: Option<Command>,
     ) -> BoxFuture<'a, Result<RunningJob>> {
         Box::pin(async move {
-            let is_recorded = self.enable_formats(Formats::JOBS).await;
             let (node, session, table) = (self.node(), self.vnodes.session(), table.to_owned());
             let job =
                 Job { id, kind, database, table, node, session, progress: JobProgress::default() };
             let (progress, followed) = watch::channel(job.progress);
-            let record = is_recorded.then_some(Command::Job(JobCommand::Begin(job)));
-            let begin = Command::All(create.into_iter().chain(record).collect());
+            let record = Command::Job(JobCommand::Begin(job));
+            let begin = Command::All(create.into_iter().chain([record]).collect());
             let (meta, (report, begun)) = (self.meta.clone(), oneshot::channel());
             // In one task, so that the undo follows the beginning even if the caller is cancelled.
             let keeper = tokio::spawn(async move {
@@ -72,7 +67,7 @@ impl Cluster {
                 undo(&meta, id).await;
             });
             begun.await.map_err(Error::internal)??;
-            Ok(RunningJob { meta: self.meta.clone(), id, is_recorded, progress, keeper })
+            Ok(RunningJob { meta: self.meta.clone(), id, progress, keeper })
         })
     }
 
@@ -111,9 +106,9 @@ impl RunningJob {
             async { catalogs.wait_for(|catalog| catalog.job(self.id).is_none()).await.is_ok() };
         let outcome = tokio::select! {
             outcome = work => outcome,
-            true = undone, if self.is_recorded => return Err(Error::JobUndone),
+            true = undone => return Err(Error::JobUndone),
         };
-        if outcome.is_err() && self.is_recorded {
+        if outcome.is_err() {
             self.meta.refresh().await;
             self.meta.catalog().job(self.id).ok_or(Error::JobUndone)?;
         }
@@ -122,8 +117,8 @@ impl RunningJob {
     }
 
     /// Returns the command that must be committed with those that publish its work.
-    pub fn finish(&self) -> Option<Command> {
-        self.is_recorded.then_some(Command::Job(JobCommand::Finish(self.id)))
+    pub fn finish(&self) -> Command {
+        Command::Job(JobCommand::Finish(self.id))
     }
 
     /// Drops it, and waits a while for its undo.
@@ -162,15 +157,10 @@ async fn undo(meta: &MetaClient, id: TableId) {
         let is_current = meta.catch_up().await;
         let catalog = meta.catalog();
         let has_copy = catalog.table_by_id(id).is_some_and(|table| table.is_copy());
-        let command = match (catalog.uses_formats(Formats::JOBS), has_copy) {
-            (_, false) if catalog.job(id).is_none() && is_current => return,
-            (true, _) => Command::Job(JobCommand::Undo(id)),
-            (false, _) => Command::All(vec![
-                Command::ExpectTable { table: id, version: FIRST_VERSION },
-                Command::DropTable { table: id },
-            ]),
-        };
-        let Err(error) = meta.submit(&command).await else { return };
+        if is_current && !has_copy && catalog.job(id).is_none() {
+            return;
+        }
+        let Err(error) = meta.submit(&Command::Job(JobCommand::Undo(id))).await else { return };
         tracing::debug!(target: LOG_TARGET, %error, job = %id, "a job is undone later");
         sleep(backoff.next_pause()).await;
     }

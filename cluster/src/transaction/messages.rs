@@ -16,13 +16,11 @@ pub(crate) enum TransactionRequest {
     Lock {
         vnode: VnodeId,
         lock: LockId,
-        /// Missing from older nodes, which do not understand `Busy` either.
-        #[serde(default)]
-        lease: Option<Duration>,
-        /// Whether the lease is renewed while the request waits. It then counts from the last renewal.
-        #[serde(default)]
+        /// It counts from the last renewal, also while the request waits.
+        lease: Duration,
+        /// Always true. A node of 0.5.0 would otherwise ignore renewals while the request waits.
         renews_while_waiting: bool,
-        /// Nodes up to 0.4.0 ignore it, and lock all tables.
+        /// The tables whose writers wait.
         #[serde(default, skip_serializing_if = "ChangeScope::is_all")]
         scope: ChangeScope,
     },

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meta::{Bucket, Command, ReplicaSet};
-use model::{DatabaseId, ErrorKind};
+use model::DatabaseId;
 use rowstore::RowChanges;
 
 use crate::Cluster;
@@ -23,21 +23,6 @@ const CHANGED_MIB_MAX: usize = 1_024;
 pub(crate) type EncodedRows = Vec<(DatabaseId, Vec<Bytes>)>;
 
 impl Cluster {
-    /// Returns whether all nodes read the formats of ordinary tables. Once it is true, older nodes cannot join.
-    ///
-    /// # Errors
-    /// An unavailable catalog.
-    pub fn has_ordinary_tables(&self) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(async move {
-            // They came with the formats of transactions.
-            if self.has_transactions().await {
-                return Ok(true);
-            }
-            self.meta.wait_for_majority().await?;
-            Ok(self.has_transactions().await)
-        })
-    }
-
     /// Returns a number for the ids of new rows, which no other start of any node has, and no restored row.
     pub fn row_session(&self) -> u64 {
         self.meta.catalog().row_session(self.vnodes.session())
@@ -83,10 +68,6 @@ impl Cluster {
         loop {
             if let Some(found) = self.table_set(database) {
                 return Ok(found);
-            }
-            if !self.has_ordinary_tables().await? {
-                let message = "ordinary tables need all nodes upgraded".to_owned();
-                return Err(Error::of_kind(ErrorKind::Conflict, message));
             }
             self.meta.submit(&Command::CreateTableSet { database, nodes: Vec::new() }).await?;
         }

@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meta::Formats;
-use model::{DatabaseId, ErrorKind, TableId};
+use model::{DatabaseId, TableId};
 use rowstore::{Condition, KeyRange, RowChanges, VIEW_STORES};
 
 use crate::Cluster;
@@ -36,7 +35,7 @@ impl Cluster {
     /// Returns whether it had.
     ///
     /// # Errors
-    /// Nodes of an older version; a standby; `CommitUnknown`: it may have been written.
+    /// A standby; `CommitUnknown`: it may have been written.
     pub fn write_view_store(
         self: &Arc<Self>,
         (database, view): (DatabaseId, TableId),
@@ -50,10 +49,6 @@ impl Cluster {
                 return Err(Error::internal(format!("a key outside the store of view {view}")));
             }
             check_writable(&cluster.meta.catalog())?;
-            if !cluster.enable_formats(Formats::HISTORIES).await {
-                let message = "views are stored once all nodes are upgraded";
-                return Err(Error::of_kind(ErrorKind::Conflict, message));
-            }
             let version = [cluster.vnodes.session(), cluster.held.number()].map(u64::to_be_bytes);
             let key = [view_store_prefix(VERSIONS), view.0.to_be_bytes().to_vec()].concat();
             writes.insert(0, (key.into(), Some(version.concat().into())));

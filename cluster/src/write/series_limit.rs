@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meta::{Catalog, Database, Formats, Tenant};
+use meta::{Catalog, Database, Tenant};
 use model::{BucketId, DatabaseId, NodeId, Points, Reason, TenantId, VnodeId};
 use parking_lot::Mutex;
 
@@ -96,10 +96,6 @@ pub(crate) async fn check_ahead(
     }
     if let Some(count) = new_buckets.values().map(HashSet::len).max() {
         check_new_bucket(cluster, &catalog, tenant, found, count).await?;
-    }
-    // An older leader does not know the question, and would be asked again until a timeout.
-    if catalog.nodes().count() > 1 && !catalog.uses_formats(Formats::QUOTAS) {
-        return Ok(());
     }
     let mut pending = BTreeMap::<BucketId, Vec<(NodeId, usize)>>::new();
     for ((bucket, _), parts) in sets {

@@ -47,6 +47,7 @@ impl TestNode {
         let client = meta.client();
         client.submit(&Command::Bootstrap { verifier: None }).await.map_err(text)?;
         client.submit(&Command::RegisterNode(new_node())).await.map_err(text)?;
+        client.submit(&Command::EnableFormats(Formats::OWN.catalog)).await.map_err(text)?;
         let config = ClusterConfig {
             data_dir: folder.to_path_buf(),
             node: NodeId(1),

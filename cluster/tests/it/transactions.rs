@@ -167,9 +167,9 @@ async fn a_lock_excludes_others_and_is_lost_to_a_new_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_wait_for_older_nodes_and_then_keep_them_out() {
+async fn new_formats_wait_for_older_nodes_and_then_keep_them_out() {
     let (_folder, node) = start().await;
-    node.write(&[(0, 0, 0)]).await;
+    let next = Formats { catalog: Formats::OWN.catalog + 1 };
     let register = |reads| {
         Command::RegisterNode(NewNode {
             identity: "other".to_owned(),
@@ -178,17 +178,12 @@ async fn transactions_wait_for_older_nodes_and_then_keep_them_out() {
             ..new_node()
         })
     };
-    node.client().submit(&register(Formats::default())).await.unwrap();
-    node.cluster().commit(writing(&node, 0..20, 1)).await.unwrap();
-    assert_eq!(node.rows().await.unwrap().len(), 20);
-    assert!(!node.cluster().has_transactions().await);
-    let version = node.client().catalog().version();
     node.client().submit(&register(Formats::OWN)).await.unwrap();
-    assert_eq!(node.client().catalog().version(), version, "older members see no change");
-    let load = NodeLoad { reads: Formats::OWN, ..NodeLoad::default() };
+    assert!(!node.cluster().enable_formats(next.catalog).await);
+    let load = NodeLoad { reads: next, ..NodeLoad::default() };
     node.client().heartbeat(NodeId(2), load).await.unwrap();
-    assert!(node.cluster().has_transactions().await);
-    assert!(node.client().submit(&register(Formats::default())).await.is_err());
+    assert!(node.cluster().enable_formats(next.catalog).await);
+    assert!(node.client().submit(&register(Formats::OWN)).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{KeyRange, Positions, ReadOptions, TableChanges, view_store_prefix};
-use meta::Formats;
 use model::time::DAY_NS;
 use model::{TableId, TimeRange};
 
@@ -23,7 +22,6 @@ fn at(time: i64) -> TimeRange {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_those_up_to_the_moment_of_the_statement_and_outlast_a_restart() {
     let ((folder, node), plain) = (start().await, ReadOptions::default());
-    assert!(node.cluster().enable_formats(Formats::HISTORIES).await);
     node.write(&[(1, 5, 0)]).await;
     let view = node.cluster().read_view();
     let pinned = ReadOptions { view: Some(&view), ..plain };

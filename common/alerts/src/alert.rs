@@ -92,12 +92,6 @@ impl Alert {
         self.options.alert_name.as_deref().unwrap_or(schedule_name)
     }
 
-    /// Returns whether nodes of 0.3.0 would fail to evaluate it, or ignore a part of it.
-    pub fn needs_version_2(&self) -> bool {
-        let has_logic = |text: &str| Template::parse(text).is_ok_and(|it| it.uses.has_logic);
-        !self.options.is_unset() || self.templates().any(has_logic)
-    }
-
     /// Checks the templates, and returns the labels of a result that they refer to.
     ///
     /// # Errors

@@ -34,7 +34,7 @@ impl RecordingRule {
         }
     }
 
-    /// Returns whether it is more than an expression, which is all that nodes of 0.3.0 read.
+    /// Returns whether it is more than an expression, which is all that version 1 stores.
     pub fn needs_version_2(&self) -> bool {
         self.metric.is_some() || !self.labels.is_empty() || self.limit.is_some()
     }

@@ -260,14 +260,21 @@ pub struct Index {
 // FORMAT: docs/formats/meta.md, version 6
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRules {
-    /// The version of the catalog that was in use when the index was built. It stands for the
-    /// results that functions had then.
+    /// [`Self::VERSION`] of the release that built the index. It stands for the results that
+    /// functions had then.
     pub version: u32,
     /// What all writers compute with, instead of their own settings.
     pub settings: KeySettings,
     /// Whether a rebuild found rows that share a key of this unique index.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_duplicates: bool,
+}
+
+impl KeyRules {
+    /// The last version of the catalog that corrected the result of a function or a cast. A release that
+    /// corrects one sets this to its own version, and so has all older indexes of expressions rebuilt.
+    /// That rebuild must then wait until all nodes compute the new results.
+    pub const VERSION: u32 = 6;
 }
 
 /// The settings of a session that can change the value of an expression.
@@ -566,10 +573,10 @@ impl Index {
         keys.chain(&self.predicate)
     }
 
-    /// Returns whether functions older than a version of the catalog have computed its entries.
-    pub fn is_older_than(&self, version: u32) -> bool {
+    /// Returns whether its entries were computed by functions that have been corrected since.
+    pub fn is_outdated(&self) -> bool {
         self.expressions().next().is_some()
-            && self.key_rules.as_ref().is_none_or(|rules| rules.version < version)
+            && self.key_rules.as_ref().is_none_or(|rules| rules.version < KeyRules::VERSION)
     }
 
     /// Returns whether older rows may share a key although it is unique.
@@ -675,14 +682,6 @@ impl ColumnType {
     /// Returns whether it is `inet`, `cidr` or `macaddr`.
     pub fn is_address(&self) -> bool {
         matches!(self, Self::Inet | Self::Cidr | Self::Macaddr)
-    }
-
-    /// Returns whether its values or their elements are addresses or OIDs, which need version 6 of the catalog.
-    pub fn has_addresses_or_oids(&self) -> bool {
-        match self {
-            Self::Array(element) => element.has_addresses_or_oids(),
-            other => other.is_address() || *other == Self::Oid,
-        }
     }
 
     /// Returns the type of its values or their elements, if that is one of an extension.

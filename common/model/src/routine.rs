@@ -137,15 +137,6 @@ pub enum Event {
 }
 
 impl Routine {
-    /// Returns whether it has a field that version 5 of the catalog lacks.
-    pub fn is_newer(&self) -> bool {
-        self.is_procedure
-            || self.is_variadic
-            || self.is_security_definer
-            || !self.settings.is_empty()
-            || self.comment.is_some()
-    }
-
     /// Returns `function` or `procedure`.
     pub fn kind(&self) -> &'static str {
         if self.is_procedure { "procedure" } else { "function" }

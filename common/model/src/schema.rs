@@ -159,7 +159,7 @@ pub struct TableSchema {
     /// What it is besides or instead of a series table. An ordinary table and a sequence have no `columns`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relation: Option<Box<Relation>>,
-    /// The name that `CONSTRAINT name PRIMARY KEY` gave the key. Older nodes ignore it.
+    /// The name that `CONSTRAINT name PRIMARY KEY` gave the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_name: Option<String>,
     /// The id under which its series are hashed to shards, if it was restored under another.
@@ -202,7 +202,6 @@ impl TableSchema {
     pub const COPY_PREFIX: &str = "__rewrite_";
 
     /// Returns the name of a *copy*: a series table that a job fills ahead of the commit that names it.
-    /// Nodes up to 0.3.0 have no jobs, and read the owner and its start from the name.
     pub fn copy_name(id: TableId, node: NodeId, start: u64) -> String {
         format!("{}{}_{}_{start}", Self::COPY_PREFIX, id.0, node.0)
     }

@@ -27,7 +27,7 @@ const LEFT_PER_MINUTE: u32 = 20;
 const LONG_BUCKET_NS: i64 = 90 * 24 * 60 * MINUTE_NS;
 
 impl Database {
-    /// Returns whether it gets its buckets at any rate, once [`Formats::LONG_BUCKETS`] is in use.
+    /// Returns whether it gets its buckets at any rate.
     pub fn has_long_buckets(&self) -> bool {
         self.options.vnode_duration_ns >= LONG_BUCKET_NS
     }

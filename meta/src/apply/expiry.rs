@@ -47,11 +47,11 @@ pub enum ExpiryCommand {
     SealAhead(TableId, i64),
     /// Notes that this commit removes the hidden rows before a time.
     Unhide(TableId, i64),
-    /// Notes state rows of some times. Needs [`Formats::LASTING_HISTORY`].
+    /// Notes state rows of some times.
     NoteStateRows(TableId, StateLayers, TimeRange),
-    /// Expires the rows before a time, unless `MAX_SIZE` is no longer this one. Needs [`Formats::QUOTAS`].
+    /// Expires the rows before a time, unless `MAX_SIZE` is no longer this one.
     ExpireBySize(DatabaseId, u64, i64),
-    /// Notes that a view has sealed a bucket, if that is still expired by size. Needs [`Formats::QUOTAS`].
+    /// Notes that a view has sealed a bucket, if that is still expired by size.
     SealedBySize(BucketId, TableId),
 }
 
@@ -263,7 +263,7 @@ fn edit(
     changes: &mut Changes,
     change: impl FnOnce(&mut ExpiryLedger),
 ) {
-    // Older nodes apply some of these commands too, and must come to the same result.
+    // The log of an older release must give the result that it gave there.
     let found = catalog.database_by_id(id).filter(|_| catalog.uses_formats(Formats::EXPIRY));
     let Some(database) = found else { return };
     let mut expired = database.expired.clone();

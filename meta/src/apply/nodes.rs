@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 
 /// The most nodes of a cluster.
 const NODES_MAX: usize = 1_000;
-/// What a node is told after its number if it was removed. Nodes up to 0.3.0 look for these words.
+/// What a node is told after its number if it was removed.
 const REMOVED: &str =
     "was removed from the cluster; with an empty data directory it joins as a new node";
 
@@ -32,7 +32,8 @@ fn version_of(table: &TableSchema) -> u32 {
     }
 }
 
-/// Refuses a node that does not read all that the catalog holds.
+/// Refuses a node that does not read all that the catalog holds. All checks but the last decide only
+/// in the log of an older release.
 fn check_formats(catalog: &Catalog, name: &str, reads: Formats) -> Result<()> {
     let mut tables = catalog.all_databases().flat_map(|database| catalog.tables(database.id));
     if let Some(table) = tables.find(|table| reads.catalog < version_of(table)) {
@@ -47,7 +48,7 @@ fn check_formats(catalog: &Catalog, name: &str, reads: Formats) -> Result<()> {
             format!("node \"{name}\" is of a version without retention policies: upgrade it");
         return refuse(ErrorKind::Conflict, message);
     }
-    if catalog.has_transactions() && reads.catalog < Formats::TRANSACTIONS {
+    if catalog.counters.transactions && reads.catalog < Formats::TRANSACTIONS {
         let message = format!("node \"{name}\" is of a version without transactions: upgrade it");
         return refuse(ErrorKind::Conflict, message);
     }
@@ -106,7 +107,7 @@ pub(super) fn register_node(
         }
     };
     let node = Node { id, identity, addr, name, zone, roles, state, reads, is_replaced: false };
-    // Older members do not know `reads`, and all must agree on whether the catalog's version rises.
+    // The catalog's version does not rise for `reads` alone, as it did not in the logs of older releases.
     if known.is_none_or(|known| Node { reads, ..Node::clone(known) } != node) {
         changes.put(Entity::Node(node));
     }

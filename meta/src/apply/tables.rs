@@ -121,7 +121,7 @@ fn add_column(catalog: &Catalog, table: &mut TableSchema, column: &NewColumn) ->
     if table.columns.len() >= catalog.series_columns_max() {
         return limit(format!("table \"{}\" has {} columns", table.name, table.columns.len()));
     }
-    // Older nodes apply this command too, and must come to the same result.
+    // The log of an older release must give the result that it gave there.
     if column.kind == ColumnKind::Tag
         && !catalog.uses_formats(Formats::MANY_TAGS)
         && table.tags().count() >= TAGS_MAX

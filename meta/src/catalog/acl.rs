@@ -20,10 +20,10 @@ pub struct Acl {
     pub owner: UserId,
     /// At most one for each pair of grantee and grantor. The owner's privileges are among them.
     pub items: Vec<AclItem>,
-    /// The grants on single columns of a relation, by their names. Needs [`crate::Formats::ROW_SECURITY`].
+    /// The grants on single columns of a relation, by their names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, Vec<AclItem>>,
-    /// What protects the rows of a relation. Needs [`crate::Formats::ROW_SECURITY`].
+    /// What protects the rows of a relation.
     #[serde(default, skip_serializing_if = "RowSecurity::is_unset")]
     pub rows: RowSecurity,
 }

@@ -4,6 +4,7 @@ use model::{NodeId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
+use crate::Formats;
 
 /// Ids handed out so far, of each kind; the next is one higher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +101,12 @@ impl Catalog {
     /// Returns whether `Command::EnableFormats` has allowed a version of the formats. Apply may depend on it.
     pub fn uses_formats(&self, version: u32) -> bool {
         self.counters.formats >= version
+    }
+
+    /// Returns whether expiry is an operation of its own, with a ledger. In the catalog of a cut that
+    /// 0.3.0 recorded, it is a delete.
+    pub fn has_expiry_ledger(&self) -> bool {
+        self.uses_formats(Formats::EXPIRY)
     }
 
     /// Returns whether a number was given to a node that is not listed any more.

@@ -23,7 +23,7 @@ pub struct Node {
     pub roles: NodeRoles,
     /// Whether it may get vnodes and keep them.
     pub state: NodeState,
-    /// What it could read when its row last changed. Older meta members drop this, so apply decides nothing by it.
+    /// What it could read when its row last changed. Older releases dropped this, so apply decides nothing by it.
     #[serde(default)]
     pub reads: Formats,
     /// Whether a node with an empty directory has taken over its name and address.

@@ -6,29 +6,8 @@ use std::sync::Arc;
 
 use model::{DatabaseId, ErrorKind, Reason, TenantId, TimeRange};
 
-use super::{Catalog, Change, Database, DatabaseOptions, Entity, TableRole, Tenant};
-use crate::Excerpt;
+use super::{Catalog, Change, Database, Entity, TableRole, Tenant};
 use crate::error::{Error, Result};
-
-impl DatabaseOptions {
-    /// Returns whether an option is set that needs [`crate::Formats::QUOTAS`].
-    pub fn needs_quota_formats(&self) -> bool {
-        self.max_size_bytes.is_some() || self.max_future_ns.is_some()
-    }
-}
-
-impl Excerpt {
-    /// Returns whether a tenant or a database of it needs [`crate::Formats::QUOTAS`].
-    pub fn needs_quota_formats(&self) -> bool {
-        let needs = |tenant: &Tenant| {
-            let defaults = tenant.postgres.as_ref().and_then(|mode| mode.schema_options);
-            tenant.limits.needs_quota_formats()
-                || defaults.is_some_and(|options| options.needs_quota_formats())
-        };
-        self.tenants.iter().any(needs)
-            || self.databases.iter().any(|database| database.options.needs_quota_formats())
-    }
-}
 
 impl Catalog {
     /// Returns the tenant whose limits apply to a database. A standby has none, because its primary

@@ -43,7 +43,7 @@ pub struct ScheduleDefinition {
     pub offset_ns: i64,
     /// How long after it is due a run starts, so that late rows can arrive; nanoseconds.
     pub delay_ns: i64,
-    /// The names in its text that renames have taken away. Needs [`crate::Formats::LASTING_HISTORY`].
+    /// The names in its text that renames have taken away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missed: Vec<MissedName>,
 }

@@ -29,7 +29,7 @@ pub enum Dependent {
     Functions(DatabaseId),
     /// An alert, a source or a subscription.
     Schedule(ScheduleId),
-    /// The policies of a relation. They never have a record. Needs [`crate::Formats::ROW_SECURITY`].
+    /// The policies of a relation. They never have a record.
     Policies(TableId),
 }
 

@@ -55,8 +55,7 @@ pub struct Renamed {
     pub new: String,
     /// The same two names for columns.
     pub columns: Vec<(String, String)>,
-    /// The dropped fields that it reads as NULL, with their types as SQL. Needs
-    /// [`crate::Formats::LASTING_HISTORY`].
+    /// The dropped fields that it reads as NULL, with their types as SQL.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dropped: Vec<(String, String)>,
 }
@@ -68,13 +67,13 @@ pub struct Materialized {
     pub set: Option<(TableId, WindowSet)>,
     /// The age up to which its windows outlive the TTL of the table's rows.
     pub ttl: Option<Span>,
-    /// The time zone in which its results are stored. Needs [`crate::Formats::EXPIRY`].
+    /// The time zone in which its results are stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Its option `late_rows`. Needs [`crate::Formats::EXPIRY`].
+    /// Its option `late_rows`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_rows: Option<LateRows>,
-    /// Its option `keep_pruned`. Needs [`crate::Formats::LASTING_HISTORY`].
+    /// Its option `keep_pruned`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_pruned: bool,
 }

@@ -1,4 +1,4 @@
-//! The commands of PostgreSQL mode. All need [`crate::Formats::POSTGRES_MODE`].
+//! The commands of PostgreSQL mode.
 
 use model::{DatabaseId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,11 @@ pub enum AclCommand {
     Owner(UserId, UserId),
     /// Grants or revokes, unless the object has another owner by now.
     Change(UserId, Vec<AclChange>),
-    /// Does the same for columns. Needs [`crate::Formats::ROW_SECURITY`].
+    /// Does the same for columns.
     ChangeColumns(UserId, Vec<(String, AclChange)>),
-    /// Drops a policy with an object that it uses. Needs [`crate::Formats::ROW_SECURITY`].
+    /// Drops a policy with an object that it uses.
     DropPolicy(String),
-    /// Replaces what protects the rows of a relation. Needs [`crate::Formats::ROW_SECURITY`].
+    /// Replaces what protects the rows of a relation.
     Protect {
         /// What it must still have; `None` for a view that has just been defined.
         old: Option<Box<RowSecurity>>,

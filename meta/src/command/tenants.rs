@@ -36,7 +36,7 @@ pub enum TenantChange {
     DropRole(String),
     /// What a role may do.
     Grant(String, GrantChange),
-    /// Another default dialect, or none. Needs [`crate::Formats::DIALECTS`].
+    /// Another default dialect, or none.
     Dialect(Option<Dialect>),
     /// Whether it has the extension `timescaledb`.
     Timescale(bool),

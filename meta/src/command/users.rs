@@ -22,13 +22,13 @@ pub struct NewUser {
     /// Its public key, in PEM.
     #[serde(default)]
     pub rsa_public_key: Option<String>,
-    /// How it logs in. All but the default need [`crate::Formats::TOKENS`].
+    /// How it logs in.
     #[serde(default, skip_serializing_if = "LoginMethod::is_password")]
     pub login: LoginMethod,
     /// Whether it may use replication slots.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replication: bool,
-    /// `NOLOGIN`. Needs [`crate::Formats::POSTGRES_MODE`].
+    /// `NOLOGIN`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_login: bool,
 }
@@ -48,9 +48,9 @@ pub enum UserChange {
     MustChangePassword(bool),
     /// Another public key, in PEM, or none.
     RsaPublicKey(Option<String>),
-    /// Another default dialect, or none. Needs [`crate::Formats::DIALECTS`].
+    /// Another default dialect, or none.
     Dialect(Option<Dialect>),
-    /// Another login method. Needs [`crate::Formats::TOKENS`], as do the changes of tokens.
+    /// Another login method.
     Login(LoginMethod),
     /// One API token more.
     AddToken(ApiToken),
@@ -58,7 +58,7 @@ pub enum UserChange {
     DropToken(String),
     /// Whether it may use replication slots.
     Replication(bool),
-    /// `NOLOGIN`. Needs [`crate::Formats::POSTGRES_MODE`], as does the next.
+    /// `NOLOGIN`.
     NoLogin(bool),
     /// When its password expires, in microseconds since the epoch.
     ValidUntil(Option<i64>),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::uses::Uses;
 use crate::catalog::{Renamed, Snapshot};
 
-/// A change of a view. All need [`crate::Formats::VIEW_CHANGES`].
+/// A change of a view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ViewChange {
     /// Another name. Its id stays, and so do its grants.
@@ -15,25 +15,24 @@ pub enum ViewChange {
     Owner(UserId),
     /// The present names of a relation that it reads.
     Follow(Renamed),
-    /// Another database. Needs [`crate::Formats::USES`].
+    /// Another database.
     Database(DatabaseId),
-    /// As [`crate::UsesCommand::Bind`]. Needs [`crate::Formats::USES`].
+    /// As [`crate::UsesCommand::Bind`].
     Bind(Uses, u64),
     /// Makes the ordinary table of this name a snapshot, with the columns and the text of a query.
-    /// This change and those below need [`crate::Formats::SNAPSHOTS`].
     Query(Vec<(String, String)>, String),
     /// Another state of a snapshot.
     Snapshot(Snapshot),
     /// The old and the new name of a column.
     ColumnName(String, String),
-    /// Another query for a materialized view. Needs [`crate::Formats::EXPIRY`].
+    /// Another query for a materialized view.
     Replace {
         /// As in [`crate::View`].
         definition: String,
         /// As in [`crate::View`].
         columns: Vec<(String, String)>,
     },
-    /// Changes nothing, but fails unless the view is like this. Needs [`crate::Formats::EXPIRY`].
+    /// Changes nothing, but fails unless the view is like this.
     Expect {
         /// Its query.
         definition: String,

@@ -1,7 +1,7 @@
 //! Rows that leave a database without being deleted by a user: they expire, or they are lost.
 //!
 //! A reader remembers only what it may have missed of them. Which times have expired is in the
-//! catalog's ledger; the horizons here are those of 0.3.0, and stop once all nodes are upgraded.
+//! catalog's ledger; the horizons here are those of 0.3.0, and advance only while its log is replayed.
 // FORMAT: docs/formats/feeds.md, v1
 
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@ use crate::catalog::{AclItem, Catalog, Change, CustomRole, Entity, InstanceRole,
 use crate::command::Formats;
 
 /// A row with fewer parts is stored whole, because most tenants are small.
-pub(crate) const PARTS_MIN: usize = 32;
+const PARTS_MIN: usize = 32;
 /// The first byte of the key of a part.
 const PART_KIND: u8 = 20;
 

@@ -143,10 +143,10 @@ fn a_node_that_does_not_read_the_enabled_formats_cannot_join() {
         name: "two".to_owned(),
         zone: String::new(),
         roles: NodeRoles { meta: true, data: true, query: true },
-        reads: Formats { catalog: Formats::TRANSACTIONS },
+        reads: Formats { catalog: 4 },
     });
     assert!(day.0.with(&join).is_ok());
-    day.apply(&Command::EnableFormats(Formats::TTL_GRACE));
+    day.apply(&Command::EnableFormats(5));
     assert!(day.0.with(&join).is_err());
 }
 

@@ -7,7 +7,7 @@ use changes::sender::{self, record_error};
 use feeds::definition::{Route, Subscription};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, Schedule};
+use meta::{Catalog, Schedule};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use tokio::time::sleep;
@@ -32,8 +32,7 @@ pub(super) fn routes(
 /// Returns the task that drops the readers which nothing owns, from time to time.
 pub(super) fn orphans(catalog: &Catalog) -> Option<Arc<dyn Task>> {
     // The readers of a standby are those of its primary.
-    (catalog.uses_formats(Formats::CHANGES) && catalog.standby().is_none())
-        .then(|| Arc::new(Orphans) as _)
+    catalog.standby().is_none().then(|| Arc::new(Orphans) as _)
 }
 
 struct RouteTask {

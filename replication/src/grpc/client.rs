@@ -164,9 +164,7 @@ impl Route {
                 select_ok([listed.boxed(), hinted.boxed()]).await?.0
             }
         };
-        if let Some(measured) = opened.round_trip {
-            self.check_round_trip(measured);
-        }
+        self.check_round_trip(opened.round_trip);
         Ok(opened.connection)
     }
 

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-/// A socket, with or without TLS.
+/// Either end of a TLS connection.
 pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
@@ -39,7 +39,7 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         // HTTP/2 always waits for the next frame, so this also closes an idle connection.
         if self.revoked.as_mut().poll(context).is_ready() {
-            let message = "the connection's secret was dropped, or the cluster now requires TLS";
+            let message = "the connection's secret was dropped";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, message)));
         }
         Pin::new(&mut self.socket).poll_read(context, buffer)

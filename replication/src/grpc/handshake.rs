@@ -5,8 +5,6 @@
 //! than the one that was meant.
 // FORMAT: docs/formats/rpc.md, v2
 
-mod plain;
-
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,16 +16,16 @@ use ring::hmac;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, Socket};
 use super::hints::{Hints, NodeNumber};
 use super::secrets::Secrets;
 use super::tls::Tls;
 use crate::transport::RoundTrip;
-use plain::Plain;
 
 const GREETING: &[u8; 8] = b"CNOSRPC2";
+/// The greeting of releases before 0.3.0, which have no TLS.
+const PLAIN_GREETING: &[u8; 8] = b"CNOSRPC1";
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 const PROOF_BYTES: usize = 32;
 /// The most bytes that an end may send before it has proven anything.
@@ -50,18 +48,14 @@ pub struct Handshaker {
     tls: Mutex<Tls>,
     /// Counts the changes of secrets and certificates.
     generation: AtomicU64,
-    /// Older nodes read their secret only at start, so this one is never reloaded.
-    plain_key: hmac::Key,
-    /// Cancelled once plain connections are refused.
-    plain_refused: CancellationToken,
     hints: Hints,
 }
 
 /// A connection that this node has opened.
 pub(super) struct Opened {
     pub(super) connection: Connection,
-    /// How long the exchange of proofs took, if it was measured.
-    pub(super) round_trip: Option<Duration>,
+    /// How long the exchange of proofs took.
+    pub(super) round_trip: Duration,
 }
 
 /// What an end says about itself, under its proof.
@@ -75,19 +69,13 @@ struct Hello {
 impl Handshaker {
     /// Makes the handshaker of a node that other nodes reach at `advertised`.
     pub fn new(secrets: Secrets, tls: Tls, advertised: String, round_trip: RoundTrip) -> Self {
-        let plain_refused = CancellationToken::new();
-        if tls.demands_certificates {
-            plain_refused.cancel();
-        }
         Self {
             advertised,
             round_trip,
             number: Mutex::default(),
-            plain_key: secrets.whole().clone(),
             secrets: Mutex::new(Arc::new(secrets)),
             tls: Mutex::new(tls),
             generation: AtomicU64::new(0),
-            plain_refused,
             hints: Hints::default(),
         }
     }
@@ -116,11 +104,6 @@ impl Handshaker {
         self.generation.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Closes the plain connections, and refuses new ones in both directions.
-    pub fn require_tls(&self) {
-        self.plain_refused.cancel();
-    }
-
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -145,14 +128,8 @@ impl Handshaker {
         self.in_time(Box::pin(async {
             let mut tcp = buffered(TcpStream::connect(addr).await?)?;
             tcp.write_all(GREETING).await?;
-            let mut socket = match tls.connector.connect(tls.name_for(addr)?, tcp).await {
-                Ok(socket) => socket,
-                // An older node closes the connection when it reads the greeting.
-                Err(error) if was_closed(&error) && !self.plain_refused.is_cancelled() => {
-                    return self.connect_plain(addr).await;
-                }
-                Err(error) => return Err(tls_failed(&error)),
-            };
+            let socket = tls.connector.connect(tls.name_for(addr)?, tcp).await;
+            let mut socket = socket.map_err(|error| tls_failed(&error))?;
             let binding = socket.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None);
             let binding = binding.map_err(io::Error::other)?;
             let (ours, secret, begun) = (self.hello(node), secrets.first(), Instant::now());
@@ -163,15 +140,9 @@ impl Handshaker {
             let theirs = self.meet(&ours, &theirs)?;
             check_node(node, theirs.own.node)?;
             let connection = Connection::new(socket, &secret.dropped);
-            Ok(Opened { connection, round_trip: Some(begun.elapsed()) })
+            Ok(Opened { connection, round_trip: begun.elapsed() })
         }))
         .await
-    }
-
-    async fn connect_plain(&self, addr: &str) -> io::Result<Opened> {
-        let mut tcp = buffered(TcpStream::connect(addr).await?)?;
-        self.plain().connect(&mut tcp).await?;
-        Ok(Opened { connection: Connection::new(tcp, &self.plain_refused), round_trip: None })
     }
 
     /// Accepts a connection. The error's kind is `AddrNotAvailable` if another node was meant.
@@ -181,13 +152,9 @@ impl Handshaker {
             tcp.read_exact(&mut greeting).await?;
             match &greeting {
                 GREETING => self.accept_tls(tcp).await,
-                plain::GREETING if self.plain_refused.is_cancelled() => Err(denied(
-                    "the other end uses no TLS, which this cluster requires: upgrade it",
+                PLAIN_GREETING => Err(denied(
+                    "the other end runs a release before 0.3.0: such a cluster must be stopped to be upgraded",
                 )),
-                plain::GREETING => {
-                    self.plain().accept(&mut tcp).await?;
-                    Ok(Connection::new(tcp, &self.plain_refused))
-                }
                 _ => Err(denied("the other end is no node of this version")),
             }
         }))
@@ -223,10 +190,6 @@ impl Handshaker {
 
     fn hello(&self, other: NodeId) -> Hello {
         Hello { own: *self.number.lock(), other, addr: self.advertised.clone() }
-    }
-
-    fn plain(&self) -> Plain<'_> {
-        Plain { key: &self.plain_key, cluster: self.number.lock().cluster }
     }
 
     async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -303,15 +266,13 @@ fn check_node(wanted: NodeId, found: NodeId) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::AddrNotAvailable, message))
 }
 
-fn was_closed(error: &io::Error) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
-}
-
 fn tls_failed(error: &io::Error) -> io::Error {
-    let remedy = match was_closed(error) {
-        true => "the other end has stopped, or is of a version without TLS",
-        false => "cluster.ca_file must be set on all nodes or on none",
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    let remedy = match error.kind() {
+        UnexpectedEof | ConnectionReset | BrokenPipe => {
+            "the other end has stopped, or runs a release before 0.3.0"
+        }
+        _ => "cluster.ca_file must be set on all nodes or on none",
     };
     io::Error::new(error.kind(), format!("TLS between nodes: {error} ({remedy})"))
 }
@@ -415,36 +376,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn plain_connections_end_and_are_refused_once_tls_is_required() {
-        let (old, new) = (node("a", 7, 1), node("a", 7, 2));
-        let shake_plain = async || {
-            let (listener, addr) = listen().await;
-            let accepted = async { new.accept(listener.accept().await?.0).await };
-            let (opened, accepted) = tokio::join!(old.connect_plain(&addr), accepted);
-            io::Result::Ok([opened?.connection, accepted?])
-        };
-        let mut ends = shake_plain().await.unwrap();
-        assert!(carries(&mut ends).await);
-        new.require_tls();
-        assert!(!carries(&mut ends).await);
-        assert!(shake_plain().await.is_err());
-    }
-
-    #[tokio::test]
-    async fn a_caller_falls_back_for_an_older_node_until_tls_is_required() {
-        let (new, old) = (node("a", 7, 1), node("a", 7, 2));
-        let (listener, addr) = listen().await;
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let (mut tcp, mut greeting) = (buffered(stream).unwrap(), [0; 8]);
-                tcp.read_exact(&mut greeting).await.unwrap();
-                if &greeting == plain::GREETING {
-                    old.plain().accept(&mut tcp).await.unwrap();
-                }
-            }
-        });
-        assert!(new.connect(&addr, NodeId(2)).await.is_ok());
-        new.require_tls();
-        assert!(new.connect(&addr, NodeId(2)).await.is_err());
+    async fn a_caller_without_tls_is_refused_with_the_way_to_upgrade() {
+        let (called, (listener, addr)) = (node("a", 7, 2), listen().await);
+        let mut tcp = TcpStream::connect(&addr).await.unwrap();
+        tcp.write_all(b"CNOSRPC1").await.unwrap();
+        let accepted = called.accept(listener.accept().await.unwrap().0).await;
+        let error = accepted.err().unwrap().to_string();
+        assert!(error.contains("before 0.3.0") && error.contains("must be stopped"), "{error}");
     }
 }

@@ -10,8 +10,6 @@ pub const SECRET_BYTES_MIN: usize = 32;
 /// The content of a secret file. The first secret is used, and all are accepted.
 pub struct Secrets {
     list: Vec<Secret>,
-    /// The whole file, which is the secret of version 1 of the handshake.
-    whole: hmac::Key,
 }
 
 /// One secret.
@@ -43,13 +41,12 @@ impl Secrets {
         if lines.iter().any(|line| line.len() < SECRET_BYTES_MIN || is_guessable(line)) {
             lines = vec![whole];
         }
-        let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
         let secret = |bytes: &[u8]| Secret {
             bytes: bytes.to_vec(),
-            key: key(bytes),
+            key: hmac::Key::new(hmac::HMAC_SHA256, bytes),
             dropped: CancellationToken::new(),
         };
-        Some(Self { list: lines.into_iter().map(secret).collect(), whole: key(whole) })
+        Some(Self { list: lines.into_iter().map(secret).collect() })
     }
 
     /// Returns whether a short or guessable line has made one secret of several lines.
@@ -59,10 +56,6 @@ impl Secrets {
 
     pub(super) fn first(&self) -> &Secret {
         &self.list[0]
-    }
-
-    pub(super) fn whole(&self) -> &hmac::Key {
-        &self.whole
     }
 
     /// Returns the secret with which a message was signed.

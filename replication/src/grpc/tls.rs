@@ -39,7 +39,7 @@ pub struct CertificateFiles {
 pub struct Tls {
     pub(super) connector: TlsConnector,
     pub(super) acceptor: TlsAcceptor,
-    pub(super) demands_certificates: bool,
+    demands_certificates: bool,
 }
 
 impl Tls {

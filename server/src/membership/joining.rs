@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use meta::{
-    Catalog, Command, Formats, LeaderSettings, MetaClient, MetaNode, NewNode, NodeRoles, Reply,
-    Start,
+    Catalog, Command, LeaderSettings, MetaClient, MetaNode, NewNode, NodeRoles, Reply, Start,
 };
 use model::NodeId;
 use replication::grpc::NodeNumber;
@@ -111,7 +110,8 @@ impl Joiner<'_> {
             self.identity.update(self.disk, &self.config.data_dir, number, false)?;
             self.wait_for_seeds(&client).await;
         }
-        Ok(meta.wait_until_ready(node).await?)
+        meta.wait_until_ready(node).await?;
+        Ok(client.wait_until_upgraded(node).await?)
     }
 
     pub(super) fn new_node(&self, node: NodeId) -> NewNode {
@@ -141,9 +141,10 @@ impl Joiner<'_> {
     async fn join_through(&self, addr: String) -> meta::Result<NodeNumber> {
         let (transport, addresses) = (&*self.rpc.network.transport, [addr]);
         let catalog = meta::fetch_catalog(transport, &addresses).await?;
+        meta::check_may_join(transport, &addresses[0], &catalog).await?;
         // An address alone makes no successor, because IP addresses are reused.
         let has_name = !self.config.cluster.name.is_empty();
-        let command = match has_name && catalog.uses_formats(Formats::SUCCESSION) {
+        let command = match has_name {
             true => Command::RegisterSuccessor(self.new_node(NodeId(0))),
             false => Command::RegisterNode(self.new_node(NodeId(0))),
         };
@@ -169,7 +170,7 @@ impl Joiner<'_> {
 
     /// Fills an empty catalog.
     async fn found(&self, client: &MetaClient) -> Result<(), String> {
-        // After a crash the log may hold more than the catalog shows yet, also nodes of 0.2.0.
+        // After a crash the log may hold more than the catalog shows yet.
         while !client.catch_up().await {
             sleep(PAUSE).await;
         }

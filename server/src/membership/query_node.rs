@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meta::{Command, Formats, MetaClient, NewNode};
+use meta::{Command, MetaClient, NewNode};
 use model::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -14,10 +14,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Takes the node off the list of nodes. If that fails, the catalog's leader does it later.
 pub(super) async fn leave(client: &MetaClient, node: NodeId) {
-    // An older leader would refuse the node when it starts again.
-    if !client.catalog().uses_formats(Formats::SUCCESSION) {
-        return;
-    }
     let outcome = timeout(LEAVE_TIMEOUT, client.submit(&Command::RemoveNode { node })).await;
     if !matches!(outcome, Ok(Ok(_))) {
         tracing::info!(?outcome, "this node stays listed for now");

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{ChangeLog, Record};
 use meta::{
-    Command, Formats, Mirror, MirroredCut, PrimaryJournal, Reader, ReaderKind, RoleCommand, Standby,
+    Command, Mirror, MirroredCut, PrimaryJournal, Reader, ReaderKind, RoleCommand, Standby,
 };
 use model::ReplicaSetId;
 use serde_json::{Map, Value};
@@ -41,11 +41,9 @@ pub(super) async fn primary_journal(job: &Job) -> Result<PrimaryJournal> {
     })
 }
 
-/// Returns the journal of an object without its cuts, unless the standby has older nodes.
-pub(super) async fn of_readers(job: &Job, object: &LogObject) -> Option<Box<Mirror>> {
-    let primary = object.journal.clone().unwrap_or_default();
-    let is_read = job.cluster.enable_formats(Formats::MIRRORS).await;
-    is_read.then(|| Box::new(Mirror { primary, ..Mirror::default() }))
+/// Returns the journal of an object without its cuts.
+pub(super) fn of_readers(object: &LogObject) -> Box<Mirror> {
+    Box::new(Mirror { primary: object.journal.clone().unwrap_or_default(), ..Mirror::default() })
 }
 
 /// Returns the cut that a new standby loads, so that it applies and records what readers still need.
@@ -94,10 +92,10 @@ impl RecordCounts {
         standby: &Standby,
         object: &LogObject,
         probed_epoch: &mut u64,
-    ) -> Result<Option<Box<Mirror>>> {
-        let Some(mut mirror) = of_readers(job, object).await else { return Ok(None) };
+    ) -> Result<Box<Mirror>> {
+        let mut mirror = of_readers(object);
         if mirror.primary.readers.iter().all(Reader::is_lost) {
-            return Ok(Some(mirror));
+            return Ok(mirror);
         }
         start_new_readers(job, standby, &mirror).await?;
         let written: BTreeSet<_> = self.0.values().flat_map(BTreeMap::keys).copied().collect();
@@ -116,7 +114,7 @@ impl RecordCounts {
             let (number, time_ns, rows) = (cut.number, cut.time_ns, cut.rows.clone());
             mirror.cuts.push(MirroredCut { number, time_ns, rows, sets });
         }
-        Ok(Some(mirror))
+        Ok(mirror)
     }
 }
 

@@ -52,15 +52,14 @@ pub(super) async fn first_step(job: &Job, range: &RestoreRange) -> Result<Option
     };
     let (own, cut) = (job.meta.readers().await?, first.last_cut);
     let fork = Fork { cluster: catalog.identity(), history: own.history, last_cut: cut };
-    let mirror = mirror::of_readers(job, &second).await;
-    if mirror.as_ref().and_then(|it| it.primary.forks.last()) != Some(&fork)
-        || !is_unchanged_since(job, &own, cut).await?
-    {
+    let mirror = mirror::of_readers(&second);
+    if mirror.primary.forks.last() != Some(&fork) || !is_unchanged_since(job, &own, cut).await? {
         return Ok(None);
     }
     let (store, history) = (log.store.name().to_owned(), log.history.0);
     let to = Standby { store, history, object: 1, cut, time_ns: first.until_ns, error: None };
-    Ok(Some(RoleCommand::Advance { from: ClusterRole::Fenced, to, rows: Vec::new(), mirror }))
+    let (rows, mirror) = (Vec::new(), Some(mirror));
+    Ok(Some(RoleCommand::Advance { from: ClusterRole::Fenced, to, rows, mirror }))
 }
 
 /// Takes an empty step of the standby, in which the primary's archive is among the readers.
@@ -89,7 +88,7 @@ async fn add_reader(job: &Job, log: &Log, standby: &Standby) -> Result<()> {
         removals: Box::default(),
     });
     let empty = LogObject { journal: Some(journal), ..last.next() };
-    let mirror = RecordCounts::default().mirror(job, standby, &empty, &mut 0).await?;
+    let mirror = Some(RecordCounts::default().mirror(job, standby, &empty, &mut 0).await?);
     let (from, to) = (ClusterRole::Standby(standby.clone()), standby.clone());
     job.meta
         .submit(&Command::Role(RoleCommand::Advance { from, to, rows: Vec::new(), mirror }))

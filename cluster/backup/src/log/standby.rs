@@ -184,10 +184,10 @@ async fn stage(job: &Job, range: &RestoreRange, target: Target) -> Result<Restor
     }))?;
     let (rows, excerpt) = (recovery.catalog.logged_rows(), recovery.backup().catalog().clone());
     let backup = Box::pin(recovery.load(job, &excerpt)).await?;
-    let mut mirror = mirror::of_readers(job, &last).await;
+    let mut mirror = mirror::of_readers(&last);
     // The objects of 0.3.0 do not name their cluster.
-    mirror.iter_mut().for_each(|mirror| mirror.primary.cluster = backup.list.cluster);
-    let load = |rows| RoleCommand::Load { from, to, rows, mirror };
+    mirror.primary.cluster = backup.list.cluster;
+    let load = |rows| RoleCommand::Load { from, to, rows, mirror: Some(mirror) };
     Box::pin(Restore::stage_rows(job, &backup, rows, load)).await
 }
 
@@ -296,7 +296,7 @@ async fn apply(
     }
     let LogObject { number, last_cut: cut, until_ns: time_ns, .. } = *object;
     let to = Standby { object: number, cut, time_ns, error: None, ..standby.clone() };
-    let mirror = Box::pin(counts.mirror(job, standby, object, probed_epoch)).await?;
+    let mirror = Some(Box::pin(counts.mirror(job, standby, object, probed_epoch)).await?);
     Ok(commit.commit(RoleCommand::Advance { from, to, rows, mirror }).await?)
 }
 

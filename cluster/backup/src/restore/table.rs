@@ -58,20 +58,9 @@ impl Restore {
         new: &'a NewTable,
     ) -> BoxFuture<'a, Result<Self>> {
         Box::pin(async move {
-            job.check_upgraded().await?;
             if old.is_partition() {
                 let message = "a partition has no rows of its own: restore its partitioned table";
                 return Err(Error::of_cluster(ErrorKind::InvalidInput, message));
-            }
-            if old.has_integer_time()
-                && !job.cluster.enable_formats(meta::Formats::INTEGER_TIMES).await
-            {
-                return Err(Error::NotUpgraded);
-            }
-            if let Some(version) = formats_of_rules(old)
-                && !job.cluster.enable_formats(version).await
-            {
-                return Err(Error::NotUpgraded);
             }
             let buckets = backup.contents.catalog.buckets.iter();
             let buckets = buckets.filter(|one| {
@@ -104,20 +93,6 @@ impl Restore {
             }
         })
     }
-}
-
-/// Returns the version that the rules and options of a table need, if older nodes would lose them.
-fn formats_of_rules(table: &Table) -> Option<u32> {
-    let of_series = table.declared_series().map(|_| meta::Formats::DECLARED_SERIES);
-    of_series.or(has_newer_rules(table).then_some(meta::Formats::TABLE_RULES))
-}
-
-/// Returns whether a table needs `Formats::TABLE_RULES`.
-pub(super) fn has_newer_rules(table: &Table) -> bool {
-    let Some(defined) = table.hypertable().map(|table| &table.definition) else {
-        return !table.rules.is_empty();
-    };
-    !defined.triggers.is_empty() || defined.columns.iter().any(|one| one.generated().is_some())
 }
 
 fn create(old: &Table, database: DatabaseId, name: String) -> Command {
@@ -172,7 +147,7 @@ impl Fetching<'_> {
         }));
         commands.extend(self.restored_rules(old, id).await?);
         commands.extend(completion);
-        commands.extend(copying.finish());
+        commands.push(copying.finish());
         Ok(commands)
     }
 

@@ -71,6 +71,7 @@ impl TestNode {
         };
         client.submit(&Command::Bootstrap { verifier: None }).await.unwrap();
         client.submit(&Command::RegisterNode(own)).await.unwrap();
+        client.submit(&Command::EnableFormats(Formats::OWN.catalog)).await.unwrap();
         let long = Duration::from_secs(600);
         let config = ClusterConfig {
             data_dir: folder.path().to_path_buf(),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster::{Cluster, RowChange, Transaction, UncommittedChange};
 use cold::{ColdConfig, ColdTier, OpenBases};
 use futures::future::{BoxFuture, join_all};
-use meta::{ColdCommand, Command, DatabaseChange, Formats, MetaClient, NewColumn, ReplicaSet};
+use meta::{ColdCommand, Command, DatabaseChange, MetaClient, NewColumn, ReplicaSet};
 use model::time::DAY_NS;
 use model::{BaseId, ColumnKind, DatabaseId, NodeId, TimeRange, ValueType};
 use parking_lot::Mutex;
@@ -150,7 +150,6 @@ impl World {
         };
         let mut commands: Vec<_> = (0..rows::TABLE.0).map(create).collect();
         commands.extend([
-            Command::EnableFormats(Formats::LAKE),
             Command::AlterDatabase { database: DATABASE, change: DatabaseChange::Replicas(3) },
             Command::Cold(ColdCommand::SetStore(DATABASE, "sim".to_owned())),
             Command::Cold(ColdCommand::SetAfter(DATABASE, Some(1))),

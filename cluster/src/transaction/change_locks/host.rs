@@ -85,7 +85,7 @@ impl Cluster {
     /// Holds back the writers of a vnode's replica set, which it leads. A repetition finds the lock
     /// that is held already.
     ///
-    /// If the owner `renews_while_waiting`, the lease counts from its last renewal. So the queued
+    /// An owner on another node names a `lease`, which counts from its last renewal. So the queued
     /// requests of a node that stands still all end together, instead of one lease after another.
     pub(crate) async fn lock_here(
         &self,
@@ -93,13 +93,12 @@ impl Cluster {
         lock: LockId,
         scope: ChangeScope,
         lease: Option<Duration>,
-        renews_while_waiting: bool,
     ) -> Result<Response<NoReply>> {
         let locks = &self.held.locks;
         if locks.renewed(lock).is_ok() {
             return Ok(Response::Done);
         }
-        let _waiting = renews_while_waiting.then(|| {
+        let _waiting = lease.is_some().then(|| {
             locks.waiting.lock().insert(lock, Instant::now());
             Waiting(locks, lock)
         });

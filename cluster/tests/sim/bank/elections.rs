@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Error, ReadOptions, Transaction};
-use meta::{Command, Formats, ObjectLimits, Rates, Reply};
+use meta::{Command, ObjectLimits, Rates, Reply};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{ALL, Nodes};
@@ -15,7 +15,6 @@ use crate::trace::Trace;
 fn a_command_succeeds_once_whenever_its_leader_stalls() {
     simulate(1, async {
         let nodes = Nodes::found(1, Arc::new(Trace::new())).await;
-        nodes.meta().submit(&Command::EnableFormats(Formats::OWN.catalog)).await.unwrap();
         // A message takes up to 2 ms, so these stalls meet each step of a command.
         for stall_after_ms in 0..10 {
             sleep(Duration::from_secs(5)).await;

@@ -133,7 +133,7 @@ async fn demand_progress(bank: &Bank, seed: u64) -> bool {
 enum Repair {
     /// All other nodes seem unfit, so no lead leaves a sick node.
     HandOver,
-    /// Probes are refused, as by nodes up to 0.4.0.
+    /// Probes are refused, so no node gets the report of another.
     Reports,
     /// No node forwards calls.
     Detours,

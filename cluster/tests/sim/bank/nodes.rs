@@ -72,8 +72,9 @@ impl Nodes {
             clock: Arc::new(SetClock::new(0)),
             running: Mutex::default(),
         };
-        nodes.start(ALL[0], SimDisk::default()).await;
-        nodes.meta().submit(&Command::Bootstrap { verifier: None }).await.unwrap();
+        let founding =
+            [Command::Bootstrap { verifier: None }, Command::EnableFormats(Formats::OWN.catalog)];
+        nodes.start(ALL[0], SimDisk::default(), &founding).await;
         for id in ALL {
             let node = NewNode {
                 identity: id.to_string(),
@@ -86,7 +87,7 @@ impl Nodes {
             };
             nodes.meta().submit(&Command::RegisterNode(node)).await.unwrap();
             if id != ALL[0] {
-                nodes.start(id, SimDisk::default()).await;
+                nodes.start(id, SimDisk::default(), &[]).await;
             }
         }
         // Until all three vote.
@@ -126,10 +127,11 @@ impl Nodes {
         tokio::spawn(node.close());
         meta.close().await;
         sleep(down).await;
-        self.start(id, disk).await;
+        self.start(id, disk, &[]).await;
     }
 
-    async fn start(&self, id: NodeId, disk: SimDisk) {
+    /// Starts a node, which submits `commands` before it opens its storage.
+    async fn start(&self, id: NodeId, disk: SimDisk, commands: &[Command]) {
         let (power, services) = (Power::new(disk.clone()), Services::default());
         let wire = Wire { wires: Arc::clone(&self.wires), node: id, power: power.clone() };
         let network = NodeNetwork::new(Arc::new(wire), services.clone());
@@ -141,6 +143,9 @@ impl Nodes {
         let store = MetaStore::from_engine(Arc::new(engine)).unwrap();
         let meta = MetaNode::open_member_on(store, id, id == ALL[0], &network, settings);
         let meta = meta.await.unwrap();
+        for command in commands {
+            meta.client().submit(command).await.unwrap();
+        }
         let (bases, start) = self
             .equip
             .as_ref()

@@ -66,7 +66,6 @@ impl<'a> Parser<'a> {
                 nodes.push(Node::Action(Action { slots: Vec::new(), expression }));
                 continue;
             }
-            self.uses.has_logic = true;
             if self.eat("/*") {
                 self.rest = self.rest.split_once("*/").ok_or("unclosed comment")?.1;
                 self.close()?;

@@ -21,8 +21,6 @@ pub(crate) struct Uses<'a> {
     pub(crate) labels: Vec<&'a str>,
     pub(crate) has_value: bool,
     pub(crate) has_query: bool,
-    /// Whether it has other actions than `{{ $labels.name }}` and `{{ $value }}`.
-    pub(crate) has_logic: bool,
 }
 
 pub(super) enum Node<'a> {

@@ -68,7 +68,6 @@ fn definitions_and_states_of_version_2_are_read_and_written_alike() {
         [newer.encode(), state.encode(), rule.encode()],
         [ALERT_2, KEPT_FIRING, RULE_2].map(str::trim)
     );
-    assert!(newer.needs_version_2() && !alert().needs_version_2());
     assert_eq!(RecordingRule::decode(r#"{"expression"}"#).encode(), r#"{"expression"}"#);
 }
 

@@ -80,14 +80,6 @@ pub fn log(session: &Session) -> ChangeLog {
     ChangeLog::new(session.database().cluster())
 }
 
-async fn require_formats(session: &Session, version: u32, feature: &str) -> Result<()> {
-    if session.database().cluster().enable_formats(version).await {
-        return Ok(());
-    }
-    let message = format!("{feature} needs all nodes to run this version");
-    Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("upgrade all nodes"))
-}
-
 fn invalid(message: impl Into<String>) -> Error {
     Error::new(sqlstate::INVALID_PARAMETER_VALUE, message)
 }

@@ -10,7 +10,7 @@ use session::Session;
 use sql::statement::feeds::{PublicationAction, PublishedObject};
 use values::error::{Error, Result};
 
-use crate::{duplicate, invalid, missing, published_parts, require_formats, skip};
+use crate::{duplicate, invalid, missing, published_parts, skip};
 
 const KIND: &str = "publication";
 
@@ -31,19 +31,14 @@ pub(crate) async fn create(
         tables: BTreeSet::new(),
         operations: Operation::ALL.into(),
         parts: Vec::new(),
-        skips_histories: false,
+        skips_histories: true,
         server_logs: None,
     };
     add_all(session, &mut new, objects).await?;
     set_options(&mut new, options)?;
     published_parts::check_lists(&session.catalog(), name, &new)?;
-    new.skips_histories =
-        session.database().cluster().enable_formats(meta::Formats::SNAPSHOTS).await;
-    if session.database().cluster().enable_formats(meta::Formats::LASTING_HISTORY).await {
-        new.server_logs = Some(session.catalog().server_logs(session.identity().tenant));
-    }
+    new.server_logs = Some(session.catalog().server_logs(session.identity().tenant));
     let command = creation(session, name, new)?;
-    require_formats(session, meta::Formats::CHANGES, "a publication").await?;
     session.submit_all(vec![command]).await
 }
 

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, SetExpr, Value};
-use meta::{Catalog, Formats, Operation, Publication, PublishedPart};
+use meta::{Catalog, Operation, Publication, PublishedPart};
 use model::{Dialect, TableId, TableSchema, sqlstate};
 use session::Session;
 use session::planning::binding::bind_names;
@@ -18,7 +18,7 @@ use sql::visit::{change_expressions, visit_expressions};
 use sql::written::{read_expression, written_expression};
 use values::error::{Error, Result};
 
-use crate::{invalid, key_names, require_formats};
+use crate::{invalid, key_names};
 
 /// Immutable functions that the analyzer writes in terms of others.
 const IMMUTABLE_SPELLINGS: [&str; 7] =
@@ -114,7 +114,6 @@ pub(crate) async fn define(
         }
         part.filter = Some(written_expression(&filter)?);
     }
-    require_formats(session, Formats::PUBLISHED_PARTS, "a column list or a row filter").await?;
     Ok(Some(part))
 }
 

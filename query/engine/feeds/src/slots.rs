@@ -17,7 +17,7 @@ use session::state::notice::Notice;
 use sql::statement::feeds::SlotCall;
 use values::error::{Error, Result};
 
-use crate::{duplicate, log, missing, require_formats};
+use crate::{duplicate, log, missing};
 
 const KIND: &str = "replication slot";
 const NAME_BYTES_MAX: usize = 63;
@@ -74,7 +74,6 @@ pub async fn create(
             Error::unsupported(format!("the output plugin \"{plugin}\"")).hint("use pgoutput")
         );
     }
-    require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
     if is_replaceable(session, name).await {
         remove(session, name, RELEASE_WAIT).await?;
     }
@@ -165,7 +164,6 @@ async fn is_replaceable(session: &Session, name: &str) -> bool {
 
 async fn find(session: &Session, name: &str) -> Result<Reader> {
     check(session)?;
-    require_formats(session, meta::Formats::CHANGES, "a replication slot").await?;
     check_no_standby(session)?;
     let found = log(session).reader(&reader_name(session, name)).await.map_err(storage_error)?;
     let reader = found.ok_or_else(|| missing(KIND, name))?;

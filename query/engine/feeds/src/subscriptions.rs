@@ -23,7 +23,7 @@ use values::error::{Error, Result};
 use crate::definition::{Route, Subscription};
 use crate::listing::skipped_tables;
 use crate::position::{CopyReason, Note, Position};
-use crate::{duplicate, invalid, log, missing, require_formats, skip};
+use crate::{duplicate, invalid, log, missing, skip};
 
 const KIND: &str = "subscription";
 const DESTINATIONS_MAX: usize = 16;
@@ -58,7 +58,6 @@ pub(crate) async fn define(
             let owner = session.new_owner()?;
             let record = ScheduleDefinition { owner, ..record_of(session, name, &database, &new) };
             check(session, &database, &record).await?;
-            require_formats(session, meta::Formats::CHANGES, "a subscription").await?;
             replace(session, None, Some(&record)).await?;
         }
         (SubscriptionAction::Create { if_not_exists: true, .. }, _) => {

@@ -78,7 +78,7 @@ impl HistoryScan {
             return leave_out("booleans have no sums and counts there");
         }
         let Some(scan) = self.states(&request) else {
-            return leave_out("not all nodes are upgraded");
+            return leave_out("storage cannot read their states");
         };
         let said = "samples older than the TTL are downsampled";
         match summary {

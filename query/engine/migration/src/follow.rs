@@ -80,7 +80,7 @@ pub struct Follower<'a> {
     describing: BTreeSet<u32>,
     /// Whether the last batch has checked the revisions. If not, another one follows, also an empty one.
     is_checked: bool,
-    /// Whether the ledger had chunks at the start. If not, another start follows the last upgrade of a node.
+    /// Whether the ledger had chunks at the start. It has if a table has chunks or partitions.
     notes_chunks: bool,
     check_due: Instant,
     survey_due: Instant,
@@ -219,11 +219,6 @@ impl<'a> Follower<'a> {
     /// Looks for unsent changes of chunks and partitions. The next batch copies what they have made due.
     async fn check_chunks(&mut self) -> Result<()> {
         if !self.notes_chunks {
-            if Instant::now() >= self.survey_due {
-                let has_parts = self.tables.values().any(|table| table.published.has_parts());
-                self.is_outdated |= has_parts && self.target.is_upgraded().await;
-                self.survey_due = Instant::now() + STATUS_INTERVAL;
-            }
             return Ok(());
         }
         let has_unseen = self.tables.values().any(|table| table.chunks.has_unseen());

@@ -117,9 +117,9 @@ impl Ledger<'_> {
         self.0.relation(CHUNKS).is_some()
     }
 
-    /// Begins to note chunks, if all nodes know of them.
+    /// Begins to note chunks.
     pub(crate) async fn create_chunks(self) -> Result<()> {
-        if !self.has_chunks() && self.0.is_upgraded().await {
+        if !self.has_chunks() {
             self.0.define(CREATE_CHUNKS).await?;
         }
         Ok(())

@@ -42,8 +42,6 @@ pub trait Target: Send + Sync {
     fn has_subscription(&self, slot: &str) -> bool;
     /// Returns the time before which rows of hypertables have expired, if the database has a TTL.
     fn oldest_kept_ns(&self) -> Option<i64>;
-    /// Returns whether no node runs 0.3.0, which would take a subscription over and ignore its chunks.
-    fn is_upgraded(&self) -> BoxFuture<'_, bool>;
     /// Sets how much of the memory of queries the rows take that wait to be stored.
     fn reserve(&self, bytes: usize) -> Result<()>;
     /// Tells the user something.

@@ -7,11 +7,9 @@ use std::sync::Arc;
 
 use catalog::uses::{self, names::renamed};
 use meta::{
-    Catalog, Command, Dependent, Formats, GrantObject, Part, Renamed, TextForm, Used, View,
-    ViewChange,
+    Catalog, Command, Dependent, GrantObject, Part, Renamed, TextForm, Used, View, ViewChange,
 };
 use model::{Column, DatabaseId, Dialect, TableId, TableSchema};
-use runtime::access::Need;
 use sql::dialect_marks::unmarked;
 use sql::policy_queries::{self, Renaming};
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
@@ -74,11 +72,8 @@ pub struct Consequences {
 impl Consequences {
     /// Submits the change with its consequences.
     pub async fn submit(mut self, session: &Session, mut change: Vec<Command>) -> Result<()> {
-        change.extend(self.replace_schedules(session).await);
-        // Beside older nodes, views keep the old names.
-        if !self.commands.is_empty() && session.can_change_views().await {
-            change.splice(..0, self.commands);
-        }
+        change.extend(self.replace_schedules());
+        change.splice(..0, self.commands);
         session.submit_all(change).await?;
         if let Some(renames) = &self.renames {
             self.warnings.extend(Box::pin(renames.warnings(session)).await);
@@ -114,17 +109,12 @@ impl Consequences {
         })?;
         let name = catalog.describe_part(dependent, &Part::Whole).unwrap_or_default();
         match rewrite {
-            Some(rewrite) if catalog.uses_formats(Formats::USES) => self.commands.push(rewrite),
-            Some(_) if is_forced => {
-                let what =
-                    format!("renaming a sequence of {name} while some nodes run an older version");
-                return Err(Error::unsupported(what).hint("upgrade all nodes"));
-            }
-            _ if !is_schedule && uses::of(&catalog, dependent).has_any(&[used]) => {
+            Some(rewrite) => self.commands.push(rewrite),
+            None if !is_schedule && uses::of(&catalog, dependent).has_any(&[used]) => {
                 self.warnings
                     .push(format!("{name} keeps the old name, and does not follow to \"{to}\""));
             }
-            _ => {}
+            None => {}
         }
         Ok(())
     }
@@ -222,8 +212,7 @@ pub fn outlived_field<'a>(
         || catalog.sealed_age(view).is_some()
         || table.drop_after().is_some();
     let (field, _) = table.fields().find(|(field, _)| field.name == name)?;
-    (view.materialized.is_some() && outlives_rows && catalog.uses_formats(Formats::LASTING_HISTORY))
-        .then_some(field)
+    (view.materialized.is_some() && outlives_rows).then_some(field)
 }
 
 /// Returns the name by which a view knows a column, and forgets it; `None` if it means another column by that name.
@@ -238,11 +227,6 @@ fn take_name(view: &View, note: &mut Renamed, column: &str) -> Option<String> {
 }
 
 impl Session {
-    /// Returns whether all nodes read the changes of views.
-    pub async fn can_change_views(&self) -> bool {
-        self.database().cluster().enable_formats(Formats::VIEW_CHANGES).await
-    }
-
     /// Finds what changes of a relation mean to the definitions that use it. Call it before they are made.
     pub fn consequences(&self, id: TableId, changes: &[SourceChange<'_>]) -> Result<Consequences> {
         let (catalog, mut all) = (self.catalog(), Consequences::default());
@@ -275,32 +259,18 @@ impl Session {
     }
 
     /// Returns the command that makes the user the owner of a view that is being defined.
-    ///
-    /// Who may read the whole tenant need not be noted where that would lock older versions out: the first grantor, who
-    /// then becomes the owner, may read as much.
-    pub async fn ownership(&self, database: DatabaseId, name: &str) -> Result<Option<Command>> {
+    pub fn ownership(&self, database: DatabaseId, name: &str) -> Result<Command> {
         let replaced = self.catalog().view(database, name).and_then(|old| self.owner_of(old.id));
         let owner = replaced.map_or_else(|| self.new_owner(), Ok)?;
-        let is_needed = owner != self.identity().user || self.check(Need::Govern).is_err();
-        let is_noted = self.catalog().uses_formats(Formats::VIEW_CHANGES)
-            || (is_needed && self.can_change_views().await);
-        let change = ViewChange::Owner(owner);
-        Ok(is_noted.then(|| Command::AlterView { database, name: name.to_owned(), change }))
+        Ok(Command::AlterView { database, name: name.to_owned(), change: ViewChange::Owner(owner) })
     }
 
     /// Returns the command that makes the user the owner of a view that is granted and has none.
-    pub async fn ownership_for_grant(&self, object: GrantObject) -> Result<Option<Command>> {
-        let (catalog, GrantObject::Table(id)) = (self.catalog(), object) else { return Ok(None) };
+    pub fn ownership_for_grant(&self, object: GrantObject) -> Option<Command> {
+        let (catalog, GrantObject::Table(id)) = (self.catalog(), object) else { return None };
         let has_owner = |view: &View| view.owner.and_then(|id| catalog.user_by_id(id)).is_some();
-        let Some(view) = catalog.view_by_id(id).filter(|view| !view.external && !has_owner(view))
-        else {
-            return Ok(None);
-        };
-        if !self.can_change_views().await {
-            let error = Error::new("55000", "a grant on a view needs all nodes upgraded");
-            return Err(error.hint("look at SHOW NODES, or grant its tables"));
-        }
-        Ok(Some(view.altered(ViewChange::Owner(self.identity().user))))
+        let view = catalog.view_by_id(id).filter(|view| !view.external && !has_owner(view))?;
+        Some(view.altered(ViewChange::Owner(self.identity().user)))
     }
 
     /// Returns a warning for each view that loses its history, and each that goes back to a name that commands give.

@@ -2,7 +2,7 @@
 
 use catalog::descriptions::time_text;
 use execution::storage_error::storage_error;
-use meta::{Base, ColdCommand, Command, Database, Formats};
+use meta::{Base, ColdCommand, Command, Database};
 use model::time::{Span, exact_span};
 use model::{DatabaseId, TimeRange, sqlstate};
 use runtime::access::Need;
@@ -13,7 +13,6 @@ use sql::statement::definition::AlterDatabaseOption::{self, ColdAfter, ColdStore
 use values::error::{Error, Result};
 use values::quoting;
 
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 pub(crate) const COLUMNS: [&str; 9] = [
@@ -38,14 +37,10 @@ pub(crate) async fn check<'a>(
     options: &'a [AlterDatabaseOption],
     mut store: Option<&'a str>,
 ) -> Result<()> {
-    for option in options.iter().filter(|option| matches!(option, ColdAfter(_) | ColdStore(_))) {
-        require_formats(session, Formats::LAKE, "cold storage").await?;
+    for option in options {
         let ColdStore(name) = option else { continue };
         session.check(Need::Administer)?;
-        if named_store(session.database(), name)?.key_file.is_some() {
-            require_formats(session, Formats::SEALED_BASES, "cold storage in an encrypted store")
-                .await?;
-        }
+        named_store(session.database(), name)?;
         session.database().cold().check_store(name).await.map_err(storage_error)?;
         store = Some(name);
     }

@@ -52,7 +52,7 @@ async fn run_parts(
     params: &[ScalarValue],
 ) -> Result<Output> {
     session.check(Need::See)?;
-    session.start_holding().await?;
+    session.start_holding()?;
     let (mut all, mut held, mut output) = (Parts::of(query)?, Vec::new(), Output::Empty);
     let order = all.order()?;
     let whole = Compound::begin(session, query, order.len()).await?;

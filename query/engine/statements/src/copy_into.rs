@@ -54,7 +54,7 @@ pub(crate) async fn copy_from(
         CopyIntoWhat::Table { table, .. } => {
             let locks = crate::table_locks::lock_loaded(session, table).await?;
             if let Ok((_, table)) = session.user_table(table) {
-                transaction::begin_load(session, &table).await?;
+                transaction::begin_load(session, &table)?;
             }
             Some(session.keep_until_commit(locks))
         }

@@ -22,7 +22,7 @@ pub(crate) mod undecided;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Command, Formats, NewUser, User, UserChange};
+use meta::{Command, NewUser, User, UserChange};
 use model::Dialect;
 use model::UserId;
 use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
@@ -33,7 +33,6 @@ use crate::ddl::ordinary::drop_with_ordinary;
 use crate::ddl::ordinary::is_defined;
 use crate::external;
 use crate::lock;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::roles;
 use crate::schedules;
@@ -201,16 +200,8 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
             }
             let verifier = verifier_of(options)?;
             let rsa_public_key = public_key_of(options)?.flatten();
-            let login = options.login.unwrap_or_default();
-            if !login.is_password() {
-                require_formats(session, Formats::TOKENS, "the option login").await?;
-            }
-            let replication = options.replication.unwrap_or(false);
-            if replication {
-                require_formats(session, Formats::CHANGES, "REPLICATION").await?;
-            }
             let user = NewUser {
-                replication,
+                replication: options.replication.unwrap_or(false),
                 no_login: false,
                 name: name.clone(),
                 verifier,
@@ -218,7 +209,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
                 comment: options.comment.clone().unwrap_or_default(),
                 must_change_password: options.must_change_password.unwrap_or(false),
                 rsa_public_key,
-                login,
+                login: options.login.unwrap_or_default(),
             };
             submit(session, Command::CreateUser(user), "CREATE ROLE").await
         }
@@ -277,18 +268,9 @@ pub(crate) async fn alter_user(
             changes.extend(options.comment.clone().map(UserChange::Comment));
             changes.extend(options.admin.map(UserChange::Admin));
             changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
-            if let Some(may) = options.replication {
-                require_formats(session, Formats::CHANGES, "REPLICATION").await?;
-                changes.push(UserChange::Replication(may));
-            }
-            if let Some(login) = options.login {
-                require_formats(session, Formats::TOKENS, "the option login").await?;
-                changes.push(UserChange::Login(login));
-            }
-            if let Some(dialect) = options.dialect {
-                require_formats(session, Formats::DIALECTS, "a user's dialect").await?;
-                changes.push(UserChange::Dialect(dialect));
-            }
+            changes.extend(options.replication.map(UserChange::Replication));
+            changes.extend(options.login.map(UserChange::Login));
+            changes.extend(options.dialect.map(UserChange::Dialect));
         }
     }
     let commands = changes.into_iter();

@@ -14,7 +14,7 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{Formats, SecurableKind};
+use meta::SecurableKind;
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::notice::Notice;
@@ -30,7 +30,6 @@ use tokio::sync::Mutex;
 use values::error::{Error, Result};
 
 use crate::ddl::restore::is_restoring;
-use crate::nodes::require_formats;
 use crate::output::{Output, tag_of};
 use crate::{table_locks, transaction};
 
@@ -223,7 +222,6 @@ async fn insert_selected(
 /// Adds windows in the open transaction, and returns the number of those that the table keeps.
 async fn add_lines(session: &Session, name: &[String], lines: &[&str]) -> Result<u64> {
     let table = writable_table(session, name)?;
-    require_formats(session, Formats::LASTING_HISTORY, "adding downsampled windows").await?;
     let records: serde_json::Result<Vec<WindowRecord>> =
         lines.iter().map(|line| serde_json::from_str(line)).collect();
     let mut records = records.map_err(|error| {

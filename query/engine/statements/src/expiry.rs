@@ -12,7 +12,7 @@ use catalog::descriptions::time_text;
 use cluster::ChangeLog;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::{Command, Excerpt, ExpiringRows, ExpiryCommand, Formats};
+use meta::{Command, Excerpt, ExpiringRows, ExpiryCommand};
 use model::time::{DAY_NS, SECOND_NS};
 use model::{TableSchema, TimeRange, sqlstate};
 use session::Session;
@@ -147,7 +147,7 @@ pub(crate) fn tell_of_downsampling(session: &Session, table: &TableSchema) {
 
 /// Starts a grace period for each restored table whose retention policy may find rows to drop.
 /// Returns the warnings for the time after the commit.
-pub(crate) async fn protect_restored(session: &Session, excerpt: &mut Excerpt) -> Vec<String> {
+pub(crate) fn protect_restored(session: &Session, excerpt: &mut Excerpt) -> Vec<String> {
     let (now_ns, mut warnings) = (session.database().old_by_ns(), Vec::new());
     for table in &excerpt.tables {
         let database = excerpt.databases.iter_mut().find(|one| one.id == table.database);
@@ -160,14 +160,9 @@ pub(crate) async fn protect_restored(session: &Session, excerpt: &mut Excerpt) -
         {
             continue;
         }
-        let fate = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
-            database.expired.start_grace(table.id, now_ns - now_ns % SECOND_NS + GRACE_NS);
-            "It drops none for at least one day, unless it is added again or the disk is filling"
-        } else {
-            "Its next run drops them, because not all nodes are upgraded"
-        };
+        database.expired.start_grace(table.id, now_ns - now_ns % SECOND_NS + GRACE_NS);
         warnings.push(format!(
-            "restored rows of \"{}.{}\" may be past its retention policy. {fate}: remove_retention_policy keeps them",
+            "restored rows of \"{}.{}\" may be past its retention policy. It drops none for at least one day, unless it is added again or the disk is filling: remove_retention_policy keeps them",
             database.name, table.name
         ));
     }
@@ -311,9 +306,7 @@ async fn remove(
     wait: Duration,
 ) -> Result<Option<String>> {
     let (log, table) = (ChangeLog::new(session.database().cluster()), &chunks.table);
-    if let Some(reason) =
-        chunks.downsampling_hold(session).await.or(chunks.sealing_hold(session).await)
-    {
+    if let Some(reason) = chunks.downsampling_hold(session).or(chunks.sealing_hold(session)) {
         return Ok(Some(reason));
     }
     let copies = iceberg::keeping_copies(session, table)?;
@@ -337,11 +330,6 @@ async fn remove(
                 error.sqlstate
             )));
         }
-    }
-    if !log.is_expiry_urgent()
-        && let Some(reason) = Box::pin(chunks.upgrade_hold(session)).await?
-    {
-        return Ok(Some(reason));
     }
     let rows = ExpiringRows {
         database: table.database,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use catalog::uses;
 use catalog::uses::names::{self, NameKind};
 use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
-use meta::{Command, Dependent, Formats, TenantChange};
+use meta::{Command, Dependent, TenantChange};
 use model::extension_type::ExtensionType;
 use model::ordinary::ColumnType;
 use model::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, DUPLICATE_OBJECT, UNDEFINED_OBJECT};
@@ -24,10 +24,7 @@ use sql::statement::routines::{ExtensionChange, INDEX_EXTENSIONS, Signature};
 use values::error::{Error, Result};
 
 use crate::ddl::skip;
-use crate::nodes::require_formats;
 
-/// The extensions that 0.3.0 has.
-const RELEASED: [&str; 2] = ["pgcrypto", "uuid-ossp"];
 /// An extension, and the one that it needs.
 const REQUIRED: [(&str, &str); 2] = [("earthdistance", "cube"), ("postgis_topology", "postgis")];
 /// The released functions to which an extension gives other results.
@@ -66,14 +63,6 @@ pub(crate) async fn change(session: &Arc<Session>, change: &ExtensionChange) -> 
     }
     session.check(Need::Extend)?;
     let only_indexes = INDEX_EXTENSIONS.contains(&name.as_str());
-    let is_old = only_indexes || RELEASED.contains(&name.as_str());
-    let needed = if is_old { Formats::HYPERTABLES } else { Formats::EXTENSION_TYPES };
-    require_formats(
-        session,
-        needed,
-        if is_created { "CREATE EXTENSION" } else { "DROP EXTENSION" },
-    )
-    .await?;
     let names: Vec<_> = companion(session, change)?.into_iter().chain([name.as_str()]).collect();
     names.iter().try_for_each(|name| check_meanings(session, name))?;
     if is_created && only_indexes {
@@ -119,19 +108,6 @@ pub(crate) async fn keep_calls(session: &Session, name: &str) -> Result<()> {
         })?);
     }
     if commands.is_empty() { Ok(()) } else { session.submit_all(commands).await }
-}
-
-/// Refuses columns that some node would not read.
-pub(crate) async fn require_readers(session: &Session, types: Vec<ExtensionType>) -> Result<()> {
-    let needed = |ty: &ExtensionType| match ty {
-        ExtensionType::Multirange(_) | ExtensionType::Bit(_) | ExtensionType::VarBit(_) => {
-            Formats::FURTHER_TYPES
-        }
-        _ => Formats::EXTENSION_TYPES,
-    };
-    let Some(newest) = types.into_iter().rev().max_by_key(needed) else { return Ok(()) };
-    let feature = format!("a column of type {}", newest.name());
-    require_formats(session, needed(&newest), &feature).await
 }
 
 /// Returns a definition in which `geometry(shape)` is PostGIS' type, if the tenant has that extension.

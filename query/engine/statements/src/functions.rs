@@ -12,7 +12,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{Command, Formats};
+use meta::Command;
 use model::routine::{Routine, Volatility};
 use model::sqlstate;
 use routines::{Executed, define};
@@ -33,7 +33,6 @@ use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::in_transaction;
 use crate::ddl::skip;
 use crate::execute::run_refreshed;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::parameters::input::StatementClock;
 use crate::{audit, extensions, transaction};
@@ -456,7 +455,6 @@ pub(crate) async fn alter(
     let mut new = old.clone();
     change(&mut new);
     define::check_options(session, &database, &mut new)?;
-    require_formats(session, Formats::POSTGRES_MODE, "this change of a function").await?;
     let (old, new) = (Some(Box::new(old)), Some(Box::new(new)));
     let command = Command::DefineRoutine { database: database.id, old, new };
     crate::timescale::jobs::check_definable(session, &command)?;
@@ -472,10 +470,6 @@ async fn create_function(
     let command = define::create(session, name, routine, may_replace).await?;
     crate::timescale::jobs::check_definable(session, &command)?;
     let database = session.schema(&session.split_table(name)?.0)?;
-    if !command.is_temporary() {
-        let needed = if routine.is_newer() { Formats::POSTGRES_MODE } else { Formats::HYPERTABLES };
-        require_formats(session, needed, "CREATE FUNCTION").await?;
-    }
     if matches!(command, Command::DefineRoutine { old: None, .. }) {
         keep_overloads(session, &database, &routine.name).await?;
         if !command.is_temporary() {

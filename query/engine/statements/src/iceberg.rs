@@ -11,7 +11,7 @@ use cluster::ReadFrom;
 use futures::future::BoxFuture;
 use intake::options::switch;
 use lake::Directory;
-use meta::{Database, Formats, Schedule, ScheduleDefinition, ScheduleKind, TableRole};
+use meta::{Database, Schedule, ScheduleDefinition, ScheduleKind, TableRole};
 use model::time::{DAY_NS, Span, exact_span};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
@@ -26,7 +26,6 @@ use values::quoting;
 
 use crate::backups::own_identities;
 use crate::ddl::replacement::committed_table;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::supervision::owner_session;
 
@@ -290,7 +289,6 @@ async fn create_schedule(
             Error::new(sqlstate::INVALID_PARAMETER_VALUE, "a regular copy cannot overwrite");
         return Err(error.hint("run the statement once without EVERY"));
     }
-    require_formats(session, Formats::LAKE, "a regular Iceberg copy").await?;
     let source = match table {
         Some(table) => format!("{}.{}", quoting::name(&database.name), quoting::name(table)),
         None => format!("DATABASE {}", quoting::name(&database.name)),

@@ -5,12 +5,10 @@
 
 use std::sync::Arc;
 
-use cluster::{LockKey, LockMode, RowLockMode};
 use datafusion::common::TableReference;
 use meta::Privileges;
 use model::{TableLockMode, TableSchema};
-use runtime::database::advisory_locks::{IfBusy, Until};
-use session::state::table_locks::{LockPurpose, not_available};
+use session::state::table_locks::LockPurpose;
 use sql::statement::TableLock;
 use values::error::{Error, Result};
 
@@ -30,14 +28,10 @@ pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Ou
     }
     let is_reader = *mode == TableLockMode::AccessShare;
     // Dumps ask for the first mode, and keep out DDL only if their sessions are strict.
-    if is_reader && !(session.has_strict_transactions() && session.has_table_locks()) {
+    if is_reader && !session.has_strict_transactions() {
         return Ok(Output::Done("LOCK TABLE"));
     }
     for name in tables.iter().filter(|name| !session.is_temporary(name)) {
-        if !session.has_table_locks() {
-            lock_beside_older_nodes(session, name, asked).await?;
-            continue;
-        }
         let find = || -> Result<Vec<Arc<TableSchema>>> {
             check_privileges(session, name, *mode)?;
             match session.relation_named(name).filter(|table| table.sequence().is_none()) {
@@ -68,38 +62,6 @@ fn check_privileges(session: &Session, name: &[String], mode: TableLockMode) -> 
 fn unsupported(name: &[String], reason: &str) -> Error {
     Error::unsupported(format!("this LOCK of \"{}\", which {reason},", name.join(".")))
         .hint("use pg_advisory_xact_lock")
-}
-
-/// Locks as nodes up to 0.4.0 do, whose writers heed only the fence of an ordinary table.
-async fn lock_beside_older_nodes(
-    session: &Arc<Session>,
-    name: &[String],
-    asked: &TableLock,
-) -> Result<()> {
-    let excludes_writers = asked.mode.excludes_writers();
-    let stored = |one: Arc<TableSchema>| session.catalog().parent_of(&one).cloned().unwrap_or(one);
-    let table = session.relation_named(name).map(stored);
-    let table =
-        table.filter(|one| one.ordinary().is_some() || (one.is_series() && !excludes_writers));
-    let table = table.ok_or_else(|| unsupported(name, "is no ordinary table"))?;
-    crate::nodes::require_formats(session, meta::Formats::POSTGRES_MODE, "this mode of LOCK")
-        .await?;
-    let (owner, limit) = (&session.actor.owner, session.settings.lock().lock_timeout());
-    let if_busy = if asked.is_nowait { IfBusy::GiveUp } else { IfBusy::Wait(limit) };
-    if !asked.mode.is_weak()
-        && !owner
-            .lock(LockKey::Table(table.id), LockMode::Exclusive, Until::BlockEnds, if_busy)
-            .await?
-    {
-        return Err(not_available(&table));
-    }
-    let mode = if excludes_writers { RowLockMode::Update } else { RowLockMode::Share };
-    let limit = if asked.is_nowait { Some(std::time::Duration::ZERO) } else { limit };
-    session.lock_fence(table.id, mode, limit).await?;
-    if excludes_writers {
-        session::write::ordinary::pause_writers(session, &table).await?;
-    }
-    Ok(())
 }
 
 pub(super) fn maintain(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use execution::window_states::window_set_of;
 use futures::future::BoxFuture;
-use meta::{Command, Formats, LateRows, Materialized, States, View, ViewChange};
+use meta::{Command, LateRows, Materialized, States, View, ViewChange};
 use model::time::{Span, exact_span};
 use model::windows::WindowSet;
 use model::{DatabaseId, TableId, TableSchema, sqlstate};
@@ -31,7 +31,6 @@ use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
 use crate::moving_in::attach_history;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
 use crate::sealing::followers::Followers;
@@ -73,7 +72,6 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
                 .view(database, own)
                 .filter(|view| *or_replace && view.materialized.is_some());
             check_query(session, query, options)?;
-            check_nodes(session, "CREATE MATERIALIZED VIEW").await?;
             let set = set_of(session, database, query).await?;
             if let Some(old) = old {
                 Box::pin(replace(session, old, commands, set, options)).await?;
@@ -97,10 +95,10 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
                 names.iter().filter_map(|name| find(session, name, *if_exists, tag).transpose());
             let found = found.collect::<Result<Vec<_>>>()?;
             let drops = found.iter().map(|view| Command::DropView { view: view.id });
-            let mut warnings = Vec::new();
-            for view in &found {
-                warnings.extend(loss_of_windows(session, view, None, &found).await);
-            }
+            let warnings: Vec<_> = found
+                .iter()
+                .filter_map(|view| loss_of_windows(session, view, None, &found))
+                .collect();
             drop_objects(session, drops.collect(), DropMode::of(*cascade)).await?;
             warnings.into_iter().for_each(|warning| session.notice(warning));
         }
@@ -133,16 +131,6 @@ fn check_query(session: &Session, query: &ast::Query, options: &ViewOptions) -> 
     }
     let mut series = tables_read(session, query)?.into_iter().filter(|one| one.is_series());
     series.try_for_each(|one| session.check(Need::Define(Object::table(one.database, one.id))))
-}
-
-/// Refuses window states while some node could not read them.
-pub(super) async fn check_nodes(session: &Session, what: &str) -> Result<()> {
-    if session.database().cluster().has_transactions().await {
-        return Ok(());
-    }
-    session.check_all_read(|reads| reads.catalog >= Formats::WINDOW_STATES).await?;
-    let message = format!("{what} needs all nodes upgraded, and a catalog that takes changes");
-    Err(Error::new("55000", message).hint("look at SHOW NODES, and try again"))
 }
 
 /// Returns the window set that answers a query, if its table is in a database.
@@ -187,20 +175,13 @@ pub(crate) async fn move_set(session: &Arc<Session>, view: &View) -> Result<()> 
     submit(session, (view.database, &view.name), Vec::new(), materialized).await
 }
 
-async fn with_options(
-    session: &Session,
-    mut view: Materialized,
-    options: &ViewOptions,
-) -> Result<Materialized> {
+fn with_options(mut view: Materialized, options: &ViewOptions) -> Result<Materialized> {
     let invalid = |option: &str, value: &str| {
         Error::new(
             sqlstate::INVALID_PARAMETER_VALUE,
             format!("invalid value for option \"{option}\": \"{value}\""),
         )
     };
-    if options.late_rows.is_some() || options.zone.is_some() {
-        require_formats(session, Formats::EXPIRY, "this option of a materialized view").await?;
-    }
     if let Some(name) = &options.late_rows {
         let named = |name| {
             LateRows::named(name)
@@ -208,17 +189,7 @@ async fn with_options(
         };
         view.late_rows = name.as_deref().map(named).transpose()?;
     }
-    if let Some(keeps) = options.keep_pruned {
-        view.keeps_pruned =
-            keeps && session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await;
-        // A move from TimescaleDB sets it, and must work beside older nodes.
-        if keeps != view.keeps_pruned {
-            session.notice(Notice::warning(
-                sqlstate::WARNING,
-                "keep_pruned is not set, because not all nodes are upgraded",
-            ));
-        }
-    }
+    view.keeps_pruned = options.keep_pruned.unwrap_or(view.keeps_pruned);
     if let Some(name) = &options.zone {
         let zone = Zone::named(name)
             .ok_or_else(|| invalid("timezone", name).hint("use a name such as 'Europe/Berlin'"))?;
@@ -228,14 +199,9 @@ async fn with_options(
 }
 
 /// Returns the options of a new view. It has the session's zone unless it names another.
-async fn first_options(
-    session: &Session,
-    set: TableSet,
-    options: &ViewOptions,
-) -> Result<Materialized> {
-    let has_zones = session.database().cluster().enable_formats(Formats::EXPIRY).await;
-    let zone = has_zones.then(|| session.zone().name().to_owned());
-    with_options(session, Materialized { set, zone, ..Default::default() }, options).await
+fn first_options(session: &Session, set: TableSet, options: &ViewOptions) -> Result<Materialized> {
+    let zone = Some(session.zone().name().to_owned());
+    with_options(Materialized { set, zone, ..Default::default() }, options)
 }
 
 /// Submits the commands of a new view.
@@ -248,7 +214,7 @@ async fn create(
     query: &ast::Query,
 ) -> Result<()> {
     let must_store = set.is_none() && aggregates::must_store(session, options, query).await?;
-    let (commands, materialized) = (&commands, &first_options(session, set, options).await?);
+    let (commands, materialized) = (&commands, &first_options(session, set, options)?);
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             submit(session, (database, name), commands.clone(), materialized.clone()).await?;
@@ -272,7 +238,6 @@ async fn submit(
     commands.push(Command::Materialize { database, name: name.to_owned(), materialized });
     check_hidden_rows(session, database, &mut commands).await?;
     let Some(ttl) = sealed_ttl else { return submit_view(session, commands).await };
-    require_formats(session, Formats::EXPIRY, "a ttl of a view that no window set serves").await?;
     let commands = &commands;
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
@@ -337,7 +302,6 @@ async fn replace(
     set: TableSet,
     options: &ViewOptions,
 ) -> Result<()> {
-    require_formats(session, Formats::EXPIRY, "CREATE OR REPLACE MATERIALIZED VIEW").await?;
     let Some(Command::CreateView { columns, definition, .. }) = commands.first().cloned() else {
         return Err(Error::internal("a view is created first"));
     };
@@ -353,10 +317,10 @@ async fn replace(
     }
     commands[0] = old.altered(ViewChange::Replace { definition, columns });
     let (commands, materialized) =
-        (&commands, &Materialized { set, ..changed_options(session, old, options).await? });
+        (&commands, &Materialized { set, ..changed_options(session, old, options)? });
     check_age_stays(session, old, materialized)?;
     check_downsampled_stay(session, old, materialized)?;
-    let warning = loss_of_windows(session, old, materialized.ttl, &[]).await;
+    let warning = loss_of_windows(session, old, materialized.ttl, &[]);
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             let (definition, is_sealed) =
@@ -424,25 +388,21 @@ async fn alter(session: &Arc<Session>, view: &View, options: &ViewOptions) -> Re
         note_up_to_date(session, &view.name);
     }
     tell_of_ignored_options(session, view, options);
-    let materialized = changed_options(session, view, options).await?;
+    let materialized = changed_options(session, view, options)?;
     if view.materialized.as_ref() != Some(&materialized) {
         submit(session, (view.database, &view.name), Vec::new(), materialized).await?;
     }
     let Some(ttl) = options.ttl else { return Ok(()) };
-    match loss_of_windows(session, view, ttl, &[]).await {
+    match loss_of_windows(session, view, ttl, &[]) {
         Some(warning) => session.notice(warning),
         None => tell_of_ttl(session, view, ttl),
     }
     Ok(())
 }
 
-async fn changed_options(
-    session: &Session,
-    view: &View,
-    options: &ViewOptions,
-) -> Result<Materialized> {
+fn changed_options(session: &Session, view: &View, options: &ViewOptions) -> Result<Materialized> {
     let old = view.materialized.clone().unwrap_or_default();
-    let new = with_options(session, old.clone(), options).await?;
+    let new = with_options(old.clone(), options)?;
     if new.zone != old.zone && old.zone.is_some() && session.catalog().sealed_of(view).is_some() {
         let what = format!("another timezone for \"{}\", which has sealed windows,", view.name);
         return Err(Error::unsupported(what).hint("create another view"));
@@ -475,9 +435,8 @@ fn ttl_of_rows(session: &Session, database: DatabaseId) -> Span {
 
 /// Returns the warning for a view that keeps less with another `ttl`, or is among the views that are `gone`.
 ///
-/// What other views and DOWNSAMPLE keep too is not lost. Neither is what a view with further fields can use, once all
-/// nodes know that.
-async fn loss_of_windows(
+/// What other views and DOWNSAMPLE keep too is not lost. Neither is what a view with further fields can use.
+fn loss_of_windows(
     session: &Session,
     view: &View,
     ttl: Option<Span>,
@@ -522,9 +481,7 @@ async fn loss_of_windows(
         };
         let other = States::Set(*table, other.clone());
         // The other view keeps these windows if it can use them. They remain useful only if it has all that they have.
-        let can_use = own.cover(&other)
-            || (own.part_of(&other).is_some()
-                && session.database().cluster().enable_formats(Formats::PARTIAL_SETS).await);
+        let can_use = own.cover(&other) || own.part_of(&other).is_some();
         if other.cover(&own) && (can_use || !catalog.has_thin_buckets(view.database)) {
             left = left.max(*keep);
         }

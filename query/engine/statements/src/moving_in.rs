@@ -13,7 +13,6 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::options::switch;
-use meta::Formats;
 use migration::{Endpoint, Follower, Options, Row, Snapshot, Subscription, Target, View};
 use model::TableSchema;
 use model::sqlstate::{ACTIVE_SQL_TRANSACTION, INVALID_PARAMETER_VALUE, UNDEFINED_TABLE, WARNING};
@@ -27,15 +26,12 @@ use sql::statement::{CopyInto, Statement};
 use values::error::{Error, Result};
 
 use crate::execute::execute;
-use crate::nodes::require_formats;
 use crate::output::{Output, rows};
 use crate::sources::connection;
 use crate::sources::run::{Advance, SourceRun};
 
 /// Other tasks of the thread run after each so many bytes that are parsed.
 const PIECE_BYTES: usize = 64 << 10;
-/// The version that has integer times also brought `everything`, and the ledger of chunks.
-const MOVE_FORMATS: u32 = Formats::INTEGER_TIMES;
 /// Values are compared as strings, so the defaults of a role must not change their spelling.
 const SETTINGS: [(&str, &str); 7] = [
     ("cnosdb.dialect", "postgresql"),
@@ -179,9 +175,6 @@ fn defaults(session: &Session) -> Options {
 pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Result<()> {
     let connection = connection(session, &source.connection)?;
     let subscription = Subscription::new(name, source, connection, defaults(session)).await?;
-    if source.options.contains_key("everything") {
-        require_formats(session, MOVE_FORMATS, "a subscription with the option everything").await?;
-    }
     if source.is_enabled {
         let findings = subscription.check().await?;
         findings.notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
@@ -318,10 +311,6 @@ impl Target for TargetSession {
     fn oldest_kept_ns(&self) -> Option<i64> {
         let database = self.session.user_database(&self.session.database_name()).ok()?;
         database.first_kept(self.session.database().now_ns())
-    }
-
-    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async { self.session.database().cluster().enable_formats(MOVE_FORMATS).await })
     }
 
     fn reserve(&self, bytes: usize) -> Result<()> {

@@ -146,7 +146,7 @@ fn skip_departed(session: &Session, node: NodeId, tag: &'static str) -> Output {
     skip(session, "node", &node.to_string(), "has left the cluster", tag)
 }
 
-/// Refuses a feature that nodes of 0.2.0 lack, unless all nodes are upgraded.
+/// Refuses a feature that needs a version of the formats, unless all nodes read that version.
 pub(crate) async fn require_formats(session: &Session, version: u32, feature: &str) -> Result<()> {
     if session.database().cluster().enable_formats(version).await {
         return Ok(());

@@ -1,7 +1,6 @@
 //! Rebuilds the indexes of expressions whose entries an earlier version has computed.
 //!
-//! The catalog says which these are, so any node can do it, and goes on where another has stopped. It
-//! waits until all nodes are upgraded, because until then writers compute different keys.
+//! The catalog says which these are, so any node can do it, and goes on where another has stopped.
 //! Invariant: no row is removed. Rows that turn out to share a unique key stay, and are reported.
 
 use std::collections::{BTreeSet, HashMap};
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats};
+use meta::Catalog;
 use model::{DatabaseId, TableId, TenantId, sqlstate};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
@@ -21,7 +20,7 @@ use values::error::{Error, Result};
 
 use crate::execute::execute;
 
-/// The pause before a node asks again whether the others are upgraded, or repeats a rebuild.
+/// The pause before a node repeats a rebuild.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// How often a node tries to rebuild an index between two starts, if its error may pass.
 const ATTEMPTS_MAX: u32 = 30;
@@ -105,8 +104,7 @@ fn outdated(catalog: &Catalog, tenant: TenantId, failures: &Failures) -> Vec<Out
     for database in databases.filter(|_| !catalog.is_read_only()) {
         let tables = catalog.relations(database.id).filter_map(|table| table.ordinary());
         let old = tables.flat_map(|table| &table.indexes).filter(|index| {
-            index.is_older_than(Formats::FUNCTION_RESULTS)
-                && failures.get(&index.id).is_none_or(|count| *count < ATTEMPTS_MAX)
+            index.is_outdated() && failures.get(&index.id).is_none_or(|count| *count < ATTEMPTS_MAX)
         });
         all.extend(old.map(|index| OutdatedIndex {
             id: index.id,
@@ -124,9 +122,6 @@ async fn rebuild_all(
 ) -> Vec<String> {
     let (catalog, mut problems) = (runtime.catalog(), Vec::new());
     let all: Vec<_> = tenants.iter().flat_map(|id| outdated(&catalog, *id, failures)).collect();
-    if all.is_empty() || !runtime.cluster().enable_formats(Formats::FUNCTION_RESULTS).await {
-        return problems;
-    }
     for index in all {
         let Ok(session) = Session::of_administrator(runtime, index.database) else { continue };
         let name = [session.database_name(), index.name];

@@ -1,11 +1,10 @@
 //! Placement policies: on which nodes replicas may be.
 
-use meta::{Catalog, Command, Formats, PlacementPolicy, PlacementTerms};
+use meta::{Catalog, Command, PlacementPolicy, PlacementTerms};
 use values::error::{Error, Result, nearest};
 
 use crate::ddl::skip;
 use crate::ddl::submit;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use catalog::descriptions::policy_in_words;
 use runtime::access::Need;
@@ -38,7 +37,6 @@ pub(crate) async fn create_policy(
     if if_not_exists && session.catalog().policy(name).is_some() {
         return Ok(skip(session, "placement policy", name, "already exists", TAG));
     }
-    check_formats(session, terms).await?;
     let command = Command::CreatePolicy { name: name.to_owned(), terms: terms.clone() };
     submit(session, command, TAG).await
 }
@@ -53,7 +51,6 @@ pub(crate) async fn alter_policy(
     let found = policy_of(&session.catalog(), name).map(|policy| policy.id);
     match found {
         Ok(policy) => {
-            check_formats(session, terms).await?;
             submit(session, Command::AlterPolicy { policy, terms: terms.clone() }, TAG).await
         }
         Err(_) if if_exists => Ok(skip(session, "placement policy", name, "does not exist", TAG)),
@@ -69,11 +66,4 @@ pub(crate) async fn drop_policy(session: &Session, name: &str, if_exists: bool) 
         Err(_) if if_exists => Ok(skip(session, "placement policy", name, "does not exist", TAG)),
         Err(error) => Err(error),
     }
-}
-
-async fn check_formats(session: &Session, terms: &PlacementTerms) -> Result<()> {
-    if terms.leader.is_none() {
-        return Ok(());
-    }
-    require_formats(session, Formats::LEADER_REGION, "leader in a placement policy").await
 }

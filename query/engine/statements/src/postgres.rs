@@ -95,7 +95,7 @@ pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement)
         Sql::Setting { role, database, change } => {
             draft.store_setting(role.as_ref(), database.as_deref(), change)?
         }
-        Sql::Grant(objects, grant) => Box::pin(draft.grant(objects, grant)).await?,
+        Sql::Grant(objects, grant) => draft.grant(objects, grant)?,
         Sql::DefaultPrivileges { roles, schemas, grant } => {
             draft.grant_by_default(roles, schemas, grant)?
         }

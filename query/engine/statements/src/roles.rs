@@ -75,7 +75,7 @@ pub(crate) async fn grant(session: &Session, statement: &GrantStatement) -> Resu
         for (level, object) in &statement.grants {
             let object = granted_on(session, object)?;
             if !statement.revoke {
-                commands.extend(session.ownership_for_grant(object).await?);
+                commands.extend(session.ownership_for_grant(object));
             }
             let change = GrantChange { object, level: *level, revoke: statement.revoke };
             let change = TenantChange::Grant(role.clone(), change);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alerts::{Labels, RecordingRule};
 use catalog::descriptions::time_text;
-use meta::{Catalog, Command, Formats, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Catalog, Command, Schedule, ScheduleDefinition, ScheduleKind};
 use model::sqlstate;
 use model::time::{Span, exact_span};
 use runtime::access::{Need, Object};
@@ -15,12 +15,8 @@ use values::quoting;
 
 use crate::alerts::create::{clauses, create_alert};
 use crate::ddl::{skip, submit};
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::promql::NAME;
-
-/// The first version of the catalog whose nodes read version 2 of alerts and recording rules.
-pub(crate) const VERSION_2_FORMATS: u32 = Formats::SCHEDULED_JOBS;
 
 /// Columns of SHOW SCHEDULES.
 pub(crate) const COLUMNS: [&str; 10] = [
@@ -79,9 +75,6 @@ async fn create_rule(session: &Session, rule: &NewRule) -> Result<Output> {
         labels: rule.labels.clone(),
         limit: rule.limit,
     };
-    if recording.needs_version_2() {
-        require_formats(session, VERSION_2_FORMATS, "a rule with NAMED, LABELS or LIMIT").await?;
-    }
     let definition = ScheduleDefinition {
         name: name.to_owned(),
         tenant: who.tenant,

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::{Command, ExpiryCommand, Formats, View, ViewChange};
+use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
 use session::state::hidden_rows::hidden_times;
@@ -34,7 +34,7 @@ use session::{Session, planning};
 use sql::fragment::Fragment;
 use sql::statement::ordinary::Ddl;
 use sql::statement::{Definition, Statement};
-use stored_views::sealed::{CREATE_TABLE, Edges, Edit, Expiring};
+use stored_views::sealed::{CREATE_TABLE, Edit, Expiring};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::apply_ddl_needing;
@@ -136,11 +136,7 @@ async fn remove_windows(
     watch(session, &own.table()?, own.sealed.table_times(TimeRange { min, max })).await?;
     let ranges = own.sealed.removable(&windows).await?;
     let uppers: Vec<_> = above.iter().map(|one| &one.sealed).collect();
-    let edges = match session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
-        true => Edges::Keep,
-        false => Edges::Remove,
-    };
-    let edit = own.sealed.remove(&ranges, &uppers, edges).await?;
+    let edit = own.sealed.remove(&ranges, &uppers).await?;
     for range in &ranges {
         for upper in above {
             seal(session, &upper.view, *range, Removal::InCommit).await?;

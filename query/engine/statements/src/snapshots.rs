@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use meta::{
-    Command, Dependent, Formats, Schedule, ScheduleDefinition, ScheduleKind, View, ViewChange,
-};
+use meta::{Command, Dependent, Schedule, ScheduleDefinition, ScheduleKind, View, ViewChange};
 use model::time::Span;
 use model::{Dialect, sqlstate};
 use runtime::access::{Need, Object};
@@ -32,7 +30,6 @@ use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::restore::{NotedOwner, is_restoring};
 use crate::ddl::skip;
 use crate::materialized;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::views::{decide_tables, view_commands};
 
@@ -171,7 +168,6 @@ fn find(session: &Session, name: &[String]) -> Result<Arc<View>> {
 
 impl NewSnapshot<'_> {
     async fn create(&self, session: &Arc<Session>) -> Result<Output> {
-        require_formats(session, Formats::SNAPSHOTS, "a snapshot").await?;
         if session.dialect() == Dialect::Postgresql
             && sql::early_views::selects_all(&self.query.body)
         {

@@ -18,7 +18,7 @@ use catalog::settings::stored::OuterSettings;
 use connectors::{Connection, Source, System, overlapping_filters};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Command, Formats, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Command, Schedule, ScheduleDefinition, ScheduleKind};
 use migration::Subscription;
 use model::sqlstate;
 use runtime::access::{Need, Object};
@@ -35,7 +35,6 @@ use self::positions::PositionRow;
 use crate::ddl::skip;
 use crate::execute::run_refreshed;
 use crate::moving_in;
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// The most sources of a tenant.
@@ -211,7 +210,6 @@ impl<'a> Named<'a> {
         if let Some(value) = source.options.remove("enabled") {
             source.is_enabled = intake::options::switch("enabled", &value)?;
         }
-        require_formats(session, Formats::SOURCES, "a source").await?;
         self.check(&source).boxed().await?;
         // The rows of a dump bring its position.
         if !session.restores_ddl() && !self.row().insert().await? {
@@ -343,9 +341,6 @@ impl<'a> Named<'a> {
             self.session
                 .check(Need::Administer)
                 .map_err(|error| error.hint(format!("only administrators set {name}")))?;
-        }
-        if let Some((option, formats)) = options::newer_option(source) {
-            require_formats(self.session, formats, &format!("this {option} of a source")).await?;
         }
         options.decoding.decoder(self.session)?;
         if options.decoding.has_births() {

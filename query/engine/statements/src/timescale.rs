@@ -24,7 +24,7 @@ pub mod runs;
 mod sizes;
 mod tables;
 
-use meta::{Command, Formats, TenantChange};
+use meta::{Command, TenantChange};
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
@@ -33,7 +33,6 @@ use sql::statement::timescale::Timescale;
 use values::error::{Error, Result};
 
 use crate::ddl::skip;
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 pub(crate) async fn run(session: &Session, statement: Timescale) -> Result<Output> {
@@ -88,7 +87,6 @@ async fn drop_extension(session: &Session, if_exists: bool) -> Result<Output> {
 
 async fn set_extension(session: &Session, is_created: bool) -> Result<()> {
     session.check(Need::Extend)?;
-    require_formats(session, Formats::HYPERTABLES, "the extension timescaledb").await?;
     let (tenant, change) = (session.identity().tenant, TenantChange::Timescale(is_created));
     session.submit_all(vec![Command::AlterTenant { tenant, change }]).await
 }

@@ -117,7 +117,7 @@ pub(crate) fn admit<'a>(
             if !keeps_snapshot(statement) {
                 session.leave_snapshot();
             }
-            session.start_holding().await?;
+            session.start_holding()?;
         }
         Ok(())
     })
@@ -295,12 +295,12 @@ pub fn check_not_failed(session: &Session, statement: &Statement) -> Result<()> 
 }
 
 /// Makes a COPY into a table without a key a transaction: repeating a part of it would store rows twice.
-pub(crate) async fn begin_load(session: &Session, table: &TableSchema) -> Result<()> {
+pub(crate) fn begin_load(session: &Session, table: &TableSchema) -> Result<()> {
     if !table.keyless || session.is_in_block() {
         return Ok(());
     }
     session.begin_implicit();
-    session.start_holding().await?;
+    session.start_holding()?;
     if let Some(held) = session.held() {
         held.mark_as_load();
     }

@@ -45,9 +45,7 @@ impl Task for BindTask {
                 known = Arc::clone(&catalog);
                 tenants.retain(|tenant| to_record(&catalog, *tenant).next().is_some());
                 let all: Vec<_> = tenants.iter().flat_map(|id| to_record(&catalog, *id)).collect();
-                let is_due = !all.is_empty()
-                    && attempt.runtime.cluster().enable_formats(meta::Formats::USES).await;
-                for dependent in if is_due { all } else { Vec::new() } {
+                for dependent in all {
                     if let Some(home) = catalog.home_of(dependent)
                         && let Ok(session) = Session::of_administrator(&attempt.runtime, home.id)
                         && let Some(command) = record(&session, &session.catalog(), dependent).await

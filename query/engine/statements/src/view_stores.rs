@@ -10,7 +10,7 @@ use std::time::Duration;
 use catalog::uses::{in_order, read_by, read_through};
 use cluster::{LockKey, LockMode, view_store_prefix};
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, Securable, View};
+use meta::{Catalog, Securable, View};
 use model::series_key::hash_bytes;
 use model::{TableId, TenantId, TimeRange, sqlstate};
 use runtime::database::QueryRuntime;
@@ -104,9 +104,7 @@ impl Task for StoreTask {
             let mut turns = Turns::default();
             loop {
                 sleep(ROUND).await;
-                if attempt.runtime.cluster().enable_formats(Formats::HISTORIES).await {
-                    turns.round(&attempt.runtime).await?;
-                }
+                turns.round(&attempt.runtime).await?;
             }
         })))
     }
@@ -204,7 +202,7 @@ async fn take_turn(runtime: Arc<QueryRuntime>, view: Arc<View>, times: TimeRange
 pub(crate) async fn catch_up(session: &Session, view: &View) -> Result<()> {
     let (runtime, catalog) = (session.database(), session.database().catalog());
     for view in from_below(&catalog, vec![view.id]) {
-        while runtime.cluster().enable_formats(Formats::HISTORIES).await {
+        loop {
             match run(runtime, view, TimeRange::ALL, IfBusy::Wait(None)).await {
                 Ok(true) => break,
                 Ok(false) => {}

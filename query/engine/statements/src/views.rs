@@ -78,11 +78,6 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     refuse_composites(&schema, "a series table")?;
     warn_of_domains(session, table, &schema).await?;
     let columns = new_columns(&schema, &table.tags)?;
-    let types = columns.iter().filter_map(|one| one.exact_type.as_ref()?.extension_type());
-    crate::extensions::require_readers(session, types.collect()).await?;
-    if keyless {
-        session.check_all_read(|reads| reads.catalog >= meta::Formats::KEYLESS).await?;
-    }
     let (database_id, own_name) = (database.id, name.to_owned());
     let created = Command::CreateTable {
         database: database_id,
@@ -300,7 +295,7 @@ pub(crate) async fn create_view(
         Box::pin(decide_tables(session, query)).await?;
     }
     let mut commands = view_commands(session, (name, columns), replace, query).await?;
-    let options = Box::pin(crate::postgres::options_of_view(session, &commands, security)).await?;
+    let options = crate::postgres::options_of_view(session, &commands, security)?;
     commands.extend(options);
     let commands = &commands;
     match session.view_named(name).filter(|old| replace && Followers::exist(session, old.id)) {
@@ -406,7 +401,7 @@ pub(super) async fn view_commands(
         let names = names.collect::<Vec<_>>().join(", ");
         definition = format!("SELECT {names} FROM ({definition}) AS {}", quoting::name(name));
     }
-    let ownership = if is_temporary { None } else { session.ownership(database, name).await? };
+    let ownership = if is_temporary { None } else { Some(session.ownership(database, name)?) };
     let (name, definition) =
         (name.to_owned(), dialect_marks::marked(&definition, session.dialect()));
     let create = Command::CreateView {

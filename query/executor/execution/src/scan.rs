@@ -607,12 +607,8 @@ fn ordering(
         let mut columns: Vec<&str> = tags.iter().map(String::as_str).collect();
         columns.push(time);
         columns.truncate(ORDERED_COLUMNS_MAX);
-        let sorts_strings = partitions.iter().flatten().any(Scan::is_of_older_node);
-        let is_sorted = |name: &str| {
-            let field = schema.fields().find(name);
-            field.is_some_and(|(_, field)| !sorts_strings || !field.data_type().is_integer())
-        };
-        columns.truncate(columns.iter().take_while(|name| is_sorted(name)).count());
+        let is_read = |name: &str| schema.fields().find(name).is_some();
+        columns.truncate(columns.iter().take_while(|name| is_read(name)).count());
         orderings.extend(ascending(schema, &columns)?);
     }
     // Of several partitions only one order may be told: merged by one of two, they keep but that one, and

@@ -355,7 +355,7 @@ impl QueryNodes {
     fn living(&self) -> Vec<NodeId> {
         let Some(cluster) = self.cluster.upgrade() else { return vec![self.own] };
         let catalog = cluster.catalog();
-        let own = catalog.node(self.own).filter(|_| catalog.uses_formats(Formats::SHUFFLES));
+        let own = catalog.node(self.own);
         let helps = |node: &&Arc<Node>| {
             own.is_some_and(|own| own.id != node.id && own.data_center() == node.data_center())
                 && node.roles.query

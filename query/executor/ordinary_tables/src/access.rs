@@ -270,12 +270,12 @@ impl Access {
     }
 
     /// Divides the committed entries of a space. `None` if reads become conditions, for which all
-    /// entries must be seen, or if the leader cannot.
+    /// entries must be seen, or if the table is temporary.
     pub(crate) async fn segments(&self, space: &KeyRange) -> Result<Option<Vec<Segment>>> {
         let (Store::Committed(snapshot), false) = (&self.store, self.is_checked) else {
             return Ok(None);
         };
-        snapshot.segments(space).await.map_err(storage_error)
+        snapshot.segments(space).await.map(Some).map_err(storage_error)
     }
 
     /// Estimates the committed entries of some ranges without reading any. `None` if the leader cannot.

@@ -14,8 +14,8 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, Table
 use execution::table::TskvTable;
 use expressions::registry::{self, Role, Settings};
 use expressions::walk::{Walk, WalkPlan};
-use meta::Formats;
 use model::TableSchema;
+use model::ordinary::KeyRules;
 use model::routine::{self, Routine};
 use ordinary_tables::read::OrdinaryRows;
 use twox_hash::XxHash3_128;
@@ -78,7 +78,7 @@ impl Definition {
     ) -> Result<Self, String> {
         let (plan, mut survey) =
             (LogicalPlan::Aggregate(aggregation.node.clone()), Survey::default());
-        (env!("CARGO_PKG_VERSION"), Formats::FUNCTION_RESULTS, queries).hash(&mut survey);
+        (env!("CARGO_PKG_VERSION"), KeyRules::VERSION, queries).hash(&mut survey);
         let scans =
             survey.add_plan(&plan).and_then(|()| scans(&plan)).map_err(|it| it.to_string())?;
         survey.add_routines(routines, reads_tables);

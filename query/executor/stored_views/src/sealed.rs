@@ -37,7 +37,6 @@ use values::error::Result;
 pub use self::late::LateCounts;
 pub use self::layout::Change;
 pub use self::reloaded::Reload;
-pub use self::retention::Edges;
 pub use self::returned::DoubtfulRows;
 pub use self::seal::Expiring;
 pub use self::table::{CREATE_TABLE, Edit, rejected_keys};

@@ -19,7 +19,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::Formats;
 use model::ColumnId;
 use model::ordinary::{
     Check, ColumnDefault, ColumnType, ForeignKey, Index, OrdinaryColumn, OrdinaryTable, Relation,
@@ -105,7 +104,7 @@ pub fn redefine<'a>(ctx: &'a Context<'a>, step: &'a mut Step) -> BoxFuture<'a, R
                 // If this fails too, the next writer does it.
                 pause.give_up(ctx).await.ok();
             }
-            step.commands.extend(written?);
+            step.commands.push(written?);
             follow_reservation(&mut step.commands, id, next_space);
         } else {
             work.run(&mut writer).await?;
@@ -123,8 +122,7 @@ async fn place_default(ctx: &Context<'_>, step: &mut Step) {
     let Some(Relation::Table(table)) = new.relation.as_deref_mut() else { return };
     let constraints =
         |of: &OrdinaryTable| (of.indexes.len(), of.checks.len(), of.foreign_keys.len());
-    let may_keep =
-        constraints(old) == constraints(table) && ctx.catalog.uses_formats(Formats::HYPERTABLES);
+    let may_keep = constraints(old) == constraints(table);
     let Some(added) = table.columns.get_mut(old.columns.len()).filter(|one| one.default.is_some())
     else {
         return;

@@ -168,14 +168,6 @@ pub fn follow_reservation(commands: &mut [Command], id: TableId, next_space: u32
     }
 }
 
-/// Returns whether an action may spare the rows a rewrite once `Formats::HYPERTABLES` is in use.
-pub fn fills_or_converts(action: &TableAction) -> bool {
-    match action {
-        TableAction::AddColumn { column, .. } => column.default.is_some(),
-        other => matches!(other, TableAction::AlterColumn(_, ColumnAction::Type(..))),
-    }
-}
-
 /// Plans a statement. New objects get ids from `first_id` on.
 ///
 /// # Errors

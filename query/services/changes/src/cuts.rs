@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster::{ChangeLog, Cluster, Cut, CutStream, RecordedChange, changes_of};
 use execution::storage_error::storage_error;
-use meta::{Catalog, Formats, Reader, ReaderUpdate};
+use meta::{Catalog, Reader, ReaderUpdate};
 use model::{Points, ReplicaSetId};
 use session::write::expired::{are_late, without_put_back};
 use session::write::returned::rows_of;
@@ -106,7 +106,7 @@ impl CutReader {
             (Outline::default(), 0, cut.bytes > HELD_BYTES_MAX);
         while let Some(records) = self.fetch().await? {
             // Without a ledger, expiry is a delete of which only the reader's row tells.
-            if !cut.before.uses_formats(Formats::EXPIRY)
+            if !cut.before.has_expiry_ledger()
                 && records
                     .iter()
                     .any(|(_, one)| matches!(one, RecordedChange::DeleteMatching { .. }))

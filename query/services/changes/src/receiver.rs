@@ -82,7 +82,7 @@ async fn accept(session: &Arc<Session>, bytes: &[u8]) -> Result<Receipt> {
         }
     }
     run(session, Fragment::sql("BEGIN")).await?;
-    session.start_holding().await?;
+    session.start_holding()?;
     // At COMMIT nobody could tell which row has violated one.
     run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
     tracking::outdate_stored(session, &body.tables, &narrowed).boxed().await?;
@@ -173,9 +173,6 @@ async fn apply_parts(destination: &Destination<'_>, steps: &[Step], body: &Body)
     let (session, mut count, mut rejects) = (destination.session, 0, Vec::new());
     let (sender, history) =
         (&body.sender.name, TableHistory::of(session, &body.tables, &destination.sent.name));
-    // An older node would receive later changes without a look at the rejects.
-    let can_track =
-        session.database().cluster().enable_formats(meta::Formats::TRACKED_REJECTS).await;
     let first = steps.first().map_or(0, |step| history.index_of(step));
     let mut left: Vec<_> =
         steps.iter().enumerate().rev().map(|(at, step)| ((first + at, 0), step.clone())).collect();
@@ -196,7 +193,7 @@ async fn apply_parts(destination: &Destination<'_>, steps: &[Step], body: &Body)
             }
             continue;
         }
-        let (place, tracking) = if can_track { history.track((index, row))? } else { (None, None) };
+        let (place, tracking) = history.track((index, row))?;
         let reject = Reject::new(destination.sent.name.clone(), error, as_json(step)?.into());
         rejects.push(Reject { place, tracking, ..reject });
         count += 1;

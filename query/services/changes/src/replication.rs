@@ -27,7 +27,7 @@ use execution::storage_error::storage_error;
 use feeds::slots::{self, Lifetime, RELEASE_WAIT};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::{Formats, Reader, ReaderUpdate};
+use meta::{Reader, ReaderUpdate};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use runtime::database::slots::{Lsn, PLUGIN};
@@ -237,10 +237,8 @@ pub fn copy_from_snapshot<'a>(
 }
 
 async fn identify(session: &Session) -> Result<RecordBatch> {
-    let (catalog, mut last_cut) = (session.catalog(), 0);
-    if catalog.uses_formats(Formats::CHANGES) {
-        last_cut = feeds::log(session).readers().await.map_err(storage_error)?.last_cut;
-    }
+    let catalog = session.catalog();
+    let last_cut = feeds::log(session).readers().await.map_err(storage_error)?.last_cut;
     row([
         ("systemid", Some((catalog.cluster() >> 1).to_string())),
         ("timeline", Some("1".to_owned())),

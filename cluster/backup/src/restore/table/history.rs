@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use cluster::state_rows::{Export, SourcePlace, StateRows, StateSource, WindowRecord};
-use meta::{Bucket, Database, Formats, StateLayers, States, Table};
+use meta::{Bucket, Database, StateLayers, States, Table};
 use tskv::Vnode;
 
 use crate::Job;
@@ -70,10 +70,6 @@ impl HistoryCopy<'_> {
             self.left_out = Some("some are older than the TTL and DOWNSAMPLE of the database keep");
         }
         if records.is_empty() {
-            return Ok(());
-        }
-        if !cluster.enable_formats(Formats::LASTING_HISTORY).await {
-            self.left_out = Some("not all nodes are upgraded");
             return Ok(());
         }
         let rows = StateRows::from_records(self.table, &records)?;

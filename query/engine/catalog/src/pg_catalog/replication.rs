@@ -133,14 +133,12 @@ pub(super) async fn positions(system: &SystemCatalog, name: &str) -> Result<MemT
         .ok_or_else(|| Error::internal("pg_catalog has slots"))?;
     let (cluster, tenant, catalog) =
         (system.database.cluster(), system.identity.tenant, system.database.catalog());
-    let (log, mut slots, mut last_cut) = (ChangeLog::new(cluster), Vec::new(), 0);
-    if catalog.uses_formats(meta::Formats::CHANGES) {
-        let all = log.readers().await.map_err(storage_error)?;
-        (slots, last_cut) = (all.readers, all.last_cut);
-        slots.retain(|it| {
-            it.reader.name.kind == ReaderKind::Slot && it.reader.name.tenant == Some(tenant)
-        });
-    }
+    let log = ChangeLog::new(cluster);
+    let all = log.readers().await.map_err(storage_error)?;
+    let (mut slots, mut last_cut) = (all.readers, all.last_cut);
+    slots.retain(|it| {
+        it.reader.name.kind == ReaderKind::Slot && it.reader.name.tenant == Some(tenant)
+    });
     let mut rows = Rows::new(table);
     if name == CURRENT_LSN {
         if slots.iter().any(|it| it.reader.state == ReaderState::Active) {

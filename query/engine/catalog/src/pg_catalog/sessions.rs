@@ -24,19 +24,17 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
     let table = table.ok_or_else(|| Error::internal("pg_catalog has pg_locks"))?;
     let mut rows = Rows::new(table);
     let table_locks = system.database.cluster().table_locks();
-    if table_locks.are_enabled() {
-        let waits = table_locks.waits(tenant).await.map_err(storage_error)?;
-        let waiters = waits.iter().filter(|wait| wait.is_for_row).map(|wait| wait.waiter);
-        // PostgreSQL shows them as waits for the transaction that holds the row.
-        for pid in waiters.collect::<BTreeSet<_>>() {
-            rows.add([
-                ("locktype", "transactionid".into()),
-                ("pid", pid.into()),
-                ("mode", "ShareLock".into()),
-                ("granted", false.into()),
-                ("fastpath", false.into()),
-            ]);
-        }
+    let waits = table_locks.waits(tenant).await.map_err(storage_error)?;
+    let waiters = waits.iter().filter(|wait| wait.is_for_row).map(|wait| wait.waiter);
+    // PostgreSQL shows them as waits for the transaction that holds the row.
+    for pid in waiters.collect::<BTreeSet<_>>() {
+        rows.add([
+            ("locktype", "transactionid".into()),
+            ("pid", pid.into()),
+            ("mode", "ShareLock".into()),
+            ("granted", false.into()),
+            ("fastpath", false.into()),
+        ]);
     }
     for (claim, is_granted) in claims.map_err(storage_error)? {
         let (high, low, count) = match claim.key {

@@ -23,7 +23,7 @@ const OVERHEAD: Part = (
     "bucket overhead",
     "Directories, partly filled blocks, unread changes, and files being written.",
 );
-const UNKNOWN: Part = ("unknown", "The node does not answer, or is older than 0.4.0.");
+const UNKNOWN: Part = ("unknown", "The node does not answer.");
 
 pub(super) async fn usage(runtime: &QueryRuntime) -> Result<RecordBatch> {
     let nodes = directories(runtime.cluster()).await;

@@ -46,9 +46,8 @@ pub(super) async fn overview(session: &SessionCatalogs) -> Result<RecordBatch> {
     let (catalog, who) = (session.system.catalog(), session.identity);
     let ids: Vec<_> = catalog.databases(who.tenant).map(|database| database.id).collect();
     let census = Census::of_cluster(session.database.cluster(), &ids).await;
-    let warning = missing_nodes(&census).map(|nodes| {
-        format!("Incomplete: {nodes} cannot be measured (down, damaged, or older than 0.4.0).")
-    });
+    let warning = missing_nodes(&census)
+        .map(|nodes| format!("Incomplete: {nodes} cannot be measured (down or damaged)."));
     let (columns, empty) = (SystemTable::of("tables", &COLUMNS), TableSize::default());
     let mut rows = Rows::new(&columns);
     for database in catalog.databases(who.tenant) {

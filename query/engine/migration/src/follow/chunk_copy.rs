@@ -53,7 +53,7 @@ pub(super) async fn copy_due(
     target: &Arc<dyn Target>,
     plan: &Plan,
 ) -> Result<()> {
-    if !plan.tables.iter().any(Table::has_parts) || !Ledger(target.as_ref()).has_chunks() {
+    if !plan.tables.iter().any(Table::has_parts) {
         return Ok(());
     }
     let queries = subscription.connect(Mode::Queries).await?;

@@ -231,7 +231,7 @@ async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
     for report in runtime.meta().nodes().await?.1 {
         let NodeReport { node, load, .. } = report;
         let is_silent = !report.was_heard_within(HEARTBEAT_AGE_MAX) || health.is_unreached(node);
-        // A single node and nodes up to 0.4.0 report no ailments.
+        // A single node reports no ailments.
         let is_full = load.refuses_rows && !ailments.contains(&(node, Ailment::DiskFull));
         let troubles = [
             (is_silent, State::Failing, "it does not answer"),
@@ -248,9 +248,6 @@ async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
 
 async fn of_readers(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {
     let (now_ns, mut all) = (runtime.now_ns(), Vec::new());
-    if !runtime.catalog().uses_formats(meta::Formats::CHANGES) {
-        return Ok(all);
-    }
     for ReaderReport { reader, oldest_unread_ns, .. } in runtime.meta().readers().await?.readers {
         let trouble = match (&reader.state, &reader.last_error) {
             (ReaderState::Lost(reason), _) => Some((State::Lost, reason.clone())),

@@ -1,17 +1,15 @@
 //! The row locks of one session, in the order in which it took them, and its waits for more. The
-//! keeper decides who gets a row. Beside nodes up to 0.4.0, a key is an advisory lock of its hash.
+//! keeper decides who gets a row.
 //!
 //! Invariant: `modes` has only keys of the locks in `held`.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{
-    Cluster, Confirmation, EXACT_KEYS_MAX, LockKey, LockMode, RowLock, RowLockMode, RowOutcome,
-    RowRequest, RowSpan,
+    Cluster, Confirmation, EXACT_KEYS_MAX, RowLock, RowLockMode, RowOutcome, RowRequest, RowSpan,
 };
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
@@ -20,14 +18,12 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use values::error::{Error, Result};
 
-use crate::database::advisory_locks::{IfBusy, Owner, Until};
+use crate::database::advisory_locks::{IfBusy, Owner};
 
 /// The most keys of one request to the keeper.
 const REQUEST_KEYS_MAX: usize = 4_096;
 /// A range counts as so many keys, because the keeper searches ranges one by one.
 const KEYS_OF_RANGE: usize = 1_024;
-/// The most keys that one call locks beside older nodes, where each takes a round trip.
-const HASHED_KEYS_MAX: usize = 64;
 /// The shortest wait: a release that was acknowledged on another node may be on its way.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 
@@ -97,7 +93,6 @@ struct HeldLock {
 enum Grant {
     Exact(Arc<RowLock>),
     Wide(Arc<RowLock>),
-    Hashed(Arc<Owner>, LockKey, LockMode),
 }
 
 /// Is called before a wait, to give up what the holder may need.
@@ -119,15 +114,11 @@ impl RowOwner {
         before_wait: &'a BeforeWait<'a>,
     ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
-            let locked = match (rows, self.cluster.table_locks().are_enabled()) {
-                (LockedRows::Keys(keys), true) => self.lock_keys(keys, options, before_wait).await,
-                (LockedRows::Range(span), true) => {
+            let locked = match rows {
+                LockedRows::Keys(keys) => self.lock_keys(keys, options, before_wait).await,
+                LockedRows::Range(span) => {
                     self.lock_spans(vec![span], KEYS_OF_RANGE, options, before_wait).await
                 }
-                (LockedRows::Keys(keys), false) if keys.len() <= HASHED_KEYS_MAX => {
-                    Box::pin(self.lock_hashes(keys, options, before_wait)).await
-                }
-                (_, false) => Ok(true),
             };
             match locked {
                 Err(error) if error.sqlstate == sqlstate::DEADLOCK_DETECTED => {
@@ -194,17 +185,8 @@ impl RowOwner {
     pub async fn confirm(&self) -> Result<Option<u64>> {
         let (mut locks, mut patience) = (Vec::new(), Some(Duration::ZERO));
         for HeldLock { grant, options, .. } in &self.state.lock().held {
-            if matches!(grant, Grant::Hashed(..))
-                && options.at_commit != AtCommit::Ignore
-                && self.cluster.table_locks().are_enabled()
-            {
-                let message = "the transaction has lost its row locks, because the upgrade of the cluster has ended";
-                return Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message)
-                    .hint("run the transaction again"));
-            }
-            if let Grant::Exact(lock) | Grant::Wide(lock) = grant
-                && options.at_commit != AtCommit::Ignore
-            {
+            let (Grant::Exact(lock) | Grant::Wide(lock)) = grant;
+            if options.at_commit != AtCommit::Ignore {
                 locks.push(Arc::clone(lock));
                 patience = patience.and(options.patience);
             }
@@ -288,31 +270,6 @@ impl RowOwner {
         Ok(true)
     }
 
-    async fn lock_hashes(
-        &self,
-        keys: &[Bytes],
-        options: RowLockOptions,
-        before_wait: &BeforeWait<'_>,
-    ) -> Result<bool> {
-        let mode =
-            if options.mode > RowLockMode::Share { LockMode::Exclusive } else { LockMode::Shared };
-        let hash = |key: &Bytes| BuildHasherDefault::<DefaultHasher>::default().hash_one(&key[..]);
-        let mut hashes: Vec<u64> = keys.iter().map(hash).collect();
-        hashes.sort_unstable();
-        for key in hashes.into_iter().map(LockKey::Row) {
-            let lock = |if_busy| self.owner.lock(key, mode, Until::SessionEnds, if_busy);
-            if !within_patience(options.patience, lock(IfBusy::GiveUp)).await? {
-                let IfBusy::Wait(limit) = options.if_busy else { return Ok(false) };
-                self.prepare_wait(before_wait);
-                lock(IfBusy::Wait(limit.map(|limit| limit.max(WAIT_MIN)))).await?;
-            }
-            let (grant, keys_count) =
-                (Grant::Hashed(Arc::clone(&self.owner), key, mode), self.keys_count() + 1);
-            self.state.lock().push(grant, &[], options, keys_count);
-        }
-        Ok(true)
-    }
-
     fn prepare_wait(&self, before_wait: &BeforeWait<'_>) {
         // These were not taken in the order of this start: the holder may be waiting for one of them.
         self.state.lock().loose.clear();
@@ -340,7 +297,7 @@ impl State {
     fn wide_lock(&self, options: RowLockOptions) -> Option<Arc<RowLock>> {
         let mut wide = self.held.iter().rev().map_while(|held| match &held.grant {
             Grant::Wide(lock) => Some((held.options, lock)),
-            _ => None,
+            Grant::Exact(_) => None,
         });
         let found =
             wide.find(|(held, _)| held.mode == options.mode && held.at_commit == options.at_commit);
@@ -375,14 +332,6 @@ impl State {
             };
         }
         later
-    }
-}
-
-impl Drop for Grant {
-    fn drop(&mut self) {
-        if let Self::Hashed(owner, key, mode) = self {
-            owner.unlock(*key, *mode);
-        }
     }
 }
 

@@ -46,7 +46,7 @@ impl Drop for Locking<'_> {
 /// Returns what locks the rows of a query that ends with a locking clause. FOR SHARE needs a strict session.
 fn locker_of(session: &Session, query: &Statement) -> Option<Locker> {
     let clause = LockingClause::of_query(query)?;
-    if clause.strength <= Strength::Share && !session.locks_all_rows() {
+    if clause.strength <= Strength::Share && !session.is_strict() {
         return None;
     }
     // COMMIT compares whole rows, so no update may pass.
@@ -128,7 +128,7 @@ pub(super) fn query<'a>(
             return unchecked_query(session, query, params).await;
         }
         if locks
-            && !session.locks_all_rows()
+            && !session.is_strict()
             && let Some(claimed) = Box::pin(claim_waiting(session, query, params)).await?
         {
             match locked_and_noted(session, &claimed, params).await {

@@ -48,7 +48,7 @@ pub(super) fn query<'a>(
             session.start_row_changes();
         }
         // A statement that COMMIT may run again can hold a change lock.
-        if session.locks_all_rows() && session.fixed_now_ns().is_none() {
+        if session.is_strict() && session.fixed_now_ns().is_none() {
             let purpose = LockPurpose::Explicit { mode: TableLockMode::RowShare, is_nowait: false };
             let _tables =
                 session.lock_tables(purpose, &|| locked_tables(session, statement)).await?;

@@ -11,7 +11,7 @@ use execution::storage_error::storage_error;
 use execution::table::BoundValues;
 use execution::table::unsealed::guard_scans;
 use futures::future::BoxFuture;
-use meta::{Catalog, Formats, LateRows, View};
+use meta::{Catalog, LateRows, View};
 use model::{TimeRange, sqlstate};
 use ordinary_tables::read::{OrdinaryRows, RowScans};
 use parking_lot::Mutex;
@@ -133,7 +133,6 @@ impl Session {
         }
         // A commit may have to check the rows of the joined tables.
         let may_store = needs_store(&catalog, view)
-            && catalog.uses_formats(Formats::HISTORIES)
             && definition.as_ref().is_ok_and(|own| !own.follows_zone || self.is_in_zone_of(view))
             && self.settings.lock().optimizes()
             && state

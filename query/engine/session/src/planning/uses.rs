@@ -8,7 +8,7 @@ use catalog::uses::{self, Binding, names};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
 use meta::{
-    Catalog, Command, Database, Dependent, Formats, Part, StoredText, TextForm, Used, UsesCommand,
+    Catalog, Command, Database, Dependent, Part, StoredText, TextForm, Used, UsesCommand,
     ViewChange,
 };
 use model::Dialect;
@@ -106,11 +106,6 @@ fn report_of(session: &Session, query: &Statement) -> Result<Report> {
     Ok(relations.report.unwrap_or_default().into_inner())
 }
 
-/// Returns whether all nodes read records of uses. A single server turns them on here.
-pub async fn has_records(session: &Session) -> bool {
-    session.database().cluster().enable_formats(Formats::USES).await
-}
-
 /// Finds what a definition of `catalog` uses now. The session must see these objects.
 pub async fn bind(session: &Session, catalog: &Catalog, dependent: Dependent) -> Binding {
     let (mut binding, view) = (uses::by_names(catalog, dependent), catalog.view_of(dependent));
@@ -155,8 +150,7 @@ pub async fn record(session: &Session, catalog: &Catalog, dependent: Dependent) 
     let is_due = !dependent.is_temporary()
         && !matches!(dependent, Dependent::Policies(_))
         && catalog.uses(dependent).is_none()
-        && !catalog.texts(dependent).is_empty()
-        && has_records(session).await;
+        && !catalog.texts(dependent).is_empty();
     let Binding { uses, is_complete } =
         is_due.then(|| Box::pin(bind(session, catalog, dependent)))?.await;
     let stamp = is_complete.then(|| catalog.stamp(dependent, &uses))?;
@@ -178,7 +172,7 @@ pub async fn keep_overloads(session: &Session, database: &Database, name: &str) 
     let (catalog, named) =
         (session.catalog(), database.routines.iter().filter(|it| it.name == name));
     let overloads: Vec<_> = named.map(|one| Used::Function(database.id, one.number)).collect();
-    if overloads.is_empty() || !has_records(session).await {
+    if overloads.is_empty() {
         return Ok(());
     }
     for dependent in uses::dependents(&catalog, database.tenant, &overloads) {

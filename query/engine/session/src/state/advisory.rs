@@ -220,10 +220,6 @@ impl Function {
 
     async fn blockers_of(&self, pids: &ArrayRef) -> Result<ColumnarValue> {
         let locks = self.actor.database.cluster().table_locks();
-        if !locks.are_enabled() {
-            let what = "pg_blocking_pids while some nodes run an older version";
-            return Err(Error::unsupported(what).hint("upgrade all nodes").into());
-        }
         let waits = locks.waits(self.actor.backend.who.tenant).await.map_err(storage_error)?;
         let of_session = |pid: i64| {
             let own = waits.iter().filter(|wait| i64::from(wait.waiter) == pid);

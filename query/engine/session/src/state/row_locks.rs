@@ -40,15 +40,10 @@ impl Drop for StatementRows<'_> {
 }
 
 impl Session {
-    /// Returns whether it locks the rows of all kinds of table as PostgreSQL does.
-    pub(crate) fn locks_all_rows(&self) -> bool {
-        self.is_strict() && self.has_table_locks()
-    }
-
     /// Returns how a write locks. A statement `is_alone` if it commits by itself.
     pub(crate) fn write_locking(&self, mode: RowLockMode, is_alone: bool) -> RowLockOptions {
         let limit = self.settings.lock().lock_timeout();
-        let is_relied_on = !is_alone && self.locks_all_rows();
+        let is_relied_on = !is_alone && self.is_strict();
         let longest = if is_alone { KEEPER_TIMEOUT } else { KEEPER_TIMEOUT_IN_BLOCK };
         let patience = limit.map_or(longest, |limit| limit.clamp(KEEPER_TIMEOUT, longest));
         RowLockOptions {
@@ -61,7 +56,7 @@ impl Session {
 
     /// Returns how a query locks.
     pub(crate) fn clause_locking(&self, clause: LockingClause) -> RowLockOptions {
-        let is_strict = self.locks_all_rows();
+        let is_strict = self.is_strict();
         let mode = match clause.strength {
             Strength::KeyShare if is_strict => RowLockMode::KeyShare,
             Strength::KeyShare | Strength::Share => RowLockMode::Share,
@@ -101,20 +96,5 @@ impl Session {
         keys.sort_unstable();
         keys.dedup();
         self.lock_rows(LockedRows::Keys(&keys), self.write_locking(mode, is_alone)).await.map(drop)
-    }
-
-    /// Locks the fence of an ordinary table, for LOCK TABLE beside older nodes.
-    ///
-    /// # Errors
-    /// 55P03 after `limit`, 40P01 in a deadlock.
-    pub async fn lock_fence(
-        &self,
-        table: model::TableId,
-        mode: RowLockMode,
-        limit: Option<Duration>,
-    ) -> Result<()> {
-        let options =
-            RowLockOptions { if_busy: IfBusy::Wait(limit), ..self.write_locking(mode, false) };
-        self.lock_rows(LockedRows::Keys(&[cluster::fence_key(table)]), options).await.map(drop)
     }
 }

@@ -107,16 +107,11 @@ impl Session {
         self.is_postgres_mode() || self.settings.lock().has_strict_transactions()
     }
 
-    /// Returns whether it waits for locks without a bound. The server's own tasks have no connection,
-    /// and do not: one may use two sessions, and wait for itself.
+    /// Returns whether it locks rows as PostgreSQL does, and waits without a bound. The server's own
+    /// tasks have no connection, and do not: one may use two sessions, and wait for itself.
     pub(crate) fn is_strict(&self) -> bool {
         let is_set = self.settings.lock().has_strict_transactions();
         is_set || (self.is_postgres_mode() && self.pid() != 0)
-    }
-
-    /// Returns whether all nodes take table locks.
-    pub fn has_table_locks(&self) -> bool {
-        self.database.cluster().table_locks().are_enabled()
     }
 
     /// Returns whether the user may write to a relation. Nobody else may pass its locks.
@@ -168,9 +163,6 @@ impl Session {
     ) -> BoxFuture<'a, Result<StatementLocks>> {
         Box::pin(async move {
             let mut locks = StatementLocks::default();
-            if purpose != LockPurpose::Write && !self.has_table_locks() {
-                return Ok(locks);
-            }
             for _ in 0..LOOKUPS_MAX {
                 let version = self.database.catalog().version();
                 for table in find()? {
@@ -195,7 +187,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let (before, mut locks) = (self.database.catalog(), StatementLocks::default());
-            if before.table_by_id(table.id).is_none() || !self.has_table_locks() {
+            if before.table_by_id(table.id).is_none() {
                 return Ok(());
             }
             self.lock_one(table, purpose, &mut locks).await?;
@@ -423,7 +415,7 @@ impl Session {
 }
 
 /// Returns the error of a lock that NOWAIT does not get.
-pub fn not_available(table: &TableSchema) -> Error {
+fn not_available(table: &TableSchema) -> Error {
     let message = format!("could not obtain lock on relation \"{}\"", table.name);
     Error::new(sqlstate::LOCK_NOT_AVAILABLE, message)
 }

@@ -311,36 +311,18 @@ impl Session {
     }
 
     /// Prepares the transaction for a statement that writes.
-    pub async fn start_holding(&self) -> Result<()> {
-        if !self.locks_all_rows() {
+    pub fn start_holding(&self) -> Result<()> {
+        if !self.is_strict() {
             self.leave_snapshot();
         }
         if self.shares_snapshot() {
             let message = "a transaction that shares its snapshot with a slot or another session cannot write";
             return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));
         }
-        if self.held().is_some() {
-            return Ok(());
-        }
-        if self.database.cluster().has_transactions().await {
+        if self.held().is_none() {
             let held = WriteSet::new(&self.runtime().memory_pool, self.database.catalog());
             self.transaction.lock().held = Some(Arc::new(held));
             self.start_row_changes();
-            return Ok(());
-        }
-        let all_are_new =
-            self.catalog().nodes().all(|node| node.reads.catalog >= meta::Formats::TRANSACTIONS);
-        if self.transaction_state() == TransactionState::Implicit && all_are_new {
-            let message = "this statement commits by itself: the catalog takes no changes now";
-            self.notice(Notice::warning("25000", message));
-        } else if self.transaction_state() == TransactionState::Explicit {
-            if all_are_new {
-                let message = "the first transaction of a cluster needs the catalog, which takes no changes now";
-                return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
-            }
-            let message =
-                "this statement commits by itself: some nodes run a version without transactions";
-            self.notice(Notice::warning("25000", message));
         }
         Ok(())
     }

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use catalog::timescale::Chunk;
-use cluster::{RowChange, SeriesFilter, UncommittedChange};
+use cluster::{RowChange, UncommittedChange};
 use execution::storage_error::storage_error;
-use meta::{Catalog, Command, ExpiryCommand, Formats, Retained, StateLayers, States, View};
+use meta::{Catalog, Command, ExpiryCommand, Retained, StateLayers, States, View};
 use model::windows::window_of;
 use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use runtime::access::{Need, Object};
@@ -35,9 +35,6 @@ pub struct ChunkDrop {
     pub times: TimeRange,
     /// Earlier rows are not removed: the ledger alone drops the late rows of hidden chunks.
     removed_from_ns: i64,
-    /// Whether `newer_than` spares earlier chunks.
-    spares_oldest: bool,
-    is_of_policy: bool,
     views: Vec<Arc<View>>,
     /// The states that are still to be made of their rows.
     kept: Vec<Retained>,
@@ -142,17 +139,7 @@ impl ChunkDrop {
         let times = TimeRange { min, max: end.saturating_sub(1) };
         let chunks = chosen.changed_chunks(session).await?.unwrap_or(chunks);
         let starts = chunks.iter().map(|chunk| chunk.start_ns).collect();
-        let (spares_oldest, is_of_policy) = (chosen.newer_than.is_some(), chosen.is_of_policy);
-        let planned = Self {
-            table: chosen.table,
-            starts,
-            times,
-            removed_from_ns,
-            spares_oldest,
-            is_of_policy,
-            views,
-            kept,
-        };
+        let planned = Self { table: chosen.table, starts, times, removed_from_ns, views, kept };
         Ok((!times.is_empty()).then_some(planned))
     }
 
@@ -180,8 +167,6 @@ impl ChunkDrop {
             starts: Vec::new(),
             times: TimeRange { min, max },
             removed_from_ns: i64::MIN,
-            spares_oldest: true,
-            is_of_policy: false,
             views: views.into_iter().map(|one| one.view).collect(),
             kept: Vec::new(),
         }))
@@ -203,15 +188,10 @@ impl ChunkDrop {
     }
 
     /// Returns the reason if those cannot seal yet.
-    pub async fn sealing_hold(&self, session: &Session) -> Option<String> {
-        let (first, catalog) = (self.sealing_views().first()?, session.catalog());
-        if !session.database().cluster().enable_formats(Formats::EXPIRY).await {
-            return Some(format!(
-                "materialized view \"{}\" cannot seal the rows until all nodes are upgraded",
-                first.name
-            ));
-        }
-        let view = self.views.iter().find(|view| has_downsampled_windows(&catalog, view))?;
+    pub fn sealing_hold(&self, session: &Session) -> Option<String> {
+        let catalog = session.catalog();
+        let view =
+            self.sealing_views().iter().find(|view| has_downsampled_windows(&catalog, view))?;
         Some(format!(
             "materialized view \"{}\" has downsampled windows, which it cannot seal",
             view.name
@@ -219,46 +199,17 @@ impl ChunkDrop {
     }
 
     /// Returns the reason if downsampling needs their rows, and these cannot be hidden meanwhile.
-    pub async fn downsampling_hold(&self, session: &Session) -> Option<String> {
+    pub fn downsampling_hold(&self, session: &Session) -> Option<String> {
         self.kept.first()?;
         let catalog = session.catalog();
         let is_kept = |view: &View| {
             catalog.sealed_age(view).is_some()
                 || self.kept.iter().any(|one| serves(&one.states, view))
         };
-        if let Some(view) = self.views.iter().find(|view| !is_kept(view)).map(|view| &view.name) {
-            return Some(format!(
-                "DOWNSAMPLE needs the rows until the TTL, and its steps do not serve the materialized view \"{view}\""
-            ));
-        }
-        let can_hide = session.database().cluster().enable_formats(Formats::EXPIRY).await;
-        (!can_hide).then(|| "DOWNSAMPLE needs the rows, and not all nodes are upgraded".to_owned())
-    }
-
-    /// Returns the reason if older nodes would send their removal to a copy. Those know expiry only
-    /// as the delete of a policy, without a lower bound.
-    ///
-    /// # Errors
-    /// What the catalog says.
-    pub async fn upgrade_hold(&self, session: &Session) -> Result<Option<String>> {
-        let (catalog, cluster) = (session.database().catalog(), session.database().cluster());
-        if !catalog.is_recorded(self.table.database)
-            || (self.is_of_policy && self.deleted_times(&catalog).min == i64::MIN)
-            || cluster.enable_formats(Formats::EXPIRY).await
-        {
-            return Ok(None);
-        }
-        let all = session.database().meta().readers().await.map_err(storage_error)?;
-        let is_fed = all.readers.iter().any(|one| one.reader.feeds(&catalog, self.table.database));
-        Ok(is_fed.then(|| "copies would lose the rows until all nodes are upgraded".to_owned()))
-    }
-
-    /// Returns the times of the delete that older nodes get, which must spare downsampled windows.
-    fn deleted_times(&self, catalog: &Catalog) -> TimeRange {
-        let min = if self.spares_oldest { self.times.min } else { i64::MIN };
-        let buckets = catalog.buckets(self.table.database, TimeRange { min, ..self.times });
-        let thin = buckets.iter().rfind(|bucket| bucket.thin.is_some());
-        TimeRange { min: thin.map_or(min, |bucket| bucket.times.max + 1), ..self.times }
+        let view = &self.views.iter().find(|view| !is_kept(view))?.name;
+        Some(format!(
+            "DOWNSAMPLE needs the rows until the TTL, and its steps do not serve the materialized view \"{view}\""
+        ))
     }
 
     /// Does [`watch`](crate::write::watched_times::watch), and holds the writers of the database back for some seconds.
@@ -286,16 +237,11 @@ impl ChunkDrop {
     /// Keeps those windows as state rows. A disk that refuses writes must still get its space.
     async fn downsample(&self, session: &Session) -> Result<()> {
         let Some(layers) = self.layers(&session.catalog()) else { return Ok(()) };
-        let cluster = session.database().cluster();
-        let reason = if cluster::ChangeLog::new(cluster).is_expiry_urgent() {
-            "the disk is filling"
-        } else if !cluster.enable_formats(Formats::LASTING_HISTORY).await {
-            "not all nodes are upgraded"
-        } else {
+        if !cluster::ChangeLog::new(session.database().cluster()).is_expiry_urgent() {
             return keep_dropped(session, &self.table, &layers, self.removed_times()).await;
-        };
+        }
         let message = format!(
-            "these chunks of \"{}\" leave no windows, because {reason}: a retention policy would keep those",
+            "these chunks of \"{}\" leave no windows, because the disk is filling: a retention policy would keep those",
             self.table.name
         );
         session.notice(Notice::warning(sqlstate::WARNING, message));
@@ -320,17 +266,12 @@ impl ChunkDrop {
         }
         let catalog = session.database().catalog();
         Box::pin(self.downsample(session)).await?;
-        let change = if session.database().cluster().enable_formats(Formats::EXPIRY).await {
-            let mut notes = vec![ExpiryCommand::Drop(table, times)];
-            if self.removed_times().min == i64::MIN {
-                notes.push(ExpiryCommand::Unhide(table, times.max + 1));
-            }
-            session.submit_all(notes.into_iter().map(Command::Expiry).collect()).await?;
-            RowChange::Expire { table, times: self.removed_times() }
-        } else {
-            let (filter, times) = (SeriesFilter::default(), self.deleted_times(&catalog));
-            RowChange::DeleteMatching { table, filter, times }
-        };
+        let mut notes = vec![ExpiryCommand::Drop(table, times)];
+        if self.removed_times().min == i64::MIN {
+            notes.push(ExpiryCommand::Unhide(table, times.max + 1));
+        }
+        session.submit_all(notes.into_iter().map(Command::Expiry).collect()).await?;
+        let change = RowChange::Expire { table, times: self.removed_times() };
         let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
         holder
             .add(vec![UncommittedChange { database, change }], &catalog, session.consistency())

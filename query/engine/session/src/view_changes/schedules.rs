@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meta::{
-    Catalog, Command, Database, Dependent, Formats, JobWork, MissedName, Part, Schedule,
-    ScheduleDefinition, ScheduleKind, View,
+    Catalog, Command, Database, Dependent, JobWork, MissedName, Part, Schedule, ScheduleDefinition,
+    ScheduleKind, View,
 };
 use model::{DatabaseId, TableId};
 use serde_json::{Value, json};
@@ -20,7 +20,6 @@ use sql::view_sources::{definition, reading};
 
 use super::dashboards::Renames;
 use super::{Consequences, SourceChange};
-use crate::state::Session;
 use crate::state::routines::mentions;
 
 /// The option of a source that maps the former names of columns to the present ones, as JSON.
@@ -124,18 +123,11 @@ impl Consequences {
 
     /// Returns the commands that give schedules their new definitions. Their new ids keep a source from
     /// committing the rejects that it has made under the old text.
-    pub(super) async fn replace_schedules(&mut self, session: &Session) -> Vec<Command> {
+    pub(super) fn replace_schedules(&mut self) -> Vec<Command> {
         let mut commands = Vec::new();
         for (old, definition) in std::mem::take(&mut self.schedules) {
-            if session.database().cluster().enable_formats(Formats::LASTING_HISTORY).await {
-                commands.push(Command::DropSchedule { schedule: old.id });
-                commands.push(Command::CreateSchedule { definition, now: old.progress.passed });
-            } else if definition.text != old.definition.text {
-                let schedule = describe(&session.catalog(), &old);
-                self.warnings.push(format!(
-                    "{schedule} keeps the old name, because not all nodes are upgraded"
-                ));
-            }
+            commands.push(Command::DropSchedule { schedule: old.id });
+            commands.push(Command::CreateSchedule { definition, now: old.progress.passed });
         }
         commands
     }

@@ -347,13 +347,6 @@ pub(crate) async fn create_history(session: &Session, view: &View) -> Result<()>
     let Some(TableSchema { database, name, relation: Some(relation), .. }) = history else {
         return Ok(());
     };
-    // Older nodes would store the view's rows in it.
-    if !session.database().cluster().enable_formats(meta::Formats::EXPIRY).await {
-        return Err(Error::unsupported(
-            "the first retention policy of a view while some nodes run an older version",
-        )
-        .hint("upgrade all nodes"));
-    }
     let id = session.reserve_ids(1).await?;
     session.submit_all(vec![Command::CreateRelation { id, database, name, relation }]).await
 }

@@ -42,7 +42,7 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         let has_left = session.transaction.lock().has_left_snapshot;
         let is_checked = has_left && !session.catalog().is_read_only();
         if is_checked {
-            session.start_holding().await?;
+            session.start_holding()?;
         }
         let Some(held) = session.held().filter(|_| is_checked || session.has_changes()) else {
             if session.transaction.lock().snapshot.is_none() {

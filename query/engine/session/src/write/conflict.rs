@@ -62,7 +62,7 @@ impl<'a> Proposal<'a> {
 
     /// Waits for the transactions that write the same keys, if the session is strict.
     pub(super) async fn lock(&self, session: &Session, is_alone: bool) -> Result<()> {
-        if self.insert.on.is_none() || self.target.table.keyless || !session.locks_all_rows() {
+        if self.insert.on.is_none() || self.target.table.keyless || !session.is_strict() {
             return Ok(());
         }
         session

@@ -39,7 +39,7 @@ pub fn run<'a>(
             }
             let changed = match statement {
                 Statement::Insert(rows) => insert::insert(session, statement, rows, params).await,
-                _ if session.locks_all_rows() => {
+                _ if session.is_strict() => {
                     locked_change::attempt(session, statement, params, attempt).await
                 }
                 _ => change::attempt(session, statement, params, attempt).await,

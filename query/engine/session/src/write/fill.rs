@@ -4,7 +4,6 @@
 //! column before, and writers that do not know it are sent back (`cluster::write::schema_check`).
 
 use cluster::{Fill, RowChange, UncommittedChange};
-use meta::Formats;
 use model::points::PointsColumn;
 use model::{Column, ColumnKind, TableSchema};
 use values::error::{Error, Result};
@@ -26,8 +25,7 @@ pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) ->
     if value.is_null() || is_long || catalog.has_thin_buckets(database.id) {
         return None;
     }
-    let fill = Fill(PointsColumn { id: column.id, value_type, values: value.to_array().ok()? });
-    session.database().cluster().enable_formats(Formats::HYPERTABLES).await.then_some(fill)
+    Some(Fill(PointsColumn { id: column.id, value_type, values: value.to_array().ok()? }))
 }
 
 /// Adds a fill to the open transaction.

@@ -81,7 +81,7 @@ pub(super) async fn insert(
         && if has_rules { target.table.keyless } else { is_whole || is_unchecked };
     let mut rows = session.new_rows(bound, insert, &target, params).await?;
     if rows.rest.is_some() {
-        if insert.returning.is_none() && is_blind && !has_rules && can_load(session).await {
+        if insert.returning.is_none() && is_blind && !has_rules {
             return Box::pin(load(session, target, rows)).await;
         }
         rows.gather(&target, session.now_ns(), GATHERED_BYTES_MAX).await?;
@@ -147,10 +147,6 @@ async fn check_rules(
     writer::row_rules::check_appended(&writing.context_over(&series), &bound.write, &rows).await
 }
 
-async fn can_load(session: &Session) -> bool {
-    session.database().cluster().has_transactions().await
-}
-
 /// Stores rows as they come, in a transaction, which keeps them on disk.
 async fn load(
     session: &Arc<Session>,
@@ -160,7 +156,7 @@ async fn load(
     let is_alone = !session.is_in_block();
     session.begin_implicit();
     let loaded = async {
-        session.start_holding().await?;
+        session.start_holding()?;
         target.intake.holder = session.holder();
         while !rows.points.is_empty() {
             check_points(session, &target.table, &rows.points).await?;

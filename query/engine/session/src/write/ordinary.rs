@@ -311,7 +311,7 @@ async fn until_current<'a, T>(
 ) -> Result<T> {
     match database {
         DatabaseId::TEMPORARY => session.start_row_changes(),
-        _ => session.start_holding().await?,
+        _ => session.start_holding()?,
     }
     let (savepoint, notices, mut starts) = (session.savepoint(), session.notices_count(), 1);
     let (_leaders, is_strict) =
@@ -623,7 +623,7 @@ impl Host for Writing<'_> {
     }
 
     fn locks_all_rows(&self) -> bool {
-        self.session.locks_all_rows()
+        self.session.is_strict()
     }
 
     fn locked_keys_count(&self) -> usize {

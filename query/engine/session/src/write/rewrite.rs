@@ -12,7 +12,7 @@ mod series;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{RowChange, RunningJob, SeriesFilter, UncommittedChange};
+use cluster::{RowChange, RunningJob, UncommittedChange};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
@@ -23,7 +23,7 @@ use execution::table::context::StoredRows;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use meta::{AlterTable, Command, Formats, JobPhase, NewColumn, Stamp};
+use meta::{AlterTable, Command, JobPhase, NewColumn, Stamp};
 use model::hypertable::Hypertable;
 use model::ordinary::{ColumnType, Relation};
 use model::{ColumnId, TableId, TableLockMode, TableSchema, TimeRange};
@@ -189,9 +189,7 @@ impl Rewrite<'_> {
         let is_committed = session.database().catalog().table_by_id(self.old.id).is_some();
         let paused =
             if self.old.is_series() { None } else { paused_rows(session, self.old).await? };
-        if (paused.is_none() && !(self.old.is_series() && is_committed && self.keeps_places()))
-            || !cluster.enable_formats(Formats::HYPERTABLES).await
-        {
+        if paused.is_none() && !(self.old.is_series() && is_committed && self.keeps_places()) {
             return Ok(None);
         }
         let id = session.reserve_ids(1).await?;
@@ -227,7 +225,7 @@ impl Rewrite<'_> {
             Command::ExpectTable { table: id, version: table.version },
             Command::AlterTable { table: id, change: AlterTable::Rename(self.new.name.clone()) },
         ];
-        commands.extend(self.complete(id).into_iter().chain(job.finish()));
+        commands.extend(self.complete(id).into_iter().chain([job.finish()]));
         Ok(Some((id, commands)))
     }
 
@@ -342,7 +340,6 @@ impl Rewrite<'_> {
         let (catalog, database) = (session.database().catalog(), copy.database);
         let tenant = catalog.tenant_by_id(session.identity().tenant);
         let is_read = catalog.is_recorded(database)
-            && catalog.uses_formats(Formats::EXPIRY)
             && tenant.is_some_and(|it| it.publications.values().any(|one| one.has(self.old)));
         let keeps_rows = self.keeps_values();
         let Some(holder) = session.holder().filter(|_| is_read && keeps_rows) else {
@@ -426,12 +423,7 @@ pub fn rows_within(
 fn delete(session: &Session, copy: &TableSchema, times: TimeRange) -> Result<()> {
     let Some(holder) = session.holder() else { return Ok(()) };
     // A downsampled bucket would refuse a delete, and has no rows of the copy.
-    let change = match session.database().catalog().uses_formats(Formats::EXPIRY) {
-        true => RowChange::Expire { table: copy.id, times },
-        false => {
-            RowChange::DeleteMatching { table: copy.id, filter: SeriesFilter::default(), times }
-        }
-    };
+    let change = RowChange::Expire { table: copy.id, times };
     let delete = vec![UncommittedChange { database: copy.database, change }];
     holder.add(delete, &session.database().catalog(), session.consistency()).map(drop)
 }

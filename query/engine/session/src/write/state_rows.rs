@@ -47,7 +47,7 @@ pub async fn add(
             tokio::time::sleep(pause).await;
         }
     }
-    session.start_holding().await?;
+    session.start_holding()?;
     session.submit_all(rows.notes(&*database_of(session, table)?)).await?;
     hold(session, table, RowChange::Write(rows.points.into()))?;
     Ok(rows.size_bytes)

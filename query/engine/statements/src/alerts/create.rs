@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use alerts::{Alert, AlertOptions, Condition};
 use datafusion::sql::sqlparser::ast;
-use meta::{Catalog, Formats, ScheduleDefinition, ScheduleKind};
+use meta::{Catalog, ScheduleDefinition, ScheduleKind};
 use model::Dialect;
 use model::sqlstate;
 use model::time::{Span, exact_span};
@@ -19,9 +19,8 @@ use values::quoting;
 use super::results::{label_columns, parse_query};
 use super::{error, receiver};
 use crate::ddl::skip;
-use crate::nodes::require_formats;
 use crate::output::Output;
-use crate::schedules::{VERSION_2_FORMATS, duration_clause, pairs_clause, put_schedule};
+use crate::schedules::{duration_clause, pairs_clause, put_schedule};
 use crate::views::{columns_of_statement, qualify};
 
 const TAG: &str = "CREATE ALERT";
@@ -53,11 +52,6 @@ pub(crate) async fn create_alert(session: &Session, new: &NewAlert) -> Result<Ou
         delay_ns: new.delay_ns,
         missed: Vec::new(),
     };
-    require_formats(session, Formats::ALERTS, "an alert").await?;
-    if alert.needs_version_2() {
-        require_formats(session, VERSION_2_FORMATS, "an alert with these clauses or templates")
-            .await?;
-    }
     put_schedule(session, definition, old.as_deref()).await?;
     Ok(Output::Done(TAG))
 }

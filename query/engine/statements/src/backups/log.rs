@@ -151,11 +151,8 @@ pub(super) async fn archive_before_gap(session: &Session) {
     }
     let changes = ChangeLog::new(cluster);
     let waited = tokio::time::timeout(GAP_TIMEOUT, changes.wait_for_archives(&databases)).await;
-    if !matches!(waited, Ok(Ok(())))
-        && !cluster.enable_formats(meta::Formats::LASTING_HISTORY).await
-    {
-        let message = "the archive is behind, and loses its latest changes, because not all nodes are upgraded";
-        session.notice(Notice::warning(sqlstate::WARNING, message));
+    if !matches!(waited, Ok(Ok(()))) {
+        tracing::debug!("the archive is behind, and catches up after the restore");
     }
 }
 

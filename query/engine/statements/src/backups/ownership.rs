@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use meta::{Catalog, Command, DataDirectory, Formats, OwnershipCommand, Schedule};
+use meta::{Catalog, Command, DataDirectory, OwnershipCommand, Schedule};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
@@ -21,7 +21,6 @@ use session::state::notice::Notice;
 use values::error::{Error, Result};
 
 use super::{backup_error, job_of};
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// The longest pause before a task starts again. No schedule runs meanwhile.
@@ -52,13 +51,9 @@ pub fn data_directory(path: &Path) -> io::Result<DataDirectory> {
 pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Vec<Arc<dyn Task>> {
     let (node, mut all) = (runtime.cluster().node(), Vec::new());
     let is_member = catalog.node(node).is_some_and(|node| node.roles.meta);
-    let is_needed = catalog.uses_formats(Formats::OWNERSHIP)
-        || catalog.reaches_out()
-        || catalog.has_readers()
-        || catalog.bases().next().is_some();
     match catalog.data_directory(node) {
         Some(known) if known != own => return vec![Arc::new(Work::Register(own.clone()))],
-        None if is_needed && is_member => all.push(Work::Register(own.clone())),
+        None if is_member => all.push(Work::Register(own.clone())),
         _ => {}
     }
     all.push(match catalog.doubted_original() {
@@ -70,7 +65,6 @@ pub fn due(runtime: &QueryRuntime, catalog: &Catalog, own: &DataDirectory) -> Ve
 
 /// Runs ALTER SYSTEM RESUME.
 pub(crate) async fn resume(session: &Session) -> Result<Output> {
-    require_formats(session, Formats::OWNERSHIP, "ALTER SYSTEM RESUME").await?;
     Box::pin(crate::sources::add_missing_positions(session)).await;
     submit(session.database(), OwnershipCommand::Resume).await?;
     Ok(Output::Done("ALTER SYSTEM"))
@@ -124,9 +118,6 @@ impl Task for Work {
 }
 
 async fn register(runtime: &QueryRuntime, own: &DataDirectory) -> Result<()> {
-    if !runtime.cluster().enable_formats(Formats::OWNERSHIP).await {
-        return Err(backup_error(backup::Error::NotUpgraded));
-    }
     let (catalog, node) = (runtime.catalog(), runtime.cluster().node());
     if catalog.data_directory(node).is_some_and(|known| known.fingerprint != own.fingerprint) {
         let job = job_of(runtime);

@@ -7,7 +7,7 @@ use backup::{Backup, Choice, Job, List, NewTable, Recovery, Restore, Scope, Targ
 use catalog::descriptions::time_text;
 use catalog::uses::names::{in_database, renamed};
 use execution::storage_error::storage_error;
-use meta::{Database, Formats, Table};
+use meta::{Database, Table};
 use model::sqlstate;
 use runtime::access::Need;
 use session::Session;
@@ -66,10 +66,6 @@ pub(super) async fn restore(
         Restored::Table(old, new) => Box::pin(source.table(old, new)).await,
     }?;
     let feeds = live_feeds(session).await?;
-    if !feeds.is_empty() {
-        // Older formats lose each slot of the tenant.
-        source.job.cluster.enable_formats(Formats::MIRRORS).await;
-    }
     if matches!(what, Restored::Database(..)) {
         Box::pin(archive_before_gap(session)).await;
     }
@@ -77,7 +73,7 @@ pub(super) async fn restore(
     // Hours may have passed.
     session.check(Need::Administer)?;
     let warnings = match (staged.excerpt_mut(), what) {
-        (Some(excerpt), _) => ttl::protect_restored(session, excerpt, backup.time_ns()).await,
+        (Some(excerpt), _) => ttl::protect_restored(session, excerpt, backup.time_ns()),
         (None, Restored::Table(old, new)) => {
             Vec::from_iter(source.rows_left_out(&backup, old, new))
         }
@@ -128,7 +124,7 @@ impl Source<'_> {
         let backup = self.find("the whole cluster", None, &is_all).await?;
         let staged = Restore::stage(&self.job, &backup, backup.catalog().clone(), None).await;
         let mut staged = staged.map_err(backup_error)?;
-        staged.pause_outbound(&self.job, &backup).await.map_err(backup_error)?;
+        staged.pause_outbound(&backup);
         if let Some(saved) = staged.excerpt_mut() {
             owners::protect_founder(self.session, saved);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use backup::{Archive, Removed, Wanted};
 use futures::future::BoxFuture;
-use meta::{Command, Formats, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
+use meta::{Command, ReaderKind, ReaderName, Schedule, ScheduleDefinition, ScheduleKind};
 use model::sqlstate::READ_ONLY_SQL_TRANSACTION;
 use model::time::{MINUTE_NS, SECOND_NS, Span, exact_span};
 use runtime::access::Need;
@@ -18,7 +18,6 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use super::{backed_up, backup_error, begin, is_name, named_store, open};
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// How long a run waits for another backup in its store.
@@ -37,7 +36,7 @@ pub(super) async fn create(
         return Err(Error::new("22023", "a regular backup needs a named store").hint(hint));
     }
     if let Some(log_ns) = log_ns {
-        check_log(session, log_ns).await?;
+        check_log(session, log_ns)?;
     }
     backup::list_names(&open(session, statement).await?.own).await.map_err(backup_error)?;
     let what =
@@ -45,7 +44,7 @@ pub(super) async fn create(
     let clause = |word: &str, ns| format!(" {word} '{}'", exact_span(Span::Ns(ns)));
     let keep = keep_ns.map(|ns| clause("KEEP", ns)).unwrap_or_default();
     let log = log_ns.map(|ns| clause("LOG", ns)).unwrap_or_default();
-    let (who, prefix) = (session.identity(), name_prefix(session).await?);
+    let (who, prefix) = (session.identity(), name_prefix(session));
     let name = format!("{prefix}backup_{}_to_{store}", database_name.unwrap_or("all"));
     let definition = ScheduleDefinition {
         name: name.clone(),
@@ -82,15 +81,11 @@ pub(super) async fn create(
 }
 
 /// Keeps the schedules of a standby apart from those that it gets from its primary.
-async fn name_prefix(session: &Session) -> Result<&'static str> {
-    if session.catalog().standby().is_none() {
-        return Ok("");
-    }
-    require_formats(session, Formats::MIRRORS, "a regular backup of a standby").await?;
-    Ok("standby_")
+fn name_prefix(session: &Session) -> &'static str {
+    if session.catalog().standby().is_some() { "standby_" } else { "" }
 }
 
-async fn check_log(session: &Session, log_ns: i64) -> Result<()> {
+fn check_log(session: &Session, log_ns: i64) -> Result<()> {
     if session.catalog().standby().is_some() {
         let error = Error::new(READ_ONLY_SQL_TRANSACTION, "a standby cannot archive a log");
         return Err(error.hint("leave LOG out, or run the statement on the primary"));
@@ -98,11 +93,7 @@ async fn check_log(session: &Session, log_ns: i64) -> Result<()> {
     if !(SECOND_NS..=MINUTE_NS).contains(&log_ns) {
         return Err(Error::new("22023", "LOG must be between one second and one minute"));
     }
-    if session.database().cluster().enable_formats(Formats::CHANGES).await {
-        return Ok(());
-    }
-    Err(Error::new("55000", "LOG needs all nodes upgraded")
-        .hint("start all nodes, in the same version"))
+    Ok(())
 }
 
 /// Returns the archive that a schedule asks for.

@@ -4,7 +4,7 @@
 //! does not. Invariant: a secret appears only in the row that CREATE TOKEN returns.
 
 use catalog::descriptions::time_text;
-use meta::{ApiToken, Catalog, Command, Formats, LoginMethod, User, UserChange};
+use meta::{ApiToken, Catalog, Command, LoginMethod, User, UserChange};
 use model::sqlstate;
 use runtime::access::{Need, api_token};
 use session::Session;
@@ -15,7 +15,7 @@ use values::quoting;
 use values::time_zone::parse_zoned_timestamp;
 
 use crate::ddl::{missing, skip, submit};
-use crate::nodes::{require_formats, text_rows};
+use crate::nodes::text_rows;
 use crate::output::Output;
 
 /// The column of CREATE TOKEN.
@@ -56,7 +56,6 @@ async fn create_token(session: &Session, new: &NewToken) -> Result<Output> {
         };
         let (created_ns, valid_until_ns) = (session.now_ns(), valid_until_ns(session, new)?);
         let token = ApiToken { name: new.name.clone(), hash, created_ns, valid_until_ns };
-        require_formats(session, Formats::TOKENS, CREATE_TAG).await?;
         let change = UserChange::AddToken(token);
         session.submit_all(vec![Command::AlterUser { user: user.id, change }]).await?;
         warn_of_login_method(session, user);

@@ -1,6 +1,6 @@
 //! COMMENT ON, and the statements that set the comments of a database again.
 
-use meta::{Catalog, Command, Database, Formats};
+use meta::{Catalog, Command, Database};
 use model::comments::{Commented, Comments};
 use model::{DatabaseId, TableSchema};
 use sql::statement::definition::{CommentedOn, TableLike};
@@ -45,7 +45,6 @@ pub(super) async fn comment(
     } else {
         Need::own_schema(object.database)
     })?;
-    session.check_all_read(|reads| reads.catalog >= Formats::COMMENTS).await?;
     let command = Command::Comment { database: object.database, relation, text };
     session.submit_all(vec![command]).await.map(|()| Output::Done("COMMENT"))
 }

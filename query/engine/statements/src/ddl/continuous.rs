@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
-use meta::{Formats, View, ViewChange};
+use meta::{View, ViewChange};
 use runtime::access::Need;
 use session::Session;
 use session::view_changes::SourceChange;
@@ -12,7 +12,6 @@ use values::error::Result;
 
 use super::ordinary::{apply_ddl, in_transaction};
 use super::tables::rename_view;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::snapshots::sent;
 
@@ -39,7 +38,6 @@ pub(super) async fn alter(
 async fn apply(session: &Arc<Session>, name: &[String], action: &TableAction) -> Result<()> {
     let view = session.view_named(name).ok_or_else(|| catalog_conflict("the view was dropped"))?;
     session.check(Need::own_view(&view))?;
-    require_formats(session, Formats::SNAPSHOTS, "this change of a materialized view").await?;
     let (catalog, database) = (session.catalog(), session.locate(name)?.0);
     let mut tables =
         Vec::from_iter(catalog.sent_table(view.database, &view.name).map(|one| one.name.clone()));

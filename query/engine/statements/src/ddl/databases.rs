@@ -21,7 +21,6 @@ use crate::ddl::not_dropped;
 use crate::ddl::restore;
 use crate::ddl::skip;
 use crate::ddl::submit;
-use crate::materialized::check_nodes;
 use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::policies::policy_of;
@@ -59,8 +58,7 @@ pub(super) async fn define_database(
             cold::check(session, written, None).await?;
             check_replicas(options.replicas, &catalog)?;
             require_formats_of(session, &options).await?;
-            if options.windows_off || !options.downsample.is_off() {
-                check_nodes(session, "WINDOWS or DOWNSAMPLE").await?;
+            if !options.downsample.is_off() {
                 advise_on_downsampling(session, &options);
             }
             let create = Command::CreateDatabase { tenant, name: name.clone(), options };
@@ -106,17 +104,8 @@ pub(super) async fn define_database(
 
 /// Refuses options that some node would not understand.
 pub(crate) async fn require_formats_of(session: &Session, options: &DatabaseOptions) -> Result<()> {
-    if options.auto_shards {
-        require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
-    }
     if options.replica_mode == ReplicaMode::Auto {
         require_formats(session, Formats::AUTO_REPLICAS, "REPLICA 'auto'").await?;
-    }
-    if options.wal_sync_off {
-        require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
-    }
-    if options.needs_quota_formats() {
-        require_formats(session, Formats::QUOTAS, "MAX_SIZE or MAX_FUTURE").await?;
     }
     Ok(())
 }
@@ -173,10 +162,7 @@ async fn alter_database(
             return Ok(Output::Done("ALTER DATABASE"));
         }
         AlterDatabaseOption::Shard(shards) => DatabaseChange::Shards(shards),
-        AlterDatabaseOption::AutoShards => {
-            require_formats(session, Formats::AUTO_SHARDS, "SHARD 'auto'").await?;
-            DatabaseChange::AutoShards
-        }
+        AlterDatabaseOption::AutoShards => DatabaseChange::AutoShards,
         AlterDatabaseOption::VnodeDuration(ns) => DatabaseChange::VnodeDuration(ns),
         AlterDatabaseOption::Replica(count) => {
             return Box::pin(set_replicas(session, database, count)).await;
@@ -184,12 +170,8 @@ async fn alter_database(
         AlterDatabaseOption::StrictWrite(strict) => DatabaseChange::StrictWrite(strict),
         AlterDatabaseOption::MaxMemcacheSize(bytes) => DatabaseChange::MaxMemcache(bytes),
         AlterDatabaseOption::WalMaxFileSize(bytes) => DatabaseChange::WalMaxFile(bytes),
-        AlterDatabaseOption::Windows(are_on) => {
-            check_nodes(session, "WINDOWS").await?;
-            DatabaseChange::Windows(are_on)
-        }
+        AlterDatabaseOption::Windows(are_on) => DatabaseChange::Windows(are_on),
         AlterDatabaseOption::Downsample(downsample) => {
-            check_nodes(session, "DOWNSAMPLE").await?;
             let before = session.user_database(name)?.options;
             advise_on_downsampling(session, &DatabaseOptions { downsample, ..before });
             warn_of_loss(session, &before, downsample);
@@ -201,10 +183,7 @@ async fn alter_database(
         AlterDatabaseOption::WalSync(true) if !found.options.wal_sync_off => {
             return Ok(Output::Done("ALTER DATABASE"));
         }
-        AlterDatabaseOption::WalSync(is_on) => {
-            require_formats(session, Formats::DEFERRED_SYNC, "WAL_SYNC 'false'").await?;
-            DatabaseChange::WalSync(is_on)
-        }
+        AlterDatabaseOption::WalSync(is_on) => DatabaseChange::WalSync(is_on),
         AlterDatabaseOption::MaxSize(bytes) => {
             return Box::pin(size::set_max_size(session, &found, bytes)).await;
         }

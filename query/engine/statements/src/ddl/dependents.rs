@@ -11,7 +11,7 @@ use model::routine::TRIGGER;
 use model::{DatabaseId, Dialect, TableSchema, sqlstate};
 use runtime::access::Need;
 use session::Session;
-use session::planning::uses::{bind, has_records};
+use session::planning::uses::bind;
 use session::state::notice::Notice;
 use session::view_changes::outlived_field;
 use session::write::ordinary::{atomically, redefine};
@@ -127,10 +127,7 @@ impl Cascade {
         dropped.retain(|one| {
             catalog.database_of(*one).is_some_and(|it| it.id != DatabaseId::TEMPORARY)
         });
-        if session.dialect() == Dialect::Postgresql
-            && !dropped.is_empty()
-            && has_records(session).await
-        {
+        if session.dialect() == Dialect::Postgresql && !dropped.is_empty() {
             cascade.commands.push(Command::Uses(UsesCommand::Expect(dropped, known)));
         }
         cascade.release_bodies(session, drops);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Command, Database, Formats, Used};
+use meta::{Command, Database, Used};
 use model::ordinary::{ColumnDefault, OrdinaryColumn};
 use model::user_type::TypeBody;
 use sql::object_names::{Name, each_name};
@@ -15,9 +15,8 @@ use values::error::{Error, Result};
 
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::names::Followers;
-use crate::ddl::ordinary::{has_ordinary_tables, planned_definition};
+use crate::ddl::ordinary::planned_definition;
 use crate::ddl::skip;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use catalog::deferred::catalog_conflict;
 use catalog::pg_catalog::exported::exported;
@@ -36,10 +35,6 @@ pub(super) async fn define(
         let command = command(session, name, action)?;
         commands.extend(command.filter(|command| !commands.contains(command)));
     }
-    if !has_ordinary_tables(session).await? {
-        let what = "a type while some nodes run an older version";
-        return Err(Error::unsupported(what).hint("upgrade all nodes"));
-    }
     if let Some(Command::DefineEnum { name, old: Some(old), new: Some(new), .. }) = commands.first()
         && !new.starts_with(old)
     {
@@ -48,7 +43,6 @@ pub(super) async fn define(
     if let (EnumAction::Define { table, is_domain }, Some(Command::DefineEnum { body, .. })) =
         (action, commands.first_mut())
     {
-        require_formats(session, Formats::USER_TYPES, "a domain or a composite type").await?;
         *body = Some(Box::new(Box::pin(body_of(session, table, *is_domain)).await?));
     }
     match (action, commands.first()) {
@@ -56,7 +50,6 @@ pub(super) async fn define(
             drop_objects(session, commands, DropMode::of(*cascade)).await?
         }
         (_, Some(Command::RenameEnum(database, from, to))) => {
-            require_formats(session, Formats::HYPERTABLES, "the renaming of a type").await?;
             let work = || -> BoxFuture<'_, _> { Box::pin(rename(session, *database, from, to)) };
             atomically(session, *database, work).await?;
         }
@@ -76,8 +69,6 @@ async fn body_of(session: &Arc<Session>, written: &NewTable, is_domain: bool) ->
     let table = planned_definition(session, &Ddl::CreateTable(written)).await?;
     let mut columns = table.columns.iter();
     columns.try_for_each(|one| check_one_dimension(&one.name, &one.column_type))?;
-    let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
-    crate::extensions::require_readers(session, types.collect()).await?;
     for text in table.expressions() {
         each_name(&mut sql::written::read_expression(text)?, &|named| match named {
             Name::Function(called)

@@ -12,28 +12,25 @@ use catalog::uses::names::{NameKind, in_database, renamed};
 use catalog::uses::{self, Binding};
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, Command, Database, DatabaseChange, Dependent, Formats, Securable, Used, UsesCommand,
-    ViewChange,
+    Catalog, Command, Database, DatabaseChange, Dependent, Securable, Used, UsesCommand, ViewChange,
 };
 use model::routine::Routine;
 use model::{DatabaseId, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
-use session::planning::uses::{bind, has_records, keep_overloads, submit_record};
+use session::planning::uses::{bind, keep_overloads, submit_record};
 use session::write::ordinary::atomically;
 use sql::statement::definition::{Moved, SetSchema};
 use sql::statement::routines::Signature;
 use values::error::{Error, Result};
 
 use crate::ddl::skip;
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::timescale::jobs;
 
 /// Runs ALTER DATABASE or ALTER SCHEMA … RENAME TO.
 pub(super) async fn rename_database(session: &Session, old: &str, new: &str) -> Result<()> {
     session.check(Need::Extend)?;
-    require_formats(session, Formats::USES, "the renaming of a database").await?;
     let (catalog, database) = (session.catalog(), session.user_database(old)?);
     session.check(Need::own_schema(database.id))?;
     let objects = catalog.objects_in(&database);
@@ -64,7 +61,6 @@ pub(crate) async fn rename_function(
 ) -> Result<()> {
     let (database, old) = routines::define::find(session, function)?;
     session.check(Need::Create(database.id))?;
-    require_formats(session, Formats::USES, "the renaming of a function").await?;
     jobs::check_movable(&session.catalog(), &database, &old)?;
     if database.routines.iter().any(|it| it.name == name && it.input_types() == old.input_types()) {
         let message = format!("function \"{name}\" already exists with same argument types");
@@ -105,7 +101,6 @@ pub(super) async fn set_schema(session: &Arc<Session>, statement: &SetSchema) ->
             Ok(Output::Done(statement.tag()))
         })
     };
-    require_formats(session, Formats::USES, "SET SCHEMA").await?;
     let database = session.schema(&session.locate(&statement.name)?.0).map(|one| one.id);
     // Before the lookup, which would tell what a database of others has.
     if let (Ok(named), [_, _, ..]) = (&database, statement.name.as_slice())
@@ -133,11 +128,7 @@ impl Followers {
         for dependent in all.iter().copied() {
             bindings.insert(dependent, Box::pin(bind(session, &before, dependent)).await);
         }
-        if has_records(session).await {
-            session
-                .submit_all(vec![Command::Uses(UsesCommand::Expect(objects.clone(), all))])
-                .await?;
-        }
+        session.submit_all(vec![Command::Uses(UsesCommand::Expect(objects.clone(), all))]).await?;
         Ok(Self { before, objects, bindings })
     }
 
@@ -179,9 +170,6 @@ impl Followers {
             };
             let change = |one: &meta::StoredText| renamed(&one.form, &one.text, &rename);
             commands.extend(uses::rewrite(&catalog, successor(old), &change)?);
-        }
-        if !commands.iter().all(Command::is_temporary) {
-            require_formats(session, Formats::USES, "the renaming of an object in use").await?;
         }
         session.submit_all(commands).await?;
         let catalog = session.catalog();

@@ -12,7 +12,6 @@ use meta::Privileges;
 use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use sql::ast::parts;
-use sql::dialect_marks::unmarked;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
@@ -44,10 +43,6 @@ pub(super) fn is_defined(session: &Session, name: &[String]) -> bool {
     table_named(session, name).is_some()
 }
 
-pub(super) async fn has_ordinary_tables(session: &Session) -> Result<bool> {
-    session.database().cluster().has_ordinary_tables().await.map_err(storage_error)
-}
-
 /// Runs `work` in one transaction. `name` is one of the objects that it changes.
 pub(crate) async fn in_transaction<'a, T: Send + 'a>(
     session: &'a Arc<Session>,
@@ -56,18 +51,7 @@ pub(crate) async fn in_transaction<'a, T: Send + 'a>(
 ) -> Result<T> {
     // If it is missing, `work` says so, or skips it after IF EXISTS.
     let database = session.schema(&session.locate(name)?.0).map(|one| one.id);
-    if !session.is_temporary(name) {
-        require_ordinary_tables(session).await?;
-    }
     atomically(session, database.unwrap_or_default(), work).await
-}
-
-async fn require_ordinary_tables(session: &Session) -> Result<()> {
-    if !has_ordinary_tables(session).await? {
-        let what = "an ordinary table, index or sequence while some nodes run an older version";
-        return Err(Error::unsupported(what).hint("upgrade all nodes"));
-    }
-    Ok(())
 }
 
 pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result<Output> {
@@ -111,26 +95,6 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
 /// Returns whether an index is to be created. One that would change nothing and has no place in the
 /// catalog is left out, with a notice.
 async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
-    if index.keys.iter().any(|(_, order)| order.is_descending != order.has_nulls_first) {
-        // Beside older nodes the order of NULLs is not listed.
-        session.database().cluster().enable_formats(meta::Formats::HYPERTABLES).await;
-    }
-    let is_column = |key: &ast::Expr| matches!(key, ast::Expr::Identifier(_));
-    if session.relation_named(&index.table).is_some_and(|one| one.ordinary().is_some())
-        && !session.is_temporary(&index.table)
-        && (index.predicate.is_some()
-            || index.method.is_some()
-            || !index.keys.iter().all(|(key, _)| is_column(key)))
-    {
-        let needed = meta::Formats::KEY_RULES;
-        match index.settings {
-            Some(_) => {
-                crate::nodes::require_formats(session, needed, "a setting of an index").await?
-            }
-            // Beside older nodes it follows each writer, and is built again after the upgrade.
-            None => drop(session.database().cluster().enable_formats(needed).await),
-        }
-    }
     let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
     let series = session.relation_named(&index.table).filter(|one| one.is_plain_series());
     if let Some(table) = &series {
@@ -274,8 +238,6 @@ pub(crate) fn apply_ddl_needing<'a>(
             session.is_temporary(ddl.first_name()) && !(is_new(ddl) && ddl.first_name().len() == 1);
         if is_temporary {
             session.open_temporary();
-        } else if session.is_temporary(ddl.first_name()) {
-            require_ordinary_tables(session).await?;
         }
         if matches!(ddl, Ddl::Truncate { names, restarts: true, .. } if names.iter().any(|name| session.is_temporary(name) != is_temporary))
         {
@@ -293,9 +255,6 @@ pub(crate) fn apply_ddl_needing<'a>(
                 false => session.reserve_ids(planned.ids_count).await?,
             };
             planned = plan_ddl(session, &catalog, ddl, need, first)?;
-        }
-        if !is_temporary {
-            require_readers(session, &planned).await?;
         }
         run_probes(session, &planned).await?;
         if let Some(bound) = Box::pin(bound_ddl(session, ddl, &planned)).await? {
@@ -350,44 +309,6 @@ pub(super) async fn planned_definition(
     }
     let table = planned.steps.iter().find_map(|step| step.new.as_ref()?.definition());
     table.cloned().ok_or_else(|| Error::internal("a table was planned"))
-}
-
-/// Refuses the parts of tables that some node would not read.
-async fn require_readers(session: &Session, planned: &Plan) -> Result<()> {
-    for table in
-        planned.steps.iter().filter_map(|step| step.new.as_ref()?.definition()).collect::<Vec<_>>()
-    {
-        if table.columns.iter().any(|column| column.column_type.has_addresses_or_oids()) {
-            let feature = "a column of type inet, cidr, macaddr or oid";
-            crate::nodes::require_formats(session, meta::Formats::ADDRESSES, feature).await?;
-        }
-        let types = table.columns.iter().filter_map(|one| one.column_type.extension_type());
-        crate::extensions::require_readers(session, types.collect()).await?;
-        if table.columns.iter().any(|column| column.column_type.dimensions() > 1) {
-            let feature = "a column of arrays of several dimensions";
-            crate::nodes::require_formats(session, meta::Formats::FURTHER_TYPES, feature).await?;
-        }
-        if table.columns.iter().any(|column| column.collation.is_some()) {
-            crate::nodes::require_formats(session, meta::Formats::COLLATIONS, "COLLATE").await?;
-        }
-        if table.indexes.iter().any(|index| index.nulls_are_equal || !index.classes.is_empty()) {
-            let feature = "NULLS NOT DISTINCT or an operator class";
-            crate::nodes::require_formats(session, meta::Formats::INDEX_OPTIONS, feature).await?;
-        }
-        if table.indexes.iter().any(|index| index.is_exclusion()) {
-            crate::nodes::require_formats(
-                session,
-                meta::Formats::USER_TYPES,
-                "an exclusion constraint",
-            )
-            .await?;
-        }
-        if table.triggers.iter().any(|trigger| trigger.function_database.is_some()) {
-            let feature = "a trigger whose function is in another database";
-            crate::nodes::require_formats(session, meta::Formats::POSTGRES_MODE, feature).await?;
-        }
-    }
-    Ok(())
 }
 
 fn truncated_with_triggers(ddl: &Ddl, planned: &Plan) -> Vec<TableId> {
@@ -527,25 +448,8 @@ pub(super) async fn apply_step(
     mut step: Step,
     restarts: &[(TableId, i64)],
 ) -> Result<()> {
-    let is_temporary = step.commands.iter().all(meta::Command::is_temporary);
-    if !is_temporary {
-        session.start_holding().await?;
-    }
-    if let Some(table) = step.new.as_ref().and_then(|new| new.definition())
-        && !is_temporary
-        && (table.skips_foreign_keys
-            || table.indexes.iter().any(|index| !index.included.is_empty())
-            || table.foreign_keys.iter().any(|key| key.is_full || !key.set_on_delete.is_empty())
-            || table.expressions().any(|text| unmarked(text).0 == model::Dialect::Postgresql)
-            || table.validated().count() < table.checks.len() + table.foreign_keys.len()
-            || table.columns.iter().any(|column| column.generated().is_some()))
-    {
-        crate::nodes::require_formats(
-            session,
-            meta::Formats::HYPERTABLES,
-            "this option of a constraint or an index, or a generated column",
-        )
-        .await?;
+    if !step.commands.iter().all(meta::Command::is_temporary) {
+        session.start_holding()?;
     }
     if step.new.as_ref().or(step.old.as_deref()).is_some_and(model::TableSchema::is_series) {
         return Box::pin(super::series::apply(session, step)).await.map_err(as_conflict);

@@ -19,7 +19,7 @@ mod rules;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{AlterTable, Command, Formats};
+use meta::{AlterTable, Command};
 use model::ordinary::OrdinaryTable;
 use model::partitions::{Partition, Partitioning};
 use model::{TableSchema, sqlstate};
@@ -40,7 +40,6 @@ pub(crate) fn run<'a>(
     statement: &'a PartitionStatement,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        crate::nodes::require_formats(session, Formats::POSTGRES_MODE, "a partition").await?;
         match statement {
             PartitionStatement::CreateParent(new) => Box::pin(create_parent(session, new)).await,
             PartitionStatement::Create { name, if_not_exists, parent, bounds } => {

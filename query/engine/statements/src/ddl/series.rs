@@ -9,10 +9,10 @@ use std::sync::Arc;
 use cluster::Fill;
 use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
-use meta::{Command, Formats};
+use meta::Command;
 use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{OrdinaryColumn, Relation};
-use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
+use model::{Column, ColumnId, DatabaseId, TableSchema};
 use runtime::access::Need;
 use session::Session;
 use session::state::hidden_rows::{ReadingExpired, kinds_of_rows};
@@ -33,7 +33,6 @@ use values::error::{Error, Result};
 
 use super::replacement::{self, EXPIRED_ROWS_COUNT, name_of, outlives_rows};
 use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
-use crate::nodes::require_formats;
 use crate::{expiry, materialized};
 
 /// The most rows that are updated with the default of a new column.
@@ -45,7 +44,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     let Some(mut new) = new else { return session.submit_all(commands).await };
     check_definition(session, old.as_deref(), &new).await?;
     if new.has_integer_time() {
-        check_integer_time(session, old.as_deref(), &new).await?;
+        check_integer_time(session, old.as_deref(), &new)?;
     }
     if new.drop_after().is_some()
         && new.drop_after() != old.as_deref().and_then(TableSchema::drop_after)
@@ -110,30 +109,12 @@ pub(crate) fn may_copy(step: &Step) -> bool {
             || layouts[0] != layouts[1])
 }
 
-/// Refuses new or changed columns of a series table that have a bad default, or that older nodes
-/// would not read.
+/// Refuses new or changed columns of a series table that have a bad default.
 pub(super) async fn check_columns(
     session: &Session,
     database: DatabaseId,
     columns: &[Column],
 ) -> Result<()> {
-    let types = columns.iter().filter_map(|one| one.exact_type.as_ref()?.extension_type());
-    crate::extensions::require_readers(session, types.collect()).await?;
-    if columns.iter().any(|column| column.exact_type.is_some()) {
-        let what = "a field of this type in a series table";
-        require_formats(session, Formats::HYPERTABLES, what).await?;
-    }
-    let needed = columns
-        .iter()
-        .filter_map(|column| match column.kind {
-            _ if column.declared.is_some() => Some(Formats::DECLARED_TYPES),
-            ColumnKind::Field(_) if column.not_null => Some(Formats::CONSTRAINTS),
-            _ => column.default.as_ref().map(|_| Formats::CONSTRAINTS),
-        })
-        .max();
-    if let Some(needed) = needed {
-        session.check_all_read(|reads| reads.catalog >= needed).await?;
-    }
     let Some(database) = session.catalog().database_by_id(database).cloned() else { return Ok(()) };
     for column in columns {
         check_default(session, &database, column).await?;
@@ -146,34 +127,14 @@ async fn check_definition(
     old: Option<&TableSchema>,
     new: &TableSchema,
 ) -> Result<()> {
-    if new.declared_series().is_some() {
-        require_formats(session, Formats::DECLARED_SERIES, "the option series of a table").await?;
-    }
-    if let Some(table) = new.definition() {
-        if !table.triggers.is_empty() || table.columns.iter().any(|one| one.generated().is_some()) {
-            let what = "a trigger or a generated column of a hypertable";
-            require_formats(session, Formats::TABLE_RULES, what).await?;
-        }
-        return require_formats(session, Formats::HYPERTABLES, "a hypertable").await;
-    }
-    if !new.rules.is_empty() {
-        let what = "a check or a retention policy of a series table";
-        require_formats(session, Formats::TABLE_RULES, what).await?;
+    if new.definition().is_some() {
+        return Ok(());
     }
     let before: HashMap<_, _> =
         old.iter().flat_map(|old| &old.columns).map(|one| (one.id, one)).collect();
     let mut changed = new.columns.clone();
     changed.retain(|new| before.get(&new.id).is_none_or(|old| old.name == new.name && *old != new));
     check_columns(session, new.database, &changed).await
-}
-
-/// Refuses a change that could be left half done, because the session's changes are not held until a commit.
-fn require_transactions(session: &Session, what: &str) -> Result<()> {
-    if session.held().is_some() {
-        return Ok(());
-    }
-    Err(Error::unsupported(format!("{what} while some nodes run an older version"))
-        .hint("upgrade all nodes"))
 }
 
 /// Returns the column that a step adds, if the rows get values for it. It adds one at most.
@@ -236,9 +197,6 @@ async fn alter_in_place(
     let (name, added) = (name_of(session, new)?, filled_column(old, new));
     // A default is checked as it is written. Rows that others add meanwhile get theirs at COMMIT.
     let violations = violations_of(&name, (old, new), added.map(|one| one.id).as_slice())?;
-    if added.is_some() || !violations.is_empty() {
-        require_transactions(session, "ALTER TABLE with a default or NOT NULL")?;
-    }
     let hidden = with_needed_rows(session, old);
     let explained = |error: Error| match hidden.is_some() && error.sqlstate.starts_with("23") {
         true => error.hint(EXPIRED_ROWS_COUNT),
@@ -282,15 +240,6 @@ async fn replace(
 ) -> Result<()> {
     session.check(Need::Own(old.database, meta::Securable::Relation(old.id)))?;
     if new.is_plain_series() {
-        if !using.is_empty() {
-            require_formats(session, Formats::TABLE_RULES, "another type in a series table")
-                .await?;
-        }
-        require_transactions(session, "ADD PRIMARY KEY")?;
-        // Older nodes would take a table with a key for an undecided one.
-        let is_read = session.database().cluster().enable_formats(Formats::HYPERTABLES).await;
-        let new =
-            &TableSchema { relation: new.relation.clone().filter(|_| is_read), ..new.clone() };
         return Box::pin(replacement::replace(session, Rewrite { old, new, using })).await;
     }
     if old.is_plain_series() {
@@ -301,7 +250,7 @@ async fn replace(
     Ok(())
 }
 
-async fn check_integer_time(
+fn check_integer_time(
     session: &Session,
     old: Option<&TableSchema>,
     new: &TableSchema,
@@ -311,7 +260,7 @@ async fn check_integer_time(
     if function(new) != old.and_then(function) && !session.is_postgres_mode() {
         session.check(Need::Govern)?;
     }
-    require_formats(session, Formats::INTEGER_TIMES, "an integer as the time").await
+    Ok(())
 }
 
 /// Tells which columns name the series of a hypertable.

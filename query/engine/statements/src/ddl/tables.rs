@@ -5,21 +5,19 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{AlterTable, Command, Formats, View, ViewChange};
+use meta::{AlterTable, Command, View, ViewChange};
 use model::ColumnKind;
 use sql::statement::definition::TableLike;
 use sql::statement::ordinary::{CreateTable, Ddl, TableAction};
 use table_definitions::define::storage::{self, KindRule, NewSeries, Storage};
 use table_definitions::define::{
-    alterations, bare_additions, fills_or_converts, key_name, like_ordinary, like_series, undecided,
+    alterations, bare_additions, key_name, like_ordinary, like_series, undecided,
 };
 use values::error::{Error, Result};
 
 use crate::ddl::comments;
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::ordinary::{
-    apply_ddl, define_ordinary, has_ordinary_tables, in_transaction, suggest_hypertable,
-};
+use crate::ddl::ordinary::{apply_ddl, define_ordinary, in_transaction, suggest_hypertable};
 use crate::ddl::restore::is_restoring;
 use crate::ddl::series::check_columns;
 use crate::ddl::skip;
@@ -97,22 +95,14 @@ async fn series_commands(
     new.notices.iter().for_each(|text| session.notice(Notice::plain(text.clone())));
     let key_name = key_name(&session.catalog(), database, table, new.key_name.as_ref())?;
     let has = |kind| new.columns.iter().any(|column| column.kind == kind);
-    if keyless || has(ColumnKind::Time) {
-        session.check_all_read(|reads| reads.catalog >= Formats::KEYLESS).await?;
-    } else if !has(ColumnKind::Tag) {
+    if !(keyless || has(ColumnKind::Time) || has(ColumnKind::Tag)) {
         let message = "column \"time\" is the table's key: a row replaces another of its time";
         session.notice(Notice::plain(message));
     }
     check_columns(session, database, &new.columns).await?;
     let (name, columns) = (table.to_owned(), new.columns.iter().cloned().map(Into::into).collect());
     let mut commands = vec![Command::CreateTable { database, name, columns, keyless, key_name }];
-    if let Some(declared) = &new.declared
-        && has_ordinary_tables(session).await?
-        // Older nodes would take a table with a key for an undecided one.
-        && (keyless
-            || declared.columns.iter().all(|column| column.name != "time")
-            || session.database().cluster().enable_formats(Formats::HYPERTABLES).await)
-    {
+    if let Some(declared) = &new.declared {
         let (name, table) =
             (table.to_owned(), Box::new(undecided::definition(declared, session.dialect())?));
         commands.push(Command::MarkUndecided { database, name, table });
@@ -254,10 +244,6 @@ pub(super) async fn alter_table(
         Box::pin(async {
             settle_kind(session, name, actions).await?;
             let table = find()?;
-            if !table.is_plain_series() && actions.iter().any(fills_or_converts) {
-                // Beside older nodes the rows are rewritten instead.
-                session.database().cluster().enable_formats(Formats::HYPERTABLES).await;
-            }
             for ddl in alterations(&table, name, actions)? {
                 let warnings = super::conversions::warnings(session, &ddl);
                 apply_ddl(session, &ddl).await?;
@@ -297,27 +283,6 @@ pub(crate) fn stored_view(session: &Session, name: &[String]) -> Result<Option<A
 pub(super) async fn rename_view(session: &Session, view: &View, to: &str) -> Result<Output> {
     session.check(Need::own_view(view))?;
     let consequences = session.consequences(view.id, &[SourceChange::Rename(to)])?;
-    if session.catalog().uses_formats(Formats::VIEW_CHANGES) {
-        let renamed = view.altered(ViewChange::Name(to.to_owned()));
-        return consequences.submit(session, vec![renamed]).await.map(|()| Output::Done(ALTER));
-    }
-    let made = Command::CreateView {
-        database: view.database,
-        name: to.to_owned(),
-        columns: view.columns.clone(),
-        definition: view.definition.clone(),
-        replace: false,
-        external: view.external,
-    };
-    let mut commands = vec![made, Command::DropView { view: view.id }];
-    commands.extend(comments::commands((view.database, to), &view.comments));
-    if let Some(materialized) = view.materialized.clone() {
-        commands.push(Command::Materialize {
-            database: view.database,
-            name: to.to_owned(),
-            materialized,
-        });
-    }
-    consequences.submit(session, commands).await?;
-    Ok(Output::Done(ALTER))
+    let renamed = view.altered(ViewChange::Name(to.to_owned()));
+    consequences.submit(session, vec![renamed]).await.map(|()| Output::Done(ALTER))
 }

@@ -1,7 +1,7 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
 use execution::storage_error::storage_error;
-use meta::{Command, Formats, ObjectLimits, Rates, TenantChange};
+use meta::{Command, ObjectLimits, Rates, TenantChange};
 use model::sqlstate;
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
@@ -12,7 +12,6 @@ use crate::ddl::skip;
 use crate::ddl::submit;
 use crate::ddl::user_id;
 use crate::ddl::{dialect_in_create, missing, not_dropped};
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::roles::role_named;
 use runtime::access::Need;
@@ -40,7 +39,6 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
             check_name(name)?;
-            require_formats_of(session, options).await?;
             let create = Command::CreateTenant {
                 name: name.clone(),
                 comment: options.comment.clone().unwrap_or_default(),
@@ -70,15 +68,6 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
         }
         _ => Err(Error::internal("a tenant was expected")),
     }
-}
-
-/// Refuses limits that some node would not enforce.
-async fn require_formats_of(session: &Session, options: &TenantOptions) -> Result<()> {
-    if options.limits.is_some_and(|limits| limits.needs_quota_formats()) {
-        let what = "max_tables, max_buckets, max_disk_bytes or cpu_weight";
-        require_formats(session, Formats::QUOTAS, what).await?;
-    }
-    Ok(())
 }
 
 pub(crate) fn check_name(name: &str) -> Result<()> {
@@ -126,10 +115,7 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         TenantAction::RemoveUser(user) if tenant.postgres.is_some() => {
             return crate::postgres::change_member(session, tenant, user, None).await;
         }
-        TenantAction::Set(set) => {
-            require_formats_of(session, set).await?;
-            options(set.clone(), false)
-        }
+        TenantAction::Set(set) => options(set.clone(), false),
         TenantAction::UnsetLimits => {
             let limits = Some(ObjectLimits::default());
             let rates = Some(Rates::new());
@@ -144,7 +130,6 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
     let (tenant, old_limits) = (tenant.id, tenant.limits);
     let mut commands = vec![Command::AlterTenant { tenant, change }];
     if let TenantAction::Set(TenantOptions { dialect: Some(dialect), .. }) = action {
-        require_formats(session, Formats::DIALECTS, "a tenant's dialect").await?;
         commands.push(Command::AlterTenant { tenant, change: TenantChange::Dialect(*dialect) });
     }
     session.submit_all(commands).await?;

@@ -99,7 +99,7 @@ pub(crate) fn write_undecided<'a>(
         if matches!(statement, Statement::Copy(_)) {
             // Its rows come later: the transaction must outlast this call.
             session.begin_implicit();
-            session.start_holding().await?;
+            session.start_holding()?;
         }
         in_transaction(session, name, work).await
     })

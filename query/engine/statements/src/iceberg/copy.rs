@@ -11,7 +11,7 @@ use cluster::ReadMark;
 use execution::storage_error::storage_error;
 use execution::table::context::StoredRows;
 use lake::{DataFile, Directory, Run, SourceTable};
-use meta::{Command, DroppedTimes, ExpiryCommand, Formats};
+use meta::{Command, DroppedTimes, ExpiryCommand};
 use model::time::{DAY_NS, SECOND_NS, Span};
 use model::{BucketId, ColumnId, ReplicaSetId, TableSchema, TimeRange, sqlstate};
 use runtime::database::running::CopyProgress;
@@ -207,10 +207,7 @@ impl<'a> Update<'a> {
     async fn write_keeping(&mut self, mark: ReadMark) -> Result<()> {
         let (runtime, database) =
             (self.source.session.database(), Arc::clone(&self.source.database));
-        if !database.expired.has_keeping_copy
-            && !runtime.catalog().is_read_only()
-            && runtime.cluster().enable_formats(Formats::EXPIRY).await
-        {
+        if !database.expired.has_keeping_copy && !runtime.catalog().is_read_only() {
             let note = Command::Expiry(ExpiryCommand::NoteKeepingCopy(database.id));
             runtime.meta().submit(&note).await.map_err(storage_error)?;
         }

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use execution::storage_error::storage_error;
-use meta::{Catalog, Command, Formats, Node, NodeChange, NodeReport, NodeState};
+use meta::{Catalog, Command, Node, NodeChange, NodeReport, NodeState};
 use model::{NodeId, sqlstate};
 use session::Session;
 use session::state::notice::Notice;
@@ -16,7 +16,7 @@ use sql::statement::NodeRef;
 use tokio::time::{Instant, sleep, timeout};
 use values::error::{Error, Result};
 
-use super::{DRAIN_REMEDY, drain_obstacle, no_object, node_id, require_formats};
+use super::{DRAIN_REMEDY, drain_obstacle, no_object, node_id};
 use crate::ddl::skip;
 use crate::output::Output;
 
@@ -75,7 +75,6 @@ pub(super) async fn retire(session: &Session, named: &NodeRef, if_exists: bool) 
     }
     let node = catalog.node(node_id(&catalog, named)?).ok_or_else(|| no_object("node", named))?;
     check_rest(session, &catalog, node).await?;
-    require_formats(session, Formats::SUCCESSION, "RETIRE").await?;
     let drain =
         Command::AlterNode { node: node.id, change: NodeChange::State(NodeState::Draining) };
     meta.submit(&drain).await.map_err(storage_error)?;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meta::{
-    AclCommand, Catalog, Command, Formats, InstanceCommand, ModeChange, PUBLIC_ROLE, Role,
-    RoleChange, Securable, SecurableName, SettingChange, Tenant, TenantChange,
+    AclCommand, Catalog, Command, InstanceCommand, ModeChange, PUBLIC_ROLE, Role, RoleChange,
+    Securable, SecurableName, SettingChange, Tenant, TenantChange,
 };
 use model::sqlstate::{
     ACTIVE_SQL_TRANSACTION, DUPLICATE_DATABASE, DUPLICATE_SCHEMA, OBJECT_IN_USE, RESERVED_NAME,
@@ -25,13 +25,11 @@ use values::error::{Error, Result};
 use super::{Draft, no_role};
 use crate::ddl::databases::{check_replicas, options_of, require_formats_of};
 use crate::ddl::{self, tenants};
-use crate::nodes::require_formats;
 use crate::output::Output;
 
 /// How long the connections of a database may take to close before it is dropped or renamed, as in PostgreSQL.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_PAUSE: Duration = Duration::from_millis(50);
-const MODE: &str = "PostgreSQL mode";
 
 pub(super) fn refuse_in_block(session: &Session, what: &str) -> Result<()> {
     if !session.is_in_block() {
@@ -48,7 +46,6 @@ pub(crate) async fn create_tenant(
     create: Command,
 ) -> Result<Output> {
     refuse_in_block(session, "CREATE TENANT with a mode")?;
-    require_formats(session, Formats::POSTGRES_MODE, MODE).await?;
     let begin = InstanceCommand::Begin {
         name: name.to_owned(),
         first: None,
@@ -64,7 +61,6 @@ pub(crate) async fn create_tenant(
 /// Runs `CREATE DATABASE … OWNER …` of a tenant that is not in the mode.
 pub(super) async fn create_instance(session: &Session, new: &NewDatabase) -> Result<()> {
     session.check(Need::Administer)?;
-    require_formats(session, Formats::POSTGRES_MODE, MODE).await?;
     if let Some(template) = &new.template {
         return Err(Error::unsupported(format!("TEMPLATE {template} for a new instance"))
             .hint("connect to the instance of the template, or copy it with pg_dump"));

@@ -16,12 +16,7 @@ use values::error::{Error, Result};
 use super::Draft;
 
 impl Draft<'_> {
-    pub(super) async fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
-        if !grant.columns.is_empty() && !grant.revoke {
-            let feature = "a privilege on columns";
-            crate::nodes::require_formats(self.session, meta::Formats::ROW_SECURITY, feature)
-                .await?;
-        }
+    pub(super) fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
         let (objects, grantees) = (self.objects(objects, grant)?, self.grantees(grant)?);
         for object in objects {
             let wanted = privileges_for(grant, self.catalog.kind_of(object))?;

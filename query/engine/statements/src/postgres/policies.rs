@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{
-    AclCommand, Catalog, Command, Formats, PUBLIC_ROLE, Privileges, RowPolicy, RowSecurity,
-    Securable, SecurableKind, SecurableName, View, ViewSecurity,
+    AclCommand, Catalog, Command, PUBLIC_ROLE, Privileges, RowPolicy, RowSecurity, Securable,
+    SecurableKind, SecurableName, View, ViewSecurity,
 };
 use model::sqlstate::{
     DUPLICATE_OBJECT, INSUFFICIENT_PRIVILEGE, PROGRAM_LIMIT_EXCEEDED, UNDEFINED_OBJECT,
@@ -24,7 +24,6 @@ use sql::visit::{change_expressions, visit_expressions};
 use values::error::{Error, Result};
 
 use super::Draft;
-use crate::nodes::require_formats;
 
 /// Where the conditions of a statement come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,7 +61,7 @@ pub(crate) async fn restore_policies(
 }
 
 /// Returns the command that gives a view the options of its definition, which `commands` make.
-pub(crate) async fn options_of_view(
+pub(crate) fn options_of_view(
     session: &Session,
     commands: &[Command],
     options: ViewSecurity,
@@ -77,7 +76,6 @@ pub(crate) async fn options_of_view(
         return Ok(None);
     }
     check_mode(session, "security_barrier, security_invoker or CHECK OPTION")?;
-    require_formats(session, Formats::ROW_SECURITY, "an option of a view").await?;
     if let Ok(after) = catalog.with(&Command::All(commands.to_vec())).map(Box::new)
         && let Some(view) = after.view(*database, name)
     {
@@ -106,7 +104,6 @@ impl Draft<'_> {
             other => return other.map(drop),
         };
         self.actor.check_owns(Securable::Relation(id))?;
-        require_formats(self.session, Formats::ROW_SECURITY, "row-level security").await?;
         let mut rows = self.catalog.acl(Securable::Relation(id)).rows.clone();
         for action in &statement.actions {
             self.check_kind(id, action)?;

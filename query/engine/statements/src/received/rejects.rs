@@ -142,14 +142,6 @@ pub(crate) fn apply<'a>(
         {
             return Err(missing_table(table));
         }
-        if statement.downsamples {
-            crate::nodes::require_formats(
-                client,
-                meta::Formats::LASTING_HISTORY,
-                "DOWNSAMPLE of rejects",
-            )
-            .await?;
-        }
         let owner =
             catalog.user_by_id(client.identity().user).zip(catalog.tenant_by_id(database.tenant));
         let (user, tenant) = owner.ok_or_else(|| Error::internal("the user was dropped"))?;
@@ -260,7 +252,7 @@ impl Backlog<'_> {
     async fn apply_batch(&self, condition: &Fragment) -> Result<usize> {
         let session = self.session;
         run(session, Fragment::sql("BEGIN")).await?;
-        session.start_holding().await?;
+        session.start_holding()?;
         run(session, Fragment::sql("SET CONSTRAINTS ALL IMMEDIATE")).await?;
         let take = "DELETE FROM {0} WHERE {1} RETURNING rejected_at, \"position\", message, place, tracking";
         let mut rejects: Vec<_> =

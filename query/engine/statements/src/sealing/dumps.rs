@@ -9,7 +9,7 @@ use std::time::Duration;
 use catalog::pg_catalog::ShownSettings;
 use catalog::uses::read_through;
 use cluster::{LockKey, LockMode};
-use meta::{Formats, View};
+use meta::View;
 use model::sqlstate;
 use runtime::access::{Need, Object};
 use runtime::database::advisory_locks::{IfBusy, Until};
@@ -64,13 +64,9 @@ async fn lock(
     mode: LockMode,
     limit: Option<Duration>,
 ) -> Result<()> {
-    // A standby cannot hold its primary back, and a cluster with older nodes seals nothing.
+    // A standby cannot hold its primary back.
     if session.catalog().is_read_only() {
         return Ok(());
-    }
-    match session.check_all_read(|reads| reads.catalog >= Formats::EXPIRY).await {
-        Err(error) if error.sqlstate == sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE => return Ok(()),
-        checked => checked?,
     }
     let (owner, key) = (&session.actor.owner, LockKey::View(view.id));
     owner.lock(key, mode, Until::BlockEnds, IfBusy::Wait(limit)).await.map(drop)

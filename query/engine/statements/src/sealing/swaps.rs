@@ -8,7 +8,7 @@ use std::sync::Arc;
 use backup::Restore;
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::{Formats, View};
+use meta::View;
 use model::{DatabaseId, TableSchema, sqlstate};
 use session::Session;
 use session::state::hidden_rows::hidden_times;
@@ -24,7 +24,6 @@ use values::error::{Error, Result};
 
 use super::{Removal, seal, write_ahead};
 use crate::materialized::move_set;
-use crate::nodes::require_formats;
 
 /// The views that are about to read another table, each with the late rows of the former one.
 #[derive(Default)]
@@ -203,7 +202,5 @@ async fn seal_hidden_rows(session: &Arc<Session>, view: &View, table: &TableSche
         || outliving_states(&catalog, table).iter().any(|one| serves(&one.states, view));
     let hidden = hidden_times(&catalog, table, session.database().old_by_ns());
     let Some(times) = hidden.filter(|_| shows_them) else { return Ok(()) };
-    require_formats(session, Formats::EXPIRY, "another table under a view with expired rows")
-        .await?;
     seal(session, view, times, Removal::WithBucket).await
 }

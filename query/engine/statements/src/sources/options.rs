@@ -6,7 +6,6 @@ use std::sync::Arc;
 use connectors::{Decoder, Encoding, Source, SparkplugOptions, Start, System, Topics};
 use datafusion::arrow::array::{ArrayRef, StringArray};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use meta::Formats;
 use model::ordinary::OrdinaryColumn;
 use model::{ColumnKind, TableSchema, sqlstate};
 use protocols::lines::Precision;
@@ -93,20 +92,6 @@ pub(super) struct Unread(pub(super) BTreeMap<String, String>);
 /// Returns whether a column is `json` or `jsonb`.
 pub fn is_json(column: &Field) -> bool {
     matches!(pg_type::type_oid(column), pg_type::JSON | pg_type::JSONB)
-}
-
-/// Returns an option at which a node of an earlier release would fail, and the version that has it.
-pub(super) fn newer_option(source: &Source) -> Option<(&str, u32)> {
-    let newest = ["report_offsets", "flags", "primary_host"];
-    if let Some(name) = newest.into_iter().find(|name| source.options.contains_key(*name)) {
-        return Some((name, Formats::HIGHER_LIMITS));
-    }
-    let is_newer = |(name, value): &(&String, &String)| match name.as_str() {
-        "format" => !["json", "csv", "debezium", "line_protocol"].contains(&&*value.to_lowercase()),
-        QUERY | "compression" | "on_conflict" | "tombstones" | "timezone" | "shapes" => true,
-        other => ["topic_pattern", "start_time", "start_offsets"].contains(&other),
-    };
-    source.options.iter().find(is_newer).map(|(name, _)| (name.as_str(), Formats::SOURCE_QUERIES))
 }
 
 impl Decoding {

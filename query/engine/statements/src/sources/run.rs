@@ -112,7 +112,7 @@ impl SourceRun {
         if !self.session.is_in_block() {
             execute(&self.session, &Fragment::sql("BEGIN").statement()?, &[]).await?;
         }
-        self.session.start_holding().await
+        self.session.start_holding()
     }
 
     /// Commits the transaction together with a position, and clears the last error.

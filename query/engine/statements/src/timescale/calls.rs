@@ -100,7 +100,7 @@ async fn change(
     arguments: &Arguments,
 ) -> Result<Vec<Row>> {
     let outcome = async {
-        admit(session, declared).await?;
+        admit(session, declared)?;
         let is_written = session.routines.nesting().caller == Caller::Other;
         let _nested = session.routines.nest(|own| {
             own.in_use = is_written.then(|| session.catalog()).or(own.in_use.take());
@@ -122,7 +122,7 @@ async fn change(
     outcome
 }
 
-async fn admit(session: &Arc<Session>, declared: &Declared) -> Result<()> {
+fn admit(session: &Arc<Session>, declared: &Declared) -> Result<()> {
     use Function::{AddJob, AlterJob, DeleteJob, RunJob};
     let (name, nesting) = (declared.name, session.routines.nesting());
     check_cluster_writes(&session.database().catalog(), name)?;
@@ -147,7 +147,7 @@ async fn admit(session: &Arc<Session>, declared: &Declared) -> Result<()> {
     }
     session.leave_snapshot();
     match session.is_in_block() {
-        true => session.start_holding().await,
+        true => session.start_holding(),
         false if is_direct => Ok(()),
         false => Err(Error::new(
             sqlstate::NO_ACTIVE_SQL_TRANSACTION,

@@ -10,7 +10,7 @@ use catalog::timescale::jobs::{
 };
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, Command, Database, Formats, JobInterval, JobPolicy, JobSettings, JobState, JobWork,
+    Catalog, Command, Database, JobInterval, JobPolicy, JobSettings, JobState, JobWork,
     ScheduledJob, ScheduledJobCommand, Securable,
 };
 use model::routine::Routine;
@@ -33,7 +33,6 @@ use super::runs::{length_ns, next_after_success};
 use crate::ddl::ordinary::in_transaction;
 use crate::ddl::restore::is_restoring;
 use crate::functions::run_nested;
-use crate::nodes::require_formats;
 
 /// The inputs of the routine that checks a job's config.
 const CHECK_INPUTS: &[&str] = &["jsonb"];
@@ -56,7 +55,6 @@ pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result
         settings.initial_start_ns.get_or_insert(session.now_ns());
     }
     check_config(session, &settings).await?;
-    require_formats(session, Formats::SCHEDULED_JOBS, "a job").await?;
     let work = (session.reserve_ids(1).await?, JobWork::Routine(routine.name));
     let job = Box::new(new_job(work, settings, start_ns));
     let number = job.number();
@@ -74,7 +72,6 @@ pub(super) fn new_job(
 }
 
 pub(super) async fn submit(session: &Session, command: ScheduledJobCommand) -> Result<()> {
-    require_formats(session, Formats::SCHEDULED_JOBS, "a job").await?;
     session.submit_all(vec![Command::ScheduledJob(command)]).await
 }
 

@@ -10,7 +10,7 @@ use catalog::timescale::jobs::{
     DROP_AFTER, config_value, default_settings, retention_age, shared_retention,
 };
 use futures::future::BoxFuture;
-use meta::{Command, Formats, JobPolicy, JobSettings, JobWork, ScheduledJob, ScheduledJobCommand};
+use meta::{Command, JobPolicy, JobSettings, JobWork, ScheduledJob, ScheduledJobCommand};
 use model::time::HOUR_NS;
 use model::{DatabaseId, TableId, TableSchema, sqlstate};
 use serde_json::{Map, Value};
@@ -107,7 +107,6 @@ async fn add_needless(
         let message = described(policy, "overlaps with an existing one", arguments)?;
         return Err(Error::new(sqlstate::DUPLICATE_OBJECT, message).hint("remove that one first"));
     }
-    crate::nodes::require_formats(session, Formats::SCHEDULED_JOBS, "a job").await?;
     let id = session.reserve_ids(1).await?;
     let job = policy_job(session, (id, JobWork::Policy(policy, relation)), settings, arguments)?;
     let number = job.number();

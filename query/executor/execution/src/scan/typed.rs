@@ -42,17 +42,6 @@ impl TskvScanExec {
         (0..self.schema.fields().len())
             .any(|at| self.is_time(at) && self.declared_type(at).is_some())
     }
-
-    /// Returns whether a node of 0.3.0 or earlier reads.
-    pub(crate) fn has_older_nodes(&self) -> bool {
-        self.partitions.iter().flatten().any(Scan::is_of_older_node)
-    }
-
-    /// Returns whether every node that reads can yield its types in a stage.
-    pub(crate) fn can_be_sent(&self) -> bool {
-        !self.has_older_nodes()
-            || (0..self.schema.fields().len()).all(|at| self.declared_type(at).is_none())
-    }
 }
 
 /// Converts a batch of storage to a schema with the same columns.

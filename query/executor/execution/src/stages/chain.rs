@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::physical_expr::{LexOrdering, Partitioning, ScalarFunctionExpr};
+use datafusion::physical_expr::{LexOrdering, Partitioning};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
@@ -15,8 +14,6 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::{DistributedLeafExec, NetworkCoalesceExec};
-use expressions::registry;
-use expressions::walk::Walk;
 use model::NodeId;
 
 use crate::plan_nodes::recomputed;
@@ -63,13 +60,7 @@ impl<'a> ScanChain<'a> {
         let (mut leaf, mut reduces_rows) = (top, false);
         loop {
             if let Some(scan) = leaf.downcast_ref::<TskvScanExec>() {
-                let is_too_new = scan.has_older_nodes() && top.exists(calls_newer_function).ok()?;
-                return (scan.can_be_sent() && !is_too_new).then_some(Self {
-                    top,
-                    leaf,
-                    scan,
-                    reduces_rows,
-                });
+                return Some(Self { top, leaf, scan, reduces_rows });
             }
             reduces_rows |= step(leaf)?;
             let [child] = leaf.children()[..] else { return None };
@@ -105,19 +96,6 @@ pub(super) fn step(plan: &Arc<dyn ExecutionPlan>) -> Option<bool> {
     }
     (plan.is::<ProjectionExec>() || plan.is::<CooperativeExec>() || plan.is::<AnyOrderExec>())
         .then_some(false)
-}
-
-/// Returns whether an operator calls a function that 0.3.0 lacks, in a query that it can answer.
-fn calls_newer_function(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
-    let mut is_found = false;
-    plan.apply_expressions(&mut |expr| {
-        is_found |= expr.exists(|part| {
-            let call = part.downcast_ref::<ScalarFunctionExpr>();
-            Ok(call.is_some_and(|call| registry::scalar(call.fun()).needs_newer_nodes))
-        })?;
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(is_found)
 }
 
 fn with_leaf(

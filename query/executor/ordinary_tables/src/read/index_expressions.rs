@@ -19,7 +19,6 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Volatility};
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
-use meta::Formats;
 use model::ordinary::{IndexKey, OrdinaryTable};
 use model::user_type::UserType;
 use model::{TableId, UserId};
@@ -50,7 +49,7 @@ impl IndexExpressions {
     pub(super) fn analyze(table: &IndexedTable<'_>, state: &SessionState) -> Self {
         let mut all = Self::default();
         for index in &table.definition.indexes {
-            if index.is_exclusion() || index.is_older_than(Formats::FUNCTION_RESULTS) {
+            if index.is_exclusion() || index.is_outdated() {
                 continue;
             }
             if let Some((predicate, _)) =

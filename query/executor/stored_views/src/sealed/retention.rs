@@ -19,15 +19,6 @@ use crate::window::numbers;
 /// One call removes at most so many ranges of windows.
 const RANGES_MAX: usize = 64;
 
-/// What becomes of the last readings in removed windows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Edges {
-    /// They stay, as the neighbours of later windows.
-    Keep,
-    /// They go, because older nodes could not read them.
-    Remove,
-}
-
 impl Sealed {
     /// Returns the sealed windows within a range.
     ///
@@ -74,12 +65,7 @@ impl Sealed {
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
-    pub async fn remove(
-        &self,
-        ranges: &[TimeRange],
-        above: &[&Self],
-        edges: Edges,
-    ) -> Result<Edit> {
+    pub async fn remove(&self, ranges: &[TimeRange], above: &[&Self]) -> Result<Edit> {
         let (mut edit, mut left) = (self.table.edit(), Vec::new());
         let stays = |window: i64| !ranges.iter().any(|range| range.contains(window));
         for entry in self.blocks(TimeRange::ALL) {
@@ -95,7 +81,7 @@ impl Sealed {
             }
             edit.removed.push(entry.ids);
         }
-        if let Some(oldest) = ranges.first().filter(|_| edges == Edges::Keep) {
+        if let Some(oldest) = ranges.first() {
             // A late row could not merge with an edge, so the spans of its window stay.
             left.extend(Box::pin(self.keep_edges(&mut edit, *oldest)).await?);
         }

@@ -7,7 +7,6 @@
 use bytes::Bytes;
 use cluster::KeyRange;
 use futures::future::BoxFuture;
-use meta::Formats;
 use model::TableSchema;
 use model::ordinary::{Index, KeyRules, KeySettings};
 use ordinary_tables::key::space_prefix;
@@ -148,7 +147,7 @@ impl SettingsSearch<'_> {
 
     async fn entries(&self, settings: &KeySettings, page: &Found) -> Result<Entries> {
         let rules = KeyRules {
-            version: Formats::KEY_RULES,
+            version: KeyRules::VERSION,
             settings: settings.clone(),
             has_duplicates: false,
         };

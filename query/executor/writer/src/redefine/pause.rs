@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::{Condition, KeyRange, RowChanges, RowLockMode, fence_key, fence_value};
-use meta::Formats;
 use model::{DatabaseId, TableId};
 use ordinary_tables::access::{Access, paused_fence};
 use ordinary_tables::changes::Changes;
@@ -34,10 +33,7 @@ pub(crate) struct Pause {
 impl Pause {
     /// Pauses a table that the transaction has entered, if it is large.
     pub(crate) async fn if_large(ctx: &Context<'_>, table: &Table<'_>) -> Result<Option<Self>> {
-        if !table.schema.id.is_temporary()
-            && is_large(ctx, table).await?
-            && ctx.cluster.enable_formats(Formats::HYPERTABLES).await
-        {
+        if !table.schema.id.is_temporary() && is_large(ctx, table).await? {
             return Self::begin(ctx, table).await;
         }
         Ok(None)
@@ -104,7 +100,7 @@ impl Pause {
     }
 }
 
-/// Pauses an ordinary table of any size, for LOCK TABLE.
+/// Pauses an ordinary table of any size.
 ///
 /// # Errors
 /// 40001 if it was altered meanwhile.

@@ -146,7 +146,7 @@ async fn write_all(
         let job = ctx.host.begin_job(old.schema).await?;
         let pause = Pause::of_new_table(ctx, old).await?;
         let count = work.stage(ctx, &pause, &job, rows).await?;
-        commands.extend(job.finish());
+        commands.push(job.finish());
         return Ok(RefillOutcome { count, commands });
     }
     if volume.is_large()
@@ -156,7 +156,7 @@ async fn write_all(
         ctx.host.reserve_spaces(old.schema, definition.next_space).await?;
         follow_reservation(&mut commands, id, definition.next_space);
         let count = work.stage(ctx, &pause, &job, rows).await?;
-        commands.extend(job.finish());
+        commands.push(job.finish());
         return Ok(RefillOutcome { count, commands });
     }
     let mut count = 0;

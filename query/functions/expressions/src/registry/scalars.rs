@@ -25,8 +25,6 @@ pub struct ScalarProperties {
     pub failure: Failure,
     pub settings: Settings,
     pub role: Option<Role>,
-    /// Whether nodes of 0.3.0 lack it, although they can answer the queries that call it.
-    pub needs_newer_nodes: bool,
     /// Whether it never fails, not even by an overflow, so that it may see the rows which a policy hides.
     pub is_leakproof: bool,
 }
@@ -105,7 +103,7 @@ pub fn scalar_named(name: &str) -> ScalarProperties {
     }
     match name.strip_suffix(WORDS_SUFFIX) {
         // It computes the same in another physical type, which no rule for a role expects.
-        Some(plain) => ScalarProperties { role: None, needs_newer_nodes: true, ..listed(plain) },
+        Some(plain) => ScalarProperties { role: None, ..listed(plain) },
         None => listed(name),
     }
 }
@@ -144,7 +142,6 @@ const UNKNOWN: ScalarProperties = ScalarProperties {
     failure: Failure::Possible,
     settings: Settings::MayBeRead,
     role: None,
-    needs_newer_nodes: false,
     is_leakproof: false,
 };
 const SAFE: ScalarProperties = ScalarProperties { failure: Failure::Never, ..UNKNOWN };
@@ -189,7 +186,7 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     (TIMEZONE, UNKNOWN.ignoring_settings()),
     (TIME_BUCKET, UNKNOWN.ignoring_settings()),
     // Its last argument names the zone of the session if it asks for that.
-    (BUCKET_OF_TIME, ScalarProperties { settings: Settings::ReadWithArgument(5), needs_newer_nodes: true, ..UNKNOWN }),
+    (BUCKET_OF_TIME, ScalarProperties { settings: Settings::ReadWithArgument(5), ..UNKNOWN }),
     // Strings and JSON
     ("btrim", LEAKPROOF),
     ("character_length", SAFE),
@@ -239,7 +236,6 @@ mod tests {
     #[test]
     fn a_function_of_machine_words_fails_as_its_plain_form_but_has_no_role() {
         let words = all().into_iter().find(|function| function.name() == "__numeric_/_words");
-        let expected = ScalarProperties { needs_newer_nodes: true, ..DIVISION };
-        assert_eq!(scalar(&words.unwrap()), expected);
+        assert_eq!(scalar(&words.unwrap()), DIVISION);
     }
 }

@@ -31,9 +31,9 @@ impl Draft<'_> {
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
             if !self.with_user_type(&table, &mut column, new.type_schema.as_ref())? {
                 column.column_type = self.in_table(id, &new.column_type, new.type_dialect)?;
-                column.second_digits = self.known_to_all(new.second_digits);
+                column.second_digits = new.second_digits;
             }
-            column.collation = self.collation(&column, new.collation.as_deref());
+            column.collation = kept_collation(&column, new.collation.as_deref());
             let is_temporary = table.database == DatabaseId::TEMPORARY;
             column.is_lenient = is_temporary && self.scope.dialect == model::Dialect::Cnosdb;
             if matches!(new.column_type, ColumnType::Native(_)) && !is_temporary {
@@ -78,29 +78,7 @@ impl Draft<'_> {
         self.save(table)
     }
 
-    /// Drops the digits of a second while a node runs that would not round to them.
-    fn known_to_all(&self, digits: Option<u8>) -> Option<u8> {
-        digits.filter(|_| self.is_upgraded())
-    }
-
-    /// Returns what is kept of a written collation. It changes no answer here, but may where a dump is restored.
-    fn collation(&self, column: &OrdinaryColumn, written: Option<&str>) -> Option<String> {
-        let is_kept = super::conversions::is_text(column.column_type.element())
-            && self.all_nodes_read(meta::Formats::COLLATIONS);
-        written.filter(|name| is_kept && *name != "default").map(str::to_owned)
-    }
-
-    pub(super) fn is_upgraded(&self) -> bool {
-        self.all_nodes_read(meta::Formats::HYPERTABLES)
-    }
-
-    /// Returns whether a version of the catalog is in use, or can be turned on.
-    pub(super) fn all_nodes_read(&self, needed: u32) -> bool {
-        let catalog = self.scope.catalog;
-        catalog.uses_formats(needed) || catalog.nodes().all(|node| node.reads.catalog >= needed)
-    }
-
-    /// Does [`Self::in_dialect`] for a column of a table. The timestamps of a hypertable are narrow.
+    /// Does [`in_dialect`] for a column of a table. The timestamps of a hypertable are narrow.
     fn in_table(
         &self,
         id: TableId,
@@ -110,43 +88,8 @@ impl Draft<'_> {
         let database = self.scope.catalog.database_by_id(self.get(id)?.database);
         let written =
             &super::conversions::built_in(written, database.map_or(&[], |own| &own.enums));
-        let meant = self.in_dialect(written, marked.unwrap_or(self.scope.dialect))?;
+        let meant = in_dialect(written, marked.unwrap_or(self.scope.dialect));
         Ok(if self.get(id)?.hypertable().is_some() { self.field_type(id, &meant)? } else { meant })
-    }
-
-    /// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
-    /// Timestamps are wide there.
-    pub(super) fn in_dialect(
-        &self,
-        written: &ColumnType,
-        dialect: model::Dialect,
-    ) -> Result<ColumnType> {
-        let widens = dialect == model::Dialect::Postgresql;
-        match written {
-            ColumnType::Timestamp if widens => self.in_dialect(&ColumnType::WideTimestamp, dialect),
-            ColumnType::TimestampTz if widens => {
-                self.in_dialect(&ColumnType::WideTimestampTz, dialect)
-            }
-            ColumnType::WideTimestamp | ColumnType::WideTimestampTz if !self.is_upgraded() => {
-                Ok(written.narrow())
-            }
-            ColumnType::Array(element) if element.enum_type().is_some() && !self.is_upgraded() => {
-                Err(Error::unsupported("an array of enums while some nodes run an older version")
-                    .hint("upgrade all nodes, or declare text[]"))
-            }
-            ColumnType::Array(element) => {
-                Ok(ColumnType::Array(Box::new(self.in_dialect(element, dialect)?)))
-            }
-            ColumnType::Numeric(None) if widens => {
-                self.in_dialect(&ColumnType::FreeNumeric(None), dialect)
-            }
-            ColumnType::FreeNumeric(_) if !self.is_upgraded() => {
-                let what = format!("type {} while some nodes run an older version", written.sql());
-                Err(Error::unsupported(what)
-                    .hint("upgrade all nodes, or declare at most 38 digits"))
-            }
-            other => Ok(other.clone()),
-        }
     }
 
     fn default(
@@ -256,13 +199,13 @@ impl Draft<'_> {
         let mut column = OrdinaryColumn {
             column_type: change.column_type.clone(),
             domain: None,
-            second_digits: self.known_to_all(change.second_digits),
+            second_digits: change.second_digits,
             ..old.clone()
         };
         if !self.with_user_type(&table, &mut column, change.type_schema.as_ref())? {
             column.column_type = self.in_table(id, &change.column_type, None)?;
         }
-        column.collation = self.collation(&column, change.collation.as_deref());
+        column.collation = kept_collation(&column, change.collation.as_deref());
         self.renew_domain_checks(&mut table, &column)?;
         let (to, using) = (&column.column_type.clone(), change.using.as_deref());
         if let Some(other) = generated_from(&table, &old.name) {
@@ -298,9 +241,7 @@ impl Draft<'_> {
             .into_iter()
             .filter(|(text, _)| names_column(text, &old.name));
         let dialects: Vec<_> = readers.map(|(text, _)| unmarked(text).0).collect();
-        let widens = is_wider(&old.column_type, to)
-            && self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
-            && dialects.is_empty();
+        let widens = is_wider(&old.column_type, to) && dialects.is_empty();
         let stays = !rounds
             && keeps_values(&old.column_type, to)
             && (discriminant(&old.column_type) == discriminant(to)
@@ -410,6 +351,25 @@ impl Draft<'_> {
         )?;
         sequences.into_iter().try_for_each(|sequence| self.drop_sequence(sequence, cascade))
     }
+}
+
+/// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
+/// Timestamps are wide there.
+pub(super) fn in_dialect(written: &ColumnType, dialect: model::Dialect) -> ColumnType {
+    let widens = dialect == model::Dialect::Postgresql;
+    match written {
+        ColumnType::Timestamp if widens => ColumnType::WideTimestamp,
+        ColumnType::TimestampTz if widens => ColumnType::WideTimestampTz,
+        ColumnType::Numeric(None) if widens => ColumnType::FreeNumeric(None),
+        ColumnType::Array(element) => ColumnType::Array(Box::new(in_dialect(element, dialect))),
+        other => other.clone(),
+    }
+}
+
+/// Returns what is kept of a written collation. It changes no answer here, but may where a dump is restored.
+fn kept_collation(column: &OrdinaryColumn, written: Option<&str>) -> Option<String> {
+    let is_kept = super::conversions::is_text(column.column_type.element());
+    written.filter(|name| is_kept && *name != "default").map(str::to_owned)
 }
 
 /// Returns a column without its default.

@@ -467,13 +467,11 @@ impl Draft<'_> {
             nulls_are_equal: new.nulls_are_equal && new.is_unique,
             ..Index::new(id, name, space, kind, keys)
         };
-        if self.all_nodes_read(meta::Formats::INDEX_OPTIONS) && new.method.is_none() {
+        if new.method.is_none() {
             index.classes = pattern_classes(&table, &index.keys, &new.classes);
         }
         let orders = new.keys.iter().map(|(_, order)| *order);
-        if self.scope.catalog.uses_formats(meta::Formats::HYPERTABLES)
-            && index.ordered_keys().map(|(_, order)| order).ne(orders.clone())
-        {
+        if index.ordered_keys().map(|(_, order)| order).ne(orders.clone()) {
             index.orders = orders.collect();
         }
         if !is_series {

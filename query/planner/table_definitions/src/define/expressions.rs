@@ -173,9 +173,7 @@ impl Draft<'_> {
         expression: &Expr,
         place: Place,
     ) -> Result<String> {
-        // Older nodes read every expression in `cnosdb`, and all must compute the same keys.
-        let usual = if self.is_upgraded() { self.scope.dialect } else { Dialect::Cnosdb };
-        let dialect = split_dialect(expression).0.unwrap_or(usual);
+        let dialect = split_dialect(expression).0.unwrap_or(self.scope.dialect);
         let mut expression = unnested(expression).clone();
         change_expressions(&mut expression, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part
@@ -235,7 +233,7 @@ impl Draft<'_> {
                 value = cast_to(value, read_type(&own.sql())?);
             }
         }
-        let instants = Instants { table, is_upgraded: self.is_upgraded() };
+        let instants = Instants { table };
         let parts =
             instants.doubtful_parts(if keeps_instant { &value } else { expression }, keeps_instant);
         // 0.2.0 takes an index of a date or a text AT TIME ZONE.

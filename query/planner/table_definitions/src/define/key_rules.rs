@@ -2,9 +2,8 @@
 //!
 //! Invariant: the rules of an index change only together with its space, so all its entries follow them.
 
-use meta::Formats;
+use model::Dialect;
 use model::ordinary::{ColumnType, Index, KeyRules, KeySettings};
-use model::{DatabaseId, Dialect};
 use sql::dialect_marks::unmarked;
 use sql::statement::ordinary::{ObjectKind, ReindexCause};
 use values::error::Result;
@@ -16,8 +15,8 @@ use super::expressions::columns_named;
 const WORDS_OF_TIMES: [&str; 4] = ["date", "time", "interval", "to_"];
 
 impl Draft<'_> {
-    /// Returns the rules for an index that is built now. It has none without expressions, or while
-    /// older nodes would drop them. Unless settings are `given`, it takes those of the session.
+    /// Returns the rules for an index that is built now. It has none without expressions.
+    /// Unless settings are `given`, it takes those of the session.
     pub(super) fn key_rules(
         &self,
         table: &Table,
@@ -25,14 +24,10 @@ impl Draft<'_> {
         given: Option<KeySettings>,
     ) -> Option<Box<KeyRules>> {
         index.expressions().next()?;
-        let is_in_use = |version: &u32| {
-            table.database == DatabaseId::TEMPORARY || self.scope.catalog.uses_formats(*version)
-        };
-        let version = (Formats::KEY_RULES..=Formats::OWN.catalog).rfind(is_in_use)?;
         let is_affected = index.expressions().any(|text| may_follow_settings(table, text));
         let settings = given.or_else(|| is_affected.then(|| self.scope.settings.clone()));
         let settings = settings.unwrap_or_default();
-        Some(Box::new(KeyRules { version, settings, has_duplicates: false }))
+        Some(Box::new(KeyRules { version: KeyRules::VERSION, settings, has_duplicates: false }))
     }
 
     /// Gives an index, or all of a table, a new space. Only ordinary tables have entries to compute.
@@ -48,8 +43,7 @@ impl Draft<'_> {
         }
         let is_meant = |index: &Index| {
             (kind == ObjectKind::Table || Some(&index.name) == name.last())
-                && (cause == ReindexCause::Statement
-                    || index.is_older_than(Formats::FUNCTION_RESULTS))
+                && (cause == ReindexCause::Statement || index.is_outdated())
         };
         let old = self.table(id)?;
         let mut table = old.clone();

@@ -15,8 +15,6 @@ use super::expressions::{arguments, column_named, each_part, function_name, unne
 /// The instants within expressions over a table.
 pub(super) struct Instants<'a> {
     pub(super) table: &'a Table,
-    /// Whether no node of 0.2.0 runs, which might compute other keys of instants and their differences.
-    pub(super) is_upgraded: bool,
 }
 
 impl Instants<'_> {
@@ -58,7 +56,7 @@ impl Instants<'_> {
             | Expr::IsNotDistinctFrom(left, right) => vec![left, right],
             // A literal without a type might be an interval.
             Expr::BinaryOp { left, op: Minus, right }
-                if self.is_upgraded && literal_text(unnested(right)).is_none() =>
+                if literal_text(unnested(right)).is_none() =>
             {
                 vec![left, right]
             }
@@ -90,7 +88,6 @@ impl Instants<'_> {
         };
         let choices = match part {
             _ if is_absolute(part) || self.column_type(part).is_some_and(is_instant) => Vec::new(),
-            _ if !self.is_upgraded => return None,
             _ if converted(part).is_some_and(is_local) => Vec::new(),
             Expr::Function(call) => {
                 match (function_name(call).as_str(), arguments(call)?.as_slice()) {

@@ -46,7 +46,7 @@ impl Draft<'_> {
         let Some((value, _)) = found.domain() else {
             let own = ColumnType::Enum(Box::new(found));
             column.column_type =
-                self.in_dialect(&own.with_dimensions(dimensions), self.scope.dialect)?;
+                super::columns::in_dialect(&own.with_dimensions(dimensions), self.scope.dialect);
             return Ok(true);
         };
         if dimensions > 0 {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use meta::{AlterTable, COMMANDS_MAX, Command, Database, Formats, NewColumn};
+use meta::{AlterTable, COMMANDS_MAX, Command, Database, NewColumn};
 use model::{Codec, ColumnKind, sqlstate};
 use session::Session;
 use sql::fragment::Fragment;
@@ -33,9 +33,6 @@ pub(super) async fn prepare(
             format!("table \"{}\" or its column \"{}\" does not exist", sent.name, first.name);
         return Err(refusal(message)
             .hint("the database has STRICT_WRITE: tables and columns are made by SQL"));
-    }
-    if !session.database().cluster().enable_formats(Formats::CHANGES).await {
-        return Err(refusal("receiving changes needs all nodes to run this version".to_owned()));
     }
     let name = Fragment::dotted([&database.name, &sent.name]);
     match table {

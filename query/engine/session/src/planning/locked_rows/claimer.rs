@@ -78,9 +78,9 @@ impl<'a> Claimer<'a> {
                 other => other,
             };
             let is_known = table.as_ref().is_some_and(|table| table.is_series());
-            let Some(table) = table.filter(|table| {
-                table.ordinary().is_some() || (is_known && session.locks_all_rows())
-            }) else {
+            let Some(table) = table
+                .filter(|table| table.ordinary().is_some() || (is_known && session.is_strict()))
+            else {
                 if !is_known && session.view_named(&locked.name).is_none() {
                     session.user_table(&locked.name)?;
                 }

@@ -148,7 +148,7 @@ impl<'a> ClaimedTable<'a> {
         let is_noted = self.table.is_series() && session.is_in_block();
         if !(has_snapshot || is_noted)
             || rows.is_empty()
-            || !session.locks_all_rows()
+            || !session.is_strict()
             || session.fixed_now_ns().is_some()
         {
             return Ok(());

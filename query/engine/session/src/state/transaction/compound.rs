@@ -45,18 +45,14 @@ impl Drop for Entered<'_> {
 }
 
 impl Compound {
-    /// Starts a statement in the open transaction.
-    ///
-    /// # Errors
-    /// 0A000 while some nodes have no transactions.
+    /// Starts a statement in the open transaction, after [`Session::start_holding`].
     pub async fn begin(
         session: &Session,
         query: &ast::Query,
         parts_count: usize,
     ) -> Result<Arc<Self>> {
         let Some((held, rows)) = session.held().zip(session.row_changes()) else {
-            return Err(Error::unsupported("this statement while the cluster has no transactions")
-                .hint("look at SHOW NODES"));
+            return Err(Error::internal("no transaction is open"));
         };
         session.take_snapshot().await?;
         let has_snapshot = session.transaction.lock().snapshot.is_some();

@@ -3,7 +3,6 @@
 //! Databases, tenants and users are created at once even in a transaction, because buckets and later commands need
 //! their ids. A rollback drops them again.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use execution::storage_error::storage_error;
@@ -62,35 +61,10 @@ impl Session {
     pub fn submit_all(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<()>> {
         use Command::{CreateDatabase, CreateTenant, CreateUser};
         Box::pin(async move {
-            let (own, mut commands): (Vec<_>, Vec<_>) =
+            let (own, commands): (Vec<_>, Vec<_>) =
                 commands.into_iter().partition(Temporary::takes);
-            let keeps_object_id =
-                |command: &Command| matches!(command, Command::KeepObjectId { .. });
-            if commands.iter().any(keeps_object_id)
-                && !self.database.cluster().enable_formats(meta::Formats::OBJECT_IDS).await
-            {
-                // Older nodes cannot apply the command, so the table gets the OID of its new storage.
-                commands.retain(|command| !keeps_object_id(command));
-            }
             for command in &commands {
                 runtime::access::check_new_member(&self.catalog(), self.identity(), command)?;
-            }
-            if commands.iter().any(gives_name_with_slash) {
-                self.check_all_read(|reads| reads.catalog >= meta::Formats::SLASHES).await?;
-            }
-            if may_exceed_tags(&self.catalog(), &commands) {
-                // If older nodes prevent it, the catalog refuses the tag that is one too many.
-                self.database.cluster().enable_formats(meta::Formats::MANY_TAGS).await;
-            }
-            if self.catalog().may_need_higher_limits(&commands) {
-                self.database.cluster().enable_formats(meta::Formats::HIGHER_LIMITS).await;
-            }
-            if self.catalog().would_split_rows(self.identity().tenant, &commands) {
-                self.database.cluster().enable_formats(meta::Formats::SPLIT_ROWS).await;
-            }
-            if commands.iter().any(defines_retention_policy) {
-                let needed = meta::Formats::RETENTION_POLICIES;
-                self.check_all_read(|reads| reads.catalog >= needed).await?;
             }
             let warnings = self.warnings_of_views(&commands);
             let is_alone = commands.len() == 1;
@@ -180,28 +154,7 @@ impl Session {
 
     /// Creates a schedule; its first run is due after now. The caller checks the rights.
     pub async fn create_schedule(&self, definition: meta::ScheduleDefinition) -> Result<()> {
-        self.check_all_read(|reads| reads.catalog >= meta::Formats::SCHEDULES).await?;
         self.submit_all(vec![Command::CreateSchedule { definition, now: self.now_ns() }]).await
-    }
-
-    /// Refuses what a node of an older version would not read.
-    pub async fn check_all_read(&self, reads: impl Fn(meta::Formats) -> bool) -> Result<()> {
-        let catalog = self.catalog();
-        // No older node is listed then, so a node that is down holds nothing up.
-        let are_upgraded = (1..=meta::Formats::OWN.catalog).any(|version| {
-            catalog.uses_formats(version) && reads(meta::Formats { catalog: version })
-        });
-        if are_upgraded || catalog.nodes().count() < 2 {
-            return Ok(());
-        }
-        let (_, reports) = self.database().meta().nodes().await.map_err(storage_error)?;
-        match reports.iter().find(|report| !reads(report.load.reads)) {
-            None => Ok(()),
-            Some(report) => {
-                let message = format!("node {} does not say that it reads this", report.node);
-                Err(Error::new("55000", message).hint("start it, in the version of the others"))
-            }
-        }
     }
 
     /// Applies all commands or none to the shared catalog.
@@ -304,47 +257,5 @@ impl Created {
             }
             Self::User(user) => Some(Command::DropUser { user }),
         }
-    }
-}
-
-/// Older nodes refuse such a command, so that their catalog would differ from that of the others.
-fn gives_name_with_slash(command: &Command) -> bool {
-    use meta::AlterTable::{Add, Rename, RenameColumn};
-    match command {
-        Command::CreateTable { name, columns, .. } => {
-            name.contains('/') || columns.iter().any(|column| column.name.contains('/'))
-        }
-        Command::CreateView { name, .. }
-        | Command::AlterTable {
-            change: Add(meta::NewColumn { name, .. }) | Rename(name) | RenameColumn { to: name, .. },
-            ..
-        } => name.contains('/'),
-        _ => false,
-    }
-}
-
-/// Returns whether commands give a table more tags than older nodes allow.
-fn may_exceed_tags(catalog: &Catalog, commands: &[Command]) -> bool {
-    use model::ColumnKind::Tag;
-    use model::schema::TAGS_MAX;
-    let mut counts = HashMap::new();
-    commands.iter().any(|command| match command {
-        Command::CreateTable { columns, .. } => {
-            columns.iter().filter(|column| column.kind == Tag).count() > TAGS_MAX
-        }
-        Command::AlterTable { table, change: meta::AlterTable::Add(new) } if new.kind == Tag => {
-            let stored = || catalog.table_by_id(*table).map_or(0, |table| table.tags().count());
-            let count = counts.entry(*table).or_insert_with(stored);
-            *count += 1;
-            *count > TAGS_MAX
-        }
-        _ => false,
-    })
-}
-
-fn defines_retention_policy(command: &Command) -> bool {
-    match command {
-        Command::CreateDatabase { name, .. } => name.contains('/'),
-        other => matches!(other, Command::DefineRetention { .. }),
     }
 }

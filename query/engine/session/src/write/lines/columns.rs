@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, Formats, NewColumn};
+use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn};
 use model::{Codec, ColumnKind, RowBatch, TableSchema};
 use values::error::{Error, Result};
 
@@ -23,21 +23,7 @@ pub(super) async fn grown_tables(
 ) -> Result<Vec<Arc<TableSchema>>> {
     for _ in 0..ATTEMPTS {
         let catalog = session.database().catalog();
-        let mut commands = match changes(session, &catalog, database, batches) {
-            // A single server turns a version of the catalog on only when it needs it.
-            Err(error)
-                if error.sqlstate == sqlstate::INVALID_PARAMETER_VALUE
-                    && !catalog.uses_formats(Formats::HIGHER_LIMITS)
-                    && session
-                        .database()
-                        .cluster()
-                        .enable_formats(Formats::HIGHER_LIMITS)
-                        .await =>
-            {
-                continue;
-            }
-            commands => commands?,
-        };
+        let mut commands = changes(session, &catalog, database, batches)?;
         if commands.is_empty() {
             let table = |batch: &&RowBatch| {
                 let table = catalog.table(database.id, &batch.table).map(Arc::clone);

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use meta::{Command, Database, DatabaseChange, Formats, View};
+use meta::{Command, Database, DatabaseChange, View};
 use model::size::bytes_in_words;
 use model::sqlstate;
 use session::Session;
 use session::state::notice::Notice;
 use values::error::{Error, Result};
 
-use crate::nodes::require_formats;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
 
@@ -23,7 +22,6 @@ pub(super) async fn set_max_size(
     if bytes == before {
         return Ok(Output::Done("ALTER DATABASE"));
     }
-    require_formats(session, Formats::QUOTAS, "MAX_SIZE").await?;
     let catalog = session.catalog();
     if let Some(copy) = catalog.keeping_copies(database).first().filter(|_| bytes.is_some()) {
         return Err(keeping_copy_error(database)
@@ -54,7 +52,6 @@ pub(super) async fn set_max_future(
     ns: Option<i64>,
 ) -> Result<Output> {
     if ns != database.options.max_future_ns {
-        require_formats(session, Formats::QUOTAS, "MAX_FUTURE").await?;
         let change = DatabaseChange::MaxFuture(ns);
         session.submit_all(vec![Command::AlterDatabase { database: database.id, change }]).await?;
     }

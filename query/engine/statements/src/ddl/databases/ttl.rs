@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use catalog::descriptions::time_text;
 use catalog::uses::read_through;
-use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, Formats, States, View};
+use meta::{Bucket, Catalog, Command, Database, DatabaseChange, Excerpt, States, View};
 use model::time::DAY_NS;
 use model::time::SECOND_NS;
 use model::time::{Span, exact_span};
@@ -40,9 +40,8 @@ pub(crate) async fn submit_with_ttl(
     if ttl >= database.options.ttl || catalog.buckets(database.id, TimeRange::ALL).is_empty() {
         return session.submit_all(commands).await;
     }
-    let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
     let change = DatabaseChange::TtlGrace(database.grace_for(database.options.ttl, now));
-    commands.extend(has_grace.then_some(Command::AlterDatabase { database: database.id, change }));
+    commands.push(Command::AlterDatabase { database: database.id, change });
     session.submit_all(commands).await?;
     let expired = between(oldest(database.options.ttl, now), oldest(ttl, now));
     if expired.is_empty() || catalog.buckets(database.id, expired).is_empty() {
@@ -53,14 +52,14 @@ pub(crate) async fn submit_with_ttl(
         false => "expire",
     };
     let (name, rows) = (&database.name, rows_past(ttl, now));
-    warn(session, format!("in database \"{name}\", {rows} {rest}. {}", way_back(has_grace, undo)));
+    warn(session, format!("in database \"{name}\", {rows} {rest}. {}", way_back(undo)));
     Box::pin(warn_of_views(session, &catalog, database, ttl)).await;
     Ok(())
 }
 
 /// Starts a grace period for each restored database whose backup has rows that have expired since it was taken.
 /// Returns the warnings for the time after the commit.
-pub(crate) async fn protect_restored(
+pub(crate) fn protect_restored(
     session: &Session,
     excerpt: &mut Excerpt,
     taken_ns: i64,
@@ -74,9 +73,8 @@ pub(crate) async fn protect_restored(
         if !has_times(&excerpt.buckets, database.id, expired) {
             continue;
         }
-        let has_grace = session.database().cluster().enable_formats(Formats::TTL_GRACE).await;
-        database.ttl_grace = has_grace.then(|| database.grace_for(Span::Infinite, now));
-        let way_back = way_back(has_grace, &set_ttl_statement(session, database, Span::Infinite));
+        database.ttl_grace = Some(database.grace_for(Span::Infinite, now));
+        let way_back = way_back(&set_ttl_statement(session, database, Span::Infinite));
         let (name, rows) = (&database.name, rows_past(ttl, now));
         let (seen, lost) = match database.options.downsample.longest() > Some(ttl) {
             true => (
@@ -89,7 +87,7 @@ pub(crate) async fn protect_restored(
             "in database \"{name}\", restored {rows} are past the TTL, and {seen}. {way_back}{lost}"
         ));
     }
-    warnings.extend(crate::expiry::protect_restored(session, excerpt).await);
+    warnings.extend(crate::expiry::protect_restored(session, excerpt));
     warnings
 }
 
@@ -143,15 +141,10 @@ fn rows_past(ttl: Span, now: i64) -> String {
     format!("rows older than {} (before {edge} UTC)", in_words(ttl))
 }
 
-fn way_back(has_grace: bool, undo: &str) -> String {
-    match has_grace {
-        true => format!(
-            "For one day, {undo} brings them back, unless COMPACT DATABASE or a filling disk removes them first"
-        ),
-        false => format!(
-            "They are removed for good within a minute or two, because not all nodes are upgraded: until then, {undo} brings them back"
-        ),
-    }
+fn way_back(undo: &str) -> String {
+    format!(
+        "For one day, {undo} brings them back, unless COMPACT DATABASE or a filling disk removes them first"
+    )
 }
 
 /// Spells a duration so that minutes cannot be taken for months.

@@ -52,7 +52,7 @@ pub(super) async fn move_table(
     for id in &moved {
         ids.push((*id, session.reserve_ids(1).await?));
     }
-    session.start_holding().await?;
+    session.start_holding()?;
     // COMMIT would not find the table that these checks are for.
     Box::pin(check_deferred(session)).await?;
     if old.is_series() {

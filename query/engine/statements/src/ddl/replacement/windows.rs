@@ -10,7 +10,7 @@ use cluster::{has_windows, stored_scales};
 use datafusion::common::ScalarValue;
 use execution::storage_error::storage_error;
 use futures::TryStreamExt;
-use meta::{Command, ExpiryCommand, Formats, States};
+use meta::{Command, ExpiryCommand, States};
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::{TableId, sqlstate};
 use session::Session;
@@ -32,17 +32,16 @@ pub(super) async fn keep(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result
     if !old.is_series() || !outlives_rows(session, old) {
         return Ok(None);
     }
-    let refusal = |which: &str| {
-        Error::unsupported(format!("copying the rows of \"{}\", which {which},", old.name))
-            .hint("create another table, and fill it with INSERT … SELECT")
-    };
     let stored = committed_table(session, old).map_or(old.id, |table| table.id);
     let is_own_set = |states: &States| matches!(states, States::Set(table, _) if *table == stored);
     if downsampled_states(&session.catalog(), old.database).iter().any(is_own_set) {
-        return Err(refusal("has downsampled windows of a materialized view"));
-    }
-    if !cluster.enable_formats(Formats::EXPIRY).await {
-        return Err(refusal("may have downsampled times").hint("upgrade all nodes first"));
+        let what = format!(
+            "copying the rows of \"{}\", which has downsampled windows of a materialized view,",
+            old.name
+        );
+        return Err(
+            Error::unsupported(what).hint("create another table, and fill it with INSERT … SELECT")
+        );
     }
     if keeps_windows(rewrite) {
         check_digits(session, rewrite).await?;
