@@ -89,7 +89,6 @@ impl BatchOptions {
         }
         if let Some(path) = &self.output {
             shell.output.redirect(path)?;
-            shell.variables.are_enabled = true;
         }
         Ok(shell)
     }
@@ -102,10 +101,7 @@ impl BatchOptions {
         let files = places("file").zip(&self.file).map(|(at, path)| (at, true, path.as_str()));
         let mut scripts = Vec::from_iter(commands.chain(files));
         scripts.extend(scripts.is_empty().then_some((0, true, "-")));
-        // Released command lines run each -c before the first -f.
-        if shell.variables.are_enabled || self.single_transaction {
-            scripts.sort_unstable();
-        }
+        scripts.sort_unstable();
         if self.is_like_psql() {
             crate::interrupt::listen();
             tokio::spawn(crate::script::exit_if_interrupted_while_reading());

@@ -66,7 +66,6 @@ impl Shell {
             restriction: None,
             nested_scripts: 0,
         };
-        shell.variables.are_enabled = is_like_psql;
         shell.variables.note("AUTOCOMMIT", "on");
         shell.variables.note("ON_ERROR_STOP", "on");
         shell.note_connection();
@@ -201,12 +200,10 @@ impl Shell {
                     return self.scripting(name, rest, script).await;
                 }
                 let literal = rest.trim().trim_end_matches(';');
-                let reads_quotes = self.variables.are_enabled || self.is_interactive;
-                let arguments = match reads_quotes && !TAKE_LINE.contains(&name) {
-                    true => {
-                        self.variables.arguments(if name == "echo" { rest } else { literal })?
-                    }
-                    false => vec![literal.to_owned()],
+                let arguments = match name {
+                    _ if TAKE_LINE.contains(&name) => vec![literal.to_owned()],
+                    "echo" => self.variables.arguments(rest)?,
+                    _ => self.variables.arguments(literal)?,
                 };
                 self.command(name, &arguments.join(" "), script).await
             }
@@ -222,11 +219,11 @@ impl Shell {
             "watch" => self.watch(rest).await?,
             "plot" => self.plot().await?,
             "format" | "x" | "timing" | "pager" => self.switch(name, rest)?,
-            "o" | "out" if rest.starts_with('|') && self.variables.are_enabled => {
+            "o" | "out" if rest.starts_with('|') => {
                 return Err("usage: \\o [FILE]".to_owned());
             }
             "o" | "out" => self.output.redirect(rest)?,
-            "echo" => match rest.strip_prefix("-n ").filter(|_| self.variables.are_enabled) {
+            "echo" => match rest.strip_prefix("-n ") {
                 Some(text) => Output::default().write(text)?,
                 None => print_line(rest),
             },
@@ -281,7 +278,7 @@ impl Shell {
     /// Runs the last statement again, perhaps into a file.
     async fn again(&mut self, is_expanded: bool, path: &str) -> Result<(), String> {
         let (last, was_expanded, mut earlier) = (self.last()?, self.style.is_expanded, None);
-        if !path.is_empty() && (self.variables.are_enabled || self.is_interactive) {
+        if !path.is_empty() {
             if path.starts_with(['(', '|']) {
                 return Err("usage: \\g [FILE]".to_owned());
             }

@@ -7,7 +7,7 @@ use crate::variables::{Variables, end_of_arguments};
 const TAKE_QUERY: [&str; 7] = ["g", "gx", "gdesc", "gexec", "gset", "plot", "watch"];
 /// Commands that read the rest of their line in their own way.
 pub(crate) const TAKE_LINE: [&str; 6] = ["!", "change_tenant", "copy", "h", "help", "import"];
-/// Commands whose arguments are always read as psql reads them.
+/// The commands for variables, conditions and the form of the output.
 pub(crate) const SCRIPTING: [&str; 17] = [
     "a",
     "elif",
@@ -107,7 +107,7 @@ impl Buffer {
                     return Some(Piece::Statement(statement));
                 }
                 Scanned::Command(at) => {
-                    let command = self.cut_command(at, variables.are_enabled);
+                    let command = self.cut_command(at);
                     let mut query = String::new();
                     if TAKE_QUERY.contains(&split_command(&command).0) {
                         self.left()[..at].trim().clone_into(&mut query);
@@ -140,15 +140,14 @@ impl Buffer {
             skipped.trim_end_matches(char::is_alphanumeric).len()
         };
         self.text.drain(start..start + length);
-        is_command.then(|| self.cut_command(self.seen.at, true))
+        is_command.then(|| self.cut_command(self.seen.at))
     }
 
     /// Removes the command at a place. As in psql, a backslash may end it, and two lead back to SQL.
-    fn cut_command(&mut self, at: usize, is_like_psql: bool) -> String {
+    fn cut_command(&mut self, at: usize) -> String {
         let line = self.left()[at + 1..].split('\n').next().unwrap_or_default();
         let name = split_command(line).0;
-        let has_arguments =
-            (is_like_psql || SCRIPTING.contains(&name)) && !TAKE_LINE.contains(&name);
+        let has_arguments = !TAKE_LINE.contains(&name);
         let (command, rest) =
             line.split_at(if has_arguments { end_of_arguments(line) } else { line.len() });
         let length = 1 + command.len() + if rest.starts_with(r"\\") { 2 } else { 0 };

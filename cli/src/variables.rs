@@ -13,9 +13,6 @@ const SWITCHES: [&str; 3] = ["AUTOCOMMIT", "ON_ERROR_STOP", "QUIET"];
 #[derive(Default)]
 pub(crate) struct Variables {
     values: BTreeMap<String, String>,
-    /// Whether anything of psql's was used. Until then, colons and the arguments of commands are
-    /// taken literally, as released scripts expect.
-    pub(crate) are_enabled: bool,
 }
 
 impl Variables {
@@ -23,7 +20,6 @@ impl Variables {
         if name.is_empty() || !name.chars().all(is_in_name) {
             return Err(format!("invalid variable name: \"{name}\""));
         }
-        self.are_enabled = true;
         match value {
             Some(value) if name == "ON_ERROR_ROLLBACK" && boolean(name, value) == Ok(true) => {
                 return Err("ON_ERROR_ROLLBACK is not supported; use SAVEPOINT".to_owned());
@@ -66,7 +62,7 @@ impl Variables {
         let (open, close) = forms.into_iter().find(|(open, _)| text.starts_with(open))?;
         let name = text[open.len()..].split(|c| !is_in_name(c)).next()?;
         let rest = text[open.len() + name.len()..].strip_prefix(close)?;
-        let value = self.values.get(name).filter(|_| self.are_enabled);
+        let value = self.values.get(name);
         let expanded = match open {
             "'" => quote(value?),
             "\"" => quoting::name(value?),

@@ -20,7 +20,7 @@ class Tour(unittest.TestCase):
         prompt.type("CREATE TENANT acme WITH (comment = 'a customer', max_series = 1000, object_config max_databases = 3);", "CREATE TENANT\r")
         prompt.type("\\tenants", "a customer", "max_series = 1000", "max_databases = 3")
         prompt.type("\\nodes", "(3 rows)")
-        pathlib.Path(cluster.folder, "two words.sql").write_text("\\echo it's read")
+        pathlib.Path(cluster.folder, "two words.sql").write_text("\\echo 'it''s' read")
         prompt.type("\\i 'two words.sql'", "it's read")
         prompt.type("\\c acme")
         prompt.type("CREATE DATABASE plant WITH (ttl = '200y', shard = 2, replica = 3); USE plant;", "CREATE DATABASE\r")

@@ -115,10 +115,10 @@ class Clients(unittest.TestCase):
         self.cli("copy", "-f", "dump.sql")
         self.assertEqual(self.cli("copy", "-Atc", "SELECT * FROM total, meters WHERE id = 2"), "20000|2|Zürich | 2\n")
 
-    def test_released_scripts_keep_their_output(self):
-        script = "\\echo 'a'  :USER \\n\nCREATE DATABASE ready;\n\\format csv\nSELECT current_setting('timezone') AS zone, '' AS e;"
-        self.assertEqual(self.cli(typed=script), "'a'  :USER \\n\nOK, 0 rows\nzone,e\nUTC,\"\"\n")
-        self.assertEqual(self.cli("-f", "-", "-c", "\\echo 1", typed="\\echo 2"), "1\n2\n")
+    def test_commands_are_read_as_in_psql_without_any_of_its_flags(self):
+        script = "\\echo 'a  b'  :USER \\echo c\n\\x off\nCREATE DATABASE ready;\n\\format csv\nSELECT current_setting('timezone') AS zone, '' AS e;"
+        self.assertEqual(self.cli(typed=script), 'a  b root\nc\nExpanded display is off.\nOK, 0 rows\nzone,e\nUTC,""\n')
+        self.assertEqual(self.cli("-f", "-", "-c", "\\echo 1", typed="\\echo 2"), "2\n1\n")
         self.assertEqual(self.cli("ready", typed="SELECT 1"), "")
         self.assertEqual(self.call(self.node.cli, "-d", "", "-c", "SELECT 1").returncode, 2)
 

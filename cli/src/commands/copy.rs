@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::Shell;
 use crate::client::{COPY_BYTES, until_interrupted};
-use crate::output::{Output, print_line};
+use crate::output::print_line;
 use crate::script::Script;
 use crate::tokens::{begins_with, words};
 
@@ -83,10 +83,8 @@ impl Shell {
     }
 
     pub(super) async fn copy_to_output(&self, statement: &str) -> Result<(), String> {
-        let stdout = Output::default();
-        let output = if self.variables.are_enabled { &self.output } else { &stdout };
         self.client
-            .copy_out(statement.trim_end_matches(';'), || Ok(output.sink()), false)
+            .copy_out(statement.trim_end_matches(';'), || Ok(self.output.sink()), false)
             .await
             .map(drop)
     }

@@ -19,9 +19,7 @@ impl Shell {
                 return Ok(());
             }
         };
-        // Released scripts toggle, whatever follows.
-        let has_value = !value.is_empty() && (self.variables.are_enabled || self.is_interactive);
-        let state = turn(switch, name, has_value.then_some(value))?;
+        let state = turn(switch, name, Some(value).filter(|value| !value.is_empty()))?;
         self.inform(format_args!("{subject} is {state}."));
         Ok(())
     }

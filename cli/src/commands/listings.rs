@@ -36,13 +36,7 @@ impl Shell {
         match (plain, pattern) {
             ("l" | "list" | "dn", _) => self.statement("SHOW DATABASES").await,
             ("dt", _) if name == "dt+" || !pattern.is_empty() || self.is_interactive => {
-                match self.statement(&tables(pattern, name == "dt+")).await {
-                    // A server before 0.4.0 knows no kinds.
-                    Err(message) if message.starts_with("ERROR:  42") => {
-                        self.statement("SHOW TABLES").await
-                    }
-                    listed => listed,
-                }
+                self.statement(&tables(pattern, name == "dt+")).await
             }
             ("dt", _) | ("d", "") => self.statement("SHOW TABLES").await,
             ("d", table) if self.is_interactive => self.describe(table).await,

@@ -15,7 +15,6 @@ impl Shell {
         rest: &str,
         script: &mut Script,
     ) -> Result<(), String> {
-        self.variables.are_enabled = true;
         if matches!(name, "if" | "elif" | "else" | "endif") {
             return self.branch(name, rest, script);
         }
