@@ -58,7 +58,5 @@ mod vnode_access;
 
 use std::time::Duration;
 
-/// The name of upkeep's messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::upkeep";
 /// A vnode nobody used for so long gets its idle compaction.
 const COLD: Duration = Duration::from_secs(120);

@@ -18,9 +18,6 @@ use crate::client::MetaClient;
 use crate::lease::CACHE;
 use crate::service::{META, MetaService, Request, Response, decode, encode};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "meta::node";
-
 /// The most voters; further members follow.
 const VOTERS_MAX: usize = 5;
 /// A silent voter keeps its vote if fewer would be left, because it adds to their safety when it returns.
@@ -63,7 +60,7 @@ pub(crate) async fn keep_votes(
         if service.leads()
             && let Err(error) = change_members(&service, &*transport, lost_after).await
         {
-            tracing::warn!(target: LOG_TARGET, %error, "the members that keep the catalog stay as they are for now");
+            tracing::warn!(%error, "the members that keep the catalog stay as they are for now");
         }
     }
 }
@@ -97,7 +94,7 @@ async fn change_members(
             let heir = members.iter().find(|one| one.answers && voters.contains(&one.id));
             return group.hand_over(heir.map_or(service.node.0, |heir| heir.id)).await;
         }
-        tracing::info!(target: LOG_TARGET, ?voters, "the members that keep the catalog change");
+        tracing::info!(?voters, "the members that keep the catalog change");
         group.set_voters(voters).await?;
     }
     let members = members_of(service, lost_after).into_iter();
@@ -114,13 +111,13 @@ async fn add_learners(group: &Group, catalog: &Catalog) -> replication::Result<(
     let mut added = Vec::new();
     for node in catalog.nodes().filter(|node| node.keeps_catalog()) {
         if members.iter().all(|one| one.node != node.id) {
-            tracing::info!(target: LOG_TARGET, node = %node.id, "a node begins to keep the catalog");
+            tracing::info!(node = %node.id, "a node begins to keep the catalog");
             group.add_learner(node.id.0, node.id).await?;
             added.push(group.wait_for_member(node.id.0, CATCH_UP_TIMEOUT));
         }
     }
     for error in join_all(added).await.into_iter().filter_map(Result::err) {
-        tracing::debug!(target: LOG_TARGET, %error, "a node gets its vote later");
+        tracing::debug!(%error, "a node gets its vote later");
     }
     Ok(())
 }

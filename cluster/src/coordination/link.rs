@@ -12,9 +12,6 @@ use crate::coordination::keeper::{Keeper, LOCKS, Request, Response};
 use crate::error::{Error, Result};
 use crate::rpc::{decode, encode};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::coordination::locks";
-
 /// How long one request to the keeper may take.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a statement waits for a keeper, and the pause between its attempts.
@@ -63,9 +60,7 @@ impl KeeperLink {
             () = Box::pin(self.here.meta.wait_for_other_leader(leader)) => return None,
         };
         let answer = answer.and_then(|answer| decode(&answer));
-        let logged = answer.inspect_err(
-            |error| tracing::debug!(target: LOG_TARGET, %error, "no answer about locks"),
-        );
+        let logged = answer.inspect_err(|error| tracing::debug!(%error, "no answer about locks"));
         Some((leader, logged.ok()?.0))
     }
 }

@@ -25,9 +25,6 @@ use crate::maintenance::{COLD, reclaim};
 use crate::replicas::vnodes::{HostedVnode, backdate_use, idle};
 use crate::rpc::{Response, done, not_answered};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::compaction";
-
 /// A vnode whose compaction failed is left alone for so long.
 const FAILURE_PAUSE: Duration = Duration::from_secs(300);
 
@@ -114,7 +111,7 @@ pub(super) async fn compact_due(cluster: Arc<Cluster>) {
                     compact_if_due(&cluster, &hosted, idle_request(&cluster, id), turn).await;
                 }
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, vnode = %id, %error, "not compacted")
+                    tracing::debug!(vnode = %id, %error, "not compacted")
                 }
             }
         }
@@ -233,7 +230,7 @@ async fn compact_if_due(
         && let Err(error) = cluster.compact_in_turn(hosted, request, turn).await
     {
         let vnode = hosted.replica.vnode.id().0;
-        tracing::error!(target: LOG_TARGET, vnode, %error, "compaction failed");
+        tracing::error!(vnode, %error, "compaction failed");
     }
 }
 
@@ -264,7 +261,7 @@ impl Cluster {
         match compacted.map_err(Error::internal)? {
             Ok(report) => {
                 if let Some(report) = &report {
-                    tracing::debug!(target: LOG_TARGET, vnode = %id, ?report, "compacted");
+                    tracing::debug!(vnode = %id, ?report, "compacted");
                 }
                 Ok(report.is_some())
             }
@@ -325,7 +322,7 @@ impl Cluster {
                 Step::Made => {}
                 Step::InUse => return Err(reclaim::in_use(vnode.id())),
                 Step::Done => {
-                    tracing::warn!(target: LOG_TARGET, vnode = %vnode.id(), "files are not merged, because the disk has no room for a copy");
+                    tracing::warn!(vnode = %vnode.id(), "files are not merged, because the disk has no room for a copy");
                     return Ok(());
                 }
             }

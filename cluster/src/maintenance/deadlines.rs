@@ -10,7 +10,6 @@ use meta::{Catalog, Command, Database};
 use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TenantId};
 
-use super::LOG_TARGET;
 use super::agenda::Agenda;
 use crate::Cluster;
 
@@ -55,7 +54,7 @@ impl Deadlines {
             let dropped = catalog.tenant_by_id(id).and_then(|it| Some((&it.name, it.drop_at?)));
             self.tenants.set(id, dropped.map(|(_, drop_at)| drop_at));
             if let Some((name, drop_at)) = dropped.filter(|(_, drop_at)| *drop_at <= now) {
-                tracing::info!(target: LOG_TARGET, tenant = name, "a dropped tenant's time is over");
+                tracing::info!(tenant = name, "a dropped tenant's time is over");
                 drop_for_good(cluster, &Command::DropHiddenTenant { tenant: id, drop_at }).await;
             }
         }
@@ -68,12 +67,12 @@ impl Deadlines {
             self.databases.set(id, found.and_then(|database| next_expiry(catalog, database, now)));
             let Some(database) = found else { continue };
             if let Some(drop_at) = database.drop_at.filter(|drop_at| *drop_at <= now) {
-                tracing::info!(target: LOG_TARGET, database = database.name, "a dropped database's time is over");
+                tracing::info!(database = database.name, "a dropped database's time is over");
                 drop_for_good(cluster, &Command::DropHiddenDatabase { database: id, drop_at })
                     .await;
             }
             if let Err(error) = cluster.expire_buckets(id).await {
-                tracing::warn!(target: LOG_TARGET, database = database.name, %error, "an expired bucket stays for now");
+                tracing::warn!(database = database.name, %error, "an expired bucket stays for now");
             }
         }
     }
@@ -91,7 +90,7 @@ impl Deadlines {
             };
             let create = Command::CreateBucket { database, time, nodes: Vec::new(), now };
             if let Err(error) = cluster.meta.submit(&create).await {
-                tracing::debug!(target: LOG_TARGET, %database, %error, "no bucket is made ahead");
+                tracing::debug!(%database, %error, "no bucket is made ahead");
             }
         }
     }
@@ -107,7 +106,7 @@ struct NextBucket {
 
 async fn drop_for_good(cluster: &Cluster, command: &Command) {
     if let Err(error) = cluster.meta.submit(command).await {
-        tracing::warn!(target: LOG_TARGET, %error, "what was dropped stays for now");
+        tracing::warn!(%error, "what was dropped stays for now");
     }
 }
 

@@ -10,7 +10,6 @@ use meta::{Catalog, ScheduleKind};
 use model::{DatabaseId, VnodeId};
 use tskv::wal::VnodeLog;
 
-use super::LOG_TARGET;
 use crate::Cluster;
 
 /// The first round of upkeep after this time syncs a deferred entry.
@@ -33,7 +32,7 @@ pub(super) fn is_due(cluster: &Cluster) -> bool {
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
     if let Err(error) = tokio::task::spawn_blocking(move || cluster.wal.write_deferred()).await {
-        tracing::error!(target: LOG_TARGET, %error, "deferred entries of the log are not synced");
+        tracing::error!(%error, "deferred entries of the log are not synced");
     }
 }
 

@@ -14,9 +14,6 @@ use tskv::disk::Disk;
 use crate::Cluster;
 use crate::error::{Error, Result};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::disk_space";
-
 /// The file in reserve.
 const RESERVE: &str = "reserve";
 /// It takes no more than this share of the disk.
@@ -65,7 +62,7 @@ pub fn make_room_to_start(disk: &dyn Disk, folder: &Path) {
     if disk.space(folder).is_some_and(|(free, _)| free < START_BYTES)
         && disk.remove(&folder.join(RESERVE)).is_ok()
     {
-        tracing::warn!(target: LOG_TARGET, "the disk is nearly full: the start uses its reserve");
+        tracing::warn!("the disk is nearly full: the start uses its reserve");
     }
 }
 
@@ -139,7 +136,7 @@ impl DiskSpace {
         match made {
             Ok(()) => self.has_reserve.store(true, Ordering::Release),
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, %error, "no bytes are in reserve");
+                tracing::debug!(%error, "no bytes are in reserve");
                 self.let_go();
             }
         }
@@ -149,7 +146,7 @@ impl DiskSpace {
     fn let_go(&self) {
         self.has_reserve.store(false, Ordering::Release);
         if let Err(error) = self.disk.remove(&self.folder.join(RESERVE)) {
-            tracing::debug!(target: LOG_TARGET, %error, "the reserve is gone already");
+            tracing::debug!(%error, "the reserve is gone already");
         }
     }
 }
@@ -173,13 +170,12 @@ impl Cluster {
                     self.signals.flush_wanted();
                     let free_mib = free >> 20;
                     tracing::error!(
-                        target: LOG_TARGET,
                         free_mib,
                         "the disk is full: rows are refused until there is space"
                     );
                 }
                 None => {
-                    tracing::info!(target: LOG_TARGET, "the disk has space again: rows are taken")
+                    tracing::info!("the disk has space again: rows are taken")
                 }
             }
         }
@@ -229,7 +225,7 @@ impl Cluster {
         if free >= bytes as u64 {
             return Ok(());
         }
-        tracing::debug!(target: LOG_TARGET, %vnode, "it stays in memory: the disk is full");
+        tracing::debug!(%vnode, "it stays in memory: the disk is full");
         Err(self.space.full(free))
     }
 }

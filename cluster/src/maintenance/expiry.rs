@@ -21,9 +21,6 @@ use crate::error::{Error, Result};
 use crate::maintenance::agenda::Agenda;
 use crate::replicas::waits::APPLY_TIMEOUT;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::expiry";
-
 /// The vnodes of this node that were found thin since it started, with the states they keep.
 #[derive(Debug, Default)]
 pub(crate) struct ThinVnodes(Mutex<HashMap<VnodeId, KeptStates>>);
@@ -97,7 +94,7 @@ impl Cluster {
             if bucket.thin.is_none() {
                 hold = hold.or_else(|| awaited_copy(&catalog, found, &bucket));
                 if let Some(reason) = hold.take_if(|_| needs_space) {
-                    tracing::warn!(target: LOG_TARGET, %database, reason, "the disk is filling, so a bucket expires");
+                    tracing::warn!(%database, reason, "the disk is filling, so a bucket expires");
                 }
                 // Not even a filling disk ends this wait, because the view has no other copy.
                 if hold.is_none() {
@@ -110,7 +107,7 @@ impl Cluster {
                     continue;
                 }
             }
-            tracing::info!(target: LOG_TARGET, %database, bucket = %bucket.id, ?expiry, "bucket expired");
+            tracing::info!(%database, bucket = %bucket.id, ?expiry, "bucket expired");
             self.meta.submit(&Command::ExpireBucket { bucket: bucket.id, now }).await?;
             is_unread |= expiry == Expiry::Drop && self.catalog().bucket(bucket.id).is_some();
         }
@@ -183,7 +180,7 @@ impl Cluster {
                 Err(Error::ReadOnly) => is_done = false,
                 Ok(()) => drop(self.thin.0.lock().insert(place.id, kept.clone())),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, vnode = %place.id, %error, "downsampling is put off");
+                    tracing::warn!(vnode = %place.id, %error, "downsampling is put off");
                     is_done = false;
                 }
             }

@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tskv::Vnode;
 
-use super::LOG_TARGET;
 use super::fair_rounds::{FairRound, TenantVnode};
 use crate::Cluster;
 use crate::replicas::vnodes::HostedVnode;
@@ -77,7 +76,7 @@ async fn flush_holder(cluster: &Cluster, vnode: VnodeId) {
     match hosted {
         Ok(hosted) => flush(cluster, hosted, Purge::Covered).await,
         Err(error) => {
-            tracing::error!(target: LOG_TARGET, %vnode, %error, "a vnode that holds the log does not open");
+            tracing::error!(%vnode, %error, "a vnode that holds the log does not open");
         }
     }
 }
@@ -118,7 +117,7 @@ async fn flush(cluster: &Cluster, hosted: Arc<HostedVnode>, purge: Purge) {
     let flushed = hosted.group.snapshot(purge).await;
     drop((flushing, hosted));
     if let Err(error) = flushed {
-        tracing::error!(target: LOG_TARGET, vnode = vnode.0, %error, "flush failed");
+        tracing::error!(vnode = vnode.0, %error, "flush failed");
         cluster.vnodes.discard_failed(vnode.0).await;
     }
     cluster.signals.done.notify_waiters();

@@ -11,9 +11,6 @@ use tskv::wal::{Wal, WalConfig, WalWriter};
 use crate::Cluster;
 use crate::error::{Error, Result};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::quarantine";
-
 /// The folder in the data directory.
 const FOLDER: &str = "quarantine";
 
@@ -35,7 +32,6 @@ impl Cluster {
         for vnode in lost {
             self.wal.log(*vnode).copy_to(&aside.log(*vnode)).await?;
             tracing::error!(
-                target: LOG_TARGET,
                 %vnode, folder = %folder.display(),
                 "the catalog has lost a vnode: the rows that only its log holds are put aside"
             );
@@ -65,7 +61,6 @@ pub(crate) fn put_folder_aside(
         disk.sync_folder(before)?;
     }
     tracing::error!(
-        target: LOG_TARGET,
         folder = %folder.display(), kept = %kept.display(),
         "the catalog has lost a vnode: its files are put aside"
     );

@@ -13,7 +13,6 @@ use meta::{Bucket, Catalog};
 use model::VnodeId;
 use tokio::sync::watch;
 
-use super::LOG_TARGET;
 use super::quarantine::put_folder_aside;
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -42,7 +41,7 @@ pub(super) async fn run(
             if cluster.compactions.turns.cancel(vnode) || !cluster.vnodes.close(vnode).await {
                 pending.insert(vnode, directory);
             } else if let Err(error) = remove_closed(&cluster, vnode, directory).await {
-                tracing::error!(target: LOG_TARGET, %vnode, %error, "a dropped vnode is left on disk");
+                tracing::error!(%vnode, %error, "a dropped vnode is left on disk");
             }
         }
         if pending.is_empty() && !parents.is_empty() {
@@ -50,7 +49,7 @@ pub(super) async fn run(
             if let Err(error) =
                 tokio::task::spawn_blocking(move || remove_empty(&*disk, &parents)).await
             {
-                tracing::debug!(target: LOG_TARGET, %error, "empty directories stay");
+                tracing::debug!(%error, "empty directories stay");
             }
         }
         tokio::select! {
@@ -111,7 +110,7 @@ fn remove_empty(disk: &dyn tskv::disk::Disk, directories: &BTreeSet<PathBuf>) {
         if let Err(error) = std::fs::remove_dir(directory)
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::debug!(target: LOG_TARGET, directory = %directory.display(), %error, "a directory stays");
+            tracing::debug!(directory = %directory.display(), %error, "a directory stays");
         }
     }
 }
@@ -154,7 +153,7 @@ impl Cluster {
                 }
                 let name = folder.file_name().unwrap_or_default().to_string_lossy();
                 if name.parse().is_ok_and(|vnode| catalog.has_given(VnodeId(vnode))) {
-                    tracing::info!(target: LOG_TARGET, folder = %folder.display(), "remove a dropped vnode");
+                    tracing::info!(folder = %folder.display(), "remove a dropped vnode");
                     disk.remove_folder(&folder)?;
                 } else {
                     put_folder_aside(&*disk, &root, &folder)?;

@@ -17,9 +17,6 @@ use tokio::time::Instant;
 use crate::Cluster;
 use crate::error::Result;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::known_time";
-
 /// The file of the time noted last.
 const FILE: &str = "clock";
 /// The file is written when it is this far off, which is little beside [`STEP_NS`].
@@ -175,17 +172,15 @@ impl Cluster {
         match noted {
             Some(noted) => {
                 if let Err(error) = self.write_time(noted).await {
-                    tracing::warn!(target: LOG_TARGET, %error, "the time is not noted");
+                    tracing::warn!(%error, "the time is not noted");
                 }
             }
             None if self.clock_in_doubt() => {
                 tracing::error!(
-                    target: LOG_TARGET,
                     "the clock took a step of more than a day: what seems old is kept until ALTER SYSTEM CONFIRM CLOCK"
                 );
             }
             None => tracing::error!(
-                target: LOG_TARGET,
                 "the clocks of most nodes do not agree: nothing is removed for its age"
             ),
         }

@@ -20,7 +20,7 @@ use crate::maintenance::agenda::Agenda;
 use crate::maintenance::auto_shards::FullBuckets;
 use crate::maintenance::deadlines::Deadlines;
 use crate::maintenance::reclaim::GarbageSurveys;
-use crate::maintenance::{LOG_TARGET, compaction, deferred_sync, flushes, removal, size_limit};
+use crate::maintenance::{compaction, deferred_sync, flushes, removal, size_limit};
 use crate::replicas::eviction;
 use crate::replicas::members::Seen;
 use crate::replicas::repair::Comparisons;
@@ -158,7 +158,7 @@ impl Chores {
     async fn join(self) {
         for (name, running) in self.running {
             if running.await.is_err_and(|error| error.is_panic()) {
-                tracing::error!(target: LOG_TARGET, chore = name, "a chore of upkeep panicked");
+                tracing::error!(chore = name, "a chore of upkeep panicked");
             }
         }
     }

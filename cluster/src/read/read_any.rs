@@ -19,9 +19,6 @@ use crate::read::remote_scan::RemoteScan;
 use crate::read::{Scan, SetScan, UNCONFIRMED, wire};
 use crate::rpc::Response;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::read_any";
-
 /// How long members that follow may take to open a scan, before who leads is asked.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Answers of a node from which it is told what is usual.
@@ -82,7 +79,7 @@ impl Cluster {
             return match self.open_scan_follower((bucket, set), stale, request).await {
                 Ok(scan) => Ok(Some(Scan::Here(Box::new(scan)))),
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "the vnode here does not serve");
+                    tracing::debug!(%error, "the vnode here does not serve");
                     Ok(None)
                 }
             };

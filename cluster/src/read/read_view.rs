@@ -32,9 +32,6 @@ use crate::rpc::{LockId, Response};
 use crate::transaction::commit_gate::DRAIN_TIMEOUT;
 use crate::transaction::messages::TransactionRequest;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::read_view";
-
 const ATTEMPTS_MAX: u32 = 32;
 /// A pause ends by itself after this long, plus twice the time that the last attempt took.
 const LEASE: Duration = Duration::from_secs(1);
@@ -244,7 +241,7 @@ impl Cluster {
         others.retain(|node| *node != self.config.node);
         let told = others.into_iter().map(|node| async move {
             if let Err(error) = peers.ask(node, request, &[], 2 * DRAIN_TIMEOUT).await {
-                tracing::debug!(target: LOG_TARGET, %node, %error, "a node does not hear of a pause of commits");
+                tracing::debug!(%node, %error, "a node does not hear of a pause of commits");
             }
         });
         join_all(told).await;
@@ -355,7 +352,7 @@ impl ReadView {
                 let pinned =
                     tokio::time::timeout(ANTICIPATION_TIMEOUT, self.pin_active(scans)).await;
                 if !matches!(pinned, Ok(Ok(()))) {
-                    tracing::debug!(target: LOG_TARGET, ?pinned, "replica sets are pinned when first read");
+                    tracing::debug!(?pinned, "replica sets are pinned when first read");
                 }
                 self.confirm().await
             });

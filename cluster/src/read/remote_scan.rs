@@ -18,9 +18,6 @@ use crate::read::messages::{PinnedScan, ReadRequest, ScanInfo, StateReport};
 use crate::read::wire_batch::{Decoder, Message, decode_few};
 use crate::rpc::{Peers, not_answered};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::remote_scan";
-
 /// How long it may take to let go of a scan.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,7 +59,7 @@ impl Drop for Pinned {
         let close = ReadRequest::CloseScan { scan: self.info.scan };
         self.runtime.spawn(async move {
             if let Err(error) = peers.ask(node, &close, &[], CLOSE_TIMEOUT).await {
-                tracing::debug!(target: LOG_TARGET, %error, "a scan of another node ends by itself later");
+                tracing::debug!(%error, "a scan of another node ends by itself later");
             }
         });
     }

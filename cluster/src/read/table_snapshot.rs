@@ -25,9 +25,6 @@ use crate::read::read_view::ReadView;
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::{Peers, Response, not_answered};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::table_snapshot";
-
 /// How often a lease is renewed.
 const RENEWAL: Duration = Duration::from_secs(15);
 /// How long another node may take for one read.
@@ -273,11 +270,11 @@ impl Remote {
         while tokio::time::timeout(RENEWAL, &mut dropped).await.is_err() {
             if let Err(error) = self.ask(TablesRequest::Get { snapshot: self.snapshot }, &[]).await
             {
-                tracing::debug!(target: LOG_TARGET, %error, "the lease of a snapshot was not renewed");
+                tracing::debug!(%error, "the lease of a snapshot was not renewed");
             }
         }
         if let Err(error) = self.ask(TablesRequest::Close { snapshot: self.snapshot }, &[]).await {
-            tracing::debug!(target: LOG_TARGET, %error, "a snapshot ends with its lease");
+            tracing::debug!(%error, "a snapshot ends with its lease");
         }
     }
 }

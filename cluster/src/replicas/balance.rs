@@ -15,9 +15,6 @@ use crate::error::Result;
 use crate::replicas::lacks_majority;
 use crate::replicas::members::{BALANCE_TIMEOUT, LAG_MAX, Seen};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::balance";
-
 /// A node that gave a sign of life within this time may be given the lead.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// So many leads may return to their preferred data center in one round.
@@ -70,10 +67,10 @@ impl Cluster {
             let Some(heir) = stay.next().filter(fit) else { continue };
             match self.hand_over_here(&hosted, heir.id, BALANCE_TIMEOUT).await {
                 Ok(()) => {
-                    tracing::debug!(target: LOG_TARGET, replica_set = %set.id, "the lead was given away")
+                    tracing::debug!(replica_set = %set.id, "the lead was given away")
                 }
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "the lead stays where it is")
+                    tracing::debug!(%error, "the lead stays where it is")
                 }
             }
             returned += 1;
@@ -105,7 +102,7 @@ impl Cluster {
     async fn take_step(&self, catalog: &Catalog, step: Step) -> Result<()> {
         let (Step::Move { vnode, .. } | Step::Lead { vnode }) = step;
         let Some((bucket, set)) = catalog.replica_set_of(vnode) else { return Ok(()) };
-        tracing::info!(target: LOG_TARGET, replica_set = %set.id, ?step, "what nodes hold is evened out");
+        tracing::info!(replica_set = %set.id, ?step, "what nodes hold is evened out");
         let command = match step {
             Step::Move { vnode, to } => {
                 self.ensure_led(bucket, set).await?;

@@ -28,9 +28,6 @@ use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::LOCK_TIMEOUT;
 use crate::rpc::{Request, Response, done, not_answered};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::members";
-
 /// A learner that lacks no more entries than this may vote.
 pub(crate) const LAG_MAX: u64 = 64;
 /// How long one node may take to answer a question of people.
@@ -111,7 +108,7 @@ impl Cluster {
             if let Some((_, set)) = catalog.replica_set_of(VnodeId(member))
                 && let Err(error) = self.change_members(&hosted, set).await
             {
-                tracing::warn!(target: LOG_TARGET, replica_set = %set.id, %error, "members stay as they are for now");
+                tracing::warn!(replica_set = %set.id, %error, "members stay as they are for now");
             }
         }
     }
@@ -141,7 +138,7 @@ impl Cluster {
         let places = &set.vnodes;
         for place in places.iter().filter(|place| !place.state.leaves()) {
             if status.members.iter().all(|one| one.member != place.id.0) {
-                tracing::info!(target: LOG_TARGET, replica_set = %set.id, vnode = %place.id, "a vnode is filled");
+                tracing::info!(replica_set = %set.id, vnode = %place.id, "a vnode is filled");
                 return Ok(group.add_learner(place.id.0, place.node).await?);
             }
         }
@@ -170,7 +167,7 @@ impl Cluster {
                     None => Ok(()),
                 };
             }
-            tracing::info!(target: LOG_TARGET, replica_set = %set.id, ?voters, "the members that vote change");
+            tracing::info!(replica_set = %set.id, ?voters, "the members that vote change");
             return Ok(group.set_voters(voters).await?);
         }
         if !status.settled {
@@ -189,7 +186,7 @@ impl Cluster {
                     self.meta.submit(&Command::VnodeJoined { vnode: place.id }).await?;
                 }
                 VnodeState::Leaving | VnodeState::Rebuilding if member.is_none() => {
-                    tracing::info!(target: LOG_TARGET, vnode = %place.id, node = %place.node, "a vnode has left");
+                    tracing::info!(vnode = %place.id, node = %place.node, "a vnode has left");
                     self.meta.submit(&Command::RemoveVnode { vnode: place.id }).await?;
                 }
                 _ => {}
@@ -239,7 +236,7 @@ impl Cluster {
     /// Visits all replica sets. Returns whether none needs a change.
     async fn search_replica_sets(&self, inputs: &RoundInputs, seen: &mut Seen) -> bool {
         let RoundInputs { catalog, dead, .. } = inputs;
-        tracing::trace!(target: LOG_TARGET, "all replica sets are searched");
+        tracing::trace!("all replica sets are searched");
         let leaving = |node: NodeId| {
             let draining = |one: &meta::Node| one.state == NodeState::Draining;
             dead.contains(&node) || catalog.node(node).is_none_or(|node| draining(node))
@@ -252,19 +249,19 @@ impl Cluster {
                 let replaced = self.replace_in(catalog, (bucket, set), &leaving, seen).await;
                 is_settled &= matches!(replaced, Ok(false));
                 if let Err(error) = replaced {
-                    tracing::debug!(target: LOG_TARGET, replica_set = %set.id, %error, "no vnode is replaced for now");
+                    tracing::debug!(replica_set = %set.id, %error, "no vnode is replaced for now");
                 }
             }
         }
         if let Err(error) = self.end_resizing(catalog).await {
-            tracing::debug!(target: LOG_TARGET, %error, "a database still counts as being resized");
+            tracing::debug!(%error, "a database still counts as being resized");
             is_settled = false;
         }
         if seen.has_backlog {
             return false;
         }
         let is_even = self.even_out(seen).await.unwrap_or_else(|error| {
-            tracing::debug!(target: LOG_TARGET, %error, "nothing is evened out for now");
+            tracing::debug!(%error, "nothing is evened out for now");
             false
         });
         is_settled && is_even
@@ -387,7 +384,7 @@ impl Cluster {
     /// Gives a sign of life.
     pub(crate) async fn give_sign_of_life(&self) {
         let (disk_free, disk_size) = self.disk_space().unwrap_or_else(|| {
-            tracing::warn!(target: LOG_TARGET, "the disk does not tell how full it is");
+            tracing::warn!("the disk does not tell how full it is");
             (0, 0)
         });
         let open = self.vnodes.open_now();
@@ -407,7 +404,7 @@ impl Cluster {
             refuses_clients: self.health.refuses_clients(),
         };
         if let Err(error) = self.meta.heartbeat(self.config.node, load).await {
-            tracing::debug!(target: LOG_TARGET, %error, "no meta member hears this node");
+            tracing::debug!(%error, "no meta member hears this node");
         }
     }
 
@@ -451,7 +448,7 @@ impl Cluster {
         for answer in answers {
             match answer {
                 Ok(response) => responses.push(response),
-                Err(error) => tracing::debug!(target: LOG_TARGET, %error, "a node is left out"),
+                Err(error) => tracing::debug!(%error, "a node is left out"),
             }
         }
         responses
@@ -479,7 +476,7 @@ impl Cluster {
             let request = |leader| ReplicaRequest::HandOver { vnode: leader, to: vnode };
             let asked = self.ask_leader((bucket, set), request, &[], hand_over).await;
             if let Err(error) = asked.and_then(|(_, response, _)| done(response)) {
-                tracing::info!(target: LOG_TARGET, %vnode, %error, "the lead goes there later");
+                tracing::info!(%vnode, %error, "the lead goes there later");
             }
             Ok(())
         })

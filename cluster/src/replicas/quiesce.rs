@@ -22,9 +22,6 @@ use crate::replicas::messages::ReplicaRequest;
 use crate::replicas::vnodes::{HostedVnode, idle, use_now};
 use crate::rpc::{done, not_answered};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::sleep";
-
 /// How long the others may take to sleep: after this they would look for another leader.
 const QUIESCE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The most groups that are put to sleep in one round, and at once.
@@ -80,7 +77,7 @@ impl Cluster {
                 shared.lock().has_closed = true;
                 return;
             };
-            tracing::debug!(target: LOG_TARGET, %vnode, %error, "a vnode stays awake");
+            tracing::debug!(%vnode, %error, "a vnode stays awake");
             shared.lock().refused.extend(several.map(|_| vnode));
             self.vnodes.discard_failed(vnode.0).await;
             if let Some(hosted) = self.vnodes.open_one(vnode).await {
@@ -177,7 +174,7 @@ impl Cluster {
             let flushed = Arc::clone(&hosted);
             tokio::spawn(async move {
                 if let Err(error) = flushed.group.snapshot(Purge::Covered).await {
-                    tracing::debug!(target: LOG_TARGET, %error, "a vnode that is to sleep is not flushed yet");
+                    tracing::debug!(%error, "a vnode that is to sleep is not flushed yet");
                 }
             });
             return Err(busy(vnode, "flushes first").into());

@@ -18,9 +18,6 @@ use crate::error::{Error, Result};
 use crate::maintenance::agenda::Agenda;
 use crate::replicas::members::ReplicaChecksum;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::repair";
-
 /// A set with a damaged file is compared again after so long at the soonest.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 /// The catalog is followed so often in the time between two comparisons of a set.
@@ -50,13 +47,13 @@ impl Comparisons {
         let Some(set) = due else { return };
         match Box::pin(cluster.repair_replicas(set)).await {
             Ok(None) => {
-                tracing::debug!(target: LOG_TARGET, replica_set = %set, "replicas were compared")
+                tracing::debug!(replica_set = %set, "replicas were compared")
             }
             Ok(Some(vnode)) => {
-                tracing::warn!(target: LOG_TARGET, replica_set = %set, %vnode, "a replica is made anew")
+                tracing::warn!(replica_set = %set, %vnode, "a replica is made anew")
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, replica_set = %set, %error, "replicas are not compared")
+                tracing::warn!(replica_set = %set, %error, "replicas are not compared")
             }
         }
     }

@@ -13,9 +13,6 @@ use tskv::{Progress, Vnode};
 
 use crate::replicas::copies::FetchPacer;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::replica_set";
-
 /// A vnode's part of the node's log, as replication wants it.
 #[derive(Clone, Debug)]
 pub struct VnodeLogStore(pub VnodeLog);
@@ -154,7 +151,7 @@ impl Machine for VnodeMachine {
     async fn fetch(&self, image: &Image, from: Pieces) -> io::Result<()> {
         let _alone = self.fetching.lock().await;
         let manifest = image.data.clone();
-        tracing::info!(target: LOG_TARGET, vnode = %self.vnode.id(), "an image is fetched");
+        tracing::info!(vnode = %self.vnode.id(), "an image is fetched");
         loop {
             let wanted = manifest.clone();
             let piece = self.blocking(move |vnode| vnode.missing_piece(&wanted)).await?;
@@ -178,7 +175,7 @@ impl Machine for VnodeMachine {
         let Image { raft_state, data } = image;
         let raft_state = raft_state.unwrap_or_default();
         self.blocking(move |vnode| vnode.install_image(&data, raft_state)).await?;
-        tracing::info!(target: LOG_TARGET, vnode = %self.vnode.id(), "an image replaced what was here");
+        tracing::info!(vnode = %self.vnode.id(), "an image replaced what was here");
         Ok(())
     }
 }

@@ -28,9 +28,6 @@ use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::replicas::restored::RestoredVnodes;
 use crate::{Cluster, ClusterConfig};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::vnodes";
-
 /// How long a node that stood still is asked after others.
 const DOUBT_TIME: Duration = Duration::from_secs(5);
 
@@ -194,7 +191,7 @@ impl Vnodes {
     pub(crate) async fn close_all(&self) {
         for member in self.host.members() {
             if !self.host.close(member).await {
-                tracing::warn!(target: LOG_TARGET, vnode = member, "still in use while the node stops");
+                tracing::warn!(vnode = member, "still in use while the node stops");
             }
         }
     }

@@ -33,9 +33,6 @@ use crate::transaction::write_set::{Placed, SetChanges, UncommittedChange, chang
 use crate::write::messages::{WriteReply, WriteRequest};
 use crate::write::{applied, fits_an_entry};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::change";
-
 /// A lock whose owner is gone ends after this long.
 const LEASE: Duration = Duration::from_secs(4);
 /// How often a lock is renewed.
@@ -190,7 +187,7 @@ impl Cluster {
                 && let Err(error) =
                     peers.ask(node, &TransactionRequest::Renew { lock }, &[], RENEWAL).await
             {
-                tracing::debug!(target: LOG_TARGET, %error, "a request for a lock was not renewed");
+                tracing::debug!(%error, "a request for a lock was not renewed");
             }
         }
     }
@@ -336,7 +333,7 @@ impl Holder {
                 self.ask(TransactionRequest::Renew { lock: self.lock }).await
             };
             if let Err(error) = renewed {
-                tracing::debug!(target: LOG_TARGET, %error, "a lock was not renewed");
+                tracing::debug!(%error, "a lock was not renewed");
             }
         }
     }
@@ -351,7 +348,7 @@ impl Drop for LockedSet {
         let holder = self.holder.clone();
         tokio::spawn(async move {
             if let Err(error) = holder.ask(TransactionRequest::Unlock { lock: holder.lock }).await {
-                tracing::warn!(target: LOG_TARGET, %error, "a lock ends by itself, later");
+                tracing::warn!(%error, "a lock ends by itself, later");
             }
         });
     }

@@ -13,9 +13,6 @@ use tokio::time::Instant;
 
 use crate::rpc::LockId;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::commit_gate";
-
 /// How long a pause waits for earlier commits; they may be waiting for a lock that the reader holds.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 /// With this many places taken, further pauses are ignored.
@@ -66,7 +63,7 @@ impl CommitGate {
             }
         }
         if tokio::time::timeout(DRAIN_TIMEOUT, self.wait(id)).await.is_err() {
-            tracing::debug!(target: LOG_TARGET, "a reader goes on beside a slow commit");
+            tracing::debug!("a reader goes on beside a slow commit");
         }
     }
 

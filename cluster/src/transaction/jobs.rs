@@ -15,9 +15,6 @@ use tokio::time::{sleep, timeout};
 use crate::Cluster;
 use crate::error::{Error, Result};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::jobs";
-
 /// Each record of progress is a change of the catalog, which all nodes must follow.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// The pauses between the attempts to undo a job.
@@ -125,7 +122,7 @@ impl RunningJob {
     pub async fn end(self) {
         drop(self.progress);
         if timeout(END_TIMEOUT, self.keeper).await.is_err() {
-            tracing::warn!(target: LOG_TARGET, job = %self.id, "a job is undone once the catalog takes changes");
+            tracing::warn!(job = %self.id, "a job is undone once the catalog takes changes");
         }
     }
 }
@@ -145,7 +142,7 @@ async fn record_progress(
         if meta.catalog().job(id).is_some_and(|job| job.progress != progress)
             && let Err(error) = meta.submit(&Command::Job(JobCommand::Advance(id, progress))).await
         {
-            tracing::debug!(target: LOG_TARGET, %error, job = %id, "the progress of a job is recorded later");
+            tracing::debug!(%error, job = %id, "the progress of a job is recorded later");
         }
     }
 }
@@ -161,7 +158,7 @@ async fn undo(meta: &MetaClient, id: TableId) {
             return;
         }
         let Err(error) = meta.submit(&Command::Job(JobCommand::Undo(id))).await else { return };
-        tracing::debug!(target: LOG_TARGET, %error, job = %id, "a job is undone later");
+        tracing::debug!(%error, job = %id, "a job is undone later");
         sleep(backoff.next_pause()).await;
     }
 }

@@ -31,9 +31,6 @@ use crate::write::schema_check::has_successor;
 use crate::write::stamps::{check_stamp, stamp_overtaken};
 use crate::write::{Consistency, fits_an_entry};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::hand_off";
-
 const FOLDER: &str = "hand_off";
 const MAGIC: &[u8; 8] = b"CNOSHAND";
 const VERSION: u32 = 1;
@@ -116,7 +113,7 @@ impl HandOff {
                     );
                 }
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, path = %path.display(), %error, "a write that waits is put aside");
+                    tracing::error!(path = %path.display(), %error, "a write that waits is put aside");
                     disk.rename(&path, &path.with_extension("damaged"))?;
                 }
             }
@@ -326,7 +323,7 @@ impl Cluster {
         let (overdue, waiting): (Vec<_>, Vec<_>) = (self.hand_off.waiting().into_iter())
             .partition(|(_, write)| self.old_by_ns().saturating_sub(write.since_ns) > age);
         for Delivery { replica_set, numbers, .. } in deliveries(&overdue) {
-            tracing::error!(target: LOG_TARGET, %replica_set, writes = numbers.len(), "a write waited too long and is given up");
+            tracing::error!(%replica_set, writes = numbers.len(), "a write waited too long and is given up");
             self.end_wait(numbers, HandOff::remove).await;
         }
         let mut away = BTreeSet::new();
@@ -342,7 +339,7 @@ impl Cluster {
                     if error.kind() == ErrorKind::Unavailable
                         || matches!(error, Error::ChunksDropped { .. }) =>
                 {
-                    tracing::debug!(target: LOG_TARGET, %replica_set, %error, "writes wait on");
+                    tracing::debug!(%replica_set, %error, "writes wait on");
                     away.insert(replica_set);
                 }
                 // Each gets a try of its own, to find the one that is refused.
@@ -353,7 +350,7 @@ impl Cluster {
                 }
                 // Those behind it must not wait for what will never be.
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, %replica_set, number = numbers[0], %error, "a write that waited is refused");
+                    tracing::error!(%replica_set, number = numbers[0], %error, "a write that waited is refused");
                     self.end_wait(numbers, HandOff::put_aside).await;
                 }
             }
@@ -362,7 +359,7 @@ impl Cluster {
 
     async fn end_wait(&self, numbers: Vec<u64>, end: fn(&HandOff, &[u64]) -> Result<()>) {
         if let Err(error) = self.hand_off.blocking(move |queue| end(queue, &numbers)).await {
-            tracing::error!(target: LOG_TARGET, %error, "a write that waits no more is kept on");
+            tracing::error!(%error, "a write that waits no more is kept on");
         }
     }
 

@@ -26,9 +26,6 @@ use crate::transaction::change_locks::host::{HeldLock, exclude_writers};
 use crate::write::messages::{WriteReply, WriteRequest};
 use crate::write::schema_check::OUTDATED;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::service";
-
 /// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
 const PREPARE_TIMEOUT: Duration = Duration::from_millis(20);
 /// How long a group may take to answer a proposal, apart from the time for its bytes.
@@ -277,7 +274,7 @@ impl Cluster {
             let vnode = hosted.replica.vnode.id();
             let Some(set) = set else { return };
             if let Err(error) = queue.keep_for(set, now, command).await {
-                tracing::error!(target: LOG_TARGET, %vnode, %error, "a write that was only durable is lost");
+                tracing::error!(%vnode, %error, "a write that was only durable is lost");
             }
         });
         Apart { proposed, task: task.abort_handle() }

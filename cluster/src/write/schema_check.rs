@@ -15,9 +15,6 @@ use crate::replicas::vnodes::HostedVnode;
 use crate::transaction::table_swap::{CATALOG_TIMEOUT, STALE_CATALOG, was_replaced};
 use crate::write::stamps::check_stamp;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::stricter";
-
 /// In the place of an outcome's code: nothing was proposed, because the writer's catalog is too old.
 pub(crate) const OUTDATED: u8 = u8::MAX - 1;
 
@@ -97,7 +94,7 @@ impl Cluster {
         if is_behind() {
             let answered = tokio::time::timeout(CATALOG_TIMEOUT, self.meta.catch_up()).await;
             if is_behind() {
-                tracing::warn!(target: LOG_TARGET, wanted, ?answered, "writes go on with an older catalog");
+                tracing::warn!(wanted, ?answered, "writes go on with an older catalog");
                 self.missed_catalog.fetch_max(wanted, Ordering::AcqRel);
             }
         }

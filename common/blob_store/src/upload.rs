@@ -12,9 +12,6 @@ use tokio::runtime::Handle;
 
 use crate::error::{Cause, Error, Result};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "objects::upload";
-
 /// Bytes sent at once: more than the 5 MiB that S3 wants of all pieces but the last, and as many in each, as other
 /// stores want it.
 const PIECE_BYTES: usize = 16 << 20;
@@ -36,7 +33,7 @@ impl Drop for Sent {
         };
         runtime.spawn(async move {
             if let Err(error) = upload.abort().await {
-                tracing::warn!(target: LOG_TARGET, %error, "an upload that failed may have left parts behind");
+                tracing::warn!(%error, "an upload that failed may have left parts behind");
             }
         });
     }

@@ -20,9 +20,6 @@ use super::engine::{Durability, Edit, Family, StoreEngine};
 use crate::error::{Error, Result};
 use crate::rocks_log;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "meta::store";
-
 /// After an fsync of this length, writes no longer wait on the threads that send heartbeats.
 const SLOW_SYNC: Duration = Duration::from_millis(50);
 
@@ -54,7 +51,7 @@ impl Rocks {
         let db = DB::open_cf_descriptors(&options, folder, families).map_err(unavailable)?;
         // It holds the verifiers of passwords; files in it are as its library makes them.
         if let Err(error) = fs::set_permissions(folder, Permissions::from_mode(0o700)) {
-            tracing::warn!(target: LOG_TARGET, %error, folder = %folder.display(), "others may read the catalog's files");
+            tracing::warn!(%error, folder = %folder.display(), "others may read the catalog's files");
         }
         Ok(Self { db, was_sync_slow: AtomicBool::new(false) })
     }

@@ -17,9 +17,6 @@ use super::{FIRST, Rpc, bootstrap, lost_after, new_node, set_defaults};
 use crate::catalog::FOLDER;
 use crate::config::Config;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cnosdb::membership";
-
 /// A pause before a cluster that does not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a founder waits for the other seeds, which have all just answered.
@@ -122,7 +119,7 @@ impl Joiner<'_> {
     async fn join_unless_chosen(&self) -> Result<Option<NodeNumber>, Failure> {
         loop {
             let Start::Join(addresses) = self.rpc.discovery.decide().await else {
-                tracing::info!(target: LOG_TARGET, "no cluster was found: this node founds one");
+                tracing::info!("no cluster was found: this node founds one");
                 return Ok(None);
             };
             for addr in addresses {
@@ -130,7 +127,7 @@ impl Joiner<'_> {
                     Ok(number) => return Ok(Some(number)),
                     Err(error) if is_final(&error) => return Err(error.into()),
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, %error, "the cluster does not take this node in yet");
+                        tracing::warn!(%error, "the cluster does not take this node in yet");
                     }
                 }
             }
@@ -159,7 +156,7 @@ impl Joiner<'_> {
                 Ok(catalog) => return Ok(catalog),
                 Err(error) if is_final(&error) => return Err(error.into()),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, %error, "no node of the cluster answers yet");
+                    tracing::warn!(%error, "no node of the cluster answers yet");
                 }
             }
             sleep(PAUSE).await;
@@ -193,7 +190,7 @@ impl Joiner<'_> {
                     )));
                 }
                 Err(error @ meta::Error::Refused { .. }) => return Err(error.into()),
-                Err(error) => tracing::warn!(target: LOG_TARGET, %error, "waits for others"),
+                Err(error) => tracing::warn!(%error, "waits for others"),
             }
         }
     }
@@ -212,7 +209,7 @@ impl Joiner<'_> {
             match meta::register(&*self.rpc.network.transport, &members, command).await {
                 Err(refusal @ meta::Error::Refused { .. }) => return refusal,
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "no other node registers this one")
+                    tracing::debug!(%error, "no other node registers this one")
                 }
                 Ok(_) => {}
             }
@@ -224,7 +221,7 @@ impl Joiner<'_> {
         let (mut catalog, seeds) = (client.watch(), self.config.cluster.join.len());
         let joined = catalog.wait_for(|catalog| catalog.nodes().count() >= seeds);
         if timeout(SEEDS_TIMEOUT, joined).await.is_err() {
-            tracing::warn!(target: LOG_TARGET, "some nodes of cluster.join have not joined yet");
+            tracing::warn!("some nodes of cluster.join have not joined yet");
         }
     }
 }

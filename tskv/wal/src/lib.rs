@@ -37,9 +37,6 @@ use records::{Entry, Logs};
 pub use salvage::{Covered, LostEntries, ReadableLog};
 use segments::{SegmentFiles, Segments};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "tskv::wal";
-
 /// The folder of the log in a data directory.
 pub const FOLDER: &str = "wal";
 /// The most bytes of one entry.
@@ -293,7 +290,7 @@ impl Wal {
             joined
         };
         if !matches!(tokio::task::spawn_blocking(end).await, Ok(Ok(()))) {
-            tracing::error!(target: LOG_TARGET, "the wal thread panicked");
+            tracing::error!("the wal thread panicked");
         }
     }
 
@@ -325,7 +322,7 @@ fn awaited() -> (Completion, oneshot::Receiver<Result<()>>) {
     let (sender, receiver) = oneshot::channel();
     let done: Completion = Box::new(move |outcome| {
         if sender.send(outcome).is_err() {
-            tracing::debug!(target: LOG_TARGET, "nobody waits for these wal records any more");
+            tracing::debug!("nobody waits for these wal records any more");
         }
     });
     (done, receiver)
@@ -379,7 +376,7 @@ impl Writer {
         if failure.is_none()
             && let Err(error) = self.collect_garbage()
         {
-            tracing::warn!(target: LOG_TARGET, %error, "old wal segments stay for now");
+            tracing::warn!(%error, "old wal segments stay for now");
         }
     }
 
@@ -407,7 +404,7 @@ impl Writer {
         if !self.failed.load(Ordering::Acquire)
             && let Err(error) = self.segments.close()
         {
-            tracing::warn!(target: LOG_TARGET, %error, "the log is not closed: the next start reads it as after a crash");
+            tracing::warn!(%error, "the log is not closed: the next start reads it as after a crash");
         }
     }
 
@@ -416,11 +413,11 @@ impl Writer {
         self.has_reserve.store(made.is_ok(), Ordering::Release);
         match &made {
             Ok(()) => {
-                tracing::info!(target: LOG_TARGET, "a wal segment is in reserve again: writes are taken")
+                tracing::info!("a wal segment is in reserve again: writes are taken")
             }
             // Said when it was lost; there are as many tries as refused writes.
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, %error, "still no wal segment in reserve")
+                tracing::debug!(%error, "still no wal segment in reserve")
             }
         }
         made.is_ok()

@@ -22,9 +22,6 @@ use crate::segments::{Position, Resume, Segments, path_of};
 use disk::error::{Error, Result};
 use disk::{Disk, DiskFile};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "tskv::wal::recovery";
-
 struct Found {
     /// Where the last whole batch begins, once one was seen.
     last: Option<Place>,
@@ -83,7 +80,6 @@ pub(super) fn recover(
     if let Some((bad, reason)) = &found.bad {
         let path = path_of(folder, bad.segment);
         tracing::warn!(
-            target: LOG_TARGET,
             path = %path.display(), offset = bad.offset, batch = found.next_batch, reason,
             "the last batch of the log is not whole: it was being written when the process ended, and is cut"
         );
@@ -111,7 +107,7 @@ pub(super) fn open_files(
     for name in names {
         let Some(number) = name.strip_suffix(".wal").and_then(|n| u64::from_str_radix(n, 16).ok())
         else {
-            tracing::warn!(target: LOG_TARGET, name, "a file that is no wal segment is left alone");
+            tracing::warn!(name, "a file that is no wal segment is left alone");
             continue;
         };
         let path = path_of(folder, number);

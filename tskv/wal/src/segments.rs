@@ -16,8 +16,6 @@ use crate::format::{
 use disk::error::{Error, Result};
 use disk::{Disk, DiskFile};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "tskv::wal::segments";
 /// A payload of this size is written from where it lies, because a copy takes longer than a system call.
 pub(super) const UNCOPIED_BYTES_MIN: usize = 128 << 10;
 
@@ -195,7 +193,7 @@ impl Segments {
         assert!(self.files.0.lock().contains_key(&next), "segments are numbered without gaps");
         self.end = Place { segment: next, offset: SEGMENT_HEADER_BYTES };
         if let Err(error) = self.make_reserve() {
-            tracing::warn!(target: LOG_TARGET, %error, "no wal segment in reserve: writes are refused until there is one");
+            tracing::warn!(%error, "no wal segment in reserve: writes are refused until there is one");
         }
         Ok(())
     }

@@ -15,9 +15,6 @@ use crate::Cluster;
 use crate::rpc::Response;
 use crate::transaction::messages::TransactionRequest;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::commit::recovery";
-
 /// Transactions that are prepared for this long are looked into.
 const OVERDUE: Duration = Duration::from_millis(500);
 /// How long a coordinator may take to say that it is still committing.
@@ -65,11 +62,11 @@ impl Cluster {
     async fn settle(&self, transaction: TransactionId, sets: &[ReplicaSetId]) -> Applied {
         match self.meta.submit(&Command::Settle(transaction)).await {
             Ok(outcome) => {
-                tracing::info!(target: LOG_TARGET, ?transaction, ?outcome, "recovering an unfinished commit");
+                tracing::info!(?transaction, ?outcome, "recovering an unfinished commit");
                 self.resolve(transaction, outcome, sets).await
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, ?transaction, %error, "the outcome of a transaction is not known yet");
+                tracing::warn!(?transaction, %error, "the outcome of a transaction is not known yet");
                 Applied::new()
             }
         }

@@ -20,9 +20,6 @@ use crate::error::{Error, Result};
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::write_set::{Encoded, Placed, SetChanges, load};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "cluster::commit::two_phase";
-
 /// The most unfinished transactions of one coordinator.
 const UNFINISHED_MAX: usize = 4_096;
 /// Replica sets that are asked at once.
@@ -157,7 +154,7 @@ impl Cluster {
                 self.coordinator.0.lock().unfinished.remove(&running.number);
                 let aborted = self.resolve(transaction, Reply::Aborted, &sets);
                 if tokio::time::timeout(ABORT_TIMEOUT, aborted).await.is_err() {
-                    tracing::debug!(target: LOG_TARGET, ?transaction, "an abort is left to recovery");
+                    tracing::debug!(?transaction, "an abort is left to recovery");
                 }
                 Err(error)
             }
@@ -263,7 +260,7 @@ impl Cluster {
                     // One step of a large transaction is applied, so this ends.
                     Err(Error::Busy) => {}
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, replica_set = %id, %error, "a transaction is not resolved yet");
+                        tracing::warn!(replica_set = %id, %error, "a transaction is not resolved yet");
                         return None;
                     }
                 }

@@ -11,9 +11,6 @@ use parking_lot::Mutex;
 use serde_json::json;
 use values::error::{Error, Result};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "instance::database::audit";
-
 /// A file is put aside at this size, and so many that were are kept.
 const FILE_BYTES: u64 = 64 << 20;
 const FILES_KEPT: usize = 4;
@@ -59,7 +56,7 @@ impl Audit {
         let line = format!("{line}\n");
         let mut file = self.file.lock();
         if let Err(error) = self.append(&mut file, line.as_bytes()) {
-            tracing::error!(target: LOG_TARGET, %error, path = %self.path.display(), "the audit log lacks an event");
+            tracing::error!(%error, path = %self.path.display(), "the audit log lacks an event");
         }
     }
 
@@ -93,7 +90,7 @@ impl Audit {
 fn open(path: &Path) -> std::io::Result<(File, u64)> {
     let file = OpenOptions::new().create(true).append(true).mode(OWN_ONLY).open(path)?;
     if let Err(error) = file.set_permissions(Permissions::from_mode(OWN_ONLY)) {
-        tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "others may read the audit log");
+        tracing::warn!(%error, path = %path.display(), "others may read the audit log");
     }
     let size = file.metadata()?.len();
     Ok((file, size))

@@ -20,9 +20,6 @@ use crate::database::notifications::{Listeners, Notification};
 use crate::database::running::AllRunning;
 use crate::database::tenant_folders::FolderRequest;
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "instance::database::messages";
-
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
     Notify {
@@ -99,7 +96,7 @@ pub(super) fn receive(
             Ok(Message::Notify { tenant, notification }) => {
                 listeners.deliver(tenant, &[notification])
             }
-            Err(error) => tracing::warn!(target: LOG_TARGET, %error, "a message of another node cannot be read"),
+            Err(error) => tracing::warn!(%error, "a message of another node cannot be read"),
         }
         String::new()
     });

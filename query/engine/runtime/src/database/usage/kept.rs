@@ -19,9 +19,6 @@ use crate::database::usage::daily::{DailyUsage, SharedDailyUsage};
 use crate::database::usage::{COUNTED, Usage, UsageKey};
 use crate::database::{QueryRuntime, history};
 
-/// The name of these messages in `log.filter`.
-const LOG_TARGET: &str = "instance::database::usage::kept";
-
 /// The file, in the node's folder.
 const FILE: &str = "usage";
 /// What is kept of one that cannot be read.
@@ -49,7 +46,7 @@ impl UsageKeeper {
     pub async fn close(self) {
         self.stop.cancel();
         if let Err(error) = self.task.await {
-            tracing::error!(target: LOG_TARGET, %error, "the counters of usage are not written");
+            tracing::error!(%error, "the counters of usage are not written");
         }
     }
 }
@@ -66,7 +63,7 @@ impl QueryRuntime {
             if let Some(bytes) = file
                 && let Err(reason) = decode(&bytes, self.usage())
             {
-                tracing::error!(target: LOG_TARGET, reason, "the counters of usage start from zero, see {DAMAGED}");
+                tracing::error!(reason, "the counters of usage start from zero, see {DAMAGED}");
                 self.cluster().replace_own_file(DAMAGED, bytes).await.map_err(storage_error)?;
             }
             let (stop, daily) = (CancellationToken::new(), DailyUsage::open(self).await);
@@ -114,7 +111,7 @@ async fn keep(database: &QueryRuntime, daily: &SharedDailyUsage, stop: &Cancella
             match database.cluster().replace_own_file(FILE, bytes).await {
                 Ok(()) => is_changed = false,
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, ?error, "the counters of usage are not written")
+                    tracing::warn!(?error, "the counters of usage are not written")
                 }
             }
         } else {
