@@ -18,6 +18,7 @@ pub mod limited_locks;
 pub mod ordered_unions;
 pub mod requirements;
 pub mod retained_batches;
+pub mod scaled_integers;
 pub mod sequence_order;
 pub mod series_partitions;
 pub mod slot_estimates;

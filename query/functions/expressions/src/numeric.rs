@@ -12,9 +12,11 @@
 //! | `texts`      | stored texts as machine words                           |
 //! | `words`      | a rule: nested calls pass machine words                 |
 //!
+//! The rule of `epoch_windows` keeps numerics out of the keys of time windows.
 //! `values::numeric` has the values, and the analyzer decides where they are used.
 
 mod arithmetic;
+mod epoch_windows;
 mod floats;
 mod lists;
 mod moments;
@@ -24,6 +26,7 @@ mod scaled;
 pub mod texts;
 mod words;
 
+pub use epoch_windows::group_by_window_number;
 pub use floats::FloatOperation;
 pub(crate) use moments::AGGREGATE_PREFIX;
 pub use moments::{aggregate_name, aggregates};

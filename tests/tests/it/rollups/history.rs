@@ -97,6 +97,26 @@ impl Plant {
 }
 
 #[tokio::test]
+async fn grafanas_windows_of_numerics_are_grouped_by_their_numbers_and_read_history() {
+    let queries = [
+        "SELECT floor(extract(epoch FROM time)/86400)*86400 AS time, meter, sum(kwh) FROM m GROUP BY 1, 2 ORDER BY 1, 2",
+        "SELECT to_timestamp(floor(extract(epoch FROM time)/7200)*7200), max(temp) FROM m GROUP BY 1 ORDER BY 1",
+    ];
+    let plant = Plant::start().await;
+    let set =
+        async |dialect| plant.user.is_told(&format!("SET cnosdb.dialect = {dialect}"), "").await;
+    set("postgresql").await;
+    for query in queries {
+        assert!(plant.user.plan(query).await.contains("__window_number"), "{query}");
+    }
+    let of_rows = plant.answers(&queries).await;
+    set("cnosdb").await;
+    plant.downsample().await;
+    set("postgresql").await;
+    assert_eq!(plant.answers(&queries).await, of_rows);
+}
+
+#[tokio::test]
 async fn joins_subqueries_and_the_usual_spellings_of_windows_read_history() {
     let queries = [
         "SELECT floor(extract(epoch FROM time)/86400)*86400 AS time, sum(kwh) FROM m GROUP BY 1 ORDER BY 1",

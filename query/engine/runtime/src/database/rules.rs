@@ -106,7 +106,12 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             Some(TopDown),
             execution::apply::members::read_members_first,
         )),
-        // Before the next two, which change the calls that it looks for.
+        // These two come before those that change the calls that they look for: words and common subexpressions.
+        faster(Logical(
+            "epoch_windows",
+            Some(BottomUp),
+            expressions::numeric::group_by_window_number,
+        )),
         faster(Logical(
             "constants_last",
             Some(BottomUp),
@@ -194,6 +199,8 @@ pub(super) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Syn
         faster(Physical("series_partitions", own::series_partitions::keep_partitions)),
         // After that, because a repartition hides the order of a scan.
         faster(Physical("first_tag_order", own::first_tag_order::use_tag_order)),
+        // After the rules that answer sums of casts from statistics and states.
+        faster(Physical("scaled_integers", own::scaled_integers::fuse_arithmetic)),
         // Before the next one, which replaces the aggregate that it looks for.
         faster(Physical("summed_numerics", own::summed_numerics::pass_texts)),
         faster(Physical("stretches", execution::run_aggregate::aggregate_runs)),

@@ -45,7 +45,7 @@ pub enum Kernel {
     Summary,
     /// Computes an operation of floats of one form, from the left.
     Float(FloatOperation),
-    /// Multiplies integers by a constant that has the fixed form of the result.
+    /// Multiplies integers by a constant that has the fixed form of the result, and may add another.
     Scaled,
 }
 
@@ -321,9 +321,9 @@ impl ScalarUDFImpl for Function {
             (Kernel::Series | Kernel::Align | Kernel::Unique, _) => {
                 DataType::new_list(free_form(), true)
             }
-            (Kernel::Cast | Kernel::Scaled, [_, like]) | (Kernel::Float(_), [like, ..]) => {
-                like.clone()
-            }
+            (Kernel::Cast, [_, like])
+            | (Kernel::Scaled, [_, like, ..])
+            | (Kernel::Float(_), [like, ..]) => like.clone(),
             (Kernel::Key, [form]) => replace_free(form, &DataType::Binary),
             (Kernel::ToBytes, [form]) if is_free(form) => DataType::Binary,
             _ => return Err(unfit().into()),
@@ -346,8 +346,8 @@ impl ScalarUDFImpl for Function {
         // One value may become a constant of the plan, which older nodes must be able to read.
         let layout = if rows == 1 { Layout::Sortable } else { self.layout };
         let result = match (self.kernel, args.args.as_slice()) {
-            (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor)]) => {
-                scaled::multiply(&integers.to_array(1)?, factor)?
+            (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor), offset @ ..]) => {
+                scaled::multiply(&integers.to_array(1)?, factor, offset.first())?
             }
             (Kernel::Listed(at), all) => compute_listed(at, all, layout)?,
             (Kernel::Cast, [values, like]) => match layout {

@@ -83,11 +83,20 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
 
 /// Returns what a call of [`Kernel::Cast`] casts; `None` for any other expression.
 pub fn cast_operand(expr: &Expr) -> Option<&Expr> {
-    let Expr::ScalarFunction(call) = expr else { return None };
-    call.args.last().filter(|_| call.name() == Kernel::Cast.function(&DataType::Null).name())
+    Kernel::Cast.last_argument(expr)
+}
+
+/// Returns the seconds of `to_timestamp(seconds)`; `None` for any other expression.
+pub(crate) fn epoch_operand(expr: &Expr) -> Option<&Expr> {
+    Kernel::OfEpoch.last_argument(expr)
 }
 
 impl Kernel {
+    fn last_argument(self, expr: &Expr) -> Option<&Expr> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        call.args.last().filter(|_| call.name() == self.function(&DataType::Null).name())
+    }
+
     /// Returns a call of it whose result has a form.
     ///
     /// # Errors
