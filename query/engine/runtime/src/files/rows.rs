@@ -68,10 +68,10 @@ impl RowWriter {
     ///
     /// # Errors
     /// A type that the form does not have.
-    pub fn new(format: RowFormat, schema: &SchemaRef) -> Result<Self> {
-        let schema = &named::readable_schema(schema);
+    pub fn new(format: RowFormat, own: &SchemaRef) -> Result<Self> {
+        let schema = &named::readable_schema(own);
         Ok(Self(match format {
-            RowFormat::Text(style) => Writer::Text(TextRows::new(style, schema)),
+            RowFormat::Text(style) => Writer::Text(TextRows::new(style, own)),
             RowFormat::Table => {
                 let names = RecordBatch::new_empty(SchemaRef::clone(schema));
                 Writer::Table { batches: vec![names], rows: 0, bytes: 0 }
@@ -194,6 +194,7 @@ mod tests {
     use datafusion::arrow::datatypes::IntervalMonthDayNano;
     use datafusion::arrow::ipc::reader::StreamReader;
     use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+    use values::numeric::Numeric;
 
     fn sample() -> RecordBatch {
         let times = TimestampNanosecondArray::from(vec![1, 2]).with_timezone("+00:00");
@@ -214,6 +215,18 @@ mod tests {
         }
         bytes.extend(writer.end().unwrap());
         bytes
+    }
+
+    #[test]
+    fn json_has_each_finite_numeric_as_a_number() {
+        let texts = ["-1.50", "NaN", "-Infinity"];
+        let numerics =
+            values::numeric::arrays::collect(texts.map(|text| Numeric::parse(text).map(Some)));
+        let batch = RecordBatch::try_from_iter([("n", numerics.unwrap())]).unwrap();
+        let mut writer =
+            RowWriter::new(RowFormat::Text(TextStyle::NDJSON), &batch.schema()).unwrap();
+        let written = String::from_utf8(writer.put(batch).unwrap()).unwrap();
+        assert_eq!(written, "{\"n\":-1.50}\n{\"n\":\"NaN\"}\n{\"n\":\"-Infinity\"}\n");
     }
 
     #[test]

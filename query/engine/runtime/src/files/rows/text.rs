@@ -1,11 +1,12 @@
 //! Batches of rows as text: CSV, TSV, JSON, NDJSON, or drawn as a table.
 
-use datafusion::arrow::array::{Array, AsArray};
-use datafusion::arrow::datatypes::{DataType, Float32Type, Float64Type, Schema};
+use datafusion::arrow::array::Array;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::arrow::util::pretty::pretty_format_batches_with_options;
+use values::numeric::arrays::is_free;
 
 use super::far_times::{self, FarTimes};
 
@@ -64,11 +65,13 @@ pub(super) struct TextRows {
     begin: Option<String>,
     /// The names of the columns, as JSON has them.
     names: Vec<String>,
+    /// Whether each column has numbers or booleans, which JSON does not quote.
+    are_bare: Vec<bool>,
     is_empty: bool,
 }
 
 impl TextRows {
-    /// Begins a text of rows.
+    /// Begins a text of rows. The batches have strings for the free numerics of the schema.
     pub(super) fn new(style: TextStyle, schema: &Schema) -> Self {
         let names = || schema.fields().iter().map(|field| field.name());
         let begin = match style.form {
@@ -78,7 +81,10 @@ impl TextRows {
             TextForm::NdJson => String::new(),
         };
         let names = names().map(|name| json_text(name)).collect();
-        Self { style, begin: Some(begin), names, is_empty: true }
+        let is_bare =
+            |form: &DataType| form.is_numeric() || is_free(form) || *form == DataType::Boolean;
+        let are_bare = schema.fields().iter().map(|field| is_bare(field.data_type())).collect();
+        Self { style, begin: Some(begin), names, are_bare, is_empty: true }
     }
 
     /// Returns the text of a batch.
@@ -134,7 +140,10 @@ impl TextRows {
             }
             out.push_str(&self.names[at]);
             out.push(':');
-            put_json(array, formatter, row, out);
+            match is_null(array, row) {
+                true => out.push_str("null"),
+                false => put_json(&formatter.value(row).to_string(), self.are_bare[at], out),
+            }
         }
         out.push('}');
     }
@@ -220,22 +229,12 @@ fn put_cell(text: &str, separator: char, out: &mut String) {
     out.push('"');
 }
 
-fn put_json(array: &dyn Array, formatter: &ArrayFormatter<'_>, row: usize, out: &mut String) {
-    if is_null(array, row) {
-        out.push_str("null");
-        return;
-    }
-    let finite = match array.data_type() {
-        DataType::Float64 => array.as_primitive::<Float64Type>().value(row).is_finite(),
-        DataType::Float32 => array.as_primitive::<Float32Type>().value(row).is_finite(),
-        _ => true,
-    };
-    let text = formatter.value(row).to_string();
-    let bare = array.data_type().is_numeric() || array.data_type() == &DataType::Boolean;
-    if bare && finite {
-        out.push_str(&text);
+fn put_json(text: &str, is_bare: bool, out: &mut String) {
+    // JSON has no such numbers.
+    if is_bare && !matches!(text.trim_start_matches('-'), "NaN" | "inf" | "Infinity") {
+        out.push_str(text);
     } else {
-        out.push_str(&json_text(&text));
+        out.push_str(&json_text(text));
     }
 }
 
