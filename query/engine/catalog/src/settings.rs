@@ -80,6 +80,8 @@ pub struct Settings {
     block: Option<Block>,
     /// The time of the statement outside of a block, if a parameter such as `now` was read by it.
     pub statement_now_ns: Option<i64>,
+    /// Whether `now()` is the start of the statement within a block too: so it is while a series table is written.
+    pub ignores_begin: bool,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
     /// Which rows count. Expired ones do while a table is copied.
@@ -426,7 +428,8 @@ impl Settings {
         let zone = known.1.clone().with_date_order(self.date_order());
         let zone = if self.is_postgresql() {
             let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
-            zone.strict().with_now(began_ns.or(self.statement_now_ns))
+            zone.strict()
+                .with_now(began_ns.filter(|_| !self.ignores_begin).or(self.statement_now_ns))
         } else {
             zone
         };

@@ -58,6 +58,7 @@ pub mod returned;
 pub mod rewrite;
 mod series;
 pub mod state_rows;
+pub mod statement_now;
 pub mod watched_times;
 
 pub use dispatch::{bind_statement, run, table_of};

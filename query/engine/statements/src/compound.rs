@@ -22,6 +22,7 @@ use session::write::bind::describe::describe_merge;
 use session::write::bind::{self, BoundStatement, with_parameter_types};
 use session::write::ordinary::{self, atomically};
 use session::write::returned::ChangedRows;
+use session::write::statement_now::StatementNow;
 use session::{Session, planning};
 use sql::ast::parts;
 use sql::compound::shared_columns::spell_shared_columns;
@@ -41,9 +42,15 @@ pub(crate) fn run<'a>(
     query: &'a ast::Query,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Output>> {
-    let tables = targets(query).filter_map(|name| session.relation_named(&parts(name).ok()?));
-    let database = tables.map(|table| table.database).min().unwrap_or(DatabaseId::TEMPORARY);
+    let database = changed_tables(session, query)
+        .map(|table| table.database)
+        .min()
+        .unwrap_or(DatabaseId::TEMPORARY);
     atomically(session, database, move || Box::pin(run_parts(session, query, params)))
+}
+
+fn changed_tables(session: &Session, query: &ast::Query) -> impl Iterator<Item = Arc<TableSchema>> {
+    targets(query).filter_map(|name| session.relation_named(&parts(name).ok()?))
 }
 
 async fn run_parts(
@@ -53,6 +60,8 @@ async fn run_parts(
 ) -> Result<Output> {
     session.check(Need::See)?;
     session.start_holding()?;
+    let _now =
+        changed_tables(session, query).find_map(|table| StatementNow::of_table(session, &table));
     let (mut all, mut held, mut output) = (Parts::of(query)?, Vec::new(), Output::Empty);
     let order = all.order()?;
     let whole = Compound::begin(session, query, order.len()).await?;

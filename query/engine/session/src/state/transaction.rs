@@ -134,6 +134,8 @@ pub struct Scope {
     pub(crate) stored_rows: StoredRows,
     /// The same: only `Borrowing` sets it.
     pub(crate) loan: Loan,
+    /// The same: only `StatementNow` sets it.
+    pub(crate) ignores_begin: bool,
     settings: SavedSettings,
     temporary: SavedTemporary,
     held_rows: SavedRows,
@@ -343,8 +345,10 @@ impl Session {
     pub(crate) fn scope(&self) -> Scope {
         let settings = self.settings.lock().save();
         let stored_rows = self.settings.lock().stored_rows;
+        let ignores_begin = self.settings.lock().ignores_begin;
         Scope {
             stored_rows,
+            ignores_begin,
             loan: self.system.loan(),
             settings,
             temporary: self.temporary.save(),

@@ -25,6 +25,7 @@ use crate::planning;
 use crate::state::Session;
 use crate::write::insert::{Literal, convert, in_column, literal};
 use crate::write::points::{Target, WriteContext, one_value};
+use crate::write::statement_now::StatementNow;
 
 /// The defaults of a table's columns, ready to be given to rows.
 #[derive(Clone, Debug, Default)]
@@ -55,6 +56,7 @@ impl Defaults {
         if table.columns.iter().all(|column| column.default.is_none()) {
             return Ok(Self::default());
         }
+        let _now = StatementNow::of_table(session, table);
         let mut target = Target::whole(Arc::clone(database), Arc::clone(table));
         target.intake = WriteContext::of(session);
         let mut all = Vec::new();

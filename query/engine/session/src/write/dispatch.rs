@@ -15,6 +15,7 @@ use writer::ChangedRows;
 use crate::state::Session;
 use crate::state::row_locks::StatementRows;
 use crate::write::bind::{BoundStatement, bind_checked};
+use crate::write::statement_now::StatementNow;
 use crate::write::{change, insert, ordinary};
 
 /// Runs an INSERT, UPDATE or DELETE of any kind of table.
@@ -25,6 +26,9 @@ pub fn run<'a>(
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
         session.take_snapshot().await?;
+        let may_replace_rows = session.is_in_block() && !matches!(statement, Statement::Delete(_));
+        let table = may_replace_rows.then(|| table_of(session, statement).ok()).flatten();
+        let _now = table.and_then(|table| StatementNow::of_table(session, &table));
         let (_rows, mut attempt) = (StatementRows::begin(session), 1);
         // Each attempt finds the table as it is now.
         loop {

@@ -32,6 +32,7 @@ use crate::write::conflict::Proposal;
 use crate::write::insert;
 use crate::write::points::times_of;
 use crate::write::series::changes_if_unchanged;
+use crate::write::statement_now::StatementNow;
 use catalog::deferred::catalog_conflict;
 
 /// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
@@ -138,6 +139,7 @@ impl Session {
             self.enter_scope(&check.scope);
             let _borrowed = self.borrow_privileges(check.scope.loan);
             let _hidden = ReadingExpired::only(self, check.scope.stored_rows);
+            let _now = check.scope.ignores_begin.then(|| StatementNow::begin(self));
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
             let again = self.run_again(&check, old, !revised.is_empty()).await;
             let again = again.map_err(|error| {
