@@ -526,13 +526,8 @@ impl Cluster {
         let sets = buckets.iter().flat_map(|bucket| {
             bucket.replica_sets.iter().map(move |replica_set| (bucket, replica_set))
         });
-        view.note_table(request.table);
+        view.note_table(database, request.table, request.times);
         let shared = view.shared();
-        if !wanted.dropped_since(&shared.catalog).is_empty()
-            && catalog.views(database).any(|view| catalog.sealed_age(view).is_some())
-        {
-            view.note_expiry();
-        }
         let moments = &shared.moments;
 
         let scans = sets.map(|(bucket, replica_set)| async move {

@@ -135,9 +135,9 @@ impl Shared {
         times: TimeRange,
     ) -> Result<()> {
         let Some(tables) = self.fixed.get().and(self.whole_tables.get()) else { return Ok(()) };
-        let stays =
-            |old: &Arc<meta::Bucket>| now.bucket(old.id).is_some_and(|new| new.thin == old.thin);
-        if tables.contains(&table) && self.catalog.buckets(database, times).iter().all(stays) {
+        if tables.contains(&table)
+            && self.catalog.buckets(database, times).iter().all(|old| stays(old, now))
+        {
             return Ok(());
         }
         let name = now.table_by_id(table).map_or("", |one| &one.name);
@@ -188,6 +188,8 @@ struct Attempt {
     catalog_version: u64,
     /// A table that is read twice is here twice.
     tables: Vec<TableId>,
+    /// The times of the scans of series tables.
+    scanned_times: Vec<(DatabaseId, TimeRange)>,
     /// What the statement will scan while it runs.
     expected: Vec<ExpectedScan>,
     /// How many of the anticipated tables are pinned.
@@ -357,7 +359,11 @@ impl ReadView {
                 self.confirm().await
             });
         }
-        let failed = self.attempt.lock().take().filter(Attempt::may_be_torn);
+        let attempt = self.attempt.lock().take();
+        let failed = attempt.filter(|attempt| {
+            attempt.may_be_torn()
+                || (attempt.tables.len() > 1 && self.has_lost_sealed_rows(attempt))
+        });
         match failed {
             None => Box::pin(std::future::ready(Ok(true))),
             Some(failed) => Box::pin(async move { self.begin_again(failed).await.map(|()| false) }),
@@ -457,18 +463,26 @@ impl ReadView {
         Arc::clone(&self.shared.lock())
     }
 
-    pub(crate) fn note_table(&self, table: TableId) {
+    pub(crate) fn note_table(&self, database: DatabaseId, table: TableId, times: TimeRange) {
         if let Some(attempt) = &mut *self.attempt.lock() {
             attempt.tables.push(table);
+            attempt.scanned_times.push((database, times));
         }
     }
 
-    /// Notes that a scan lacks a bucket that has expired since the attempt began. That counts as a commit, because a
-    /// view has moved its rows to sealed states, which the statement may have read before.
-    pub(crate) fn note_expiry(&self) {
-        if let Some(attempt) = &mut *self.attempt.lock() {
-            attempt.saw_new_one_phase = true;
-        }
+    /// Returns whether a bucket of the scans has been dropped or downsampled since the attempt began. That counts as a
+    /// commit, because a view has moved its rows to sealed states, which the statement may have read before.
+    fn has_lost_sealed_rows(&self, attempt: &Attempt) -> bool {
+        let Some(now) = self.cluster.upgrade().map(|cluster| cluster.meta.catalog()) else {
+            return false;
+        };
+        let then = self.catalog();
+        let has_expired = |old: &Arc<meta::Bucket>| !stays(old, &now);
+        then.version() != now.version()
+            && attempt.scanned_times.iter().any(|&(database, times)| {
+                now.views(database).any(|view| now.sealed_age(view).is_some())
+                    && then.buckets(database, times).iter().any(has_expired)
+            })
     }
 
     /// Notes a scan that was just opened. Any delay makes its transactions look newer, which is safe.
@@ -554,6 +568,11 @@ impl ReadView {
     }
 }
 
+/// Returns whether a bucket of an older catalog has been neither dropped nor downsampled.
+fn stays(old: &meta::Bucket, now: &Catalog) -> bool {
+    now.bucket(old.id).is_some_and(|new| new.thin == old.thin)
+}
+
 /// Returns the times of the buckets that are likely to be written: a write leaves its vnodes open.
 fn active_times(cluster: &Cluster, catalog: &Catalog, database: DatabaseId) -> Vec<TimeRange> {
     let open = cluster.vnodes.open_now();
@@ -581,6 +600,7 @@ impl Attempt {
             began: Instant::now(),
             catalog_version: cluster.meta.catalog().version(),
             tables: Vec::new(),
+            scanned_times: Vec::new(),
             expected: Vec::new(),
             anticipated_count: 0,
             scans: 0,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{KeyRange, Positions, ReadOptions, TableChanges, view_store_prefix};
-use model::time::DAY_NS;
+use meta::{Command, DatabaseChange, Downsample, ExpiryCommand, Materialized};
+use model::time::{DAY_NS, Span};
 use model::{TableId, TimeRange};
 
 use crate::node::{TestNode, points};
@@ -43,6 +44,48 @@ async fn changes_are_those_up_to_the_moment_of_the_statement_and_outlast_a_resta
     let held = &writing(&node, 9..10, 0).changes;
     let last = changes(&node, &second.now, ReadOptions { held, ..plain }).await;
     assert_eq!((last.times, last.now), (vec![at(9)], second.now));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_reads_again_if_a_sealed_bucket_is_downsampled_after_its_scan_is_opened() {
+    let (_folder, node) = start().await;
+    let (database, client, name) = (node.database(), node.client(), || "daily".to_owned());
+    let ttl = Span::Ns(10 * DAY_NS);
+    let steps = Downsample::parse("1h:INF").unwrap();
+    let changes = [DatabaseChange::Downsample(steps), DatabaseChange::Ttl(ttl)];
+    let (columns, definition) = (Vec::new(), "SELECT".to_owned());
+    let materialized = Materialized { ttl: Some(Span::Infinite), ..Materialized::default() };
+    for command in
+        changes.map(|change| Command::AlterDatabase { database, change }).into_iter().chain([
+            Command::CreateView {
+                database,
+                name: name(),
+                columns,
+                definition,
+                replace: false,
+                external: false,
+            },
+            Command::Materialize { database, name: name(), materialized },
+        ])
+    {
+        client.submit(&command).await.unwrap();
+    }
+    node.write(&[(1, 5, 0)]).await;
+    let bucket = client.catalog().bucket_of(database, 5).unwrap().id;
+    let daily = client.catalog().views(database).next().unwrap().id;
+
+    let view = node.cluster().read_view();
+    let read = async || {
+        node.cluster().table_snapshot(database, Some(&view)).await.unwrap();
+        node.scans(ReadOptions { view: Some(&view), ..ReadOptions::default() }).await.unwrap();
+    };
+    read().await;
+    client.submit(&Command::Expiry(ExpiryCommand::Sealed(bucket, daily, ttl))).await.unwrap();
+    client.submit(&Command::ExpireBucket { bucket, now: 1_000 * DAY_NS }).await.unwrap();
+    assert!(client.catalog().bucket(bucket).unwrap().thin.is_some());
+    assert!(!view.confirm().await.unwrap());
+    read().await;
+    assert!(view.confirm().await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
