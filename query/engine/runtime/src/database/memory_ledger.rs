@@ -1,13 +1,16 @@
 //! Divides a pool of memory among operators, by what each can do when it is refused.
 //!
 //! DataFusion's `FairSpillPool` gives all free memory to the operators that can spill. The merge
-//! above them then fails, although it needs only a few batches. Here they share three quarters of
-//! what the others leave. A refusal that could free no memory is not given: the rows exist already,
+//! above them then fails, although it needs only a few batches. Here they share up to three
+//! quarters of what the others leave. A refusal that could free no memory is not given: the rows exist already,
 //! and the watchdog guards the ceiling.
 
 use datafusion::common::{DataFusionError, Result, human_readable_size};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use parking_lot::Mutex;
+
+/// The batches that scans decode are not reserved. A small pool must leave room for them below the ceiling.
+const SCAN_BYTES: usize = 32 << 20;
 
 /// The reservations of one pool. Its size is an argument, because a tenant's quota can change.
 #[derive(Debug, Default)]
@@ -151,7 +154,7 @@ impl Usage {
 /// Returns how many of some bytes sorts and groupings may take. The rest is kept for operators that
 /// cannot spill.
 fn spillable_part(bytes: usize) -> usize {
-    bytes / 4 * 3
+    (bytes / 4 * 3).saturating_sub(SCAN_BYTES).max(bytes / 2)
 }
 
 #[cfg(test)]
@@ -159,17 +162,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operators_that_spill_leave_a_quarter_to_the_others() {
-        let totals = Totals { spillable_bytes: 900, spilling_count: 3, ..Totals::default() };
+    fn operators_that_spill_leave_half_of_a_small_pool_and_a_quarter_of_a_large_one() {
+        let totals = Totals { spillable_bytes: 900, spilling_count: 2, ..Totals::default() };
         assert_eq!(totals.available(1_000, Usage::Spills, 200), 50);
-        assert_eq!(totals.available(1_000, Usage::Holds, 0), 250);
+        assert_eq!(totals.available(1_000, Usage::Holds, 0), 500);
+        assert_eq!(spillable_part(4 << 30), (3 << 30) - SCAN_BYTES);
     }
 
     #[test]
     fn a_merge_gets_its_share_although_another_has_taken_all() {
-        let totals = Totals { merge_bytes: 750, sort_count: 2, ..Totals::default() };
-        assert_eq!(totals.available(1_000, Usage::MergesRuns, 700), 0);
-        assert_eq!(totals.available(1_000, Usage::MergesRuns, 50), 325);
+        let totals = Totals { merge_bytes: 500, sort_count: 2, ..Totals::default() };
+        assert_eq!(totals.available(1_000, Usage::MergesRuns, 450), 0);
+        assert_eq!(totals.available(1_000, Usage::MergesRuns, 50), 200);
     }
 
     #[test]
