@@ -162,12 +162,7 @@ function Tenants(): JSX.Element {
   const drop = ({ tenant_name: own = "" }: NamedRow): JSX.Element | false =>
     own !== "cnosdb" &&
     own !== tenant.value && (
-      <Button
-        label="Drop"
-        description={`Drop tenant ${own}`}
-        look="quiet"
-        onClick={() => dropTenant(own)}
-      />
+      <Button label="Drop" description={`Drop tenant ${own}`} look="quiet" onClick={() => dropTenant(own)} />
     );
   const add = <Button label="New tenant" icon="plus" onClick={() => openForm(newTenantForm())} />;
   return (
