@@ -6,6 +6,7 @@
 
 pub mod arrays;
 pub mod columns;
+mod divisor;
 mod encoding;
 mod short;
 
@@ -17,6 +18,7 @@ use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 
 use crate::error::{Error, Result};
 
+pub use divisor::Divisor;
 pub use short::{SIGNIFICANT_DIGITS, Short};
 
 /// The most digits behind the point, as in PostgreSQL.

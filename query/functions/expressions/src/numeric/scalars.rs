@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
 use values::error::{Error, Result};
 use values::numeric::arrays::{self, free_form, is_free, replace_free};
 use values::numeric::columns::{self, Layout, NumericReader};
-use values::numeric::{Numeric, Short};
+use values::numeric::{Divisor, Numeric, Short};
 
 use crate::numeric::arithmetic::{self, integer, round};
 use crate::numeric::floats::FloatOperation;
@@ -213,7 +213,7 @@ fn compute_listed(at: usize, arguments: &[ColumnarValue], layout: Layout) -> Res
         ("+", 2) => call.binary(Short::plus),
         ("-", 2) => call.binary(|left, right| left.plus(right.negated())),
         ("*", 2) => call.binary(Short::times),
-        ("/", 2) => call.binary(Short::over),
+        ("/", 2) => call.divide(),
         ("%", 2) => call.binary(Short::remainder),
         ("abs", 1) => call.unary(|value| Some(value.abs())),
         ("ceil", 1) => call.round(RoundingMode::Ceiling),
@@ -251,6 +251,16 @@ impl Call<'_> {
     fn binary(&self, short: impl Fn(Short, Short) -> Option<Short>) -> Result<ArrayRef> {
         let (left, right) = (&self.readers[0], &self.readers[1]);
         self.rows(|row| short(left.short(row)?, right.short(row)?))
+    }
+
+    fn divide(&self) -> Result<ArrayRef> {
+        let by = self.readers[1].constant().filter(|_| self.row_count > 1);
+        match by.zip(by.and_then(Divisor::new)) {
+            Some((by, divisor)) => {
+                self.unary(|value| divisor.divide(value).or_else(|| value.over(by)))
+            }
+            None => self.binary(Short::over),
+        }
     }
 
     fn round(&self, mode: RoundingMode) -> Result<ArrayRef> {

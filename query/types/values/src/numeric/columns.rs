@@ -80,6 +80,11 @@ impl NumericReader {
         Ok(reader)
     }
 
+    /// Returns the value that stands for all rows, if there is one that is short.
+    pub fn constant(&self) -> Option<Short> {
+        if let Source::Constant(short) = self.source { Some(short) } else { None }
+    }
+
     /// Returns whether a row is NULL.
     #[inline]
     pub fn is_null(&self, row: usize) -> bool {

@@ -210,13 +210,13 @@ impl Short {
 
     /// Returns the power of 10,000 of the first digit, and 0 for zero.
     #[inline]
-    fn weight(self) -> i32 {
+    pub(super) fn weight(self) -> i32 {
         let size = self.digits.unsigned_abs();
         if size == 0 { 0 } else { (count_digits(size) - 1 - self.scale) >> 2 }
     }
 
     #[inline]
-    fn first_digit(self, weight: i32) -> Option<u128> {
+    pub(super) fn first_digit(self, weight: i32) -> Option<u128> {
         let (size, places) = (self.digits.unsigned_abs(), self.scale + 4 * weight);
         if places > 0 { quotient(size, power(places)?) } else { Some(size * power(-places)?) }
     }
@@ -248,7 +248,7 @@ fn decimal_exponent(binary: i32) -> i32 {
 }
 
 #[inline]
-fn power(exponent: i32) -> Option<u128> {
+pub(super) fn power(exponent: i32) -> Option<u128> {
     POWERS.get(usize::try_from(exponent).ok()?).copied()
 }
 
@@ -269,7 +269,7 @@ fn product(left: i128, right: i128) -> Option<i128> {
 
 /// A division of 128 bits is a call, and one of 64 an instruction.
 #[inline]
-fn quotient(left: u128, right: u128) -> Option<u128> {
+pub(super) fn quotient(left: u128, right: u128) -> Option<u128> {
     match (u64::try_from(left), u64::try_from(right)) {
         (Ok(left), Ok(right)) => left.checked_div(right).map(u128::from),
         _ => left.checked_div(right),
