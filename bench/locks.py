@@ -89,16 +89,16 @@ def compare(writers: list[Writer], run: int) -> dict[str, float]:
 
 
 def write_beside_update(writer: Writer, seconds: float) -> None:
-    """A strict and a default session each update a hypertable of their own."""
+    """Two sessions each update a hypertable of their own."""
     body = f"BEGIN PERFORM pg_sleep({seconds}); RETURN n + 1; END"
     writer.db.execute(f"CREATE FUNCTION slowly(n float8) RETURNS float8 LANGUAGE plpgsql AS '{body}'")
     with ThreadPoolExecutor() as threads:
         updates = []
-        for setting in "on", "off":
-            db = writer.server.connect(options=f"-c search_path=d -c cnosdb.strict_transactions={setting}")
-            db.execute(f"CREATE TABLE slow_{setting} {COLUMNS} {KINDS['hypertable']}")
-            db.execute(f"INSERT INTO slow_{setting} VALUES (to_timestamp(0), 'h', 1)")
-            updates.append(threads.submit(seconds_of, db.execute, f"UPDATE slow_{setting} SET value = slowly(value)"))
+        for name in "a", "b":
+            db = writer.server.connect(options="-c search_path=d")
+            db.execute(f"CREATE TABLE slow_{name} {COLUMNS} {KINDS['hypertable']}")
+            db.execute(f"INSERT INTO slow_{name} VALUES (to_timestamp(0), 'h', 1)")
+            updates.append(threads.submit(seconds_of, db.execute, f"UPDATE slow_{name} SET value = slowly(value)"))
         times = []
         while not all(update.done() for update in updates):
             times += [seconds_of(writer.insert, table, 1) for table in KINDS]

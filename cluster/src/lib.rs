@@ -65,7 +65,7 @@ pub use coordination::relay::Relay;
 pub use coordination::row_locks::{RowLock, RowLocks};
 pub use coordination::row_queues::{EXACT_KEYS_MAX, RowLockMode, RowOutcome, RowRequest, RowSpan};
 pub use coordination::table_locks::{Confirmation, ListedTableLock, TableLock, TableLocks};
-pub use coordination::table_queues::{LockedTable, TableRequest};
+pub use coordination::table_queues::{APPEND_DELAY_MAX, LockedTable, TableRequest};
 pub use error::{Error, Result, SentFailure};
 pub use health::{Ailment, Health};
 pub use maintenance::agenda::{Agenda, TenantObject};

@@ -541,6 +541,7 @@ impl Connection {
                         () = session.terminated() => {}
                     }
                 }
+                error = session.until_idle_too_long() => return Err(user_error(error, "FATAL")),
                 () = until(deadline) => {
                     return late.map_or(Ok(None), |late| Err(user_error(late, "FATAL")));
                 }

@@ -87,6 +87,18 @@ def refusal(connection, statement):
     raise AssertionError(f"not refused: {statement}")
 
 
+def has_to_wait(connection, statement):
+    """Returns whether a statement waits for the lock of another session, in which case it gives up."""
+    connection.execute("SET lock_timeout = 50")
+    try:
+        connection.execute(statement)
+    except psycopg.errors.LockNotAvailable:
+        return True
+    finally:
+        connection.execute("RESET lock_timeout")
+    return False
+
+
 def run_tests(names, *arguments):
     """Calls the functions `test_…` among a module's globals."""
     for name, test in list(names.items()):

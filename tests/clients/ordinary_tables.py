@@ -13,6 +13,7 @@ import threading
 import uuid
 
 import psycopg
+from node import has_to_wait
 from psycopg.types.json import Jsonb
 
 SCENARIOS = []
@@ -191,12 +192,12 @@ def explain_names_the_index_and_how_few_rows_it_reads(one, other):
 
 
 @scenario
-def a_new_foreign_key_or_index_stops_older_transactions(one, other):
+def a_new_foreign_key_or_index_waits_for_older_transactions(one, other):
     for definition in ("CREATE INDEX ON counter (n)", "CREATE TABLE follower (parent int REFERENCES counter)"):
         one.execute("BEGIN; DELETE FROM counter WHERE id = 1")
+        assert has_to_wait(other, definition)
+        one.execute("ROLLBACK")
         other.execute(definition)
-        with fails("40001"):
-            one.execute("COMMIT")
     assert value(one, "SELECT count(*) FROM counter") == 2
 
 
@@ -275,11 +276,13 @@ def series_and_ordinary_rows_commit_together(one, other):
     counts = "SELECT (SELECT count(*) FROM readings), (SELECT count(*) FROM child)"
     one.execute(both.format(1) + "; SAVEPOINT p; DELETE FROM child; DELETE FROM readings; ROLLBACK TO p")
     assert rows(other, counts) == [(0, 0)]
-    one.execute("COMMIT;" + both.format(2))
-    other.execute("CREATE INDEX ON child (id, parent)")
+    one.execute("COMMIT;" + both.format(2) + "; INSERT INTO child (id, parent) VALUES (-1, 1)")
+    # COPY locks no key.
+    with other.cursor().copy("COPY child (id, parent) FROM STDIN") as copy:
+        copy.write_row((-1, 1))
     with fails("40001"):
         one.execute("COMMIT")
-    assert rows(other, counts) == [(1, 1)]
+    assert rows(other, counts) == [(1, 2)]
 
 
 @scenario

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import clusters
 import psycopg
 from hypertables import outcome
+from node import has_to_wait
 from pods import eventually, main
 
 REWRITES = int(os.environ.get("CNOSDB_REWRITES", "2"))
@@ -73,17 +74,17 @@ class OneNode(unittest.TestCase):
         self.db.execute("DROP TABLE IF EXISTS d.t")
         self.db.execute(f"CREATE TABLE d.t {definition}")
 
-    def test_a_commit_fails_if_a_rewrite_has_overtaken_its_statement(self):
+    def test_a_rewrite_waits_for_a_copy_that_has_begun(self):
         for definition in reversed(KEYED + KEYLESS):
             self.create(definition)
-            with self.subTest(definition), self.nodes[-1].connect() as db, self.assertRaises(psycopg.errors.SerializationFailure):
-                db.execute("BEGIN")
-                with db.cursor().copy("COPY d.t (time, k, n) FROM STDIN") as copy:
-                    self.db.execute(REWRITE)
+            with self.subTest(definition), self.nodes[-1].connect() as db:
+                with db.transaction(), db.cursor().copy("COPY d.t (time, k, n) FROM STDIN") as copy:
+                    self.assertTrue(has_to_wait(self.db, REWRITE))
                     copy.write("2020-01-01\ta\t1\n")
-                db.execute("COMMIT")
+                self.db.execute(REWRITE)
+                self.assertEqual(self.db.execute("SELECT n FROM d.t").fetchall(), [(1,)])
 
-    def test_a_change_fails_if_ddl_has_overtaken_it(self):
+    def test_ddl_waits_for_a_change_that_has_begun(self):
         waits = "WHERE k IN (SELECT 'a' WHERE pg_advisory_xact_lock(1)::text IS DISTINCT FROM 'x')"
         is_waiting = "SELECT 1 FROM pg_locks WHERE NOT granted"
         cases = [("UPDATE d.t SET n = 2", REWRITE), ("DELETE FROM d.t", REWRITE), ("UPDATE d.t SET n = -1", "ALTER TABLE d.t ADD CHECK (n > 0)")]
@@ -94,10 +95,10 @@ class OneNode(unittest.TestCase):
                 changed = pool.submit(outcome, db, f"BEGIN; {change} {waits}; COMMIT")
                 try:
                     eventually(lambda changed=changed: changed.done() or self.db.execute(is_waiting).fetchall())
-                    self.db.execute(ddl)
+                    self.assertTrue(has_to_wait(self.db, ddl))
                 finally:
                     self.db.execute("SELECT pg_advisory_unlock(1)")
-                self.assertIn(changed.result(), ("40001", "23514"))
+                self.assertEqual(changed.result(), "BEGIN")
 
     def test_a_truncate_and_the_first_row_of_a_bucket_outlast_a_rewrite(self):
         self.create(KEYED[0])

@@ -75,10 +75,12 @@ class Defaults(Beside):
                 f"SELECT * FROM {table} ORDER BY v", end, f"SELECT * FROM {table} ORDER BY v",
             )
 
-    def test_a_constant_default_reads_no_rows_that_others_could_change(self):
+    def test_a_writer_waits_for_a_new_default_and_gets_it(self):
         self.ours.execute("CREATE TABLE busy (id int PRIMARY KEY); INSERT INTO busy VALUES (1)")
-        with self.ours.transaction(), self.node.connect() as other:
-            self.ours.execute("ALTER TABLE busy ADD n int NOT NULL DEFAULT 7")
+        with self.node.connect() as other:
+            with self.ours.transaction():
+                self.ours.execute("ALTER TABLE busy ADD n int NOT NULL DEFAULT 7")
+                self.assertTrue(node.has_to_wait(other, "INSERT INTO busy VALUES (2)"))
             other.execute("INSERT INTO busy VALUES (2)")
         self.assertEqual(self.ours.execute("SELECT sum(n) FROM busy").fetchone(), (14,))
 

@@ -385,10 +385,8 @@ class Local(Case):
         run(self.db, "ALTER DATABASE d SET TTL '11d'")
         self.assert_fails("23514", "ALTER TABLE t ADD CHECK (v < 15)")
         self.assert_fails("22003", "ALTER TABLE t ALTER w TYPE smallint USING v * 1000")
-        run(self.db, "BEGIN", "ALTER TABLE t ADD id uuid NOT NULL DEFAULT gen_random_uuid()")
-        # COMMIT then computes the defaults again.
+        run(self.db, "BEGIN", "ALTER TABLE t ADD id uuid NOT NULL DEFAULT gen_random_uuid()", "COMMIT")
         run(self.nodes[0].connect(options=SESSION), fill("b", "2, 2", "NULL"))
-        run(self.db, "COMMIT")
         self.restore(self.client("pg_dump", "--no-owner", "--schema=d"))
         self.assert_whole()
 

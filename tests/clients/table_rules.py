@@ -102,23 +102,27 @@ class OneNode(unittest.TestCase):
         self.write(204, "s v=1,n=2i 1\ns other=1 1")
         self.write(422, "s v=3 1")
 
-    def test_a_writer_with_an_older_definition_is_sent_back(self):
+    def test_a_new_rule_waits_for_the_writers_that_do_not_know_it(self):
         self.db.execute(f"{SERIES}; {TRIGGERED}; ALTER TABLE h DISABLE TRIGGER each_row")
         other = self.enterContext(self.node.connect())
         for table, change in ("s", "ADD CHECK (n < 9)"), ("h", "ENABLE TRIGGER each_row"), ("h", "ADD g int GENERATED ALWAYS AS (n) STORED"):
             other.execute(f"BEGIN; INSERT INTO d.{table} (time, k, n) VALUES (now(), 'a', 10)")
-            self.db.execute(f"ALTER TABLE {table} {change}")
-            self.assertEqual(outcome(other, "COMMIT"), "40001", change)
-        for change in "ADD CHECK (n < 5)", "ALTER n TYPE DOUBLE":
-            with self.assertRaises(psycopg.errors.SerializationFailure), other.cursor().copy("COPY d.s (time, n) FROM STDIN") as copy:
-                self.db.execute(f"ALTER TABLE s {change}")
+            self.assertTrue(node.has_to_wait(self.db, f"ALTER TABLE {table} {change}"), change)
+            other.execute("COMMIT")
+        for change in "ADD CHECK (n < 50)", "ALTER n TYPE DOUBLE":
+            with other.cursor().copy("COPY d.s (time, n) FROM STDIN") as copy:
+                self.assertTrue(node.has_to_wait(self.db, f"ALTER TABLE s {change}"), change)
                 copy.write("2024-01-01\t1\n")
+        self.assertEqual(outcome(self.db, "ALTER TABLE s ADD CHECK (n < 9)"), "23514")
 
-    def test_a_check_is_not_committed_over_a_later_row_that_breaks_it(self):
+    def test_a_line_waits_for_a_new_check_and_is_then_refused_by_it(self):
         self.db.execute(SERIES)
         self.db.execute("BEGIN; ALTER TABLE s ADD CHECK (n < 9)")
-        self.write(204, "s n=10i 1")
-        self.assertEqual(outcome(self.db, "COMMIT"), "40001")
+        with ThreadPoolExecutor(1) as pool:
+            written = pool.submit(self.write, 400, "s n=10i 1")
+            eventually(lambda: column(self.db, "SELECT pid FROM pg_locks WHERE NOT granted"))
+            self.db.execute("COMMIT")
+            written.result()
 
     def test_a_new_type_keeps_nanoseconds_and_takes_lines(self):
         self.node.post(204, "/write?db=d", "s,k=01 v=1i,u=18446744073709551615u 1\ns,k=1 v=2i 1")

@@ -1,6 +1,8 @@
 """Transactions of several connections: conflicts, pipelines, COPY, lost connections.
 
     transactions.py URL [URL OF ANOTHER NODE]
+
+A plain INSERT locks no row of series, so it changes rows that an open transaction has locked.
 """
 
 import concurrent.futures
@@ -9,6 +11,7 @@ import select
 import sys
 
 import psycopg
+from clusters import until
 
 SCENARIOS = []
 scenario = SCENARIOS.append
@@ -63,7 +66,7 @@ def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
     one.execute("BEGIN; CREATE TEMP TABLE step AS SELECT 10 AS n; SET LOCAL my.factor = 2")
     one.execute("UPDATE t SET n = n + (SELECT n FROM step) * current_setting('my.factor')::bigint")
     one.execute("UPDATE t SET n = n * 2 WHERE k = 'a'; DROP TABLE step; SET LOCAL my.factor = 3; SET search_path = public")
-    other.execute("UPDATE t SET n = 5 WHERE k = 'a'")
+    other.execute(INSERT, ("a", 5))
     one.execute("COMMIT")
     has(other, a=50, b=22)
     assert value(one, "SHOW search_path") == "public"
@@ -72,7 +75,7 @@ def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
 @scenario
 def a_statement_that_fails_when_it_runs_again_fails_the_commit(one, other):
     one.execute("BEGIN; INSERT INTO log VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k = 'a'")
-    other.execute("UPDATE t SET n = 0 WHERE k = 'a'")
+    other.execute(INSERT, ("a", 0))
     with fails("22012"):
         one.execute("COMMIT")
     assert one.info.transaction_status.name == "IDLE" and value(one, "SELECT count(*) FROM log") == 0
@@ -80,34 +83,33 @@ def a_statement_that_fails_when_it_runs_again_fails_the_commit(one, other):
 
 
 @scenario
-def a_copy_that_began_before_set_not_null_stores_no_null(one, other):
-    for table, key in (("t", "k"), ("log", "s")):
-        with fails("40001"), other.cursor().copy(f"COPY {table} (time, {key}, n) FROM STDIN") as copy:
-            one.execute(f"ALTER TABLE {table} ALTER n SET NOT NULL")
-            copy.write("2026-01-01Z\tc\t\\N\n")
-        assert value(one, f"SELECT count(*) FROM {table} WHERE n IS NULL") == 0
-    with other.cursor().copy("COPY t (time, k, n, s) FROM STDIN") as copy:
-        one.execute("ALTER TABLE t ALTER k SET NOT NULL")
-        copy.write("2026-01-01Z\tc\t3\tx\n")
-    has(one, a=1, b=2, c=3)
+def set_not_null_waits_for_a_copy_and_sees_its_rows(one, other):
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for table, key in (("t", "k"), ("log", "s")):
+            with other.cursor().copy(f"COPY {table} (time, {key}, n) FROM STDIN") as copy:
+                altered = pool.submit(one.execute, f"ALTER TABLE {table} ALTER n SET NOT NULL")
+                with connect() as third:
+                    until(lambda: value(third, f"SELECT pg_blocking_pids({one.info.backend_pid})"))
+                copy.write("2026-01-01Z\tc\t\\N\n")
+            with fails("23502"):
+                altered.result()
 
 
 @scenario
 def a_value_that_the_client_has_seen_is_not_revised(one, other):
-    for seen in (" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log SELECT time, n FROM t"):
+    for n, seen in enumerate([" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log SELECT time, n FROM t"], 2):
         one.execute("BEGIN; UPDATE t SET n = n + 100 WHERE k = 'a'" + seen)
-        other.execute("UPDATE t SET n = n + 1 WHERE k = 'a'")
+        other.execute(INSERT, ("a", n))
         conflicts(one)
     has(one, a=4, b=2)
 
 
 @scenario
-def a_deleted_row_does_not_come_back(one, other):
-    one.execute("BEGIN; UPDATE t SET n = 7")
-    other.execute("DELETE FROM t WHERE k = 'a'")
-    other.execute(INSERT, ("c", 3))
+def a_row_that_no_longer_matches_fails_the_commit(one, other):
+    one.execute("BEGIN; UPDATE t SET n = 7 WHERE n < 3")
+    other.execute(INSERT, ("a", 3))
     conflicts(one)
-    has(one, b=2, c=3)
+    has(one, a=3, b=2)
 
 
 @scenario
@@ -155,7 +157,7 @@ def for_update_protects_all_columns_of_its_rows_and_no_other_rows(one, other):
     other.execute("UPDATE t SET n = 9 WHERE k = 'b'")
     one.execute("COMMIT")
     one.execute(locking)
-    other.execute("UPDATE t SET n = 9 WHERE k = 'a'")
+    other.execute(INSERT, ("a", 9))
     conflicts(one)
     assert value(one, "SELECT count(*) FROM log") == 1
 
@@ -171,26 +173,28 @@ def serializable_refuses_write_skew(one, other):
 
 
 @scenario
-def a_reader_is_warned_if_its_reads_were_not_repeatable(one, other):
+def a_reader_that_has_left_its_snapshot_is_warned_if_its_reads_were_not_repeatable(one, other):
     warnings = []
     one.add_notice_handler(lambda notice: warnings.append(notice.sqlstate))
-    for between, expected in (("SELECT 1", []), ("UPDATE t SET n = 0", ["01000"])):
-        one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t")
+    leave = "DROP TABLE IF EXISTS absent"
+    for own, between, expected in ("SELECT 1", "UPDATE t SET n = 0", []), (leave, "SELECT 1", []), (leave, "UPDATE t SET n = 1", ["01000"]):
+        one.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t; {own}")
         other.execute(between)
         one.execute("SELECT * FROM t; COMMIT")
         assert warnings == expected, warnings
 
 
 @scenario
-def a_repeatable_read_keeps_its_snapshot_of_ordinary_tables(one, other):
+def a_repeatable_read_keeps_its_snapshot_under_its_own_changes(one, other):
     other.execute("CREATE TABLE kept (id int PRIMARY KEY)")
     one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
     assert value(one, "SELECT count(*) FROM kept") == 0
-    other.execute("INSERT INTO kept VALUES (1)")
-    assert value(one, "SELECT count(*) FROM kept") == 0
+    other.execute("INSERT INTO kept VALUES (1); UPDATE t SET n = 0")
     one.execute("INSERT INTO kept VALUES (2)")
-    conflicts(one)
-    assert value(one, "SELECT max(id) FROM kept") == 1
+    assert value(one, "SELECT sum(id) FROM kept") == 2
+    has(one, a=1, b=2)
+    one.execute("COMMIT")
+    assert value(one, "SELECT sum(id) FROM kept") == 3
 
 
 @scenario
@@ -201,12 +205,12 @@ def a_conflict_at_the_end_of_a_pipeline_is_reported(one, other):
     wire.send_query_params(b"UPDATE t SET n = n + 1 WHERE k = 'a' RETURNING n", None)
     wire.send_flush_request()
     assert wire.get_result().status == Status.TUPLES_OK and wire.get_result() is None
-    other.execute("UPDATE t SET n = n + 10")
+    other.execute(INSERT, ("a", 11))
     wire.pipeline_sync()
     assert wire.get_result().error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"40001"
     assert (wire.get_result() or wire.get_result()).status == Status.PIPELINE_SYNC
     wire.exit_pipeline_mode()
-    has(one, a=11, b=12)
+    has(one, a=11, b=2)
 
 
 @scenario
@@ -250,23 +254,33 @@ def a_new_column_is_private_and_then_filled_in_all_rows(one, other):
     one.execute("BEGIN; ALTER TABLE t ADD COLUMN c bigint NOT NULL DEFAULT 7")
     with fails("42703"):
         other.execute("SELECT c FROM t")
-    other.execute(INSERT, ("c", 3))
-    one.execute("COMMIT")
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        written = pool.submit(other.execute, INSERT, ("c", 3))
+        until(lambda: value(one, f"SELECT pg_blocking_pids({other.info.backend_pid})"))
+        one.execute("COMMIT")
+        written.result()
     assert value(other, "SELECT sum(c) FROM t") == 21
 
 
 @scenario
-def changes_of_a_table_by_others_are_conflicts(one, other):
+def changes_of_a_table_wait_for_each_other_and_a_name_is_taken_once(one, other):
+    other.execute("SET lock_timeout = 50")
     for own, others in (
         ("ALTER TABLE t ADD COLUMN c bigint", "ALTER TABLE t ADD COLUMN d text"),
         ("ALTER TABLE t ALTER n SET NOT NULL", "UPDATE t SET n = NULL"),
         ("INSERT INTO log (time) VALUES ('2026-01-01Z')", "ALTER TABLE log ALTER n SET NOT NULL"),
         ("INSERT INTO log VALUES ('2026-01-01Z', 1)", "DROP TABLE log"),
-        ("CREATE TABLE log (n bigint)", "CREATE TABLE log (s text)"),
     ):
         one.execute("BEGIN; " + own)
-        other.execute(others)
-        conflicts(one)
+        with fails("55P03"):
+            other.execute(others)
+        one.execute("COMMIT")
+    one.execute("DROP TABLE log")
+    one.execute("BEGIN; CREATE TABLE log (n bigint)")
+    with fails("42P01"):
+        other.execute("SELECT * FROM unknown")
+    other.execute("CREATE TABLE log (s text)")
+    conflicts(one)
 
 
 @scenario
@@ -297,17 +311,12 @@ def an_alter_table_that_times_out_leaves_no_column(one, other):
 
 @scenario
 def a_change_waits_no_longer_than_lock_timeout(one, other):
-    # The UPDATE holds its change locks while it waits for the advisory lock.
-    one.execute("SELECT pg_advisory_lock(1); SET lock_timeout = '50ms'")
-    with connect() as third, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        waiting = pool.submit(third.execute, "UPDATE t SET s = pg_advisory_lock(n)::text WHERE k = 'a'")
-        try:
-            with fails("55P03"):
-                while not waiting.done():
-                    one.execute("BEGIN; UPDATE t SET n = n WHERE k = 'b'; COMMIT")
-        finally:
-            one.execute("SELECT pg_advisory_unlock(1)")
-            waiting.result()
+    one.execute("BEGIN; UPDATE t SET n = 5 WHERE k = 'a'")
+    other.execute("SET lock_timeout = '50ms'; UPDATE t SET n = 6 WHERE k = 'b'")
+    with fails("55P03"):
+        other.execute("UPDATE t SET n = 7")
+    one.execute("COMMIT")
+    has(other, a=5, b=6)
 
 
 @scenario

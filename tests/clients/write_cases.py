@@ -10,7 +10,7 @@ import psycopg
 import servers
 from clusters import Cluster
 from feed_kit import HYPERTABLE, SESSION
-from node import refusal
+from node import has_to_wait, refusal
 
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint CHECK (n < 1000), s text DEFAULT 'usual'"
 KEYED, KEYLESS = f"TABLE t ({COLUMNS}, PRIMARY KEY (time, k))", f"TABLE t ({COLUMNS})"
@@ -90,7 +90,7 @@ def check_other_types_of_time(own, judge):
 def check_commit_moves_no_other_row(db, other):
     db.execute(f"CREATE {KEYED} USING series; INSERT INTO t VALUES {ROWS}")
     db.execute("BEGIN; UPDATE t SET time = time + interval '1 hour' WHERE n = 1")
-    other.execute("UPDATE t SET n = 3 - n")
+    other.execute("INSERT INTO t SELECT time, k, 3 - n, s FROM t")
     assert refusal(db, "COMMIT") == "40001"
     db.execute("DROP TABLE t")
 
@@ -160,22 +160,23 @@ def check_commit_of_merge_loses_no_other_write(db, other):
         other.execute("INSERT INTO t VALUES ('2024-01-02', 'b', 4)")
         db.execute("COMMIT")
         db.execute(merge)
-        other.execute("UPDATE t SET n = 5 WHERE n = 3")
+        assert has_to_wait(other, "UPDATE t SET n = 5 WHERE n = 3")
+        other.execute("INSERT INTO t VALUES ('2024-01-02', 'a', 5, 'new')")
         assert refusal(db, "COMMIT") == "40001"
-        assert db.execute("SELECT n, s FROM t WHERE n > 2 ORDER BY n; DROP TABLE t").fetchall() == [(4, "usual"), (5, "one")]
+        assert db.execute("SELECT n, s FROM t WHERE n > 3 ORDER BY n; DROP TABLE t").fetchall() == [(4, "usual"), (5, "new")]
 
 
-def check_commit_heeds_what_on_conflict_has_met(db, other):
+def check_on_conflict_keeps_what_it_has_met(db, other):
     insert = "INSERT INTO t VALUES ('2024-01-01', 'b', 2, 'no parent') ON CONFLICT"
-    for constraint, statements, sqlstate in (
-        ("FOREIGN KEY (s) REFERENCES u INITIALLY DEFERRED", f"BEGIN; {insert} (time, k) DO UPDATE SET n = 1", "23503"),
-        ("UNIQUE (time, n)", f"BEGIN ISOLATION LEVEL SERIALIZABLE; {insert} DO NOTHING; UPDATE u SET n = n", "40001"),
+    for constraint, statements in (
+        ("FOREIGN KEY (s) REFERENCES u INITIALLY DEFERRED", f"BEGIN; {insert} (time, k) DO UPDATE SET n = 1"),
+        ("UNIQUE (time, n)", f"BEGIN ISOLATION LEVEL SERIALIZABLE; {insert} DO NOTHING; UPDATE u SET n = n"),
     ):
         db.execute(f"CREATE {KEYED[:-1]}, {constraint}) {HYPERTABLE}; INSERT INTO t VALUES ('2024-01-01', 'b', 2, 'a')")
         db.execute(statements)
-        other.execute("DELETE FROM t")
-        assert refusal(db, "COMMIT") == sqlstate
-        db.execute("DROP TABLE t")
+        assert has_to_wait(other, "DELETE FROM t"), statements
+        db.execute("COMMIT")
+        assert db.execute("SELECT s FROM t; DROP TABLE t").fetchall() == [("a",)]
 
 
 def main():
@@ -189,7 +190,7 @@ def main():
         found = dict.fromkeys(differences(own, judge, len(nodes) > 1))
         assert not found, "\n".join(found)
         check_listed_differences(own)
-        check_commit_heeds_what_on_conflict_has_met(own, nodes[0].connect(options=SESSION))
+        check_on_conflict_keeps_what_it_has_met(own, nodes[0].connect(options=SESSION))
         check_triggers_see_earlier_rows(own, judge)
         check_concurrent_increments_fire_once(nodes, own)
         check_commit_of_merge_loses_no_other_write(own, nodes[0].connect(options=SESSION))

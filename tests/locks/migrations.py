@@ -30,7 +30,6 @@ from table_locks import (
     ORDINARY,
     PLAIN,
     SERIES,
-    STRICT,
     SWAP,
     insert,
 )
@@ -155,7 +154,7 @@ class CutOffWriter(unittest.TestCase):
     def test_a_node_without_the_keeper_fails_a_migration_or_is_refused_after_it(self):
         cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))
         keeper, holder, lonely = cluster.add("meta"), cluster.add("data,query"), cluster.add("query")
-        db, writer = holder.connect(options=STRICT), lonely.connect()
+        db, writer = holder.connect(), lonely.connect()
         tables = {"ordinary": ORDINARY, "series": SERIES}
         for table, kind in tables.items():
             db.execute(f"CREATE TABLE {table} {kind}")
@@ -179,7 +178,7 @@ class CutOffWriter(unittest.TestCase):
     def test_a_leader_without_the_keeper_refuses_its_own_rows_after_a_migration(self):
         cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))
         keeper, holder, lonely = cluster.add("meta"), cluster.add("query"), cluster.add("data,query")
-        db, writer = holder.connect(options=STRICT), lonely.connect()
+        db, writer = holder.connect(), lonely.connect()
         db.execute(f"CREATE TABLE t {SERIES}")
         writer.execute(insert(1))
         keeper.link.is_lost = functools.cache(lambda port: not holder.has_socket(port))

@@ -21,7 +21,6 @@ from table_locks import (
     COLUMNS,
     SERIES,
     STEPS,
-    STRICT,
     LockTest,
     NodesTest,
     insert,
@@ -182,7 +181,7 @@ class OneNode(Schedules, RowTest):
         cls.node = cls.enterClassContext(node.started(sys.argv[1]))
 
     def connect(self, _):
-        return self.node.connect(options=STRICT)
+        return self.node.connect()
 
     def test_a_view_keeps_the_strength_of_its_locking_clause(self):
         self.db.execute("CREATE TABLE viewed (id int PRIMARY KEY)")
@@ -220,37 +219,32 @@ class OneNode(Schedules, RowTest):
             self.one.execute("COMMIT")
             self.assertEqual(outcome(self.db, "SELECT max(v) FROM t"), [(-2,)], kind)
 
-    def test_without_the_setting_all_selected_ordinary_rows_are_locked_and_no_series(self):
-        for db in self.one, self.two:
-            db.execute("SET cnosdb.strict_transactions = off")
+    def test_all_selected_rows_are_locked(self):
         for kind in self.each_kind():
             self.db.execute(fill(2, 100))
             self.one.execute("BEGIN; SELECT v FROM t FOR UPDATE")
-            self.assertEqual(self.refusal(bump(100)), "55P03" if kind == ORDINARY else None, kind)
+            self.assertEqual(self.refusal(bump(100)), "55P03", kind)
             self.one.execute("COMMIT")
 
-    def test_a_writer_without_locks_fails_the_holder_of_its_row_instead_of_losing_its_update(self):
-        self.two.execute("SET cnosdb.strict_transactions = off")
-        for kind in self.each_kind():
-            self.db.execute(fill(2, 100))
-            self.one.execute("BEGIN; SELECT v FROM t WHERE k = 'k1' FOR UPDATE")
-            self.two.execute("UPDATE t SET v = v + 5")
-            self.one.execute("UPDATE t SET v = 2 WHERE k = 'k1'")
-            self.assertEqual((outcome(self.one, "COMMIT"), self.values()[0]), ("40001", 6), kind)
+    def test_an_append_fails_the_holder_of_its_row_instead_of_losing_its_value(self):
+        self.kinds = (SERIES,)
+        next(self.each_kind())
+        self.one.execute("BEGIN; SELECT v FROM t WHERE k = 'k1' FOR UPDATE")
+        self.node.post(204, "/write?db=public", "t,k=k1 v=6i 1000000000")
+        self.one.execute("UPDATE t SET v = 2 WHERE k = 'k1'")
+        self.assertEqual((outcome(self.one, "COMMIT"), self.values()), ("40001", [6]))
 
     def test_a_long_update_delays_no_write_to_another_table(self):
         self.kinds = (HYPERTABLE,)
         self.db.execute("CREATE FUNCTION stalled(n bigint) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN n; END'")
-        for setting in "on", "off":
-            next(self.each_kind())
-            self.one.execute(f"SET cnosdb.strict_transactions = {setting}")
-            self.two.execute(f"CREATE TABLE old {HYPERTABLE}; SELECT pg_advisory_lock(1); SET statement_timeout = '60s'")
-            updated = self.blocked(self.one, "UPDATE t SET v = stalled(v) + 1")
-            for write in insert(1, "old"), "UPDATE old SET v = 2", f"BEGIN; {insert(2, 'old')}; COMMIT":
-                self.two.execute(write)
-            self.node.post(204, "/write?db=public", "lines v=1 1000000000", timeout=60)
-            self.two.execute("SELECT pg_advisory_unlock(1)")
-            self.assertEqual((updated.result(), self.values()), (None, [2]), setting)
+        next(self.each_kind())
+        self.two.execute(f"CREATE TABLE old {HYPERTABLE}; SELECT pg_advisory_lock(1); SET statement_timeout = '60s'")
+        updated = self.blocked(self.one, "UPDATE t SET v = stalled(v) + 1")
+        for write in insert(1, "old"), "UPDATE old SET v = 2", f"BEGIN; {insert(2, 'old')}; COMMIT":
+            self.two.execute(write)
+        self.node.post(204, "/write?db=public", "lines v=1 1000000000", timeout=60)
+        self.two.execute("SELECT pg_advisory_unlock(1)")
+        self.assertEqual((updated.result(), self.values()), (None, [2]))
 
 
 class RandomSchedules(unittest.TestCase):

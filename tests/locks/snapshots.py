@@ -11,7 +11,7 @@ from clusters import until
 from lent_privileges import outcome
 from pods import main
 from row_locks import ADD_UP, ORDINARY, PLAIN, RowTest, bump, fill
-from table_locks import SERIES, STRICT, NodesTest, insert
+from table_locks import SERIES, NodesTest, insert
 
 REPEATABLE = "BEGIN ISOLATION LEVEL REPEATABLE READ"
 TOTAL = "SELECT sum(v) FROM t"
@@ -95,7 +95,7 @@ class OneNode(Schedules, RowTest):
         cls.node = cls.enterClassContext(node.started(sys.argv[1]))
 
     def connect(self, _):
-        return self.node.connect(options=STRICT)
+        return self.node.connect()
 
     def test_after_ddl_a_transaction_commits_only_if_its_queries_still_give_the_same(self):
         for kind in self.each_kind():
@@ -105,16 +105,13 @@ class OneNode(Schedules, RowTest):
                 self.one.execute("CREATE TABLE old (n int PRIMARY KEY)")
                 self.assertEqual(outcome(self.one, "COMMIT"), expected, kind)
 
-    def test_a_dump_has_one_snapshot_without_the_setting_and_is_warned_of_a_newer_table(self):
-        dump, warnings = self.enterContext(self.node.connect(options="-c synchronize_seqscans=off")), []
-        dump.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    def test_a_dump_fails_instead_of_reading_a_table_at_another_moment(self):
+        dump = self.enterContext(self.node.connect(options="-c synchronize_seqscans=off"))
         for kind in self.each_kind():
             dump.execute("BEGIN; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY; SELECT 1")
             self.two.execute(f"{bump(1)}; CREATE TABLE old {kind}; {insert(3, 'old')}")
-            self.assertEqual((outcome(dump, TOTAL), warnings), ([(1,)], []), kind)
-            self.assertEqual(outcome(dump, "SELECT v FROM old"), [(3,)], kind)
-            self.assertIn("different moments", warnings.pop())
-            dump.execute("COMMIT")
+            self.assertEqual((outcome(dump, TOTAL), outcome(dump, "SELECT v FROM old")), ([(1,)], "40001"), kind)
+            dump.execute("ROLLBACK")
 
 
 class PinnedMemory(unittest.TestCase):
@@ -124,7 +121,7 @@ class PinnedMemory(unittest.TestCase):
         db.execute("CREATE TABLE t (v bigint, s string, TAGS(k))")
         for number in range(6):
             db.execute(f"INSERT INTO t (time, k, v, s) VALUES (to_timestamp({number}), 'k', 1, %s)", (random.Random(number).randbytes(500_000).hex(),))
-            readers.append(self.enterContext(server.connect(options=STRICT)))
+            readers.append(self.enterContext(server.connect()))
             readers[-1].execute(f"{REPEATABLE} READ ONLY; {TOTAL}")
             db.execute("COMPACT DATABASE public")
 

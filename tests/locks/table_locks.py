@@ -9,6 +9,7 @@ import random
 import re
 import sys
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,7 +22,6 @@ from lent_privileges import outcome
 from pods import main
 
 STEPS = int(os.environ.get("CNOSDB_LOCK_STEPS", "150"))
-STRICT = "-c cnosdb.strict_transactions=on"
 COLUMNS = "time timestamptz NOT NULL, k text, v bigint"
 PLAIN = f"({COLUMNS})"
 ORDINARY, HYPERTABLE, SERIES = f"{PLAIN} USING heap", f"{PLAIN} WITH (tsdb.hypertable)", "(v bigint, TAGS(k))"
@@ -209,6 +209,40 @@ class Schedules:
             self.assertEqual(self.values(), sorted([1, *acknowledged]), kind)
 
 
+class Appends:
+    """Where CnosDB differs from PostgreSQL, so that no forgotten transaction stops ingest."""
+
+    def resumed(self, write):
+        """Runs a write that has to wait, and checks that it goes on after 10 to 15 s."""
+        begun = time.monotonic()
+        self.assertIsNone(write())
+        self.assertTrue(10 <= time.monotonic() - begun < 15)
+
+    def test_ddl_that_waits_for_a_forgotten_writer_fails_and_ingest_resumes(self):
+        self.kinds = (HYPERTABLE,)
+        next(self.each_kind())
+        self.one.execute(f"BEGIN; {insert(2)}")
+        changed = self.blocked(self.two, "ALTER TABLE t RENAME TO old")
+        self.resumed(lambda: copy(self.db, 3))
+        self.one.execute("COMMIT")
+        self.assertEqual((changed.result(), self.values()), ("55P03", [1, 2, 3]))
+
+    def test_a_forgotten_migration_is_ended_and_ingest_resumes(self):
+        self.kinds = (SERIES,)
+        next(self.each_kind())
+        spared = self.enterContext(self.connect(0))
+        self.addCleanup(spared.close)
+        self.db.execute(f"CREATE TABLE old {SERIES}")
+        spared.execute("SET idle_in_transaction_session_timeout = '1h'; BEGIN; LOCK old")
+        waiting = self.blocked(self.two, insert(2, "old"))
+        self.one.execute(f"BEGIN; {MOVE[0]}")
+        self.resumed(lambda: outcome(self.db, insert(2)))
+        self.assertEqual((outcome(self.one, "COMMIT"), self.values()), ("25P03", [1, 2]))
+        self.assertFalse(waiting.done())
+        spared.execute("COMMIT")
+        self.assertIsNone(waiting.result())
+
+
 class Postgresql(Schedules, LockTest):
     kinds = (PLAIN,)
 
@@ -220,13 +254,13 @@ class Postgresql(Schedules, LockTest):
         return psycopg.connect(self.url, autocommit=True)
 
 
-class OneNode(Schedules, LockTest):
+class OneNode(Schedules, Appends, LockTest):
     @classmethod
     def setUpClass(cls):
         cls.node = cls.enterClassContext(node.started(sys.argv[1]))
 
     def connect(self, _):
-        return self.node.connect(options=STRICT)
+        return self.node.connect()
 
     def test_for_update_locks_a_row_beyond_the_first_page_of_its_table(self):
         self.db.execute("CREATE TABLE seats (id int PRIMARY KEY, n int)")
@@ -288,7 +322,7 @@ class PostgresMode(LockTest):
             self.assertEqual(outcome(ours[0], query), outcome(theirs[0], query), history)
 
 
-class WithoutTheSetting(LockTest):
+class Limits(LockTest):
     @classmethod
     def setUpClass(cls):
         cls.node = cls.enterClassContext(node.started(sys.argv[1]))
@@ -296,36 +330,17 @@ class WithoutTheSetting(LockTest):
     def connect(self, _):
         return self.node.connect()
 
-    def test_a_migration_that_a_writer_has_passed_fails_instead_of_losing_its_row(self):
-        # A shorter lock_timeout shortens the patience.
-        self.two.execute("SET lock_timeout = 300")
-        for first, last in SWAP, MOVE:
-            for kind in self.each_kind():
-                self.one.execute(f"BEGIN; {first}")
-                self.two.execute(insert(2))
-                self.assertEqual((outcome(self.one, f"{last}; COMMIT"), self.values()), ("40001", [1, 2]), (kind, first))
+    def test_the_setting_of_earlier_releases_can_only_be_on(self):
+        self.assertEqual(outcome(self.one, "SHOW cnosdb.strict_transactions"), [("on",)])
+        self.assertIsNone(outcome(self.one, "SET cnosdb.strict_transactions = on"))
+        with self.assertRaisesRegex(psycopg.errors.InvalidParameterValue, "lock_timeout"):
+            self.one.execute("SET cnosdb.strict_transactions = off")
 
-    def test_a_forgotten_migration_stops_no_line_and_commits_if_it_loses_nothing(self):
-        self.kinds = (SERIES,)
-        next(self.each_kind())
-        self.one.execute("BEGIN; ALTER TABLE t ADD w bigint; ALTER TABLE t DROP w; ALTER TABLE t RENAME TO old")
-        self.node.post(204, "/write?db=public", "t,k=k2 v=2i 2000")
-        self.one.execute("ALTER TABLE old RENAME TO t; COMMIT")
-        self.assertEqual(self.values(), [1, 2])
-
-    def test_a_forgotten_writer_stops_no_migration_and_commits_no_value_that_is_lost(self):
-        self.one.execute("SET lock_timeout = 300")
-        for kind in self.each_kind():
-            self.two.execute(f"BEGIN; {insert(2)}")
-            self.one.execute(f"BEGIN; {MOVE[0]}; {MOVE[1]}; SET LOCAL lock_timeout = 0; COMMIT")
-            self.assertEqual((outcome(self.two, "COMMIT"), self.values()), ("40001", [1]), kind)
-
-    def test_lock_table_is_not_passed_and_makes_no_query_wait(self):
+    def test_lock_table_makes_no_query_wait(self):
         self.two.execute("SET lock_timeout = 100")
         for kind in self.each_kind():
             self.one.execute("BEGIN; LOCK t")
             self.assertEqual((outcome(self.two, insert(2)), self.values()), ("55P03", [1]), kind)
-            self.two.execute("BEGIN; LOCK t IN ACCESS SHARE MODE; COMMIT")
             self.one.execute("COMMIT")
 
     def test_a_user_who_may_not_write_cannot_fail_a_migration(self):
@@ -343,7 +358,7 @@ class WithoutTheSetting(LockTest):
 class NewCluster(unittest.TestCase):
     def test_the_first_statements_of_a_cluster_lock_tables_and_rows(self):
         founder = self.enterContext(Cluster(sys.argv[1])).add()
-        one, two = founder.connect(options=STRICT), founder.connect(options=f"{STRICT} -c lock_timeout=50")
+        one, two = founder.connect(), founder.connect(options="-c lock_timeout=50")
         one.execute(f"CREATE TABLE t {SERIES}")
         one.execute(insert(1))
         for held, refused in ("SELECT * FROM t FOR UPDATE",) * 2, ("ALTER TABLE t RENAME TO old", insert(2)):
@@ -368,7 +383,7 @@ class NodesTest(LockTest):
         cls.nodes[0].connect().execute("CREATE DATABASE d WITH REPLICA 3")
 
     def connect(self, at):
-        return self.nodes[at].connect(options=f"{STRICT} -c search_path=d")
+        return self.nodes[at].connect(options="-c search_path=d")
 
     def put_leader_first(self):
         """Makes the leader of the catalog the first node, and connects anew."""
@@ -377,7 +392,7 @@ class NodesTest(LockTest):
         self.open_connections()
 
 
-class ThreeNodes(Schedules, NodesTest):
+class ThreeNodes(Schedules, Appends, NodesTest):
     pass
 
 
@@ -406,7 +421,7 @@ class Upgrade(unittest.TestCase):
             member.stop()
             member.binary = sys.argv[1]
             member.start()
-            one, two = nodes[0].connect(options=STRICT), nodes[2].connect(options="-c lock_timeout=1s")
+            one, two = nodes[0].connect(), nodes[2].connect(options="-c lock_timeout=1s")
             until(lambda one=one, upgraded=upgraded: outcome(one, insert(upgraded)) is None)
             for statement in "LOCK t", "ALTER TABLE t RENAME TO old":
                 until(lambda one=one, statement=statement: outcome(one, f"ROLLBACK; BEGIN; {statement}") is None)

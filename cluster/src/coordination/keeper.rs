@@ -40,7 +40,7 @@ pub(super) const LEASE: Duration = Duration::from_secs(5);
 const LEASE_KEPT: Duration = Duration::from_secs(7);
 /// A report without news is answered after so long, which renews the lease of the node's writers.
 const REPORT_HELD: Duration = Duration::from_millis(500);
-/// How often the requests of a held report are decided again, because some waits are bounded.
+/// How often the requests of a held report are decided again, because leases and timeouts run out.
 const DECIDE_AFTER: Duration = Duration::from_millis(25);
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -220,7 +220,7 @@ impl LockTable {
     fn leads_to(&self, first: Vec<LockOwner>, owner: LockOwner) -> bool {
         let Self { held, awaited, tables, rows, .. } = self;
         let others = |owner| [key_waits(held, awaited.get(&owner)), rows.blockers(owner)].concat();
-        tables.leads_to(first, owner, Waits::Unbounded, &others)
+        tables.leads_to(first, owner, Waits::ForHolders, &others)
     }
 
     /// Decides the requests for table locks. Returns whether anything changed.

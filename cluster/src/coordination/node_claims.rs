@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::NodeId;
 use tokio::time::Instant;
 
+use crate::coordination::lock_table::LockOwner;
 use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{
-    LockedTable, NodeView, Report, Status, TableClaim, TableRequest,
+    LockedTable, NodeView, Overdue, Report, Status, TableClaim, TableRequest,
 };
 
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub(super) struct NodeClaims {
     last_id: u64,
     claims: BTreeMap<u64, TableClaim>,
     contested: BTreeSet<LockedTable>,
+    overdue: Overdue,
     lease_end: Option<Instant>,
     /// Counts the changes that the keeper must hear of at once.
     changes_count: u64,
@@ -60,26 +62,30 @@ impl NodeClaims {
         self.claims.get(&id).map_or(Status::Lost, |claim| claim.status)
     }
 
-    /// Lets a request go on although no keeper has decided it, unless it must exclude others or is
-    /// known to be behind a firm lock. Returns whether it did.
+    /// Returns whether appends have been queued behind a request for too long.
+    pub(super) fn is_request_overdue(&self, id: u64) -> bool {
+        let owner = self.claims.get(&id).map(|claim| claim.request.owner);
+        owner.is_some_and(|owner| self.overdue.requests.contains(&(owner, id)))
+    }
+
+    /// Returns whether appends have waited too long for the locks of a session.
+    pub(super) fn is_holder_overdue(&self, owner: LockOwner) -> bool {
+        self.overdue.holders.contains(&owner)
+    }
+
+    /// Grants a weak request that no keeper has decided. Returns whether it did.
     pub(super) fn force(&mut self, id: u64) -> bool {
         let Some(claim) = self.claims.get_mut(&id) else { return false };
-        let is_weak = claim.request.mode.is_weak();
-        if !matches!(claim.status, Status::Asked | Status::Waiting)
-            || (claim.request.is_firm && !is_weak)
-        {
+        if claim.status != Status::Asked || !claim.request.mode.is_weak() {
             return false;
         }
-        claim.status = if is_weak { Status::Granted } else { Status::Lost };
+        claim.status = Status::Granted;
         self.changes_count += 1;
         true
     }
 
-    /// Lets nobody pass some locks any more. Returns the change to ask `is_answered` about.
-    pub(super) fn make_firm(&mut self, ids: impl Iterator<Item = u64>) -> u64 {
-        for id in ids {
-            self.claims.entry(id).and_modify(|claim| claim.request.is_firm = true);
-        }
+    /// Makes the next report urgent. Returns the change to ask `is_answered` about.
+    pub(super) fn ask_again(&mut self) -> u64 {
         self.changes_count += 1;
         self.changes_count
     }
@@ -118,6 +124,7 @@ impl NodeClaims {
     pub(super) fn leave(&mut self, node: NodeId) -> Option<Report> {
         self.lease_end.take()?;
         self.contested.clear();
+        self.overdue = Overdue::default();
         Some(Report { wants_lease: false, is_urgent: true, ..self.report(node) })
     }
 
@@ -135,7 +142,7 @@ impl NodeClaims {
                 None => {}
             }
         }
-        self.contested = view.contested;
+        (self.contested, self.overdue) = (view.contested, view.overdue);
         self.lease_end = Some(lease_end);
         self.answered_count = self.reported_count;
         for TableClaim { request, status, .. } in self.claims.values_mut() {

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::coordination::keeper::{Request, Response};
 use crate::coordination::link::{DEADLINE, KeeperLink, RETRY_DELAY, no_keeper, until_answered};
-use crate::coordination::lock_table::{LockOutcome, SessionWait};
+use crate::coordination::lock_table::{LockOutcome, LockOwner, SessionWait};
 use crate::coordination::node_claims::NodeClaims;
 use crate::coordination::stamp::Stamp;
 use crate::coordination::table_queues::{Report, Status, TableRequest, WRITER_LEASE};
@@ -74,7 +74,7 @@ pub struct ListedTableLock {
 pub enum Confirmation {
     /// They have, and will while the catalog's leader has this term. A single server needs none.
     Intact(Option<u64>),
-    /// A writer has passed the lock at this position.
+    /// A node that was cut off has written beside the lock at this position.
     Breached(usize),
     /// The lock at this position has ended with its keeper or its lease.
     Lost(usize),
@@ -115,7 +115,7 @@ impl TableLocks {
         TableLock { locks: Arc::clone(self), id: claim.id, is_immediate }
     }
 
-    /// Makes locks firm for a commit, and asks the keeper whether they have kept writers out.
+    /// Asks the keeper whether the locks of a commit have kept writers out.
     ///
     /// # Errors
     /// No meta member leads.
@@ -124,7 +124,7 @@ impl TableLocks {
         locks: &'a [Arc<TableLock>],
     ) -> BoxFuture<'a, Result<Confirmation>> {
         let confirmed = async move {
-            let change = self.state.lock().claims.make_firm(locks.iter().map(|lock| lock.id));
+            let change = self.state.lock().claims.ask_again();
             self.has_changed.notify_one();
             loop {
                 let answered = self.was_answered.notified();
@@ -150,6 +150,17 @@ impl TableLocks {
         }
         let term = self.is_in_cluster().then_some(state.term);
         state.claims.is_answered(change).then_some(Confirmation::Intact(term))
+    }
+
+    /// Waits until appends have waited too long for the locks of a session.
+    pub async fn until_overdue(&self, owner: LockOwner) {
+        loop {
+            let answered = self.was_answered.notified();
+            if self.state.lock().claims.is_holder_overdue(owner) {
+                return;
+            }
+            answered.await;
+        }
     }
 
     /// Lists the table locks of a tenant on all nodes that answer.
@@ -274,8 +285,13 @@ impl TableLock {
         self.is_immediate
     }
 
-    /// Waits until it is granted. `Busy`: sessions that it cannot pass were in its way for `limit`.
-    /// Without a keeper, a weak lock counts as granted, and so does one that is not firm.
+    /// Returns whether appends have been queued behind it for too long.
+    pub fn is_overdue(&self) -> bool {
+        self.locks.state.lock().claims.is_request_overdue(self.id)
+    }
+
+    /// Waits until it is granted. `Busy`: other sessions were in its way for `limit`, or it is overdue.
+    /// Without a keeper, a weak lock counts as granted.
     ///
     /// # Errors
     /// No meta member leads, and the request cannot go on without one.
@@ -290,7 +306,9 @@ impl TableLock {
                 match status {
                     _ if status.is_held() => return Ok(LockOutcome::Granted),
                     Status::Deadlock => return Ok(LockOutcome::Deadlock),
-                    Status::Blocked if is_late => return Ok(LockOutcome::Busy),
+                    Status::Blocked if is_late || self.is_overdue() => {
+                        return Ok(LockOutcome::Busy);
+                    }
                     _ if locks.is_cut_off(silence) && locks.state.lock().claims.force(self.id) => {
                         return Ok(LockOutcome::Granted);
                     }

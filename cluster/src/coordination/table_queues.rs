@@ -6,7 +6,7 @@
 //! that the keeper must know, and replaces the one before.
 //!
 //! Invariant: such a mode is granted only once each node with a lease has reported its weak locks
-//! of the table. If rows are stored beside it nevertheless, the lock is `Breached`.
+//! of the table. If a node without a lease stores rows beside it, the lock is `Breached`.
 // FORMAT: docs/formats/rpc.md, v1
 
 #[cfg(test)]
@@ -26,6 +26,8 @@ use crate::coordination::stamp::Stamp;
 pub(super) const WRITER_LEASE: Duration = Duration::from_secs(2);
 /// How long the keeper honours that. The difference allows for clocks that run at different rates.
 const WRITER_LEASE_KEPT: Duration = Duration::from_millis(2_200);
+/// How long a waiting request, or an idle transaction, may hold up appends.
+pub const APPEND_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// A table as locks name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,12 +47,14 @@ pub struct TableRequest {
     pub mode: TableLockMode,
     /// By whom.
     pub owner: LockOwner,
-    /// After so long it passes waiters, and holders that are not firm. `None`: it passes nobody.
-    pub patience: Option<Duration>,
     /// After so long it fails if it is part of a deadlock.
     pub deadlock_timeout: Duration,
-    /// Whether no request may pass it once it is granted.
+    /// Always true. Only nodes of 0.5.0 read it, and would otherwise let others pass the lock.
+    #[serde(default)]
     pub is_firm: bool,
+    /// Whether it is for adding rows to a series table or a hypertable.
+    #[serde(default)]
+    pub is_append: bool,
     /// Whether its owner may store rows at any time, rather than hold them until a commit.
     pub is_storing: bool,
     /// Whether it leaves the queue in a moment if it is blocked. Then it is no part of a deadlock.
@@ -62,9 +66,8 @@ pub struct TableRequest {
 pub(super) enum Status {
     /// No session is known to be in its way, but the keeper or some node has not answered yet.
     Asked,
-    /// It waits for sessions that it will pass.
-    Waiting,
-    /// It waits for sessions that it cannot pass.
+    /// It waits for other sessions. Nodes of 0.5.0 have a second name for that.
+    #[serde(alias = "Waiting")]
     Blocked,
     /// These sessions wait for its owner, so it has left the queue.
     Deadlock,
@@ -103,6 +106,17 @@ pub(super) struct NodeView {
     pub(super) contested: BTreeSet<LockedTable>,
     /// By the ids of the node's claims. A lost claim is missing.
     pub(super) statuses: BTreeMap<u64, Status>,
+    #[serde(default)]
+    pub(super) overdue: Overdue,
+}
+
+/// The sessions that have held up appends for [`APPEND_DELAY_MAX`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Overdue {
+    /// The owners and ids of the requests that appends are queued behind.
+    pub(super) requests: HashSet<(LockOwner, u64)>,
+    /// The holders of the locks that appends wait for, and all sessions that those wait for.
+    pub(super) holders: HashSet<LockOwner>,
 }
 
 /// Returns the sessions for whose advisory locks and rows a session waits.
@@ -112,8 +126,8 @@ pub(super) type OtherWaits<'a> = dyn Fn(LockOwner) -> Vec<LockOwner> + 'a;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Waits {
     All,
-    /// Those for a holder that cannot be passed. Only they can form a deadlock.
-    Unbounded,
+    /// Those for a holder. Only they can form a deadlock, because a queue can be reordered.
+    ForHolders,
 }
 
 /// The table locks of a cluster.
@@ -123,6 +137,7 @@ pub(super) struct TableQueues {
     queues: BTreeMap<LockedTable, Queue>,
     /// The table that a session has last waited for.
     awaited: HashMap<LockOwner, LockedTable>,
+    overdue: Overdue,
 }
 
 #[derive(Debug, Default)]
@@ -147,8 +162,8 @@ struct Queue {
 struct Entry {
     claim: TableClaim,
     since: Instant,
-    /// When a request first met it as a holder.
-    awaited_since: Option<Instant>,
+    /// When it first held up an append. A client that gives up and tries again does not reset that.
+    delays_since: Option<Instant>,
 }
 
 impl Status {
@@ -161,11 +176,21 @@ impl TableRequest {
     fn conflicts_with(&self, other: &Self) -> bool {
         self.owner != other.owner && self.mode.conflicts_with(other.mode)
     }
+}
 
-    /// A firm lock must exclude, so it passes only writers that have to ask again before they store.
-    fn may_pass(&self, held: &Self) -> bool {
-        let asks_again = held.mode.is_weak() && !held.is_storing;
-        self.patience.is_some() && !held.is_firm && (asks_again || !self.is_firm)
+impl Entry {
+    /// Notes whether it holds up one of some waiters that appends. Returns whether it is overdue.
+    fn note_delay(&mut self, waiters: &[Self], now: Instant) -> bool {
+        let TableClaim { request, status, .. } = self.claim;
+        let is_delayed = |waiter: &Self| {
+            waiter.claim.request.is_append
+                && waiter.claim.status == Status::Blocked
+                && waiter.claim.request.conflicts_with(&request)
+        };
+        request.mode.excludes_writers()
+            && status != Status::Deadlock
+            && waiters.iter().any(is_delayed)
+            && *self.delays_since.get_or_insert(now) + APPEND_DELAY_MAX <= now
     }
 }
 
@@ -178,8 +203,13 @@ impl Report {
 }
 
 impl Queue {
-    fn holders_against<'a>(&'a self, request: &'a TableRequest) -> impl Iterator<Item = &'a Entry> {
-        self.held.iter().filter(move |held| held.claim.request.conflicts_with(request))
+    /// Returns the owners of the locks that a request conflicts with.
+    fn holders_against<'a>(
+        &'a self,
+        request: &'a TableRequest,
+    ) -> impl Iterator<Item = LockOwner> + 'a {
+        let held = self.held.iter().map(|entry| &entry.claim.request);
+        held.filter(move |held| held.conflicts_with(request)).map(|held| held.owner)
     }
 
     /// Returns the owners of the earlier requests that the waiter at a position conflicts with.
@@ -197,8 +227,7 @@ impl Queue {
     /// table. As in PostgreSQL, the later one then fails at once.
     fn closes_cycle(&self, waiter: &Entry) -> bool {
         let is_blocked_by = |request: &TableRequest, owner: LockOwner| {
-            let mut holders = self.holders_against(request).map(|held| &held.claim.request);
-            !request.is_nowait && holders.any(|held| held.owner == owner && !request.may_pass(held))
+            !request.is_nowait && self.holders_against(request).any(|holder| holder == owner)
         };
         let own = &waiter.claim.request;
         self.waiting.iter().any(|other| {
@@ -217,8 +246,7 @@ impl Queue {
     fn enter(&mut self, entry: Entry) {
         let owner = entry.claim.request.owner;
         let waits_for_owner = |waiter: &Entry| {
-            let mut holders = self.holders_against(&waiter.claim.request);
-            holders.any(|held| held.claim.request.owner == owner)
+            self.holders_against(&waiter.claim.request).any(|holder| holder == owner)
         };
         let position = self.waiting.iter().position(waits_for_owner);
         self.waiting.insert(position.unwrap_or(self.waiting.len()), entry);
@@ -272,17 +300,14 @@ impl TableQueues {
                 claim.request.owner == known.request.owner
                     && (known.status.is_held() || !claim.status.is_held())
             });
-            let Some(claim) = same else { return false };
-            known.request.is_firm = claim.request.is_firm;
-            new.remove(&known.id);
-            true
+            same.is_some() && new.remove(&known.id).is_some()
         });
         // An earlier keeper or lease has granted the others, and they may have conflicted since.
         let is_valid =
             |claim: &&TableClaim| claim.request.mode.is_weak() || !claim.status.is_held();
         for claim in new.into_values().filter(is_valid) {
             let queue = self.queues.entry(claim.request.table).or_default();
-            let entry = Entry { claim: *claim, since: now, awaited_since: None };
+            let entry = Entry { claim: *claim, since: now, delays_since: None };
             if claim.status.is_held() {
                 queue.hold(entry);
             } else {
@@ -293,11 +318,11 @@ impl TableQueues {
         true
     }
 
-    fn retain(&mut self, mut stays: impl FnMut(&mut TableClaim) -> bool) {
+    fn retain(&mut self, mut stays: impl FnMut(&TableClaim) -> bool) {
         self.awaited.clear();
         for (table, queue) in &mut self.queues {
-            queue.held.retain_mut(|entry| stays(&mut entry.claim));
-            queue.waiting.retain_mut(|entry| stays(&mut entry.claim));
+            queue.held.retain(|entry| stays(&entry.claim));
+            queue.waiting.retain(|entry| stays(&entry.claim));
             self.awaited.extend(queue.waiting.iter().map(|it| (it.claim.request.owner, *table)));
         }
         self.queues.retain(|_, queue| queue.claims().next().is_some());
@@ -319,7 +344,27 @@ impl TableQueues {
         for (_, table) in awaited.collect::<BTreeSet<_>>() {
             has_changed |= self.advance_queue(table, now, other_waits);
         }
+        self.overdue = self.find_overdue(now, other_waits);
         has_changed
+    }
+
+    fn find_overdue(&mut self, now: Instant, other_waits: &OtherWaits<'_>) -> Overdue {
+        let (mut requests, mut holders) = (HashSet::new(), Vec::new());
+        for Queue { held, waiting } in self.queues.values_mut() {
+            for entry in held {
+                if entry.note_delay(waiting, now) {
+                    holders.push(entry.claim.request.owner);
+                }
+            }
+            let mut rest = waiting.as_mut_slice();
+            while let Some((entry, later)) = rest.split_first_mut() {
+                if entry.note_delay(later, now) {
+                    requests.insert((entry.claim.request.owner, entry.claim.id));
+                }
+                rest = later;
+            }
+        }
+        Overdue { requests, holders: self.awaited_from(holders, Waits::All, other_waits) }
     }
 
     fn advance_queue(
@@ -330,7 +375,7 @@ impl TableQueues {
     ) -> bool {
         let (mut position, mut has_changed) = (0, false);
         while let Some(entry) = self.queues[&table].waiting.get(position) {
-            let TableClaim { request, status: before, .. } = entry.claim;
+            let before = entry.claim.status;
             if before == Status::Deadlock {
                 position += 1;
                 continue;
@@ -342,11 +387,6 @@ impl TableQueues {
                 let entry = queue.waiting.remove(position);
                 queue.hold(entry);
                 continue;
-            }
-            for held in &mut queue.held {
-                if held.claim.request.conflicts_with(&request) {
-                    held.awaited_since.get_or_insert(now);
-                }
             }
             queue.waiting[position].claim.status = status;
             position += 1;
@@ -364,30 +404,17 @@ impl TableQueues {
         let Entry { claim: TableClaim { request, .. }, since, .. } = &queue.waiting[position];
         let waits_for_own =
             |from: Vec<LockOwner>, waits| self.leads_to(from, request.owner, waits, other_waits);
-        let holders = queue.holders_against(request).map(|held| &held.claim.request);
-        let firm = holders.filter(|held| !request.may_pass(held));
-        let firm: Vec<LockOwner> = firm.map(|held| held.owner).collect();
-        if !firm.is_empty() {
+        let holders: Vec<LockOwner> = queue.holders_against(request).collect();
+        if !holders.is_empty() {
             let is_due = *since + request.deadlock_timeout <= now;
             let is_victim = queue.closes_cycle(&queue.waiting[position])
-                || (is_due && waits_for_own(firm, Waits::Unbounded));
+                || (is_due && waits_for_own(holders, Waits::ForHolders));
             return if is_victim { Status::Deadlock } else { Status::Blocked };
-        }
-        // Patience counts from the first request that met a holder, so that a forgotten transaction
-        // delays writers once. DDL counts from its own request too, or new writers would starve it.
-        let is_over = |from: Instant| request.patience.is_some_and(|limit| from + limit <= now);
-        let has_given_up = !request.mode.is_weak() && is_over(*since);
-        let is_overdue = |held: &Entry| held.awaited_since.is_some_and(is_over);
-        if !has_given_up && !queue.holders_against(request).all(is_overdue) {
-            return Status::Waiting;
         }
         // A cycle through the order of a queue is no deadlock: the request goes first.
         let is_ahead = |waiter: LockOwner| !waits_for_own(vec![waiter], Waits::All);
-        if !has_given_up
-            && !queue.held.iter().any(is_overdue)
-            && queue.waiters_against(position).any(is_ahead)
-        {
-            return if request.patience.is_some() { Status::Waiting } else { Status::Blocked };
+        if queue.waiters_against(position).any(is_ahead) {
+            return Status::Blocked;
         }
         let may_grant = |node: &NodeLease| {
             node.grants_until.is_some_and(|until| now < until)
@@ -409,37 +436,39 @@ impl TableQueues {
             request.owner == owner && !request.is_nowait && status != Status::Deadlock
         };
         let Some(position) = queue.waiting.iter().position(is_own) else { return Vec::new() };
-        let request = &queue.waiting[position].claim.request;
-        let holders = queue.holders_against(request).map(|held| &held.claim.request);
+        let holders = queue.holders_against(&queue.waiting[position].claim.request);
         match waits {
-            Waits::All => {
-                holders.map(|held| held.owner).chain(queue.waiters_against(position)).collect()
-            }
-            Waits::Unbounded => {
-                holders.filter(|held| !request.may_pass(held)).map(|held| held.owner).collect()
-            }
+            Waits::All => holders.chain(queue.waiters_against(position)).collect(),
+            Waits::ForHolders => holders.collect(),
         }
     }
 
     /// Returns whether a session is among some, or these wait for it, directly or through others.
     pub(super) fn leads_to(
         &self,
-        mut next: Vec<LockOwner>,
+        first: Vec<LockOwner>,
         owner: LockOwner,
         waits: Waits,
         other_waits: &OtherWaits<'_>,
     ) -> bool {
+        self.awaited_from(first, waits, other_waits).contains(&owner)
+    }
+
+    /// Returns some sessions, and all that they wait for, directly or through others.
+    fn awaited_from(
+        &self,
+        mut next: Vec<LockOwner>,
+        waits: Waits,
+        other_waits: &OtherWaits<'_>,
+    ) -> HashSet<LockOwner> {
         let mut seen = HashSet::new();
         while let Some(reached) = next.pop() {
-            if reached == owner {
-                return true;
-            }
             if seen.insert(reached) {
                 next.extend(self.blockers(reached, waits));
                 next.extend(other_waits(reached));
             }
         }
-        false
+        seen
     }
 
     /// Returns the sessions that wait for a table of a tenant.
@@ -460,6 +489,7 @@ impl TableQueues {
         node.reported.retain(|table| contested.contains(table));
         let claims = self.queues.values().flat_map(Queue::claims);
         let own = claims.filter(|claim| claim.request.owner.node == report.node);
-        Some(NodeView { contested, statuses: own.map(|claim| (claim.id, claim.status)).collect() })
+        let statuses = own.map(|claim| (claim.id, claim.status)).collect();
+        Some(NodeView { contested, statuses, overdue: self.overdue.clone() })
     }
 }

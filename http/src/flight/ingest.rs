@@ -1,5 +1,7 @@
 //! Bulk ingestion: `CommandStatementIngest` and its batches become a [`query::Ingest`].
 
+use std::sync::Arc;
+
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow_flight::FlightData;
 use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExistOption};
@@ -39,8 +41,13 @@ pub(super) async fn run(
         creates: options.if_not_exist() == TableNotExistOption::Create,
         tags: batches.sent.fields().iter().filter_map(tag_name).collect(),
     };
-    let mut ingest = Ingest::begin(&call.session, &target, &batches.plain).await?;
-    while let Some(batch) = batches.next(call).await? {
+    let session = Arc::clone(&call.session);
+    let mut ingest = Ingest::begin(&session, &target, &batches.plain).await?;
+    // A load that replaces a table keeps its writers waiting.
+    while let Some(batch) = tokio::select! {
+        batch = batches.next(call) => batch?,
+        error = session.until_idle_too_long() => return Err(error.into()),
+    } {
         ingest.push(batch).await?;
     }
     let count = ingest.finish().await?;

@@ -2,7 +2,7 @@
 
 use tests::Server;
 
-use crate::primary_key::{connect, count, run};
+use crate::primary_key::{connect, count, has_to_wait, run};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn making_a_table_ordinary_loses_no_series_row() {
@@ -67,8 +67,10 @@ async fn concurrent_ddl_leaves_no_reference_to_a_dropped_object() {
         for (slow, fast) in [(refer, drop), (drop, refer)] {
             run(&one, ANEW).await.unwrap();
             run(&one, &format!("BEGIN; {slow}")).await.unwrap();
-            run(&other, fast).await.unwrap();
-            assert_eq!(run(&one, "COMMIT").await, Err("40001".to_owned()), "{slow}");
+            // Sequences take no locks, so the later commit fails.
+            let expected =
+                if has_to_wait(&other, fast).await { Ok(()) } else { Err("40001".to_owned()) };
+            assert_eq!(run(&one, "COMMIT").await, expected, "{slow}");
         }
     }
 }

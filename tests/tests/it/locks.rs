@@ -8,8 +8,8 @@ fn ddl_and_writers_wait_for_each_other_as_in_postgresql() {
 }
 
 #[test]
-fn without_the_setting_no_forgotten_transaction_stops_others_and_no_row_is_lost() {
-    unittest("locks/table_locks.py", &["WithoutTheSetting"]);
+fn table_locks_stop_no_query_and_need_a_privilege() {
+    unittest("locks/table_locks.py", &["Limits"]);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use super::*;
 use crate::coordination::node_claims::NodeClaims;
 
 const NODES_COUNT: usize = 3;
-const PATIENCE: Duration = Duration::from_secs(2);
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const CLAIMS_KEPT: Duration = Duration::from_secs(7);
 const MODES: [TableLockMode; 8] = [
@@ -35,27 +34,23 @@ struct Handle {
     id: u64,
 }
 
-/// Returns the request of a session that waits without limit. Sessions take turns among the nodes.
-fn strict(session: usize, table: u32, mode: TableLockMode) -> TableRequest {
+/// Returns the request of a session. Sessions take turns among the nodes.
+fn asking(session: usize, table: u32, mode: TableLockMode) -> TableRequest {
     let node = NodeId((session % NODES_COUNT) as u64);
     TableRequest {
         table: LockedTable { tenant: TenantId(1), object_id: TableId(table) },
         mode,
         owner: LockOwner { node, id: Stamp::default(), pid: session as i32 },
-        patience: None,
         deadlock_timeout: DEADLOCK_TIMEOUT,
         is_firm: true,
+        is_append: false,
         is_storing: false,
         is_nowait: false,
     }
 }
 
-fn lenient(session: usize, table: u32, mode: TableLockMode) -> TableRequest {
-    TableRequest { patience: Some(PATIENCE), is_firm: false, ..strict(session, table, mode) }
-}
-
-fn storing(session: usize, table: u32) -> TableRequest {
-    TableRequest { is_storing: true, ..lenient(session, table, RowExclusive) }
+fn append(session: usize, table: u32) -> TableRequest {
+    TableRequest { is_storing: true, is_append: true, ..asking(session, table, RowExclusive) }
 }
 
 impl World {
@@ -85,6 +80,19 @@ impl World {
 
     fn status(&self, handle: Handle) -> Status {
         self.nodes[handle.node].status(handle.id)
+    }
+
+    fn is_overdue(&self, handle: Handle) -> bool {
+        self.nodes[handle.node].is_request_overdue(handle.id)
+    }
+
+    /// Returns the sessions that would be ended if they were idle.
+    fn overdue_holders(&self) -> Vec<usize> {
+        let is_overdue = |session: &usize| {
+            let owner = asking(*session, 1, Share).owner;
+            self.nodes[session % NODES_COUNT].is_holder_overdue(owner)
+        };
+        (0..6).filter(is_overdue).collect()
     }
 
     fn send(&mut self, node: usize) -> Report {
@@ -126,15 +134,15 @@ fn modes_conflict_as_in_postgresql() {
 #[test]
 fn a_writer_needs_no_keeper_and_is_waited_for() {
     let mut world = World::new();
-    let writer = world.add(strict(0, 1, RowExclusive));
+    let writer = world.add(asking(0, 1, RowExclusive));
     assert_eq!(world.status(writer), Status::Granted);
     assert!(!world.nodes[0].needs_keeper());
-    let ddl = world.request(strict(1, 1, AccessExclusive));
-    let later = world.request(strict(2, 1, RowExclusive));
+    let ddl = world.request(asking(1, 1, AccessExclusive));
+    let later = world.request(asking(2, 1, RowExclusive));
     assert_eq!([ddl, later].map(|it| world.status(it)), [Status::Blocked; 2]);
-    let commit = world.request(TableRequest { is_storing: true, ..strict(0, 1, RowExclusive) });
+    let commit = world.request(TableRequest { is_storing: true, ..asking(0, 1, RowExclusive) });
     assert_eq!(world.status(commit), Status::Granted);
-    let upgrade = world.request(strict(0, 1, Share));
+    let upgrade = world.request(asking(0, 1, Share));
     assert_eq!([upgrade, later].map(|it| world.status(it)), [Status::Granted, Status::Blocked]);
     world.release(upgrade);
     world.release(commit);
@@ -147,8 +155,8 @@ fn a_writer_needs_no_keeper_and_is_waited_for() {
 #[test]
 fn a_lock_waits_out_the_lease_of_a_silent_node_whose_writer_then_breaches_it() {
     let mut world = World::new();
-    world.add(storing(2, 1));
-    let ddl = world.add(strict(0, 1, AccessExclusive));
+    world.add(append(2, 1));
+    let ddl = world.add(asking(0, 1, AccessExclusive));
     for (time, expected) in [(WRITER_LEASE, Status::Asked), (WRITER_LEASE, Status::Granted)] {
         world.now += time;
         [0, 1, 1, 0].into_iter().for_each(|node| world.exchange(node));
@@ -161,10 +169,10 @@ fn a_lock_waits_out_the_lease_of_a_silent_node_whose_writer_then_breaches_it() {
 #[test]
 fn a_new_keeper_has_no_lock_of_the_last_one_but_finds_its_writers() {
     let mut world = World::new();
-    let ddl = world.request(strict(0, 1, AccessExclusive));
-    world.request(strict(1, 2, RowExclusive));
+    let ddl = world.request(asking(0, 1, AccessExclusive));
+    world.request(asking(1, 2, RowExclusive));
     world.keeper = TableQueues::after_election((0..3).map(NodeId), world.now);
-    let next = world.add(strict(2, 2, Share));
+    let next = world.add(asking(2, 2, Share));
     [2, 2].into_iter().for_each(|node| world.exchange(node));
     assert_eq!(world.status(next), Status::Asked);
     world.settle();
@@ -172,68 +180,65 @@ fn a_new_keeper_has_no_lock_of_the_last_one_but_finds_its_writers() {
 }
 
 #[test]
-fn a_forgotten_migration_delays_writers_once_and_is_breached() {
+fn a_request_is_overdue_once_appends_have_queued_behind_it_for_the_limit() {
     let mut world = World::new();
-    let ddl = world.request(lenient(0, 1, AccessExclusive));
-    world.pass(PATIENCE * 3);
-    let first = world.request(storing(1, 1));
-    assert_eq!([ddl, first].map(|it| world.status(it)), [Status::Granted, Status::Waiting]);
-    world.pass(PATIENCE);
-    let second = world.request(storing(2, 1));
-    assert_eq!([first, second].map(|it| world.status(it)), [Status::Granted; 2]);
-    assert_eq!(world.status(ddl), Status::Breached);
+    world.request(asking(0, 1, RowExclusive));
+    let ddl = world.request(asking(1, 1, AccessExclusive));
+    world.request(asking(2, 1, RowExclusive));
+    world.pass(APPEND_DELAY_MAX * 2);
+    let ingest = world.request(append(3, 1));
+    let later = world.request(asking(4, 1, Share));
+    world.pass(APPEND_DELAY_MAX - WRITER_LEASE);
+    assert!(!world.is_overdue(ddl));
+    world.pass(WRITER_LEASE);
+    assert_eq!([ddl, later].map(|it| world.is_overdue(it)), [true, false]);
+    assert!(world.overdue_holders().is_empty());
+    world.release(ddl);
+    assert_eq!(world.status(ingest), Status::Granted);
 }
 
 #[test]
-fn a_migration_passes_a_forgotten_writer_whose_commit_then_waits_for_it() {
+fn a_holder_is_overdue_only_while_an_append_waits_and_counts_from_the_first() {
     let mut world = World::new();
-    world.request(lenient(0, 1, RowExclusive));
-    let ddl = world.request(lenient(1, 1, AccessExclusive));
-    let ingest = world.request(storing(2, 1));
-    world.pass(PATIENCE);
-    assert_eq!([ddl, ingest].map(|it| world.status(it)), [Status::Granted, Status::Waiting]);
-    world.nodes[ddl.node].make_firm([ddl.id].into_iter());
-    let commit = world.request(storing(0, 1));
-    world.pass(PATIENCE * 2);
-    assert_eq!([commit, ingest].map(|it| world.status(it)), [Status::Blocked; 2]);
-    assert_eq!(world.status(ddl), Status::Granted);
+    world.request(asking(0, 1, AccessExclusive));
+    let impatient = world.request(append(1, 1));
+    world.pass(APPEND_DELAY_MAX / 2);
+    assert!(world.overdue_holders().is_empty());
+    world.release(impatient);
+    world.pass(APPEND_DELAY_MAX);
+    assert!(world.overdue_holders().is_empty());
+    world.request(append(2, 1));
+    assert_eq!(world.overdue_holders(), [0]);
 }
 
 #[test]
-fn a_request_that_is_stuck_in_the_queue_does_not_stop_lenient_writers() {
+fn the_sessions_that_an_overdue_holder_waits_for_are_overdue_too() {
     let mut world = World::new();
-    let forgotten = world.request(lenient(0, 1, RowExclusive));
-    let ddl = world.request(strict(1, 1, AccessExclusive));
-    world.pass(PATIENCE);
-    let early = world.request(storing(2, 1));
-    assert_eq!([ddl, early].map(|it| world.status(it)), [Status::Blocked, Status::Granted]);
-    world.release(forgotten);
-    let late = world.request(storing(3, 1));
-    world.release(early);
-    assert_eq!([ddl, late].map(|it| world.status(it)), [Status::Granted, Status::Blocked]);
+    world.request(asking(0, 2, RowExclusive));
+    world.request(asking(1, 1, AccessExclusive));
+    let second_table = world.request(asking(1, 2, AccessExclusive));
+    world.request(append(2, 1));
+    world.pass(APPEND_DELAY_MAX);
+    assert_eq!((world.overdue_holders(), world.is_overdue(second_table)), (vec![0, 1], false));
 }
 
 #[test]
-fn a_cycle_has_one_victim_unless_its_sessions_may_pass_each_other() {
-    let kinds: [fn(usize, u32, TableLockMode) -> TableRequest; 2] = [strict, lenient];
-    let outcomes = kinds.map(|kind| {
-        let mut world = World::new();
-        world.request(kind(0, 1, RowExclusive));
-        world.request(kind(1, 2, AccessExclusive));
-        let waits = [kind(0, 2, RowExclusive), kind(1, 1, Share)].map(|it| world.request(it));
-        world.pass(PATIENCE);
-        waits.map(|it| world.status(it))
-    });
-    assert_eq!(outcomes, [[Status::Blocked, Status::Deadlock], [Status::Granted; 2]]);
+fn a_cycle_has_one_victim() {
+    let mut world = World::new();
+    world.request(asking(0, 1, RowExclusive));
+    world.request(asking(1, 2, AccessExclusive));
+    let waits = [asking(0, 2, RowExclusive), asking(1, 1, Share)].map(|it| world.request(it));
+    world.pass(DEADLOCK_TIMEOUT * 2);
+    assert_eq!(waits.map(|it| world.status(it)), [Status::Blocked, Status::Deadlock]);
 }
 
 #[test]
 fn the_session_with_the_shorter_deadlock_timeout_is_the_victim() {
     let mut world = World::new();
-    world.request(strict(0, 1, AccessExclusive));
-    world.request(strict(1, 2, AccessExclusive));
-    let patient = TableRequest { deadlock_timeout: CLAIMS_KEPT, ..strict(1, 1, Share) };
-    let waits = [patient, strict(0, 2, Share)].map(|it| world.request(it));
+    world.request(asking(0, 1, AccessExclusive));
+    world.request(asking(1, 2, AccessExclusive));
+    let patient = TableRequest { deadlock_timeout: CLAIMS_KEPT, ..asking(1, 1, Share) };
+    let waits = [patient, asking(0, 2, Share)].map(|it| world.request(it));
     world.pass(DEADLOCK_TIMEOUT);
     assert_eq!(waits.map(|it| world.status(it)), [Status::Blocked, Status::Deadlock]);
 }
@@ -242,19 +247,19 @@ fn the_session_with_the_shorter_deadlock_timeout_is_the_victim() {
 fn in_a_cycle_through_the_order_of_queues_the_earlier_request_goes_first() {
     let mut world = World::new();
     for table in [1, 2] {
-        world.request(strict(table as usize, table, Share));
-        world.request(strict(table as usize + 2, table, AccessExclusive));
+        world.request(asking(table as usize, table, Share));
+        world.request(asking(table as usize + 2, table, AccessExclusive));
     }
-    let earlier = world.request(strict(1, 2, Share));
+    let earlier = world.request(asking(1, 2, Share));
     world.pass(DEADLOCK_TIMEOUT);
-    let later = world.request(strict(2, 1, Share));
+    let later = world.request(asking(2, 1, Share));
     assert_eq!([earlier, later].map(|it| world.status(it)), [Status::Granted, Status::Blocked]);
 }
 
 #[test]
 fn a_cycle_through_a_row_is_a_deadlock() {
     let mut world = World::new();
-    let (holder, waiter) = (strict(0, 1, RowExclusive), strict(1, 1, Share));
+    let (holder, waiter) = (asking(0, 1, RowExclusive), asking(1, 1, Share));
     world.request(holder);
     let ddl = world.request(waiter);
     let row_waits =
@@ -269,15 +274,8 @@ fn check_exclusion(world: &World, seed: u64) {
     let claims = || world.nodes.iter().flat_map(NodeClaims::all).filter(|it| it.status.is_held());
     for (one, other) in claims().flat_map(|one| claims().map(move |other| (one, other))) {
         let (own, others) = (&one.request, &other.request);
-        if own.table != others.table || !own.conflicts_with(others) {
-            continue;
-        }
-        assert!(own.may_pass(others) || others.may_pass(own), "seed {seed}: {one:?} {other:?}");
-        if others.is_storing {
-            let mut known = world.keeper.queues[&own.table].claims();
-            let known = known.find(|claim| claim.id == one.id && claim.request.owner == own.owner);
-            assert_eq!(known.unwrap().status, Status::Breached, "seed {seed}: {one:?} {other:?}");
-        }
+        let conflicts = own.table == others.table && own.conflicts_with(others);
+        assert!(!conflicts, "seed {seed}: {one:?} {other:?}");
     }
 }
 
@@ -286,7 +284,6 @@ fn random_schedules_with_lost_answers_exclude_and_end() {
     for seed in 0..60 {
         let (mut world, mut random) = (World::new(), StdRng::seed_from_u64(seed));
         let mut sessions: Vec<Vec<Handle>> = vec![Vec::new(); 6];
-        let mut is_strict = [false; 6].map(|_| seed % 2 == 0 || random.random_bool(0.5));
         for _ in 0..400 {
             let (session, node) = (random.random_range(0..6), random.random_range(0..NODES_COUNT));
             let is_running = sessions[session].iter().all(|it| world.status(*it).is_held());
@@ -294,29 +291,27 @@ fn random_schedules_with_lost_answers_exclude_and_end() {
                 0..=2 if is_running => {
                     let (table, mode) =
                         (random.random_range(1..3), MODES[random.random_range(0..8)]);
-                    let kind = if is_strict[session] { strict } else { lenient };
                     let is_storing = mode == RowExclusive && random.random_bool(0.7);
-                    let request = TableRequest { is_storing, ..kind(session, table, mode) };
+                    let request = TableRequest { is_storing, ..asking(session, table, mode) };
                     sessions[session].push(world.add(request));
                 }
                 3 => {
                     for handle in sessions[session].drain(..) {
                         world.nodes[handle.node].remove(handle.id);
                     }
-                    is_strict[session] = seed % 2 == 0 || random.random_bool(0.5);
                 }
                 4 => {
                     let report = world.send(node);
                     world.keeper.view(&report);
                 }
-                5 if random.random_bool(0.3) => world.pass(PATIENCE / 2),
+                5 if random.random_bool(0.3) => world.pass(DEADLOCK_TIMEOUT),
                 _ => world.exchange(node),
             }
             check_exclusion(&world, seed);
         }
         // Each round ends the sessions that run or are victims. No other may be left waiting.
         for _ in 0..sessions.len() {
-            world.pass(PATIENCE);
+            world.pass(DEADLOCK_TIMEOUT * 2);
             for handles in &mut sessions {
                 let last = handles.last().map(|it| world.status(*it));
                 if last.is_some_and(|status| status.is_held() || status == Status::Deadlock) {

@@ -567,11 +567,6 @@ impl Settings {
         options.auto_detect = options.auto_detect.or(detects);
     }
 
-    /// Returns whether the session has asked for PostgreSQL's table locks.
-    pub fn has_strict_transactions(&self) -> bool {
-        self.changed.get("cnosdb.strict_transactions").is_some_and(|value| value == "on")
-    }
-
     /// Returns whether queries get all rules, or only those that they need to run.
     pub fn optimizes(&self) -> bool {
         self.changed.get("cnosdb.optimizer").is_none_or(|value| value == "on")

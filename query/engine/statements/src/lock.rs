@@ -27,10 +27,6 @@ pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Ou
         return Err(Error::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
     }
     let is_reader = *mode == TableLockMode::AccessShare;
-    // Dumps ask for the first mode, and keep out DDL only if their sessions are strict.
-    if is_reader && !session.has_strict_transactions() {
-        return Ok(Output::Done("LOCK TABLE"));
-    }
     for name in tables.iter().filter(|name| !session.is_temporary(name)) {
         let find = || -> Result<Vec<Arc<TableSchema>>> {
             check_privileges(session, name, *mode)?;

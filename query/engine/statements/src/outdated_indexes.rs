@@ -145,7 +145,9 @@ async fn rebuild_all(
             Err(error) => {
                 let may_pass = error.is_transient() || error.sqlstate == sqlstate::UNDEFINED_OBJECT;
                 let count = failures.entry(index.id).or_default();
-                *count = if may_pass { *count + 1 } else { ATTEMPTS_MAX };
+                // An open transaction says nothing about the index, however long it lasts.
+                let is_counted = error.sqlstate != sqlstate::LOCK_NOT_AVAILABLE;
+                *count = if may_pass { *count + u32::from(is_counted) } else { ATTEMPTS_MAX };
                 if *count < ATTEMPTS_MAX {
                     tracing::warn!(tenant, index = shown, %error, "an index is rebuilt later");
                     continue;
@@ -188,6 +190,8 @@ async fn take_settings_of_writers(
 
 /// Rebuilds an index. Returns the first key that rows share, if it is unique and there is one.
 async fn rebuild(session: &Arc<Session>, name: &[String]) -> Result<Option<String>> {
+    // The table's writers, and the indexes of other tenants, would queue behind a longer wait.
+    session.set("lock_timeout", Some("500ms"))?;
     let reindex = |cause| {
         let ddl = Ddl::Reindex { kind: ObjectKind::Index, name: name.to_vec(), cause };
         Statement::Definition(Box::new(Definition::Ordinary(ddl)))

@@ -1,4 +1,4 @@
-//! Which tables a statement locks, and in which of PostgreSQL's modes. Queries lock none.
+//! Which tables a statement locks, and in which of PostgreSQL's modes. Plain queries lock none.
 //!
 //! Invariant: a lock is asked for only after a check of privileges, and before any row is read.
 
@@ -39,14 +39,16 @@ pub(crate) async fn lock_targets(
             _ => Vec::from_iter(target_of(session, statement)),
         })
     };
-    let locks = session.lock_tables(LockPurpose::Write, &find).await?;
+    let is_insert = matches!(statement, Statement::Insert(_));
+    let purpose = if is_insert { LockPurpose::Append } else { LockPurpose::Write };
+    let locks = session.lock_tables(purpose, &find).await?;
     session.witness_locked_tables().await.map(|()| locks)
 }
 
 /// Takes the writers' lock of the table that a COPY loads.
 pub(crate) async fn lock_loaded(session: &Session, name: &[String]) -> Result<StatementLocks> {
     let find = || -> Result<Vec<Arc<TableSchema>>> { Ok(Vec::from_iter(writable(session, name))) };
-    session.lock_tables(LockPurpose::Write, &find).await
+    session.lock_tables(LockPurpose::Append, &find).await
 }
 
 /// Locks the tables of a statement that needs no transaction. `check` asks for its privilege.
@@ -76,9 +78,6 @@ pub(crate) async fn lock_steps(
     steps: &[Step],
 ) -> Result<Vec<(Arc<TableSchema>, LockPurpose)>> {
     let mut later = Vec::new();
-    if matches!(ddl, Ddl::Truncate { .. }) && !session.has_strict_transactions() {
-        return Ok(later);
-    }
     for step in steps {
         let Some(old) = &step.old else { continue };
         let mut mode = mode_of(ddl);

@@ -186,15 +186,8 @@ pub(crate) fn control<'a>(
             }
             Statement::SetTransaction(modes) => {
                 if let Some(number) = modes.slot_snapshot {
-                    match session
-                        .database()
-                        .exported_snapshots()
-                        .import(session.identity().tenant, number)
-                    {
-                        Ok(snapshot) => session.use_snapshot(snapshot)?,
-                        // A worker may have been given another node.
-                        Err(error) => session.dump_without_snapshot(error)?,
-                    }
+                    let exported = session.database().exported_snapshots();
+                    session.use_snapshot(exported.import(session.identity().tenant, number)?)?;
                 } else if modes.imports_snapshot {
                     let message = "snapshots are not shared: each statement reads the newest rows";
                     session.notice(Notice::warning("01000", message));

@@ -229,7 +229,7 @@ impl<'a> OnConflict<'a> {
         let mut writer = Writer::open(ctx, self.table.schema.database).await?;
         writer.enter(self.table).await?;
         // A skipped row stays skipped, and the insert of another depends on its free key by itself.
-        let is_final = ctx.host.locks_all_rows() && ctx.host.snapshot().is_none();
+        let is_final = ctx.host.snapshot().is_none();
         let access = if is_final { writer.access.unchecked() } else { writer.access.clone() };
         let found = access.get(&entries).await?;
         let (mut owners, mut firsts) = (Owners::default(), HashMap::new());

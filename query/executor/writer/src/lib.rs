@@ -184,9 +184,6 @@ pub trait Host: Send + Sync {
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>>;
 
-    /// Returns whether the session locks rows as PostgreSQL does.
-    fn locks_all_rows(&self) -> bool;
-
     /// Returns about how many keys the transaction has locked.
     fn locked_keys_count(&self) -> usize;
 

@@ -6,7 +6,7 @@
 //! | DELETE | its rows, UPDATE, and their unique keys |
 //! | INSERT | its unique keys; the parents of its foreign keys, KEY SHARE |
 //!
-//! A strict session locks all rows that it changes, and all keys of ON CONFLICT. Every other lock only
+//! A write locks all rows that it changes, and all keys of ON CONFLICT. Every other lock only
 //! spares a conflict at COMMIT, and is left out if the keys are many.
 
 use std::sync::Arc;
@@ -97,8 +97,7 @@ impl Table<'_> {
 impl Context<'_> {
     /// Locks rows that the statement changes.
     pub(super) async fn lock(&self, mode: RowLockMode, keys: &[Bytes]) -> Result<()> {
-        let is_needed = self.host.locks_all_rows() || self.has_room_for(keys.len());
-        if !is_needed || keys.first().is_none_or(|key| is_temporary(key)) {
+        if keys.first().is_none_or(|key| is_temporary(key)) {
             return Ok(());
         }
         self.host.lock(keys, mode, self.is_alone).await
@@ -121,20 +120,7 @@ impl Context<'_> {
         if self.series.may_repeat() {
             return Ok(());
         }
-        if self.host.locks_all_rows() {
-            return self.lock(mode, &table.lock_keys_of_rows(rows)?).await;
-        }
-        if !self.has_room_for(rows.num_rows()) {
-            return Ok(());
-        }
-        // Other sessions do not wait for a different row of the same time.
-        let indexes: Vec<_> = table.unique_indexes().collect();
-        let keys = match (table.schema.keyless, indexes.is_empty()) {
-            (false, _) => table.lock_keys_of_rows(rows)?,
-            (true, false) => self.unique_keys(table, &indexes, rows).await?,
-            (true, true) => table.keys_of_values(rows)?,
-        };
-        self.lock(mode, &keys).await
+        self.lock(mode, &table.lock_keys_of_rows(rows)?).await
     }
 
     /// Waits for the transactions that write the keys which new rows have in some indexes, or that
@@ -146,22 +132,20 @@ impl Context<'_> {
         rows: &RecordBatch,
         action: ConflictAction,
     ) -> Result<()> {
-        let (is_strict, resolves) = (self.host.locks_all_rows(), action != ConflictAction::None);
+        let resolves = action != ConflictAction::None;
         let is_wanted = match table.schema.is_series() {
-            false => is_strict || resolves || !self.is_alone,
+            false => true,
             true if self.series.may_repeat() || indexes.is_empty() => false,
-            true if is_strict => resolves || !(self.is_alone || table.upserts()),
-            true => resolves && action != ConflictAction::Skip,
+            true => resolves || !(self.is_alone || table.upserts()),
         };
-        if is_wanted && ((is_strict && resolves) || self.has_room_for(rows.num_rows())) {
+        if is_wanted && (resolves || self.has_room_for(rows.num_rows())) {
             let (count, mut keys) =
                 (self.host.locks_count(), self.unique_keys(table, indexes, rows).await?);
             if table.schema.is_series() && !table.schema.keyless {
                 self.lock_series(table, RowLockMode::NoKeyUpdate, rows).await?;
             }
             self.lock(RowLockMode::Update, &keys).await?;
-            if is_strict && resolves && !table.schema.is_series() && self.host.locks_count() > count
-            {
+            if resolves && !table.schema.is_series() && self.host.locks_count() > count {
                 // A taken key is protected by the lock of its row, whose holder may come to need the key.
                 let access = Writer::open(self, table.schema.database).await?.access.unchecked();
                 let (all_count, mut entries) = (keys.len(), access.get(&keys).await?.into_iter());
@@ -187,10 +171,7 @@ impl Context<'_> {
     ) -> Result<bool> {
         let (mut ids, mut entries) = (Vec::new(), Vec::new());
         let is_few = self.has_room_for(old.ids.len());
-        if self.host.locks_all_rows()
-            && !keeps_keys(table, &old.rows, new)
-            && (is_few || new.is_some())
-        {
+        if !keeps_keys(table, &old.rows, new) && (is_few || new.is_some()) {
             for index in table.unique_indexes() {
                 let before = self.keys(table, index, &old.rows).await?;
                 let after = match new {

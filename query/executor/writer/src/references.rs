@@ -82,10 +82,8 @@ impl Context<'_> {
         new: Option<&RecordBatch>,
     ) -> Result<bool> {
         let has_parents = match new.filter(|_| !table.definition.foreign_keys.is_empty()) {
-            Some(new) if self.host.locks_all_rows() => {
-                Box::pin(self.lock_parents(table, old, new)).await?
-            }
-            _ => false,
+            Some(new) => Box::pin(self.lock_parents(table, old, new)).await?,
+            None => false,
         };
         if old.or(new).is_none_or(|rows| !self.has_room_for(rows.num_rows())) {
             return Ok(has_parents);
@@ -393,10 +391,8 @@ impl<'a> Writer<'a> {
             return Err(Error::new("54001", message).hint("change the deepest rows first"));
         }
         self.depth = depth;
-        if ctx.host.locks_all_rows() {
-            let mode = if deletes { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
-            self.lock_found(&child, mode, &ids).await?;
-        }
+        let mode = if deletes { RowLockMode::Update } else { RowLockMode::NoKeyUpdate };
+        self.lock_found(&child, mode, &ids).await?;
         let old = self.read(&child, ids).await?;
         if deletes {
             return self.replace_each(&child, &old, None).await.map(drop);

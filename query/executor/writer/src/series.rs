@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use cluster::RowLockMode;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -16,7 +15,6 @@ use futures::future::BoxFuture;
 use model::ordinary::Index;
 use model::points::array_bytes;
 use model::{Column, ColumnKind, TableSchema, sqlstate};
-use ordinary_tables::key::space_prefix;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
@@ -239,13 +237,6 @@ impl Table<'_> {
         index.leading_columns().filter_map(|id| self.definition.position(id)).collect()
     }
 
-    /// Returns lock keys for rows that have no other name than their values.
-    pub(super) fn keys_of_values(&self, rows: &RecordBatch) -> Result<Vec<Bytes>> {
-        let prefix = space_prefix(self.schema.id, self.definition.rows);
-        let rows = converter(rows)?.convert_columns(rows.columns())?;
-        Ok(rows.iter().map(|row| [&prefix, row.data()].concat().into()).collect())
-    }
-
     /// Returns whether a new row takes the place of the one with its key.
     pub(super) fn upserts(&self) -> bool {
         self.schema.hypertable().is_some_and(|own| own.upserts() && own.has_only_stored_key())
@@ -324,11 +315,9 @@ impl Writer<'_> {
             ctx.check_columns(table, new, &|at| written.contains(&at)).await?;
             ctx.check_parents(table, new, &|at| written.contains(&at)).await?;
         }
-        if ctx.host.locks_all_rows() {
-            let keeps_keys = new.is_some() && !written.iter().any(|at| table.is_in_key(*at));
-            let mode = if keeps_keys { RowLockMode::NoKeyUpdate } else { RowLockMode::Update };
-            ctx.lock_series(table, mode, old).await?;
-        }
+        let keeps_keys = new.is_some() && !written.iter().any(|at| table.is_in_key(*at));
+        let mode = if keeps_keys { RowLockMode::NoKeyUpdate } else { RowLockMode::Update };
+        ctx.lock_series(table, mode, old).await?;
         let is_blind = self.moves_as_new && table.upserts() && table.rules.is_none();
         let is_moved = |index: &&Index| {
             !is_blind && table.key_columns(index).iter().any(|at| written.contains(at))

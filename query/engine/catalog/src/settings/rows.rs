@@ -54,7 +54,7 @@ pub(super) const ROWS: [&str; 363] = [
     "cnosdb.dialect|enum||user|||cnosdb,postgresql|cnosdb|CnosDB",
     "cnosdb.optimizer|bool||user||||on|CnosDB",
     "cnosdb.skip_expired|bool||user||||off|CnosDB",
-    "cnosdb.strict_transactions|bool||user||||off|CnosDB",
+    "cnosdb.strict_transactions|bool||user||||on|CnosDB",
     "commit_delay|integer||superuser|0|100000||0|Write-Ahead Log / Settings",
     "commit_siblings|integer||user|0|1000||5|Write-Ahead Log / Settings",
     "compute_query_id|enum||superuser|||auto,regress,on,off|auto|Statistics / Monitoring",

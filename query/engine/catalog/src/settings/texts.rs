@@ -40,6 +40,8 @@ pub fn checked(known: &Definition, value: &str) -> Result<String> {
             let hint = "name a zone as in Europe/Berlin, or hours ahead of UTC";
             zone.ok_or_else(|| invalid(known, value).hint(hint))
         }
+        "cnosdb.strict_transactions" if switch(value) == Some("off") => Err(invalid(known, value)
+            .hint("all sessions wait for locks: remove this setting, and set lock_timeout to limit waits")),
         "default_with_oids" if switch(value) == Some("on") => {
             Err(Error::unsupported("a table WITH OIDS").hint("use an identity column"))
         }
@@ -216,6 +218,7 @@ mod tests {
             ("client_min_messages", "loud"),
             ("client_encoding", "KOI8R"),
             ("standard_conforming_strings", "off"),
+            ("cnosdb.strict_transactions", "off"),
         ];
         for (name, value) in cases {
             let known = Definition::find(name).unwrap();

@@ -42,7 +42,7 @@ pub struct RowLockOptions {
     pub mode: RowLockMode,
     pub if_busy: IfBusy,
     /// After so long without a keeper, the statement goes on without the lock. `None`: it fails.
-    pub patience: Option<Duration>,
+    pub keeper_timeout: Option<Duration>,
     pub at_commit: AtCommit,
 }
 
@@ -126,7 +126,7 @@ impl RowOwner {
                 }
                 Err(error)
                     if error.sqlstate != sqlstate::LOCK_NOT_AVAILABLE
-                        && options.patience.is_some() =>
+                        && options.keeper_timeout.is_some() =>
                 {
                     Ok(true)
                 }
@@ -183,30 +183,25 @@ impl RowOwner {
     /// # Errors
     /// 40001 if one is lost, 57P03 without a keeper.
     pub async fn confirm(&self) -> Result<Option<u64>> {
-        let (mut locks, mut patience) = (Vec::new(), Some(Duration::ZERO));
+        let mut locks = Vec::new();
         for HeldLock { grant, options, .. } in &self.state.lock().held {
             let (Grant::Exact(lock) | Grant::Wide(lock)) = grant;
             if options.at_commit != AtCommit::Ignore {
                 locks.push(Arc::clone(lock));
-                patience = patience.and(options.patience);
             }
         }
         if locks.is_empty() {
             return Ok(None);
         }
-        let confirmed =
-            async { self.cluster.row_locks().confirm(&locks).await.map_err(storage_error) };
-        match within_patience(patience, confirmed).await {
-            Ok(Confirmation::Intact(term)) => {
+        match self.cluster.row_locks().confirm(&locks).await.map_err(storage_error)? {
+            Confirmation::Intact(term) => {
                 Ok(term.filter(|_| !self.state.lock().unwritten.is_empty()))
             }
-            Ok(Confirmation::Lost(_) | Confirmation::Breached(_)) => {
+            Confirmation::Lost(_) | Confirmation::Breached(_) => {
                 let message = "the transaction has lost its row locks, because the leader of the catalog changed or was unreachable";
                 Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message)
                     .hint("run the transaction again"))
             }
-            Err(_) if patience.is_some() => Ok(None),
-            Err(error) => Err(error),
         }
     }
 
@@ -245,7 +240,7 @@ impl RowOwner {
         let request = &RowRequest { tenant, owner, mode, spans, keys_count };
         let (lock, wide) = (self.cluster.row_locks().begin(), self.state.lock().wide_lock(options));
         let asked = async { lock.request(request, wide.as_deref()).await.map_err(storage_error) };
-        let mut outcome = within_patience(options.patience, asked).await?;
+        let mut outcome = answered_within(options.keeper_timeout, asked).await?;
         if let (RowOutcome::Waiting, IfBusy::Wait(limit)) = (outcome, options.if_busy) {
             self.prepare_wait(before_wait);
             let waited = async {
@@ -335,15 +330,15 @@ impl State {
     }
 }
 
-async fn within_patience<T>(
-    patience: Option<Duration>,
+async fn answered_within<T>(
+    limit: Option<Duration>,
     asked: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-    let Some(patience) = patience else { return asked.await };
+    let Some(limit) = limit else { return asked.await };
     let silent = |_| {
         Error::new(sqlstate::CANNOT_CONNECT_NOW, "no leader of the catalog answers for row locks")
     };
-    timeout(patience, asked).await.map_err(silent)?
+    timeout(limit, asked).await.map_err(silent)?
 }
 
 fn not_available(limit: Option<Duration>) -> Error {

@@ -17,7 +17,6 @@ use sql::locking::{LockingClause, Strength, locked_relations, locks_rows, whole_
 use sql::statement::Statement;
 use values::error::Result;
 
-use crate::planning::locked_rows::{claim_waiting, needs_own_tables};
 use crate::planning::unchecked_query;
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Reading};
@@ -43,12 +42,9 @@ impl Drop for Locking<'_> {
     }
 }
 
-/// Returns what locks the rows of a query that ends with a locking clause. FOR SHARE needs a strict session.
+/// Returns what locks the rows of a query that ends with a locking clause.
 fn locker_of(session: &Session, query: &Statement) -> Option<Locker> {
     let clause = LockingClause::of_query(query)?;
-    if clause.strength <= Strength::Share && !session.is_strict() {
-        return None;
-    }
     // COMMIT compares whole rows, so no update may pass.
     let strength = clause.strength.max(Strength::Share);
     let options = session.clause_locking(LockingClause { strength, ..clause });
@@ -113,28 +109,13 @@ pub(super) fn query<'a>(
             .as_ref()
             .is_some_and(|view| view.is_of_transaction());
         if has_snapshot && !locks && session.settings.lock().is_read_only() {
-            let ended = [sqlstate::SERIALIZATION_FAILURE, sqlstate::CANNOT_CONNECT_NOW];
-            match unchecked_query(session, query, params).await {
-                Err(error) if ended.contains(&error.sqlstate) => {
-                    session.dump_without_snapshot(error)?
-                }
-                rows => return rows,
-            }
+            return unchecked_query(session, query, params).await;
         }
         let is_full = session.transaction.lock().checks.all.len() >= REPEATABLE_MAX;
         if !locks && (is_full || sql::timescale_functions::is_called_in(query)) {
             let log = Arc::clone(&session.transaction.lock().checks.unrepeatable);
             let _reading = Reading::begin(session).logging_to(log as Arc<dyn ScanObserver>);
             return unchecked_query(session, query, params).await;
-        }
-        if locks
-            && !session.is_strict()
-            && let Some(claimed) = Box::pin(claim_waiting(session, query, params)).await?
-        {
-            match locked_and_noted(session, &claimed, params).await {
-                Err(error) if needs_own_tables(&error) => {}
-                rows => return rows,
-            }
         }
         locked_and_noted(session, query, params).await
     })

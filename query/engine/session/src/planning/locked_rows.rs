@@ -1,8 +1,7 @@
 //! Queries with locking clauses: their rows are chosen and locked before their statement runs.
 //!
-//! A strict session does so for every clause; any other for SKIP LOCKED, and for FOR UPDATE with LIMIT
-//! or NOWAIT. `claimer` has the steps. Where they cannot be taken, as through a view, the scans of
-//! ordinary tables lock what they read (`checked`), and a strict session locks series as a whole.
+//! `claimer` has the steps. Where they cannot be taken, as through a view, the scans of ordinary
+//! tables lock what they read (`checked`), and series are locked as a whole.
 
 mod claimer;
 mod locked_table;
@@ -48,7 +47,7 @@ pub(super) fn query<'a>(
             session.start_row_changes();
         }
         // A statement that COMMIT may run again can hold a change lock.
-        if session.is_strict() && session.fixed_now_ns().is_none() {
+        if session.fixed_now_ns().is_none() {
             let purpose = LockPurpose::Explicit { mode: TableLockMode::RowShare, is_nowait: false };
             let _tables =
                 session.lock_tables(purpose, &|| locked_tables(session, statement)).await?;
@@ -72,23 +71,9 @@ pub(super) fn query<'a>(
     })
 }
 
-/// Locks the rows that a query with FOR UPDATE, and LIMIT or NOWAIT, returns. Returns the query over
-/// these rows alone, or `None` if its scans must choose the rows to lock.
-pub(super) async fn claim_waiting(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<Option<Statement>> {
-    let Some(query) = LockingQuery::waiting(statement) else { return Ok(None) };
-    match claim(session, &query, &mut params.to_vec()).await {
-        Err(error) if needs_own_tables(&error) => Ok(None),
-        claimed => Ok(Some(query.over(&claimed?))),
-    }
-}
-
 /// Returns whether a query may have failed only because its tables were replaced: by a missing
 /// feature, a name or a limit.
-pub(super) fn needs_own_tables(error: &Error) -> bool {
+fn needs_own_tables(error: &Error) -> bool {
     ["0A", "42", "54"].iter().any(|class| error.sqlstate.starts_with(class))
 }
 
@@ -144,7 +129,7 @@ async fn claim_and_run(
         let obstacles = ["0A000", sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_TABLE];
         let restriction = match claimed {
             Err(error) if is_optional && obstacles.contains(&error.sqlstate) => {
-                let message = "SKIP LOCKED skips no rows in this subquery: it must read plain rows of ordinary tables, \
+                let message = "SKIP LOCKED skips no rows in this subquery: it must read plain rows of tables, \
                                and no columns of the query around it";
                 session.notice(Notice::warning("01000", message));
                 Restriction::default()

@@ -16,8 +16,6 @@ use crate::state::Session;
 
 /// How long a statement that can start again waits for the keeper before it goes on without locks.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same within a transaction that is not strict. It outlasts an election.
-const KEEPER_TIMEOUT_IN_BLOCK: Duration = Duration::from_secs(10);
 
 /// Releases the rows of a statement when it is dropped, unless a transaction has them.
 pub(crate) struct StatementRows<'a> {
@@ -43,37 +41,30 @@ impl Session {
     /// Returns how a write locks. A statement `is_alone` if it commits by itself.
     pub(crate) fn write_locking(&self, mode: RowLockMode, is_alone: bool) -> RowLockOptions {
         let limit = self.settings.lock().lock_timeout();
-        let is_relied_on = !is_alone && self.is_strict();
-        let longest = if is_alone { KEEPER_TIMEOUT } else { KEEPER_TIMEOUT_IN_BLOCK };
-        let patience = limit.map_or(longest, |limit| limit.clamp(KEEPER_TIMEOUT, longest));
         RowLockOptions {
             mode,
             if_busy: IfBusy::Wait(limit),
-            patience: (!is_relied_on).then_some(patience),
-            at_commit: if is_relied_on { AtCommit::Confirm } else { AtCommit::Ignore },
+            keeper_timeout: is_alone.then_some(KEEPER_TIMEOUT),
+            at_commit: if is_alone { AtCommit::Ignore } else { AtCommit::Confirm },
         }
     }
 
     /// Returns how a query locks.
     pub(crate) fn clause_locking(&self, clause: LockingClause) -> RowLockOptions {
-        let is_strict = self.is_strict();
         let mode = match clause.strength {
-            Strength::KeyShare if is_strict => RowLockMode::KeyShare,
-            Strength::KeyShare | Strength::Share => RowLockMode::Share,
+            Strength::KeyShare => RowLockMode::KeyShare,
+            Strength::Share => RowLockMode::Share,
             Strength::NoKeyUpdate => RowLockMode::NoKeyUpdate,
             Strength::Update => RowLockMode::Update,
         };
-        let at_commit = if is_strict { AtCommit::Fence } else { AtCommit::Confirm };
-        let options = RowLockOptions { at_commit, ..self.write_locking(mode, false) };
+        let options =
+            RowLockOptions { at_commit: AtCommit::Fence, ..self.write_locking(mode, false) };
         match clause.waiting {
             Waiting::Allowed => options,
             Waiting::Refused => {
                 RowLockOptions { if_busy: IfBusy::Wait(Some(Duration::ZERO)), ..options }
             }
-            // Without a keeper, it is not known which rows are free.
-            Waiting::Skipped => {
-                RowLockOptions { if_busy: IfBusy::GiveUp, patience: None, ..options }
-            }
+            Waiting::Skipped => RowLockOptions { if_busy: IfBusy::GiveUp, ..options },
         }
     }
 

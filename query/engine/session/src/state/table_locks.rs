@@ -1,10 +1,10 @@
 //! The table locks of a session: how long it waits for them, and what its COMMIT checks.
 //!
-//! A *strict* session locks as PostgreSQL does. Any other waits for `PATIENCE` and then passes the
-//! locks that are not firm, so that no forgotten transaction stops it.
+//! A session locks as PostgreSQL does, but gives way to *appends*: new rows of series tables and
+//! hypertables. A request that they are queued behind fails, and an idle holder is ended.
 //!
-//! Invariant: a transaction that removes a table or a column, whose values it may have copied,
-//! commits only if no writer has passed its lock.
+//! Invariant: a transaction that has locked a table against writers commits only if none has stored
+//! rows beside it.
 
 mod witness;
 
@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Confirmation, LockOutcome, LockedTable, TableLock, TableRequest};
+use cluster::{APPEND_DELAY_MAX, Confirmation, LockOutcome, LockedTable, TableLock, TableRequest};
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Privileges};
@@ -23,8 +23,6 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::table_locks::witness::Witness;
 
-/// How long a session that is not strict waits for another that is not.
-const PATIENCE: Duration = Duration::from_secs(2);
 /// A session keeps its change locks for so long while it waits. The holder may need one to commit.
 const CHANGE_LOCKS_KEPT: Duration = Duration::from_millis(100);
 /// How often the tables of a statement are looked up because the catalog has changed meanwhile.
@@ -33,7 +31,9 @@ const LOOKUPS_MAX: usize = 16;
 /// Why a table is locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LockPurpose {
-    /// A statement writes rows.
+    /// A statement only adds rows, unless they conflict.
+    Append,
+    /// A statement writes rows in any other way.
     Write,
     /// DDL changes the table.
     Define(TableLockMode),
@@ -73,9 +73,20 @@ struct HeldLock {
     witness: Option<Witness>,
 }
 
+impl LockPurpose {
+    fn writes(self) -> bool {
+        matches!(self, Self::Append | Self::Write)
+    }
+
+    /// Returns the key of a lock. All writes of a table share one lock.
+    fn key(self, table: &TableSchema) -> (TableId, Self) {
+        (table.object_id(), if self.writes() { Self::Write } else { self })
+    }
+}
+
 impl HeldLock {
     fn key(&self) -> (TableId, LockPurpose) {
-        (self.table.object_id(), self.purpose)
+        self.purpose.key(&self.table)
     }
 }
 
@@ -92,7 +103,7 @@ impl TransactionLocks {
     }
 
     fn may_have_copied(&self, table: &TableSchema) -> bool {
-        self.may_have_copied || self.keys.contains(&(table.object_id(), LockPurpose::Write))
+        self.may_have_copied || self.keys.contains(&LockPurpose::Write.key(table))
     }
 
     fn push(&mut self, lock: HeldLock) {
@@ -102,19 +113,27 @@ impl TransactionLocks {
 }
 
 impl Session {
-    /// Returns whether PostgreSQL mode or the setting asks for PostgreSQL's locks.
-    pub fn has_strict_transactions(&self) -> bool {
-        self.is_postgres_mode() || self.settings.lock().has_strict_transactions()
+    /// Waits until the open transaction has been idle for too long while appends wait for it, and
+    /// returns the error that ends it. Its own idle timeout takes the place of this limit.
+    pub async fn until_idle_too_long(&self) -> Error {
+        if !self.is_in_block() {
+            return std::future::pending().await;
+        }
+        let own_limit = self.settings.lock().idle_timeout();
+        tokio::time::sleep(own_limit.unwrap_or(APPEND_DELAY_MAX)).await;
+        self.database.cluster().table_locks().until_overdue(self.actor.owner.id()).await;
+        let message = "terminating connection because its idle transaction holds up writes";
+        let seconds = APPEND_DELAY_MAX.as_secs();
+        Error::new("25P03", message)
+            .detail(format!(
+                "New rows of a series table or hypertable have waited {seconds} s for its locks."
+            ))
+            .hint(
+                "commit sooner, or set idle_in_transaction_session_timeout to allow a longer pause",
+            )
     }
 
-    /// Returns whether it locks rows as PostgreSQL does, and waits without a bound. The server's own
-    /// tasks have no connection, and do not: one may use two sessions, and wait for itself.
-    pub(crate) fn is_strict(&self) -> bool {
-        let is_set = self.settings.lock().has_strict_transactions();
-        is_set || (self.is_postgres_mode() && self.pid() != 0)
-    }
-
-    /// Returns whether the user may write to a relation. Nobody else may pass its locks.
+    /// Returns whether the user may write to a relation. Nobody else may lock it as a writer.
     pub fn may_write(&self, relation: Object) -> bool {
         let (catalog, who) = (self.catalog(), self.identity());
         [Privileges::INSERT, Privileges::UPDATE, Privileges::DELETE]
@@ -147,7 +166,7 @@ impl Session {
                     tables.filter(|table| self.may_write(Object::table(database, table.id)));
                 Ok(tables.cloned().collect())
             };
-            self.lock_tables(LockPurpose::Write, &find).await
+            self.lock_tables(LockPurpose::Append, &find).await
         })
     }
 
@@ -155,7 +174,8 @@ impl Session {
     /// they stay locked until it ends; otherwise, until the result is dropped.
     ///
     /// # Errors
-    /// 55P03 after `lock_timeout`, 40P01 in a deadlock, 57P03 without a leader of the catalog.
+    /// 55P03 after `lock_timeout` or in the way of appends, 40P01 in a deadlock, 57P03 without a leader
+    /// of the catalog.
     pub fn lock_tables<'a>(
         &'a self,
         purpose: LockPurpose,
@@ -197,7 +217,7 @@ impl Session {
                 version(&before) != version(&after)
             };
             // A writer has taken its snapshot before the wait.
-            let is_outdated = (locks.has_waited && purpose == LockPurpose::Write)
+            let is_outdated = (locks.has_waited && purpose.writes())
                 || is_altered(table.id)
                 || before.parent_of(table).is_some_and(|parent| is_altered(parent.id));
             if is_outdated { Err(ordinary_tables::access::outdated(table)) } else { Ok(()) }
@@ -250,12 +270,12 @@ impl Session {
         let id = parent.flatten().unwrap_or(table.id);
         let Some(table) = self.database.catalog().table_by_id(id).cloned() else {
             // Only this transaction knows it.
-            if purpose == LockPurpose::Write {
+            if purpose.writes() {
                 self.note_copy();
             }
             return Ok(());
         };
-        let (key, is_in_block) = ((table.object_id(), purpose), self.is_in_block());
+        let (key, is_in_block) = (purpose.key(&table), self.is_in_block());
         if locks.held.contains_key(&key) || self.transaction.lock().table_locks.keys.contains(&key)
         {
             return Ok(());
@@ -277,30 +297,19 @@ impl Session {
         purpose: LockPurpose,
         is_in_block: bool,
     ) -> TableRequest {
-        let (is_set, limit, deadlock_timeout) = {
-            let settings = self.settings.lock();
-            (
-                settings.has_strict_transactions(),
-                settings.lock_timeout(),
-                settings.deadlock_timeout(),
-            )
+        let mode = match purpose {
+            LockPurpose::Append | LockPurpose::Write => TableLockMode::RowExclusive,
+            LockPurpose::Define(mode) | LockPurpose::Explicit { mode, .. } => mode,
         };
-        let is_strict = self.is_strict();
-        let patience = limit.map_or(PATIENCE, |limit| limit.min(PATIENCE));
-        let (mode, is_firm, patience) = match purpose {
-            LockPurpose::Write => (TableLockMode::RowExclusive, is_strict, patience),
-            LockPurpose::Define(mode) => (mode, is_set || self.is_postgres_mode(), patience),
-            LockPurpose::Explicit { mode, is_nowait: true } => (mode, true, Duration::ZERO),
-            LockPurpose::Explicit { mode, is_nowait: false } => (mode, true, patience),
-        };
+        let deadlock_timeout = self.settings.lock().deadlock_timeout();
         TableRequest {
             table: LockedTable { tenant: self.identity.tenant, object_id: table.object_id() },
             mode,
             owner: self.actor.owner.id(),
-            patience: (!is_strict).then_some(patience),
             deadlock_timeout,
-            is_firm,
-            is_storing: purpose == LockPurpose::Write && !is_in_block,
+            is_firm: true,
+            is_append: purpose == LockPurpose::Append && table.is_series(),
+            is_storing: purpose.writes() && !is_in_block,
             is_nowait: matches!(purpose, LockPurpose::Explicit { is_nowait: true, .. }),
         }
     }
@@ -345,6 +354,12 @@ impl Session {
                     .hint("lock tables in the same order in all transactions"))
             }
             LockOutcome::Busy | LockOutcome::Full if is_nowait => Err(not_available(table)),
+            LockOutcome::Busy | LockOutcome::Full if lock.is_overdue() => {
+                let seconds = APPEND_DELAY_MAX.as_secs();
+                Err(not_available(table)
+                    .detail(format!("New rows have waited {seconds} s behind this request."))
+                    .hint("end the transactions that pg_locks shows for the table, and try again"))
+            }
             LockOutcome::Busy | LockOutcome::Full => {
                 let message = "canceling statement due to lock timeout";
                 Err(Error::new(sqlstate::LOCK_NOT_AVAILABLE, message)
@@ -360,18 +375,15 @@ impl Session {
     /// 40001 if a lock that it relies on has not kept writers out.
     pub(crate) async fn secure_table_locks(&self) -> Result<Option<u64>> {
         let held = self.transaction.lock().table_locks.held.clone();
-        // DDL may have passed a writer that only held its rows, so it asks again.
-        for writer in held.iter().filter(|it| it.purpose == LockPurpose::Write) {
+        // The keeper drops the locks of a node that is cut off, so a writer asks again.
+        for writer in held.iter().filter(|it| it.purpose.writes()) {
             if !writer.request.is_storing {
                 let request = TableRequest { is_storing: true, ..writer.request };
                 let lock = self.acquire(&writer.table, writer.purpose, request).await?;
                 self.transaction.lock().table_locks.push(lock);
             }
         }
-        let is_needed = |held: &&HeldLock| {
-            !held.request.mode.is_weak() && (held.request.is_firm || self.may_lose_values(held))
-        };
-        let needed: Vec<&HeldLock> = held.iter().filter(is_needed).collect();
+        let needed: Vec<&HeldLock> = held.iter().filter(|it| !it.request.mode.is_weak()).collect();
         if needed.is_empty() {
             return Ok(None);
         }
@@ -382,21 +394,18 @@ impl Session {
         }
         let locks: Vec<_> = needed.iter().map(|held| Arc::clone(&held.lock)).collect();
         let confirmed = self.database.cluster().table_locks().confirm(&locks).await;
-        let (position, what, hint) = match confirmed.map_err(storage_error)? {
+        let (position, what) = match confirmed.map_err(storage_error)? {
             Confirmation::Intact(term) => return Ok(term),
-            Confirmation::Breached(position) => (
-                position,
-                "was written by another session, whose values this transaction would lose",
-                "run it again after SET cnosdb.strict_transactions = on, which makes writers wait",
-            ),
+            Confirmation::Breached(position) => {
+                (position, "was written by a node that could not learn of its lock")
+            }
             Confirmation::Lost(position) => (
                 position,
                 "has lost its lock, because the leader of the catalog changed or was unreachable",
-                "run the transaction again",
             ),
         };
         let message = format!("table \"{}\" {what}", needed[position].table.name);
-        Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).hint(hint))
+        Err(Error::new(sqlstate::SERIALIZATION_FAILURE, message).hint("run the transaction again"))
     }
 
     /// Returns whether the transaction drops a table or a column whose values it may have copied.
@@ -414,7 +423,6 @@ impl Session {
     }
 }
 
-/// Returns the error of a lock that NOWAIT does not get.
 fn not_available(table: &TableSchema) -> Error {
     let message = format!("could not obtain lock on relation \"{}\"", table.name);
     Error::new(sqlstate::LOCK_NOT_AVAILABLE, message)

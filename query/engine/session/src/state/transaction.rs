@@ -81,7 +81,7 @@ pub struct Transaction {
     pub(crate) held: Option<Arc<WriteSet>>,
     /// The same for ordinary tables, or until a query whose rows COMMIT checks.
     rows: Option<Arc<Changes>>,
-    /// The ordinary rows that the queries of a strict session have locked.
+    /// The ordinary rows that its queries have locked.
     claimed_rows: Option<Arc<Changes>>,
     /// The snapshots of ordinary tables that a serializable transaction reads until it writes.
     first_row_scans: Option<Arc<RowScans>>,
@@ -314,9 +314,6 @@ impl Session {
 
     /// Prepares the transaction for a statement that writes.
     pub fn start_holding(&self) -> Result<()> {
-        if !self.is_strict() {
-            self.leave_snapshot();
-        }
         if self.shares_snapshot() {
             let message = "a transaction that shares its snapshot with a slot or another session cannot write";
             return Err(Error::new(model::sqlstate::READ_ONLY_SQL_TRANSACTION, message));

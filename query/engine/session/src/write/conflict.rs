@@ -2,8 +2,8 @@
 //! they leave as they are.
 //!
 //! Those rows are read under the change locks of their replica sets, so that no other writer comes
-//! between the reading and the writing. In a transaction COMMIT checks them instead. A strict session
-//! locks the keys of ON CONFLICT before.
+//! between the reading and the writing. In a transaction COMMIT checks them instead. The keys of
+//! ON CONFLICT are locked before.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -60,9 +60,9 @@ impl<'a> Proposal<'a> {
             && self.bound.write.returning.is_none()
     }
 
-    /// Waits for the transactions that write the same keys, if the session is strict.
+    /// Waits for the transactions that write the same keys.
     pub(super) async fn lock(&self, session: &Session, is_alone: bool) -> Result<()> {
-        if self.insert.on.is_none() || self.target.table.keyless || !session.is_strict() {
+        if self.insert.on.is_none() || self.target.table.keyless {
             return Ok(());
         }
         session

@@ -16,7 +16,7 @@ use crate::state::Session;
 use crate::state::row_locks::StatementRows;
 use crate::write::bind::{BoundStatement, bind_checked};
 use crate::write::statement_now::StatementNow;
-use crate::write::{change, insert, ordinary};
+use crate::write::{insert, ordinary};
 
 /// Runs an INSERT, UPDATE or DELETE of any kind of table.
 pub fn run<'a>(
@@ -43,10 +43,7 @@ pub fn run<'a>(
             }
             let changed = match statement {
                 Statement::Insert(rows) => insert::insert(session, statement, rows, params).await,
-                _ if session.is_strict() => {
-                    locked_change::attempt(session, statement, params, attempt).await
-                }
-                _ => change::attempt(session, statement, params, attempt).await,
+                _ => locked_change::attempt(session, statement, params, attempt).await,
             };
             match changed {
                 Err(error) if session.may_retry(&error, attempt) => attempt += 1,

@@ -614,16 +614,7 @@ impl Host for Writing<'_> {
         mode: RowLockMode,
         is_alone: bool,
     ) -> BoxFuture<'a, Result<()>> {
-        // A last attempt keeps its change lock, so it cannot wait.
-        let is_last_attempt = self.session.transaction.lock().tables_lock.is_some();
-        if is_last_attempt && !self.locks_all_rows() {
-            return Box::pin(std::future::ready(Ok(())));
-        }
         Box::pin(self.session.lock_written(keys.to_vec(), mode, is_alone))
-    }
-
-    fn locks_all_rows(&self) -> bool {
-        self.session.is_strict()
     }
 
     fn locked_keys_count(&self) -> usize {

@@ -182,8 +182,8 @@ pub(crate) async fn truncate_tables(
         name.map(|name| names.push(name)).is_none()
     });
     let has_others = !others.table_names.is_empty();
-    let locked = others.table_names.iter().filter(|_| session.has_strict_transactions());
-    let locked: Vec<_> = locked.filter_map(|table| parts(&table.name).ok()).collect();
+    let locked: Vec<_> =
+        others.table_names.iter().filter_map(|table| parts(&table.name).ok()).collect();
     let _locks = lock_exclusively(session, &locked, |session, table| {
         session.check(Need::Hold(Object::table(table.database, table.id), Privileges::TRUNCATE))
     })

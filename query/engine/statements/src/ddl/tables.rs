@@ -255,8 +255,7 @@ pub(super) async fn alter_table(
     atomically(session, table.database, work).await
 }
 
-/// Locks a table that only gets bare columns. Like line protocol, that needs no lock outside of a
-/// transaction, unless the session is strict.
+/// Locks a table that only gets bare columns. That takes no steps which would lock it.
 async fn lock_for_additions(
     session: &Session,
     name: &[String],
@@ -265,7 +264,7 @@ async fn lock_for_additions(
     let table = session.relation_named(name);
     let only_adds =
         table.is_some_and(|table| matches!(bare_additions(&table, actions), Ok(Some(_))));
-    if !only_adds || !(session.is_in_block() || session.has_strict_transactions()) {
+    if !only_adds {
         return Ok(StatementLocks::default());
     }
     lock_exclusively(session, &[name.to_vec()], |session, table| {

@@ -126,7 +126,10 @@ pub(crate) async fn seal_now(session: &Session, database: DatabaseId) -> bool {
     let outcome = expire(session.database(), database, Grace::Ended, &mut BTreeMap::new()).await;
     let Err(error) = outcome else { return true };
     let message = match error.sqlstate {
-        sqlstate::LOCK_NOT_AVAILABLE => "expired rows stay while pg_dump reads them".to_owned(),
+        sqlstate::LOCK_NOT_AVAILABLE => {
+            "expired rows stay while pg_dump reads them, or a transaction has locked their windows"
+                .to_owned()
+        }
         other => format!("expired rows stay, because a materialized view fails ({other})"),
     };
     session.notice(Notice::warning(sqlstate::WARNING, message));
@@ -170,7 +173,7 @@ fn expire<'a>(
                 && catalog.sealed_of(view).is_some()
                 && removed.get(&view.id) != Some(&horizon)
             {
-                let session = Session::of_administrator(runtime, database.id)?;
+                let session = expiry_session(runtime, database)?;
                 let work = atomically(&session, database.id, || {
                     Box::pin(remove_old(&session, view, horizon.windows))
                 });
@@ -224,7 +227,7 @@ async fn seal_bucket(
     bucket: &Bucket,
     view: &View,
 ) -> Result<()> {
-    let session = &Session::of_administrator(runtime, database.id)?;
+    let session = &expiry_session(runtime, database)?;
     let outcome = supervision(session, view)?
         .run(None, Box::pin(seal_times(session, view, bucket.times)))
         .await;
@@ -261,6 +264,13 @@ async fn seal_times(session: &Arc<Session>, view: &View, times: TimeRange) -> Re
             .or_else(|error| slices.halve(slice, error))?;
     }
     Ok(())
+}
+
+/// Its waits are limited, because one task serves all tenants.
+fn expiry_session(runtime: &Arc<QueryRuntime>, database: &Database) -> Result<Arc<Session>> {
+    let session = Session::of_administrator(runtime, database.id)?;
+    session.set("lock_timeout", Some("10s"))?;
+    Ok(session)
 }
 
 fn supervision(session: &Arc<Session>, view: &View) -> Result<Supervision> {

@@ -11,7 +11,7 @@ use values::error::{Error, Result};
 
 use crate::ast::{name_of, number};
 use crate::ast::{of_query, parts, quoted, template};
-use crate::locking::{LockingClause, Strength, Waiting, replace_items};
+use crate::locking::{LockingClause, replace_items};
 use crate::parser::fold;
 use crate::partitions::BoundedRows;
 use crate::statement::Statement;
@@ -31,7 +31,6 @@ pub struct LockingQuery {
 pub enum Clauses {
     All,
     SkipLocked,
-    ForUpdate,
 }
 
 /// Keeps a query to some rows of its tables.
@@ -80,7 +79,6 @@ impl Clauses {
         match self {
             Self::All => true,
             Self::SkipLocked => skips(lock),
-            Self::ForUpdate => lock.lock_type == ast::LockType::Update,
         }
     }
 
@@ -131,14 +129,6 @@ impl LockingQuery {
         visit(statement, &mut First(Vec::new(), clauses)).break_value().map(|found| *found)
     }
 
-    /// Returns a statement without SKIP LOCKED that has FOR UPDATE, and NOWAIT or a limit.
-    pub fn waiting(statement: &Statement) -> Option<Self> {
-        let (clause, query) = (LockingClause::of_query(statement)?, super::tree(statement)?);
-        let is_limited = query.limit_clause.is_some() || query.fetch.is_some();
-        (clause.strength > Strength::Share && (is_limited || clause.waiting == Waiting::Refused))
-            .then(|| Self { query: query.clone(), around: Vec::new(), clauses: Clauses::ForUpdate })
-    }
-
     /// Returns whether it has SKIP LOCKED.
     pub fn skips(&self) -> bool {
         Clauses::SkipLocked.are_in(&self.query)
@@ -178,13 +168,6 @@ impl LockingQuery {
             self.around.iter().chain(&self.query.with).flat_map(|with| &with.cte_tables);
         visit_expressions(&conditions, check).is_break()
             || named.any(|named| visit_expressions(&named.query, check).is_break())
-    }
-
-    /// Returns the statement over some rows.
-    pub fn over(&self, restriction: &Restriction) -> Statement {
-        let mut query = Box::new(self.query.clone());
-        restriction.apply(&mut query);
-        of_query(query)
     }
 
     /// Returns whether it is a subquery of a statement, and not all of it.

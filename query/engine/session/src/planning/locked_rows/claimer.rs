@@ -77,19 +77,14 @@ impl<'a> Claimer<'a> {
                 }
                 other => other,
             };
-            let is_known = table.as_ref().is_some_and(|table| table.is_series());
-            let Some(table) = table
-                .filter(|table| table.ordinary().is_some() || (is_known && session.is_strict()))
+            let Some(table) = table.filter(|table| table.ordinary().is_some() || table.is_series())
             else {
-                if !is_known && session.view_named(&locked.name).is_none() {
+                if session.view_named(&locked.name).is_none() {
                     session.user_table(&locked.name)?;
                 }
-                let what = format!(
-                    "SKIP LOCKED of \"{}\", which is no ordinary table,",
-                    locked.name.join(".")
-                );
-                let hint = "name a table after OF; rows of series are locked after SET cnosdb.strict_transactions = on";
-                return Err(Error::unsupported(what).hint(hint));
+                let what =
+                    format!("SKIP LOCKED of \"{}\", which is no table,", locked.name.join("."));
+                return Err(Error::unsupported(what).hint("name a table after OF"));
             };
             tables.push(ClaimedTable::new(session, locked, table));
         }

@@ -146,11 +146,7 @@ impl<'a> ClaimedTable<'a> {
         let session = self.session;
         let has_snapshot = session.fixed_view().is_some();
         let is_noted = self.table.is_series() && session.is_in_block();
-        if !(has_snapshot || is_noted)
-            || rows.is_empty()
-            || !session.is_strict()
-            || session.fixed_now_ns().is_some()
-        {
+        if !(has_snapshot || is_noted) || rows.is_empty() || session.fixed_now_ns().is_some() {
             return Ok(());
         }
         let (_open, mut params) = (session.open_table(self.table.id), Vec::new());

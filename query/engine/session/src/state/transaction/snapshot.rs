@@ -8,7 +8,6 @@
 
 use std::sync::Arc;
 
-use catalog::pg_catalog::ShownSettings;
 use cluster::ReadView;
 use execution::storage_error::storage_error;
 use model::sqlstate;
@@ -16,7 +15,6 @@ use ordinary_tables::changes::Changes;
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::notice::Notice;
 use crate::state::transaction::{Transaction, TransactionState};
 
 /// While it lives, queries read the newest rows, as the checks of constraints must.
@@ -50,7 +48,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the snapshot of a block above READ COMMITTED, if the session is strict or a dump.
+    /// Takes the snapshot of a block above READ COMMITTED.
     pub(crate) async fn take_snapshot(&self) -> Result<()> {
         let is_first = |own: &Transaction| {
             own.state == TransactionState::Explicit
@@ -58,46 +56,18 @@ impl Session {
                 && !own.is_past_snapshot
         };
         let is_serializable = self.settings.lock().is_serializable();
-        let is_wanted =
-            is_serializable && (self.has_strict_transactions() || self.is_lenient_dump());
-        if !is_wanted || !is_first(&self.transaction.lock()) {
+        if !is_serializable || !is_first(&self.transaction.lock()) {
             return Ok(());
         }
         let tenant = self.identity.tenant;
-        let view = match Box::pin(ReadView::of_tenant(self.database.cluster(), tenant)).await {
-            Ok(view) => Arc::new(view),
-            Err(error) => return self.dump_without_snapshot(storage_error(error)),
-        };
+        let view = Box::pin(ReadView::of_tenant(self.database.cluster(), tenant)).await;
+        let view = Arc::new(view.map_err(storage_error)?);
         self.system.transaction.lock().snapshot =
             Some(self.database.exported_snapshots().export(tenant, &view));
-        let checks_reads =
-            !self.is_strict() || self.setting("transaction_isolation")? == "serializable";
+        let checks_reads = self.setting("transaction_isolation")? == "serializable";
         let reads = (!checks_reads).then(|| Arc::new(Changes::new(&self.runtime().memory_pool)));
         let mut transaction = self.transaction.lock();
         (transaction.snapshot, transaction.snapshot_reads) = (Some(view), reads);
-        Ok(())
-    }
-
-    /// Returns whether this is a dump that was promised no snapshot, and so must not fail for it.
-    pub(crate) fn is_lenient_dump(&self) -> bool {
-        self.settings.is_dumping()
-            && !self.has_strict_transactions()
-            && self.settings.lock().is_read_only()
-    }
-
-    /// Lets such a dump go on with the newest rows, and warns it.
-    ///
-    /// # Errors
-    /// For any other session, the reason why it has no snapshot.
-    pub fn dump_without_snapshot(&self, reason: Error) -> Result<()> {
-        if !self.is_lenient_dump() {
-            return Err(reason);
-        }
-        let message =
-            format!("the dump reads its further tables at different moments: {}", reason.message);
-        self.notice(Notice::warning("01000", message));
-        let mut transaction = self.transaction.lock();
-        (transaction.snapshot, transaction.is_past_snapshot) = (None, true);
         Ok(())
     }
 

@@ -1,8 +1,8 @@
-//! UPDATE and DELETE of series in a strict session, which waits for the writers of the same rows.
+//! UPDATE and DELETE of series, which wait for the writers of the same rows.
 //!
 //! Few rows are treated as those of an ordinary table: they are read, locked, and compared with the
 //! newest ones, and the statement starts again if one differs. For many rows, their range of times is
-//! locked first. The statement then runs as in any session, and can be a tombstone.
+//! locked first. The statement then runs as a whole, and can be a tombstone.
 
 use std::sync::Arc;
 

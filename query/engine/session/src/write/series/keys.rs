@@ -87,8 +87,7 @@ impl KeyQuery {
         moment: Moment,
     ) -> Result<SendableRecordBatchStream> {
         let _open = session.open_table(self.table);
-        let _newest = (moment == Moment::Newest && session.is_strict())
-            .then(|| ReadingNewest::begin(session));
+        let _newest = (moment == Moment::Newest).then(|| ReadingNewest::begin(session));
         planning::query(session, &self.query, &self.params).await
     }
 }
