@@ -11,7 +11,7 @@ import random
 import statistics
 import sys
 import time
-from typing import Any, TypeAlias
+from typing import Any
 
 import psycopg
 from psycopg.sql import SQL, Composable, Identifier
@@ -19,7 +19,7 @@ from psycopg.sql import SQL, Composable, Identifier
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
 import node
 
-Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+type Connection = psycopg.Connection[tuple[Any, ...]]
 
 TYPED_ROWS = 2_000_000
 INGESTED_ROWS = 500_000

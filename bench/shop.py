@@ -19,7 +19,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, TypeAlias
+from typing import Any
 
 import duckdb
 import psycopg
@@ -27,7 +27,7 @@ import psycopg
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
 import servers
 
-Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+type Connection = psycopg.Connection[tuple[Any, ...]]
 Row = tuple[object, ...]
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)

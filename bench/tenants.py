@@ -21,12 +21,12 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import psycopg
 from nodes import cpu_seconds, free_port
 
-Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+type Connection = psycopg.Connection[tuple[Any, ...]]
 Server = tuple[subprocess.Popen[str], int]
 
 PARTS = ["many", "asleep", "noisy", "policy"]

@@ -60,19 +60,20 @@ unpack() {
   mv "$servers.new" "$servers"
 }
 
+if ! has java javac mvn; then
+  echo "The tests need a JDK 25 and Maven 3.10: see https://adoptium.net and https://maven.apache.org/install.html" >&2
+  exit 1
+fi
+
 to_install=()
 has psql pg_dump pg_restore || to_install+=(postgresql-client)
-has_node || to_install+=(nodejs npm)
 has "${CNOSDB_CHROMIUM:-chromium-headless-shell}" || to_install+=(chromium-headless-shell fonts-dejavu-core)
 has openssl || to_install+=(openssl)
 has rsync || to_install+=(rsync)
 has curl || to_install+=(curl)
 has pgrep || to_install+=(procps)
-has java javac || to_install+=(default-jdk-headless)
-has mvn || to_install+=(maven)
 [ -f /usr/share/java/postgresql.jar ] || to_install+=(libpostgresql-jdbc-java)
 [ -d /usr/share/zoneinfo ] || to_install+=(tzdata)
-python3 -c 'import ensurepip' 2>/dev/null || to_install+=(python3-venv)
 
 to_unpack=()
 has mosquitto_pub || to_unpack+=(mosquitto-clients)
@@ -102,7 +103,7 @@ has_drivers java || to_compile+=(java)
 if has_go; then
   has_drivers go || to_compile+=(go)
 elif [ "${1:-}" != --asked ]; then
-  echo "The test of pgx and GORM will fail, because it needs Go 1.25 or newer: see https://go.dev/doc/install" >&2
+  echo "The test of pgx and GORM will fail, because it needs Go 1.27 or newer: see https://go.dev/doc/install" >&2
 fi
 
 list_missing() {
@@ -162,7 +163,7 @@ if ((${#to_unpack[@]})); then
 fi
 if ((${#to_pip_install[@]})); then
   echo "Installing Python packages…"
-  python3 -m venv "$clients"
+  make_venv "$clients"
   # The list is complete. pysparkplug asks for an older Paho, which its encoder does not use.
   "$clients/bin/pip" install --quiet --no-deps --disable-pip-version-check --requirement $requirements
   cp $requirements "$clients/installed.txt"

@@ -12,7 +12,7 @@ install_jars() {
   rm -rf "$folder"
   mkdir -p "$folder"
   MAVEN_OPTS=-XX:TieredStopAtLevel=1 mvn --batch-mode --quiet --strict-checksums --file "$2" \
-    org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DoutputDirectory="$folder"
+    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory="$folder"
   # Last, so that an interrupted run leaves nothing that looks complete.
   cp "$2" "$folder/pom.xml"
 }
@@ -34,7 +34,7 @@ build_java_drivers() {
   rm -rf "$CNOSDB_DRIVERS"/java{,.digest}
   mkdir -p "$CNOSDB_DRIVERS/java"
   # The two exceptions are about the libraries' own manifests and annotations.
-  javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -proc:none -encoding UTF-8 \
+  javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all,-path,-classfile -Werror -proc:none \
     -cp "$CNOSDB_JARS/drivers/*" -d "$CNOSDB_DRIVERS/java" tests/drivers/java/*.java
   drivers_digest java >"$CNOSDB_DRIVERS/java.digest"
 }

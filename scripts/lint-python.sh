@@ -2,12 +2,13 @@
 # Runs ruff on the Python files that pyproject.toml does not exempt, and mypy on those of them that are not tests.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/packages.sh
 lint=$HOME/.cache/cnosdb/lint
 
 pinned=$(python3 -c 'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["dependency-groups"]["lint"])')
 if [ "$(cat "$lint/pinned" 2>/dev/null)" != "$pinned" ]; then
   echo "Installing $pinned into $lint…"
-  python3 -m venv "$lint"
+  make_venv "$lint"
   # shellcheck disable=SC2086 # One argument for each package.
   "$lint/bin/pip" install --quiet $pinned
   echo "$pinned" >"$lint/pinned"

@@ -37,7 +37,7 @@ apt_install() {
 
 # The web console is bundled with Node.js and npm.
 has_node() {
-  command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 18 ? 0 : 1)' 2>/dev/null
+  command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null
 }
 
 # Installs packages of Debian, or prints the line that installs them on this system and fails.
@@ -63,10 +63,21 @@ install_packages() {
 }
 
 ensure_node() {
-  has npm || install_packages nodejs npm || return
   has_node && return
-  echo "The web console needs Node.js 18 or newer, and npm. CNOSDB_REQUIRE_CONSOLE=0 builds without it." >&2
+  echo "The web console needs Node.js 26 or newer, and npm: see https://nodejs.org/en/download" >&2
+  echo "CNOSDB_REQUIRE_CONSOLE=0 builds without it." >&2
   return 1
+}
+
+# Makes an empty virtual environment with the Python of .python-version. Call it in the repository's root.
+make_venv() {
+  local python
+  python=python$(<.python-version)
+  if ! has "$python"; then
+    echo "This step needs $python: see https://www.python.org/downloads" >&2
+    return 1
+  fi
+  "$python" -m venv --clear "$1"
 }
 
 # Makes sure of what `cargo xtask package` needs after its build.
@@ -103,7 +114,6 @@ ensure_build_tools() {
   has make || missing+=(make)
   has git || missing+=(git)
   has_libclang || missing+=(libclang-dev)
-  if [ "$CNOSDB_REQUIRE_CONSOLE" = 1 ] && ! has npm; then missing+=(nodejs npm); fi
   install_packages "${missing[@]}" || return
   if [ "$CNOSDB_REQUIRE_CONSOLE" = 1 ]; then ensure_node; fi
 }

@@ -23,7 +23,7 @@ jobs:
     # The tests compare answers with those of Debian 12's PostgreSQL, InfluxDB and Prometheus.
     # The privileges and devices let the tests of power cuts and full disks mount file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --volume /dev:/dev
     env:
       CNOSDB_REQUIRE_MOUNTS: "1"
@@ -35,12 +35,26 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends e2fsprogs python3-venv
+          apt-get install -y -qq --no-install-recommends e2fsprogs
           # The image's compiler instead of the newest stable one, whose new lints would fail unrelated changes.
           export RUSTUP_TOOLCHAIN="$RUST_VERSION"
           echo "RUSTUP_TOOLCHAIN=$RUSTUP_TOOLCHAIN" >> "$GITHUB_ENV"
           rustup component add clippy rustfmt
-      # Debian 12's Go is too old for pgx.
+      # Debian 12's versions of these are too old.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - name: Install Maven
+        run: |
+          curl -fsS https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/3.10.3/apache-maven-3.10.3-bin.tar.gz | tar -xzC /opt
+          echo /opt/apache-maven-3.10.3/bin >> "$GITHUB_PATH"
       - uses: actions/setup-go@v5
         with:
           go-version-file: tests/drivers/go/go.mod

@@ -33,14 +33,14 @@ fn main() -> Result<()> {
         Ok(files) => files,
         Err(error) if env::var(REQUIRE).is_ok_and(|value| value == "1") => {
             println!(
-                "cargo::error=the web console was not built; it needs Node.js 18 or newer, and npm"
+                "cargo::error=the web console was not built; it needs Node.js 26 or newer, and npm"
             );
             error.to_string().lines().for_each(|line| println!("cargo::error={line}"));
             Vec::new()
         }
         Err(error) => {
             println!(
-                "cargo::warning=building without the web console, which needs Node.js 18 or newer, and npm"
+                "cargo::warning=building without the web console, which needs Node.js 26 or newer, and npm"
             );
             error.to_string().lines().for_each(|line| println!("cargo::warning={line}"));
             // A missing file counts as changed, so the next build tries again.

@@ -33,9 +33,10 @@ const CODINGS: [(&str, &str); 2] = [("br", ".br"), ("gzip", ".gz")];
 const NONCE_MARK: &str = "%NONCE%";
 static CHECKSUM: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
-const NOT_BUILT: &str = "This server was built without its web console, because the build could not run npm.
+const NOT_BUILT: &str =
+    "This server was built without its web console, because the build could not run npm.
 
-Install Node.js 18 or newer with npm (on Debian: apt-get install nodejs npm), and build the server again.
+Install Node.js 26 or newer with npm, and build the server again.
 Everything else works without the console. docs/show/console.md in the manual says more.
 ";
 

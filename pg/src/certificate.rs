@@ -61,7 +61,7 @@ impl Certificate {
         let expires_ns = own.validity().and_then(|seconds| seconds.end().checked_mul(SECOND_NS));
         let key = PrivateKeyDer::from_pem_slice(key);
         let key = key.map_err(|error| CertificateError::Key(error.to_string()))?;
-        let key = CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider());
+        let key = CertifiedKey::from_der(chain, key, &ring_provider());
         let key = Arc::new(key.map_err(|error| bad_chain(&error))?);
         let clients = client_authorities.map(client_verifier).transpose();
         let clients =
@@ -100,7 +100,7 @@ fn client_verifier(pem: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn st
         authorities.add(authority?)?;
     }
     let revoked: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(ring_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider);
     Ok(verifier
         .with_crls(revoked?)
@@ -115,7 +115,7 @@ fn acceptor(
     clients: &Arc<dyn ClientCertVerifier>,
     protocols: &[&str],
 ) -> TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(ring_provider());
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions of TLS")
@@ -127,4 +127,12 @@ fn acceptor(
     }
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     TlsAcceptor::from(Arc::new(config))
+}
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc is costly to build"
+)]
+fn ring_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

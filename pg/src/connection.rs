@@ -685,7 +685,7 @@ pub(crate) async fn serve(stream: Stream, connection: Arc<Connection>) -> std::i
         };
         let is_cancel = matches!(message, PgWireFrontendMessage::CancelRequest(_));
         let is_extended = match socket.state() {
-            State::CopyInProgress(extended) => extended,
+            State::CopyInProgress(extended) => *extended,
             _ => message.is_extended_query(),
         };
         let is_last = in_startup || ends_request(&message, is_extended);

@@ -37,7 +37,7 @@ pub(crate) async fn dispatch(
         (State::AwaitingStartup | State::AuthenticationInProgress, message) => {
             Box::pin(connection.login(socket, message)).await
         }
-        (State::CopyInProgress(is_extended), message) => {
+        (&State::CopyInProgress(is_extended), message) => {
             Box::pin(during_copy(connection, message, socket, is_extended)).await
         }
         (_, Message::Sync(_)) => {

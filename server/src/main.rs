@@ -128,7 +128,12 @@ fn run(mut config: Config) -> Result<(), String> {
     connections::derive_limits(&mut config, budget_bytes);
     // A connection that panics ends alone; one line of it is enough.
     std::panic::set_hook(Box::new(|panic| tracing::error!(%panic, "a task panicked")));
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but aws-lc is costly to build"
+    )]
+    let ring = rustls::crypto::ring::default_provider();
+    if ring.install_default().is_err() {
         return Err("another TLS provider is installed".to_owned());
     }
     recursive::set_minimum_stack_size(STACK_BYTES_LEFT_MIN);

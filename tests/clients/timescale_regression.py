@@ -67,7 +67,7 @@ class Answer:
     rows: list = dataclasses.field(default_factory=list)
     notices: list = dataclasses.field(default_factory=list)
     # The judge's answer if each continuous aggregate is replaced by its query, or after ANALYZE for an estimate.
-    current: "Answer | None" = None
+    current: Answer | None = None
 
     def compared(self):
         return bool(self.error), self.count, sorted(list(map(compared_cell, self.names, row)) for row in self.rows)

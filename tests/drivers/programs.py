@@ -109,7 +109,7 @@ class Java(Program, unittest.TestCase):
 class Go(Program, unittest.TestCase):
     def command(self):
         program = f"{os.environ['CNOSDB_DRIVERS']}/go"
-        self.assertTrue(os.path.exists(program), "install Go 1.25 or newer, and run scripts/install-test-tools.sh")
+        self.assertTrue(os.path.exists(program), "install Go 1.27 or newer, and run scripts/install-test-tools.sh")
         return [program]
 
     def url(self, url):

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import requests
 
@@ -27,7 +27,6 @@ SERVER = "https://127.0.0.1:6443"
 Object = dict[str, Any]
 #: A service, the pod's host name, and its address.
 Endpoint = tuple[str, str | None, str]
-Result = TypeVar("Result")
 
 
 def install() -> None:
@@ -41,7 +40,7 @@ def ip(words: str) -> None:
     subprocess.run(["ip", *words.split()], check=True)
 
 
-def until(what: str, is_done: Callable[[], Result | None], seconds: float = 300) -> Result:
+def until[Result](what: str, is_done: Callable[[], Result | None], seconds: float = 300) -> Result:
     deadline = time.monotonic() + seconds
     while not (result := is_done()):
         assert time.monotonic() < deadline, f"not within {seconds} s: {what}"

@@ -36,7 +36,7 @@ def write_if_changed(path: pathlib.Path, content: bytes, mode: int = 0o644, grou
 
 
 class Pod:
-    def __init__(self, kubelet: "Kubelet", description: Object, number: int) -> None:
+    def __init__(self, kubelet: Kubelet, description: Object, number: int) -> None:
         self.kubelet, self.api, self.spec = kubelet, kubelet.api, description["spec"]
         self.name, self.uid = description["metadata"]["name"], description["metadata"]["uid"]
         (self.container,) = self.spec["containers"]

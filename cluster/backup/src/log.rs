@@ -171,7 +171,7 @@ impl Log {
         let left = AtomicUsize::new(REMOVED_MAX);
         let if_old = |name: &str| {
             name.split('.').next()?.parse::<u64>().ok().filter(|own| *own < number.min(last))?;
-            left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).ok()?;
+            left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).ok()?;
             Some(name.to_owned())
         };
         let names = self.store.list(self.folder(), if_old).await?;

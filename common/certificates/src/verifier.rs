@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime,
@@ -42,7 +41,7 @@ impl Verifier {
         self,
         versions: &[&'static SupportedProtocolVersion],
     ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        ClientConfig::builder_with_provider(Arc::new(ring_provider()))
             .with_protocol_versions(versions)
             .expect("ring supports each version of TLS that rustls has")
             .dangerous()
@@ -154,7 +153,7 @@ fn verify_chain(
 }
 
 fn algorithms() -> WebPkiSupportedAlgorithms {
-    default_provider().signature_verification_algorithms
+    ring_provider().signature_verification_algorithms
 }
 
 fn parse(certificate: &[u8]) -> Result<Certificate<'_>, rustls::Error> {
@@ -164,4 +163,12 @@ fn parse(certificate: &[u8]) -> Result<Certificate<'_>, rustls::Error> {
 fn refusal(reason: &str) -> rustls::Error {
     let error = Error(format!("invalid peer certificate: {reason}"));
     rustls::Error::Other(OtherError(Arc::new(error)))
+}
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc is costly to build"
+)]
+fn ring_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

@@ -581,7 +581,7 @@ fn parse_fields<'a>(
 /// Returns the name of a field, and what follows its equals sign.
 fn parse_field_name(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     let is_name = |name: &[u8]| {
-        !name.is_empty() && [b' ', b','].iter().all(|byte| split_unescaped(name, *byte).is_none())
+        !name.is_empty() && b" ,".iter().all(|byte| split_unescaped(name, *byte).is_none())
     };
     let found = split_unescaped(bytes, b'=').filter(|(name, _)| is_name(name));
     found.ok_or_else(|| "a field without a value".to_owned())

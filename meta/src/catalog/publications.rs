@@ -138,7 +138,7 @@ impl Tenant {
     /// Returns the tables that a table has lately replaced, the last one first.
     pub fn predecessors(&self, mut table: TableId) -> impl Iterator<Item = TableId> {
         self.replacements.iter().rev().filter_map(move |&(old, new)| {
-            table = Some(old).filter(|_| new == table)?;
+            table = (new == table).then_some(old)?;
             Some(old)
         })
     }

@@ -10,7 +10,7 @@ use ring::rand::SystemRandom;
 use ring::signature::Ed25519KeyPair;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::ring::{cipher_suite, default_provider, sign};
+use rustls::crypto::ring::{cipher_suite, sign};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{
@@ -130,7 +130,12 @@ fn provider() -> Arc<CryptoProvider> {
         cipher_suite::TLS13_AES_256_GCM_SHA384,
         cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
     ];
-    Arc::new(CryptoProvider { cipher_suites, ..default_provider() })
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but aws-lc is costly to build"
+    )]
+    let ring = rustls::crypto::ring::default_provider();
+    Arc::new(CryptoProvider { cipher_suites, ..ring })
 }
 
 fn server_builder(

@@ -259,7 +259,7 @@ impl RecentGroups {
         let bytes = cached.bytes().saturating_sub(replaced_bytes);
         // After the first refusal nothing is left, so that nothing more is decoded for the cache alone.
         let take = |left: usize| Some(left.saturating_sub(bytes));
-        let left = self.cache_bytes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let left = self.cache_bytes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if left.is_ok_and(|left| left >= bytes) {
             cache.put(mark, part, cached);
         }

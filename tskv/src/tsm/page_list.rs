@@ -115,7 +115,7 @@ impl FooterBudget {
     pub(super) fn reserve(self: &Arc<Self>, footer_bytes: usize) -> Option<FooterReservation> {
         let bytes = footer_bytes.saturating_mul(DECODED_FACTOR);
         let take = |free: usize| free.checked_sub(bytes);
-        self.free_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        self.free_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         Some(FooterReservation { budget: Arc::clone(self), bytes })
     }
 }

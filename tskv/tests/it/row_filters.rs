@@ -50,7 +50,7 @@ impl RowCondition for AtLeast {
             seen.insert(values);
             is_kept
         };
-        Some(BooleanBuffer::collect_bool(columns[0].len(), passes)).filter(|_| !self.fails)
+        (!self.fails).then_some(BooleanBuffer::collect_bool(columns[0].len(), passes))
     }
 
     fn bound(&self) -> Option<ValueBound> {

@@ -351,7 +351,7 @@ impl Query {
 
     fn end(&self, part: StatePart, (time, value): (i64, Value)) -> Part {
         let is_value = matches!(part, StatePart::First | StatePart::Last);
-        Part::End(time, Some(value).filter(|_| is_value && self.tags.len() == 2))
+        Part::End(time, (is_value && self.tags.len() == 2).then_some(value))
     }
 
     fn fold(&self, (id, of, part): (ColumnId, ValueType, StatePart), rows: &[&Row]) -> Part {

@@ -48,7 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("promql", &["histogram", "go_regex"]),
     ("values", &["model", "heap"]),
     ("expressions", &["model", "window_states", "values"]),
-    ("sql", &["model", "meta", "values", "expressions"]),
+    ("sql", &["model", "meta", "values"]),
     ("typing", &["model", "values"]),
     ("deparser", &["values", "expressions", "sql", "typing"]),
     ("series_functions", &["model", "values", "expressions"]),
@@ -81,16 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "execution",
-        &[
-            "model",
-            "timelines",
-            "window_functions",
-            "window_states",
-            "meta",
-            "cluster",
-            "values",
-            "expressions",
-        ],
+        &["model", "timelines", "window_states", "meta", "cluster", "values", "expressions"],
     ),
     ("table_definitions", &["geography", "model", "meta", "values", "sql", "typing"]),
     (

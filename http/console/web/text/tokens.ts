@@ -20,7 +20,7 @@ function tokenizer(rules: [Token["kind"], RegExp][]): Tokenizer {
   const all: [Token["kind"], RegExp][] = [...rules, ["word", WORD], ["sign", SIGN]];
   return (text) => {
     const tokens: Token[] = [];
-    for (let from = 0; from < text.length; ) {
+    for (let from = 0; from < text.length;) {
       let to = from + 1;
       for (const [kind, pattern] of all) {
         pattern.lastIndex = from;

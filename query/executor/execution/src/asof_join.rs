@@ -92,7 +92,7 @@ impl UserDefinedLogicalNodeCore for AsOfJoin {
         let right = inputs.pop().ok_or_else(wrong)?;
         let left = inputs.pop().ok_or_else(wrong)?;
         let mut keys: Vec<(Expr, Expr)> =
-            exprs.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+            exprs.as_chunks::<2>().0.iter().map(|pair| pair.clone().into()).collect();
         let times = keys.pop().ok_or_else(wrong)?;
         Self::new((left, right), keys, (times, self.op), self.tolerance)
     }

@@ -289,7 +289,7 @@ fn array_of(data_type: &DataType, cells: &[Option<&[u8]>]) -> Result<ArrayRef> {
                 let (mut reader, before) = (Reader::new(cell.unwrap_or_default()), elements.len());
                 while reader.remaining() > 0 {
                     let is_valid = reader.u8().map_err(damaged)? == 1;
-                    elements.push(Some(reader.bytes().map_err(damaged)?).filter(|_| is_valid));
+                    elements.push(is_valid.then_some(reader.bytes().map_err(damaged)?));
                 }
                 lengths.push(elements.len() - before);
             }

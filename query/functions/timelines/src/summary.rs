@@ -156,11 +156,15 @@ impl<'a> Entry<'a> {
 
     /// A final result has none.
     pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.readings.chunks_exact(READING_BYTES).map(|bytes| reading(bytes.as_chunks().0))
+        self.readings
+            .as_chunks::<READING_BYTES>()
+            .0
+            .iter()
+            .map(|bytes| reading(bytes.as_chunks().0))
     }
 
     pub fn runs(&self) -> impl ExactSizeIterator<Item = Run> {
-        self.runs.chunks_exact(RUN_BYTES).map(|bytes| {
+        self.runs.as_chunks::<RUN_BYTES>().0.iter().map(|bytes| {
             let words = bytes.as_chunks().0;
             let [amount, peak, mark] = [4, 5, 6].map(|at| f64::from_le_bytes(words[at]));
             let mark = (!mark.is_nan()).then_some(mark);

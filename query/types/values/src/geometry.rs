@@ -67,7 +67,7 @@ pub fn parse(text: &str) -> Result<Wkt<f64>> {
     if !rest.trim().is_empty() && (end.is_some() || !rest.eq_ignore_ascii_case("empty")) {
         return Err(invalid("something follows the shape"));
     }
-    Wkt::from_str(text).map_err(invalid)
+    Wkt::from_str(text).map_err(|why| invalid(&why.to_string()))
 }
 
 /// Returns the shape that a text is of.

@@ -124,7 +124,7 @@ impl Scheduler {
     /// Lets turns expire, and ends the queueing once a tenant is alone.
     pub fn tick(&self) {
         self.ticks.fetch_add(1, Relaxed);
-        let left = self.contention_ticks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let left = self.contention_ticks.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         let mut queue = lock(&self.queue);
         queue.tick();
         let wakers = if left.is_ok() { queue.grant() } else { queue.release_all() };

@@ -365,8 +365,8 @@ impl Session {
                 let pushed = builder.push(at, cell);
                 pushed.map_err(|error| in_column(error, &target.columns[at]))?;
             }
-            for at in row.len()..target.columns.len() {
-                if target.columns[at].exact_type.is_some() && target.columns[at].default.is_some() {
+            for (at, column) in target.columns.iter().enumerate().skip(row.len()) {
+                if column.exact_type.is_some() && column.default.is_some() {
                     return Ok(None);
                 }
                 builder.push_default(at)?;

@@ -97,7 +97,7 @@ fn plain_call(expr: &Expr) -> Option<&AggregateFunction> {
     match expr {
         Expr::Alias(alias) => plain_call(&alias.expr),
         Expr::AggregateFunction(call) if !call.params.distinct && call.params.filter.is_none() => {
-            Some(call).filter(|_| !expr.is_volatile() && !expr.contains_outer())
+            (!expr.is_volatile() && !expr.contains_outer()).then_some(call)
         }
         _ => None,
     }

@@ -68,14 +68,14 @@ impl KeyCondition {
     }
 
     fn list(&self, keys: &ArrayRef, count_max: usize) -> Option<Expr> {
-        let keys = Some(std::slice::from_ref(keys)).filter(|_| self.op == Operator::Eq)?;
+        let keys = (self.op == Operator::Eq).then_some(std::slice::from_ref(keys))?;
         let list = distinct_rows(keys, count_max)?.into_iter().flatten().map(lit);
         Some(self.operand.clone().in_list(list.collect(), false))
     }
 
     /// Returns the comparisons with the least and the greatest key.
     fn bounds(&self, keys: &ArrayRef) -> Option<Vec<Expr>> {
-        let keys = Some(keys).filter(|_| Self::can_bound(&self.data_type))?;
+        let keys = Self::can_bound(&self.data_type).then_some(keys)?;
         let keys = cast(keys, &DataType::Int64).ok()?;
         let keys = keys.as_primitive::<Int64Type>();
         let (least, greatest) = min(keys).zip(max(keys)).unwrap_or((1, 0));

@@ -230,10 +230,11 @@ impl Spreader {
     /// Returns whether the runs of a series differ in a key.
     fn moves(&self, runs: &[GroupRun]) -> Result<bool> {
         let Some(&GroupRun { group: (batch, row), .. }) = runs.first() else { return Ok(false) };
+        let key = |batch: usize, at: usize| &self.keys[batch - self.first_batch][at];
         for at in self.node.series_keys_count..self.node.keys_count {
-            let key = |batch: usize| &self.keys[batch - self.first_batch][at];
             for same in runs.chunk_by(|one, next| one.group.0 == next.group.0) {
-                let order = make_comparator(key(batch), key(same[0].group.0), Default::default())?;
+                let order =
+                    make_comparator(key(batch, at), key(same[0].group.0, at), Default::default())?;
                 if same.iter().any(|one| order(row, one.group.1).is_ne()) {
                     return Ok(true);
                 }

@@ -117,7 +117,7 @@ impl<'a> Terms<'a> {
             (DataType::Timestamp(own, _), DataType::Timestamp(unit, _)) => own == unit,
             (own, other) => keeps_keys(own, other) || keeps_keys(other, own),
         };
-        let constant = Some(constant).filter(|_| fits && !constant.is_null())?;
+        let constant = (fits && !constant.is_null()).then_some(constant)?;
         Some(KeyRange::prefix(&value_key(&constant.to_array().ok()?).ok()?))
     }
 
