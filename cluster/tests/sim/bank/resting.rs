@@ -18,7 +18,7 @@ struct Searches(AtomicUsize);
 
 impl Subscriber for Searches {
     fn enabled(&self, what: &Metadata<'_>) -> bool {
-        what.target() == "cluster::members" && *what.level() == Level::TRACE
+        what.target() == "cluster::replicas::members" && *what.level() == Level::TRACE
     }
 
     fn event(&self, _: &Event<'_>) {
