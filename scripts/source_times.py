@@ -51,7 +51,7 @@ def move_paths(fingerprint: Path, earlier_root: str) -> None:
 
 
 def restore() -> None:
-    fingerprints = list(TARGET.glob("*/.fingerprint/*/*"))
+    fingerprints = list(TARGET.glob("*/build/*/*/fingerprint/*"))
     # A later build may have compiled other sources.
     if not SAVED.exists() or any(one.stat().st_mtime_ns > SAVED.stat().st_mtime_ns for one in fingerprints):
         return

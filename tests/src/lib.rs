@@ -68,14 +68,14 @@ pub async fn before_next_poll() {
     tokio::time::sleep(POLL_INTERVAL).await;
 }
 
-/// Returns a binary of the workspace: the one in `CNOSDB_BINARIES`, or else beside the running test.
+/// Returns a binary of the workspace: the one in `CNOSDB_BINARIES`, or else in a folder above the running test.
 pub fn binary(name: &str) -> PathBuf {
     if let Some(folder) = std::env::var_os("CNOSDB_BINARIES") {
         return Path::new(&folder).join(name);
     }
     let test = std::env::current_exe().expect("a running test has a path");
-    let folder = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
-    folder.join(name)
+    let mut paths = test.ancestors().map(|folder| folder.join(name));
+    paths.find(|path| path.is_file()).expect("the binary is built before the tests run")
 }
 
 /// Reserves a port until this process ends, also while the server that gets it is down.

@@ -70,11 +70,18 @@ impl Drop for Server {
     }
 }
 
-fn start(data_dir: &Path, arguments: &[String]) -> Server {
+/// Returns the server in `CNOSDB_BINARIES`, or else in a folder above the running test.
+fn binary() -> PathBuf {
+    if let Some(folder) = std::env::var_os("CNOSDB_BINARIES") {
+        return Path::new(&folder).join("cnosdb");
+    }
     let test = std::env::current_exe().expect("a running test has a path");
-    let target = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
-    let binaries = std::env::var_os("CNOSDB_BINARIES").map_or(target.to_owned(), PathBuf::from);
-    let mut child = Command::new(binaries.join("cnosdb"))
+    let mut paths = test.ancestors().map(|folder| folder.join("cnosdb"));
+    paths.find(|path| path.is_file()).expect("the binary is built before the tests run")
+}
+
+fn start(data_dir: &Path, arguments: &[String]) -> Server {
+    let mut child = Command::new(binary())
         .args(["run", "--pg-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"])
         .args(["--log", "warn,openraft=off"])
         .arg("--data-dir")
