@@ -85,6 +85,12 @@ impl Compound {
         self.tables.iter().filter(|one| one.id == table).count() > 1
     }
 
+    /// Returns the series tables and hypertables that its parts have changed so far.
+    pub(crate) fn changed_series(&self, session: &Session) -> HashSet<TableId> {
+        let changes = session.held().map(|held| held.changes()).unwrap_or_default();
+        changes.iter().skip(self.held.len()).map(UncommittedChange::table).collect()
+    }
+
     /// Runs a part.
     ///
     /// # Errors
@@ -95,14 +101,7 @@ impl Compound {
         session: &Session,
         part: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let changed: HashSet<_> = session
-            .held()
-            .map(|held| held.changes())
-            .unwrap_or_default()
-            .iter()
-            .skip(self.held.len())
-            .map(UncommittedChange::table)
-            .collect();
+        let changed = self.changed_series(session);
         let checks_count = session.transaction.lock().checks.all.len();
         let _entered = session.enter_compound(Some(Arc::clone(self)));
         let outcome = part.await?;

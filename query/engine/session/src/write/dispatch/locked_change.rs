@@ -43,6 +43,10 @@ pub(super) fn attempt<'a>(
             return change::attempt(session, statement, params, number).await;
         }
         let first = bind(session, statement, params).await?;
+        let is_second_change = || {
+            let table = first.write.target.schema().id;
+            session.compound().is_some_and(|whole| whole.changed_series(session).contains(&table))
+        };
         if number == 1 && !names_history(session, &first, params).await? {
             let work = || -> BoxFuture<'_, _> {
                 Box::pin(async move {
@@ -59,6 +63,9 @@ pub(super) fn attempt<'a>(
                 Err(error) if is_alone && error.sqlstate == sqlstate::SERIALIZATION_FAILURE => {
                     session.allow_cancel()
                 }
+                // The conflict is with its own statement, so it is refused below instead of repeated.
+                Err(error)
+                    if error.sqlstate == sqlstate::SERIALIZATION_FAILURE && is_second_change() => {}
                 done => return done,
             }
         }
