@@ -7,7 +7,7 @@ import concurrent.futures
 
 import clusters
 import psycopg
-from life_kit import CHUNKS, COLUMNS, DAYS, LifeTest, drop, fill, run
+from life_kit import CHUNKS, COLUMNS, DAYS, LifeTest, create_database, drop, fill, run
 from log_kit import one
 from pods import main
 
@@ -47,11 +47,12 @@ def from_time(source, value, column):
 class LateReads(LifeTest):
     def setUp(self):
         super().setUp()
+        # The buckets of 16 days that `t` has left would expire on some dates only.
+        create_database(self.db)
         # Without a key, a row that is read beside its own state counts twice. The condition keeps window states out.
         run(
             self.db,
             "ALTER DATABASE d SET VNODE_DURATION '2d'",
-            "DROP TABLE t",
             f"CREATE TABLE u ({COLUMNS}) {CHUNKS}",
             "CREATE TABLE sink (x bigint) USING heap",
             "INSERT INTO sink VALUES (0)",
