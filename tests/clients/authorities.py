@@ -15,6 +15,18 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
 )
 
+SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
+
 
 def day(offset):
     return datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=offset)
@@ -31,6 +43,11 @@ class Authority:
 
     def sign(self, name, key, extension, days):
         builder = x509.CertificateBuilder(self.name, name, key.public_key(), x509.random_serial_number(), day(-2), day(days))
+        # Python verifies strictly, and demands these.
+        builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key()), critical=False)
+        if isinstance(extension, x509.BasicConstraints):
+            builder = builder.add_extension(SIGNS_CERTIFICATES, critical=True)
         return builder.add_extension(extension, critical=True).sign(self.key, SHA256()).public_bytes(Encoding.PEM)
 
     def issue(self, *names, days=1):
