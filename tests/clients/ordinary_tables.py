@@ -235,7 +235,9 @@ def a_locked_row_makes_others_wait(one, other):
         for waiter in ("DELETE FROM counter", "INSERT INTO counter VALUES (3, 0); SELECT 1", "SELECT * FROM counter FOR UPDATE NOWAIT; SELECT 1"):
             with fails("55P03"):
                 other.execute(waiter)
-        assert rows(other, "SELECT locktype, mode FROM pg_locks") == [("relation", "RowExclusiveLock")]
+        modes = ["RowExclusiveLock", "RowShareLock"] if "FOR UPDATE" in holder else ["RowExclusiveLock"]
+        listed = rows(other, f"SELECT locktype, mode FROM pg_locks WHERE pid = {one.info.backend_pid} ORDER BY mode")
+        assert listed == [("relation", mode) for mode in modes], listed
         other.execute("UPDATE counter SET n = n + 1 WHERE id = 2")
         one.execute("ROLLBACK")
     other.execute("RESET lock_timeout; DELETE FROM counter")

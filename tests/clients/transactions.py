@@ -17,6 +17,9 @@ SCENARIOS = []
 scenario = SCENARIOS.append
 INSERT = "INSERT INTO t (time, k, n) VALUES ('2026-01-01Z', %s, %s)"
 
+#: COMMIT runs only a change of so many rows again. A smaller one fails if its rows have changed.
+MANY = "INSERT INTO t (time, k) SELECT n, 'many' FROM generate_series(1, 10001) g(n)"
+
 
 def connect(url=sys.argv[1]):
     return psycopg.connect(url, autocommit=True, options="-c search_path=tx")
@@ -63,23 +66,25 @@ def ten_clients_count_without_an_error(one, other):
 
 @scenario
 def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
+    one.execute(MANY)
     one.execute("BEGIN; CREATE TEMP TABLE step AS SELECT 10 AS n; SET LOCAL my.factor = 2")
     one.execute("UPDATE t SET n = n + (SELECT n FROM step) * current_setting('my.factor')::bigint")
-    one.execute("UPDATE t SET n = n * 2 WHERE k = 'a'; DROP TABLE step; SET LOCAL my.factor = 3; SET search_path = public")
+    one.execute("DROP TABLE step; SET LOCAL my.factor = 3; SET search_path = public")
     other.execute(INSERT, ("a", 5))
     one.execute("COMMIT")
-    has(other, a=50, b=22)
+    has(other, a=25, b=22, many=None)
     assert value(one, "SHOW search_path") == "public"
 
 
 @scenario
 def a_statement_that_fails_when_it_runs_again_fails_the_commit(one, other):
-    one.execute("BEGIN; INSERT INTO log VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k = 'a'")
+    one.execute(MANY)
+    one.execute("BEGIN; INSERT INTO log VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k <> 'b'")
     other.execute(INSERT, ("a", 0))
     with fails("22012"):
         one.execute("COMMIT")
     assert one.info.transaction_status.name == "IDLE" and value(one, "SELECT count(*) FROM log") == 0
-    has(one, a=0, b=2)
+    has(one, a=0, b=2, many=None)
 
 
 @scenario
@@ -105,8 +110,8 @@ def a_value_that_the_client_has_seen_is_not_revised(one, other):
 
 
 @scenario
-def a_row_that_no_longer_matches_fails_the_commit(one, other):
-    one.execute("BEGIN; UPDATE t SET n = 7 WHERE n < 3")
+def a_small_change_fails_if_its_row_was_replaced(one, other):
+    one.execute("BEGIN; UPDATE t SET n = n + 7")
     other.execute(INSERT, ("a", 3))
     conflicts(one)
     has(one, a=3, b=2)
@@ -173,15 +178,11 @@ def serializable_refuses_write_skew(one, other):
 
 
 @scenario
-def a_reader_that_has_left_its_snapshot_is_warned_if_its_reads_were_not_repeatable(one, other):
-    warnings = []
-    one.add_notice_handler(lambda notice: warnings.append(notice.sqlstate))
-    leave = "DROP TABLE IF EXISTS absent"
-    for own, between, expected in ("SELECT 1", "UPDATE t SET n = 0", []), (leave, "SELECT 1", []), (leave, "UPDATE t SET n = 1", ["01000"]):
-        one.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t; {own}")
-        other.execute(between)
-        one.execute("SELECT * FROM t; COMMIT")
-        assert warnings == expected, warnings
+def a_reader_that_has_left_its_snapshot_fails_if_its_reads_were_not_repeatable(one, other):
+    one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t; DROP TABLE IF EXISTS absent")
+    other.execute("UPDATE t SET n = 0")
+    has(one, a=0, b=0)
+    conflicts(one)
 
 
 @scenario

@@ -154,7 +154,8 @@ def check_concurrent_increments_fire_once(nodes, db):
 
 def check_commit_of_merge_loses_no_other_write(db, other):
     merge = "BEGIN; MERGE INTO t USING u ON u.k = t.k AND t.n = 3 WHEN MATCHED THEN UPDATE SET s = u.name"
-    for table in KEYED, KEYLESS:
+    # Without a key, the INSERT adds a row instead of replacing the merged one.
+    for table, refused in (KEYED, True), (KEYLESS, False):
         db.execute(f"CREATE {table} USING series; INSERT INTO t VALUES {ROWS}")
         db.execute(merge)
         other.execute("INSERT INTO t VALUES ('2024-01-02', 'b', 4)")
@@ -162,8 +163,12 @@ def check_commit_of_merge_loses_no_other_write(db, other):
         db.execute(merge)
         assert has_to_wait(other, "UPDATE t SET n = 5 WHERE n = 3")
         other.execute("INSERT INTO t VALUES ('2024-01-02', 'a', 5, 'new')")
-        assert refusal(db, "COMMIT") == "40001"
-        assert db.execute("SELECT n, s FROM t WHERE n > 3 ORDER BY n; DROP TABLE t").fetchall() == [(4, "usual"), (5, "new")]
+        if refused:
+            assert refusal(db, "COMMIT") == "40001"
+        else:
+            db.execute("COMMIT")
+        expected = [(3, "one")] * (not refused) + [(4, "usual"), (5, "new")]
+        assert db.execute("SELECT n, s FROM t WHERE n > 2 ORDER BY n; DROP TABLE t").fetchall() == expected
 
 
 def check_on_conflict_keeps_what_it_has_met(db, other):

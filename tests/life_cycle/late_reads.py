@@ -90,22 +90,24 @@ class LateReads(LifeTest):
     def use_window_states(self):
         run(self.db, "DROP MATERIALIZED VIEW daily CASCADE", f"CREATE MATERIALIZED VIEW daily AS {DAYS.format('u')}")
 
-    def check(self, expire):
+    def check(self, expire, in_snapshot):
         # The plan of the first subquery knows of no sealed states yet.
-        self.assertEqual(self.totals_beside(expire(35)), [AGAIN, ROWS, ROWS])
+        self.assertEqual(self.totals_beside(expire(35)), [AGAIN, in_snapshot, ROWS])
         readers = READERS + BESIDE_CHANGES
-        self.assertEqual(self.totals_beside(expire(3), readers), [ROWS] * len(readers))
+        expected = [in_snapshot if level == "REPEATABLE READ" else ROWS for level, _ in readers]
+        self.assertEqual(self.totals_beside(expire(3), readers), expected)
         self.assertEqual(one(self.db, "SELECT count(*) FROM u"), 1)
 
     def test_buckets_expire_by_the_ttl(self):
-        self.check(by_ttl)
+        # A snapshot ends with its buckets.
+        self.check(by_ttl, in_snapshot=AGAIN)
 
     def test_chunks_are_dropped(self):
-        self.check(by_chunks)
+        self.check(by_chunks, in_snapshot=ROWS)
 
     def test_buckets_are_downsampled(self):
         run(self.db, "ALTER DATABASE d SET DOWNSAMPLE '1d:10y'", *by_ttl(35))
-        self.assertEqual(self.totals_beside(by_ttl(3)), [ROWS] * len(READERS))
+        self.assertEqual(self.totals_beside(by_ttl(3)), [ROWS, AGAIN, ROWS])
 
     def test_a_function_reads_the_rows_of_a_rewritten_table(self):
         run(self.db, function("rows_count", "SELECT count(*) + g FROM u"))
@@ -114,7 +116,7 @@ class LateReads(LifeTest):
 
     def test_a_view_is_not_read_anew_from_a_replaced_table(self):
         run(self.db, *by_chunks(35))
-        self.assertEqual(self.totals_beside([REWRITE, *by_chunks(3)]), [ROWS, AGAIN, ROWS])
+        self.assertEqual(self.totals_beside([REWRITE, *by_chunks(3)]), [ROWS] * len(READERS))
 
     def test_a_subquery_opens_no_bucket_of_a_replaced_table(self):
         self.add_old_buckets()

@@ -226,11 +226,11 @@ async fn prometheus_writes_and_reads_back_and_a_scrape_counts_it() {
     let counted = |line: &str| assert!(metrics.body.contains(line), "{line}\n{}", metrics.body);
     counted("cnosdb_http_in_rows_total{protocol=\"prometheus\"} 8");
     counted("cnosdb_http_requests_total{path=\"/api/v1/prom/write\",status=\"400\"} 2");
-    counted("cnosdb_clock_in_doubt{} 0");
+    counted("cnosdb_clock_in_doubt 0");
     counted("cnosdb_wal_syncs_total");
     counted("cnosdb_raft_groups{tenant=\"cnosdb\",database=\"public\",role=\"leader\"} 1");
     counted("cnosdb_raft_unapplied_entries{tenant=\"cnosdb\",database=\"public\"} 0");
-    counted("cnosdb_meta_leads{} 1");
+    counted("cnosdb_meta_leads 1");
     counted("cnosdb_cache_misses_total{cache=\"series\"} 8");
     for consumer in ["queries", "memcache", "log_tail", "series_cache", "catalog", "http_bodies"] {
         counted(&format!("cnosdb_memory_bytes{{consumer=\"{consumer}\"}} "));

@@ -238,6 +238,6 @@ async fn queries_of_cold_rows_equal_those_over_rows_in_memory() {
     .await;
     let metrics = tests::http(server.http_port, "GET /metrics", &[], b"").unwrap().body;
     let requests =
-        metrics.lines().find_map(|line| line.strip_prefix("cnosdb_cold_requests_total{} "));
+        metrics.lines().find_map(|line| line.strip_prefix("cnosdb_cold_requests_total "));
     assert!(requests.unwrap().parse::<f64>().unwrap() > 0.0);
 }
