@@ -149,6 +149,9 @@ def restored_cluster_waits_for_resume(cluster):
 
 
 def dump_restores_instances_and_takes_the_rows_of_sources_and_jobs(original, copy):
+    # The first alert that fires creates this table, which must not happen between the two dumps.
+    with original.connect() as root:
+        wait_until(lambda: rows(root, "SELECT 1 FROM pg_class WHERE relname = 'ALERTS'"))
     definitions = client(original, "dump-ddl")
     client(copy, "restore-dump-ddl", "-", given=definitions)
     for tenant in "cnosdb", "shop":
