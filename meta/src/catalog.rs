@@ -29,6 +29,7 @@ mod schedules;
 mod securables;
 pub(crate) mod shared_maps;
 mod snapshots;
+mod stored_dialect;
 mod ttl_grace;
 pub(crate) mod uses;
 mod versions;
@@ -41,8 +42,8 @@ use imbl::{OrdMap, OrdSet};
 use model::time::Span;
 use model::windows::KeptStates;
 use model::{
-    BaseId, BucketId, DatabaseId, Dialect, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId,
-    TableSchema, TenantId, TimeRange, UserId, VnodeId,
+    BaseId, BucketId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, TableId, TableSchema,
+    TenantId, TimeRange, UserId, VnodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +76,7 @@ pub use scheduled_jobs::{
 pub use schedules::{MissedName, Progress, Schedule, ScheduleDefinition, ScheduleKind};
 pub use securables::{Securable, SecurableName};
 pub use snapshots::{Snapshot, TableRole};
+pub use stored_dialect::StoredDialect;
 pub(crate) use ttl_grace::TtlGrace;
 pub use versions::TenantVersion;
 pub use views::{LateRows, Materialized, Renamed, View};
@@ -106,9 +108,9 @@ pub struct Tenant {
     /// Dropped: nobody enters it, and what it holds goes at this time, nanoseconds since the epoch.
     #[serde(default)]
     pub drop_at: Option<i64>,
-    /// The dialect that its sessions start with, unless their user has one.
+    /// Only a node of 0.5.0 acts on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub dialect: Option<Dialect>,
+    pub dialect: Option<StoredDialect>,
     /// Whether `CREATE EXTENSION timescaledb` was run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_timescale: bool,
@@ -238,9 +240,9 @@ pub struct User {
     /// The public key of the key pair it may log in by, in PEM.
     #[serde(default)]
     pub rsa_public_key: Option<String>,
-    /// The dialect that its sessions start with.
+    /// Only a node of 0.5.0 acts on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub dialect: Option<Dialect>,
+    pub dialect: Option<StoredDialect>,
     /// What it must show to log in.
     #[serde(default, skip_serializing_if = "LoginMethod::is_password")]
     pub login: LoginMethod,

@@ -88,7 +88,7 @@ pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};
 pub use catalog::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
-    PredefinedRole, StoredSettings,
+    PredefinedRole, StoredDialect, StoredSettings,
 };
 pub use catalog::{
     Downsample, Expiry, LateRows, Materialized, Renamed, Retained, StateLayers, States, Tier,

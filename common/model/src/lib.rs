@@ -29,7 +29,6 @@
 //! | `generations` | a cache of what was asked for lately                             |
 //! | `calendar`   | how a session reads times                                         |
 //! | `declared`   | the stored spelling of UUIDs and dates                            |
-//! | `dialect`    | the two dialects of SQL, which the catalog stores                 |
 //! | `lock_mode`  | the modes of table locks, and their conflicts                     |
 //! | `input_error` | why input is refused                                              |
 //! | `sqlstate`   | the names of SQLSTATEs                                            |
@@ -43,7 +42,6 @@ pub mod clock;
 pub mod codec;
 pub mod comments;
 pub mod declared;
-pub mod dialect;
 pub mod error;
 pub mod extension_type;
 pub mod generations;
@@ -73,7 +71,6 @@ pub mod wire;
 pub use backoff::Backoff;
 pub use clock::{Clock, SystemClock};
 pub use codec::Codec;
-pub use dialect::Dialect;
 pub use error::{ErrorKind, Reason};
 pub use ids::{
     BaseId, BucketId, ColumnId, DatabaseId, NodeId, PolicyId, ReplicaSetId, ScheduleId, SeriesId,

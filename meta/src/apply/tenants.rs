@@ -111,8 +111,7 @@ fn alter_tenant(
         TenantChange::AddMember(..) | TenantChange::AddRole(..) | TenantChange::Dialect(_)
             if tenant.postgres.is_some() =>
         {
-            let message =
-                format!("tenant \"{}\" has the roles and the dialect of PostgreSQL", tenant.name);
+            let message = format!("tenant \"{}\" has the roles of PostgreSQL", tenant.name);
             return Err(Error::refused(ErrorKind::InvalidInput, message));
         }
         TenantChange::Comment(comment) => tenant.comment = comment,

@@ -49,7 +49,7 @@ pub struct PublishedPart {
     pub table: TableId,
     /// The present names of the columns; empty for all.
     pub columns: Vec<String>,
-    /// A condition in the dialect `postgresql`.
+    /// A condition, which has the current rules although it has no mark.
     pub filter: Option<String>,
     /// The present name of each column, by its name in the filter.
     pub tested: BTreeMap<String, String>,
@@ -118,8 +118,8 @@ impl Publication {
                 .server_logs
                 .as_ref()
                 .is_some_and(|logs| !logs.contains(&(table.database, table.name.clone())));
-        let is_released_state = role == TableRole::ServerState && self.server_logs.is_none();
-        match is_released_state || (role.is_among_all(self.skips_histories) && !is_later_log) {
+        let is_unlisted_state = role == TableRole::ServerState && self.server_logs.is_none();
+        match is_unlisted_state || (role.is_among_all(self.skips_histories) && !is_later_log) {
             true => self.has(table) && !table.is_partition(),
             false => self.tables.contains(&table.id),
         }

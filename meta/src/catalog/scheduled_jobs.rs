@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use model::{Dialect, TableId, TenantId};
+use model::{TableId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Catalog, Schedule};
+use super::{Catalog, Schedule, StoredDialect};
 
 /// TimescaleDB keeps lower numbers for itself.
 const FIRST_NUMBER: i32 = 1_000;
@@ -77,8 +77,8 @@ pub struct JobSettings {
     pub config: Option<String>,
     /// The database and the name of the routine that checks a new config.
     pub check: Option<[String; 2]>,
-    /// The dialect in which its routine runs.
-    pub dialect: Dialect,
+    /// Only a node of 0.5.0 acts on it, and requires it.
+    pub dialect: StoredDialect,
 }
 
 /// How far a job has run.

@@ -1,10 +1,10 @@
 //! The arguments of the commands about tenants.
 
-use model::{Dialect, UserId};
+use model::UserId;
 use serde::{Deserialize, Serialize};
 
 use super::Command;
-use crate::catalog::{GrantObject, Level, Role, SystemRole};
+use crate::catalog::{GrantObject, Level, Role, StoredDialect, SystemRole};
 use crate::limits::{ObjectLimits, Rates};
 
 /// A change of a tenant.
@@ -36,8 +36,8 @@ pub enum TenantChange {
     DropRole(String),
     /// What a role may do.
     Grant(String, GrantChange),
-    /// Another default dialect, or none.
-    Dialect(Option<Dialect>),
+    /// Only older releases propose it.
+    Dialect(Option<StoredDialect>),
     /// Whether it has the extension `timescaledb`.
     Timescale(bool),
     /// Another state of a publication.

@@ -1,9 +1,8 @@
 //! The arguments of the commands about users.
 
-use model::Dialect;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{ApiToken, LoginMethod};
+use crate::catalog::{ApiToken, LoginMethod, StoredDialect};
 
 /// A user to be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,8 +47,8 @@ pub enum UserChange {
     MustChangePassword(bool),
     /// Another public key, in PEM, or none.
     RsaPublicKey(Option<String>),
-    /// Another default dialect, or none.
-    Dialect(Option<Dialect>),
+    /// Only older releases propose it.
+    Dialect(Option<StoredDialect>),
     /// Another login method.
     Login(LoginMethod),
     /// One API token more.
