@@ -20,7 +20,7 @@ use crate::render::Style;
 use crate::script::Script;
 use crate::tokens::{begins_with, is_blank};
 use crate::variables::Variables;
-use crate::{editor, help, import, interrupt, password, plot, quoting};
+use crate::{editor, help, import, interrupt, old_dumps, password, plot, quoting};
 
 /// Seconds between two answers of `\watch`.
 const WATCH_SECONDS: f64 = 2.0;
@@ -117,6 +117,27 @@ impl Shell {
         }
     }
 
+    /// Runs what `dump-ddl` has printed, as [`Self::run_file`] does.
+    pub(crate) async fn restore_ddl(&mut self, path: &str) -> bool {
+        match self.open_dump(path).await.map_err(print_error) {
+            Ok(script) => self.run_script(script).await,
+            Err(()) => false,
+        }
+    }
+
+    async fn open_dump(&mut self, path: &str) -> Result<Script, String> {
+        let mut script = self.open(Path::new(path))?;
+        let start = script.peek().map_err(|error| format!("{path}: {error}"))?;
+        script.is_old_dump = !old_dumps::has_ddl_header(start);
+        if script.is_old_dump {
+            print_error(format_args!(
+                "NOTICE:  {path} names no version, so it is read as a dump of 0.5.0 or earlier"
+            ));
+        }
+        old_dumps::announce(&mut self.client, script.is_old_dump).await?;
+        Ok(script)
+    }
+
     fn open(&self, path: &Path) -> Result<Script, String> {
         Script::open(path, self.is_like_psql)
             .map_err(|error| format!("{}: {error}", path.display()))
@@ -180,6 +201,12 @@ impl Shell {
         }
         match piece {
             Piece::Statement(text) if text.trim_end_matches(';').trim().is_empty() => Ok(()),
+            Piece::Statement(text)
+                if script.is_old_dump
+                    && let Some(replacement) = old_dumps::replacement(&text) =>
+            {
+                self.client.run(replacement).await.map(drop)
+            }
             Piece::Statement(text) => {
                 self.last.clone_from(&text);
                 match copy::is_from_stdin(&text) {

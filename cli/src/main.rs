@@ -16,6 +16,7 @@ mod import;
 mod input;
 mod interrupt;
 mod moving;
+mod old_dumps;
 mod output;
 mod password;
 mod pg_dump;
@@ -167,7 +168,7 @@ async fn run(arguments: Arguments, matches: &ArgMatches) -> Result<ExitCode, Str
         Some(Task::RestoreDumpDdl { files }) => {
             let mut has_succeeded = true;
             for path in &files {
-                has_succeeded = has_succeeded && shell.run_file(path).await;
+                has_succeeded = has_succeeded && shell.restore_ddl(path).await;
             }
             status(has_succeeded)
         }

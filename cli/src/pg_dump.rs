@@ -29,14 +29,15 @@ mod values;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::Client;
+use crate::old_dumps;
 use crate::output::{print_error, print_line};
 use batches::Batches;
 use file::{Dump, Phase};
 use syntax::Name;
 use timescale::Catalog;
 
-const SETTINGS: &str = "SET cnosdb.dialect = 'postgresql'; SET statement_timeout = 0; \
-    SET check_function_bodies = false; SET TIME ZONE 'UTC'";
+const SETTINGS: &str =
+    "SET statement_timeout = 0; SET check_function_bodies = false; SET TIME ZONE 'UTC'";
 /// The remedy for what only the server that made the dump can read.
 const COPY_INSTEAD: &str = "copy from the running server with COPY INTO DATABASE";
 
@@ -61,7 +62,9 @@ pub(crate) async fn restore(
     let dump = &Dump::read(path).map_err(in_file)?;
     let catalog = &Catalog::of(dump, everything).map_err(in_file)?;
     let compressed = &catalog.compressed_chunks(dump).map_err(in_file)?;
-    if !dump.is_of_cnosdb {
+    if dump.is_of_cnosdb {
+        old_dumps::announce(client, dump.is_old).await?;
+    } else {
         client.run(SETTINGS).await?;
     }
     let defaulted = BTreeSet::new();

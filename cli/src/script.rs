@@ -44,6 +44,8 @@ pub(crate) struct Script {
     pub(crate) blocks: Vec<(Branch, bool)>,
     /// The folder of its file; `None` for a text.
     pub(crate) folder: Option<PathBuf>,
+    /// Whether it is what `dump-ddl` of 0.5.0 or earlier has printed.
+    pub(crate) is_old_dump: bool,
 }
 
 impl Script {
@@ -55,6 +57,7 @@ impl Script {
             buffer: Buffer::default(),
             blocks: Vec::new(),
             folder: None,
+            is_old_dump: false,
         }
     }
 
@@ -89,8 +92,13 @@ impl Script {
         self.lines = Box::new(Cursor::new(format!("{text}\n")));
     }
 
+    /// Returns the next bytes, at least one unless it has ended, and leaves them to be read.
+    pub(crate) fn peek(&mut self) -> io::Result<&[u8]> {
+        self.lines.fill_buf()
+    }
+
     pub(crate) fn has_lines(&mut self) -> bool {
-        self.lines.fill_buf().is_ok_and(|bytes| !bytes.is_empty())
+        self.peek().is_ok_and(|bytes| !bytes.is_empty())
     }
 
     pub(crate) fn is_skipping(&self) -> bool {

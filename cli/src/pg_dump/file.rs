@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::COPY_INSTEAD;
 use super::syntax::{Name, find, is_internal, list};
 use crate::input::{Buffer, Piece};
+use crate::old_dumps;
 
 /// The rows of one COPY, which is one commit, take about so many bytes.
 pub(super) const PART_BYTES: u64 = 4 << 20;
@@ -29,6 +30,8 @@ pub(super) struct Dump {
     path: String,
     /// Whether it was taken from CnosDB. Then `statements` has the views too, and all run as written.
     pub(super) is_of_cnosdb: bool,
+    /// Whether it was taken from CnosDB 0.5.0 or earlier.
+    pub(super) is_old: bool,
     /// Without views, privileges and TimescaleDB's own objects.
     pub(super) statements: Vec<Statement>,
     /// The columns and constraints of each table that is no chunk.
@@ -124,7 +127,11 @@ impl Dump {
                 if lines.is(LAST_LINE) {
                     return Ok(());
                 }
-                self.is_of_cnosdb |= line.starts_with(VERSION_LINE) && line.contains("(CnosDB ");
+                if line.starts_with(VERSION_LINE)
+                    && let Some((_, version)) = line.split_once("(CnosDB ")
+                {
+                    (self.is_of_cnosdb, self.is_old) = (true, old_dumps::is_old_version(version));
+                }
                 if let Some((kind, schema)) = heading(line) {
                     phase = phase_of(kind).filter(|_| !is_internal(schema));
                 }

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use super::yaml::{Group, Rule};
 
 /// The most bytes for a rule's name and for a file's. With them a schedule's name has at most 63,
-/// beyond which the dialect `postgresql` would cut off its hash.
+/// beyond which the server would cut off its hash.
 const RULE_BYTES_MAX: usize = 33;
 const FILE_BYTES_MAX: usize = 20;
 const HASH_DIGITS: usize = 8;

@@ -29,7 +29,7 @@ pub const OPTIONS: [&str; 15] = [
     "max_future",
 ];
 
-/// Returns the values of [`OPTIONS`]. Released versions write a year as `11months 30days 3h 50m 24s`.
+/// Returns the values of [`OPTIONS`]. Outside of PostgreSQL mode, a year is `11months 30days 3h 50m 24s`.
 pub fn options_in_words(
     catalog: &Catalog,
     database: &Database,
@@ -105,7 +105,6 @@ pub fn table_kind(catalog: &Catalog, table: &model::TableSchema) -> &'static str
         _ if catalog.role_of(table).is_of_view() => "materialized view",
         Some(_) => "ordinary table",
         None if table.hypertable().is_some() => "hypertable",
-        None if table.undecided().is_some() => "undecided",
         None => "series table",
     }
 }

@@ -107,7 +107,6 @@ fn definition(table: &TableSchema) -> TableSchema {
         not_null: true,
         default: None,
         missing: None,
-        is_lenient: false,
         domain: None,
         second_digits: None,
         collation: None,

@@ -110,7 +110,7 @@ impl InformationSchema {
             None => Arc::clone(table),
         };
         let (names, schema) = (self.0.system.names(), Arc::clone(&table.schema));
-        let text_columns = text_columns(&self.0.system, name).unwrap_or_default();
+        let text_columns = text_columns(name).unwrap_or_default();
         if text_columns.is_empty() && !BY_TABLE_NAME.contains(&name) {
             let rows = self.standard_rows(&table, &Texts::stored(&names), &[])?;
             return Ok(Some(Arc::new(MemTable::try_new(schema, vec![rows])?)));

@@ -111,9 +111,6 @@ pub trait ShownSettings: Debug + Send + Sync {
     /// Returns the search path, with the schemas that do not exist.
     fn search_path(&self) -> SearchPath;
 
-    /// Returns whether the dialect is set to `postgresql`.
-    fn is_postgresql(&self) -> bool;
-
     /// Returns whether the client is `pg_dump`, which turns `synchronize_seqscans` off.
     fn is_dumping(&self) -> bool;
 
@@ -236,21 +233,18 @@ impl SystemCatalog {
         found.filter(|table| !table.is_copy() || self.copies.lock().contains(&table.id))
     }
 
-    /// Returns the search path. A list has only the schemas that exist and may be used.
+    /// Returns the search path, with only the schemas that exist and may be used.
     pub fn search_path(&self) -> SearchPath {
-        let mut path = self.settings.search_path();
-        if let SearchPath::List(names) = &mut path {
-            let catalog = self.lasting_catalog();
-            let is_usable = |schema: &Arc<meta::Database>| {
-                let need = Need::Use(meta::Securable::Schema(schema.id), meta::Privileges::USAGE);
-                !self.is_postgres_mode || check(&catalog, self.acting(), need).is_ok()
-            };
-            names.retain(|name| {
-                catalog.database(self.identity.tenant, name).is_some_and(is_usable)
-                    || crate::SYSTEM_SCHEMAS.contains(&name.as_str())
-                    || [meta::TEMPORARY_SCHEMA, crate::timescale::SCHEMA].contains(&name.as_str())
-            });
-        }
+        let (mut path, catalog) = (self.settings.search_path(), self.lasting_catalog());
+        let is_usable = |schema: &Arc<meta::Database>| {
+            let need = Need::Use(meta::Securable::Schema(schema.id), meta::Privileges::USAGE);
+            !self.is_postgres_mode || check(&catalog, self.acting(), need).is_ok()
+        };
+        path.retain(|name| {
+            catalog.database(self.identity.tenant, name).is_some_and(is_usable)
+                || crate::SYSTEM_SCHEMAS.contains(&name.as_str())
+                || [meta::TEMPORARY_SCHEMA, crate::timescale::SCHEMA].contains(&name.as_str())
+        });
         path
     }
 
@@ -325,7 +319,7 @@ impl SystemCatalog {
     fn shown_table(self: &Arc<Self>, name: &str) -> Result<Option<Arc<dyn TableProvider>>, Error> {
         let (cached, exported) = (self.table_of(name)?, exported()?);
         let Some((text_columns, table)) =
-            text_columns(self, name).zip(exported.table(PG_CATALOG_OID, name))
+            text_columns(name).zip(exported.table(PG_CATALOG_OID, name))
         else {
             return Ok(cached);
         };

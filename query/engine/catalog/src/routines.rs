@@ -1,7 +1,7 @@
 //! How a plan calls a user's function: it sends the arguments to its statement, which runs the body.
 //!
 //! So calls run one at a time whatever the partitions of the plan, and end with their statement.
-//! Results travel as text, which the plan casts: the form of a type depends on the caller's dialect.
+//! Results travel as text, which the plan casts to the form that it has chosen for their type.
 
 use std::collections::HashMap;
 use std::sync::Arc;

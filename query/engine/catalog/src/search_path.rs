@@ -1,7 +1,4 @@
 //! The setting `search_path`: its text, and the schemas in which it has bare names looked up.
-//!
-//! The dialect `cnosdb` takes only the first name, whether or not it exists: otherwise the
-//! `DROP TABLE IF EXISTS` of an older program could reach into another database.
 
 use expressions::functions::postgres::quoted_ident;
 use meta::TEMPORARY_SCHEMA;
@@ -18,54 +15,46 @@ const NAMES_MAX: usize = 256;
 
 /// Where a session looks for names without a schema.
 #[derive(Clone, Debug)]
-pub enum SearchPath {
-    /// The database of the dialect `cnosdb`.
-    Single(String),
-    /// The schemas of the dialect `postgresql`.
-    List(Vec<String>),
-}
+pub struct SearchPath(Vec<String>);
 
 /// The last path that a session has read, because each statement looks up several names.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParsedPath {
     text: String,
-    role: Option<String>,
+    role: String,
     path: Option<SearchPath>,
 }
 
 impl ParsedPath {
-    /// Reads the setting. Only the dialect `postgresql` passes the current role.
-    pub(crate) fn get(&mut self, text: &str, role: Option<&str>) -> SearchPath {
-        if self.text != text || self.role.as_deref() != role {
-            *self = Self { text: text.to_owned(), role: role.map(str::to_owned), path: None };
+    /// Reads the setting for the current role.
+    pub(crate) fn get(&mut self, text: &str, role: &str) -> SearchPath {
+        if self.text != text || self.role != role {
+            *self = Self { text: text.to_owned(), role: role.to_owned(), path: None };
         }
-        let parse = || match role {
-            Some(role) => SearchPath::list(text, role),
-            None => SearchPath::Single(first_name(text)),
-        };
-        self.path.get_or_insert_with(parse).clone()
+        self.path.get_or_insert_with(|| SearchPath::parse(text, role)).clone()
     }
 }
 
 impl SearchPath {
-    /// Reads the setting as the dialect `postgresql` does.
-    pub(crate) fn list(text: &str, role: &str) -> Self {
+    fn parse(text: &str, role: &str) -> Self {
         let mut all = Vec::new();
-        for name in names(text).unwrap_or_else(|| vec![first_name(text)]) {
+        for name in names(text).unwrap_or_default() {
             let name = if name == USER { role.to_owned() } else { name };
             if !all.contains(&name) {
                 all.push(name);
             }
         }
-        Self::List(all)
+        Self(all)
+    }
+
+    /// Removes the schemas that are not wanted.
+    pub(crate) fn retain(&mut self, is_wanted: impl FnMut(&String) -> bool) {
+        self.0.retain(is_wanted);
     }
 
     /// Returns the schemas that the setting names.
     pub fn named(&self) -> &[String] {
-        match self {
-            Self::Single(name) => std::slice::from_ref(name),
-            Self::List(names) => names,
-        }
+        &self.0
     }
 
     /// Returns the schema of new objects.
@@ -96,7 +85,7 @@ pub(crate) fn check(text: &str) -> Result<()> {
     })
 }
 
-/// Returns the setting as the dialect `postgresql` shows it.
+/// Returns the setting as SHOW writes it.
 pub(crate) fn shown(text: &str) -> String {
     let Some(names) = names(text).filter(|_| text.contains(['"', '\''])) else {
         return text.to_owned();
@@ -104,13 +93,10 @@ pub(crate) fn shown(text: &str) -> String {
     names.iter().map(|name| quoted_ident(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Reads the setting as the dialect `cnosdb` does, which folds nothing and splits strings too.
+/// Returns the first name in the setting, or `public` if that is missing or `$user`.
 pub(crate) fn first_name(text: &str) -> String {
-    let string = in_quotes(text.trim_start(), '\'');
-    let text = string.as_ref().map_or(text, |(within, _)| within).trim_start();
-    let bare = || text.split(',').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
-    let name = in_quotes(text, '"').map_or_else(|| bare().to_owned(), |(name, _)| name);
-    if name.is_empty() || name == USER { DEFAULT.to_owned() } else { name }
+    let first = names(text).into_iter().flatten().next();
+    first.filter(|name| !name.is_empty() && name != USER).unwrap_or_else(|| DEFAULT.to_owned())
 }
 
 /// Splits a list, and folds the names without quotes. The strings of SET arrive in single quotes.

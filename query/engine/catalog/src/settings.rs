@@ -2,6 +2,7 @@
 //! has a dot in it.
 
 pub mod definition;
+mod dumps;
 mod memory;
 pub mod role;
 mod rows;
@@ -19,10 +20,8 @@ use std::time::Duration;
 
 use cluster::{Consistency, ReadFrom};
 use execution::table::context::StoredRows;
-use expressions::functions::postgres::quoted_ident;
 use intake::encoding::Encoding;
 use intake::options::Options;
-use model::Dialect;
 use sql::statement::{ISOLATION, ISOLATION_DEFAULT, Modes, READ_ONLY, READ_ONLY_DEFAULT};
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
@@ -64,7 +63,7 @@ const DEADLOCK_TIMEOUT_MS: u64 = 1_000;
 /// The most settings of an application's own.
 const OWN_MAX: usize = 256;
 
-/// The version of PostgreSQL whose protocol and dialect is spoken, then ours.
+/// The version of PostgreSQL whose protocol and SQL are spoken, then ours.
 pub const SERVER_VERSION: &str = concat!("15.0 (CnosDB ", env!("CARGO_PKG_VERSION"), ")");
 
 /// The settings of a session.
@@ -104,6 +103,7 @@ pub struct Settings {
     role_ids: BTreeMap<String, model::UserId>,
     system: Weak<crate::SystemCatalog>,
     memory: memory::Counted,
+    old_dump_sign: dumps::OldDumpSign,
     /// The last value of `TimeZone` that was looked up, with its zone.
     named_zone: RefCell<(Option<String>, Zone)>,
     parsed_path: RefCell<search_path::ParsedPath>,
@@ -174,10 +174,6 @@ impl ShownSettings for Mutex<Settings> {
     fn search_path(&self) -> SearchPath {
         self.lock().search_path()
     }
-
-    fn is_postgresql(&self) -> bool {
-        self.lock().is_postgresql()
-    }
 }
 
 impl Settings {
@@ -187,11 +183,6 @@ impl Settings {
         let facts = [(SESSION_USER, user), (role::IS_SUPERUSER, admin)];
         let facts = facts.map(|(name, value)| (name.into(), value.to_owned()));
         Self { facts: Values::from(facts), ..Self::default() }
-    }
-
-    /// Chooses the dialect that the session has until it sets one, and after RESET.
-    pub fn set_default_dialect(&mut self, dialect: Dialect) {
-        self.facts.insert(Dialect::SETTING.into(), dialect.name().to_owned());
     }
 
     /// Lets `in_hot_standby` and `transaction_read_only` follow the role of the cluster.
@@ -205,10 +196,9 @@ impl Settings {
     /// Changes a setting; `None` gives it the value that the session began with.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         self.change(name, value)?;
+        self.old_dump_sign.note_setting(name);
         // It outlasts an earlier SET LOCAL.
-        if self.is_postgresql()
-            && let Some(block) = &mut self.block
-        {
+        if let Some(block) = &mut self.block {
             block.local.remove(&key(name)?.0);
         }
         Ok(())
@@ -229,8 +219,7 @@ impl Settings {
 
     /// Returns the value that RESET gives a setting, unless that is its default.
     fn reset_value(&self, key: &str) -> Option<String> {
-        let path =
-            || self.initial_path.as_ref().filter(|_| key == SEARCH_PATH && self.is_postgresql());
+        let path = || self.initial_path.as_ref().filter(|_| key == SEARCH_PATH);
         self.initial.get(key).or_else(path).cloned()
     }
 
@@ -278,9 +267,7 @@ impl Settings {
     /// Checks a value of a setting; `None` is its default.
     fn checked(&self, known: &Definition, value: &str) -> Result<Option<String>> {
         if known.name == SEARCH_PATH {
-            if self.is_postgresql() {
-                search_path::check(value)?;
-            }
+            search_path::check(value)?;
             return Ok(Some(value.to_owned()));
         }
         if known.name == DATE_STYLE && value.trim().eq_ignore_ascii_case("ISO") {
@@ -289,7 +276,6 @@ impl Settings {
         }
         // A number counts hours ahead of UTC, but `+02:00` is a zone of POSIX, which is behind it.
         if known.name == TIME_ZONE
-            && self.is_postgresql()
             && let Some(hours) =
                 value.parse::<f64>().ok().or_else(|| offset_hours(value).map(|west| -west))
             && let Some(zone) = Zone::named(&hours.to_string())
@@ -298,7 +284,7 @@ impl Settings {
         }
         // JDBC knows a zone such as `gmt-3` only in upper case, in which PostgreSQL reports it.
         let has_offset = value.contains(|c: char| c.is_ascii_digit()) && !value.contains('/');
-        if known.name == TIME_ZONE && self.is_postgresql() && has_offset {
+        if known.name == TIME_ZONE && has_offset {
             return checked(known, &value.to_ascii_uppercase()).map(Some);
         }
 
@@ -310,7 +296,7 @@ impl Settings {
         self.block = Some(Block::default());
     }
 
-    /// Notes the time of BEGIN. In the dialect `postgresql`, `now()` stays at it.
+    /// Notes the time of BEGIN, at which `now()` stays.
     pub fn note_begin(&mut self, now_ns: i64) {
         if let Some(block) = &mut self.block {
             block.began_ns = Some(now_ns / 1_000 * 1_000);
@@ -425,15 +411,10 @@ impl Settings {
         if known.0.as_ref() != name {
             *known = (name.cloned(), name.and_then(|name| Zone::named(name)).unwrap_or_default());
         }
+        let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
         let zone = known.1.clone().with_date_order(self.date_order());
-        let zone = if self.is_postgresql() {
-            let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
-            zone.strict()
-                .with_now(began_ns.filter(|_| !self.ignores_begin).or(self.statement_now_ns))
-        } else {
-            zone
-        };
-        zone.with_interval_style(self.interval_style().unwrap_or_default())
+        zone.with_now(began_ns.filter(|_| !self.ignores_begin).or(self.statement_now_ns))
+            .with_interval_style(self.interval_style().unwrap_or_default())
             .with_bytea_output(self.bytea_output().unwrap_or_default())
     }
 
@@ -471,8 +452,7 @@ impl Settings {
     /// Returns the value of a setting so that [`Self::set`] reads it back.
     fn written(&self, known: &Definition) -> String {
         match known.name {
-            SEARCH_PATH if self.is_postgresql() => search_path::shown(self.value(known)),
-            SEARCH_PATH => quoted_ident(&self.first_database()),
+            SEARCH_PATH => search_path::shown(self.value(known)),
             _ => self.value(known).to_owned(),
         }
     }
@@ -516,28 +496,25 @@ impl Settings {
         Definition::all().map(|known| (known, self.written(&known))).collect()
     }
 
-    /// Gives all settings but the role the values that the session began with. The dialect `cnosdb`
-    /// keeps the search path, unless the client sent one.
+    /// Gives all settings but the role the values that the session began with.
     pub fn reset(&mut self) {
         self.note_told();
-        let path = self.reset_value(SEARCH_PATH);
         // A transaction keeps its modes.
         let in_block = self.block.is_some();
         self.changed.retain(|name, _| {
-            *name == SEARCH_PATH
-                || *name == ROLE
+            *name == ROLE
                 || *name == SESSION_USER
                 || (in_block && Modes::SETTINGS.iter().any(|mode| mode.0 == name))
         });
         let initial =
             self.initial.iter().filter(|(name, _)| *name != ROLE && *name != SESSION_USER);
         self.changed.extend(initial.map(|(name, value)| (name.clone(), value.clone())));
-        if let Some(path) = path.or_else(|| self.reset_value(SEARCH_PATH)) {
+        if let Some(path) = self.reset_value(SEARCH_PATH) {
             self.changed.insert(SEARCH_PATH.into(), path);
         }
     }
 
-    /// Makes the present search path the one that RESET returns to in the dialect `postgresql`.
+    /// Makes the present search path the one that RESET returns to.
     pub fn keep_initial_path(&mut self) {
         self.initial_path = Some(self.path_text().to_owned());
     }
@@ -548,16 +525,17 @@ impl Settings {
     }
 
     fn search_path(&self) -> SearchPath {
-        let role = self.is_postgresql().then(|| self.current_user());
-        self.parsed_path.borrow_mut().get(self.path_text(), role.as_deref())
+        self.parsed_path.borrow_mut().get(self.path_text(), &self.current_user())
     }
 
     fn path_text(&self) -> &str {
         self.changed.get(SEARCH_PATH).map_or(search_path::DEFAULT, String::as_str)
     }
 
-    pub(crate) fn is_postgresql(&self) -> bool {
-        self.dialect() == Some(Dialect::Postgresql)
+    /// Returns whether a new table is an ordinary one unless its statement names a kind. The setting
+    /// also shows `heap` by default, which does not count.
+    pub fn defaults_to_heap(&self) -> bool {
+        self.changed.get("default_table_access_method").is_some_and(|method| method == "heap")
     }
 
     /// Fills in the options of reading that a statement leaves to the settings.
@@ -653,12 +631,6 @@ impl Settings {
         self.changed.get(TIMESTAMP_PRECISION).is_some_and(|digits| digits == "9")
     }
 
-    /// Returns the dialect that is set. Each statement asks, so the definition of the setting is not looked up.
-    pub fn dialect(&self) -> Option<Dialect> {
-        let name = Dialect::SETTING;
-        Dialect::named(self.changed.get(name).or_else(|| self.facts.get(name))?)
-    }
-
     /// Returns the encoding that the client reads and writes.
     pub fn client_encoding(&self) -> Encoding {
         let named = self.changed.get("client_encoding");
@@ -725,6 +697,16 @@ mod tests {
         );
         settings.reset();
         assert_eq!(settings.take_reports().len(), 2);
+    }
+
+    #[test]
+    fn only_a_set_access_method_asks_for_ordinary_tables() {
+        let mut settings = Settings::default();
+        assert!(!settings.defaults_to_heap());
+        settings.set("default_table_access_method", Some("heap")).unwrap();
+        assert!(settings.defaults_to_heap());
+        settings.reset();
+        assert!(!settings.defaults_to_heap());
     }
 
     #[test]

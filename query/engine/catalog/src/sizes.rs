@@ -84,7 +84,7 @@ pub(crate) fn missing_nodes(census: &Census) -> Option<String> {
     (!nodes.is_empty()).then(|| nodes.join(", "))
 }
 
-/// Outside of PostgreSQL mode it measures only this node, because released programs add up the nodes.
+/// Outside of PostgreSQL mode it measures only this node, because programs there add up the nodes.
 fn census(system: &SystemCatalog, database: DatabaseId) -> Result<Arc<Census>> {
     if let Some(census) = system.measurements.lock().databases.get(&database) {
         return Ok(Arc::clone(census));

@@ -274,16 +274,9 @@ fn with_acls(mut catalog: Catalog, acls: &BTreeMap<TableId, Arc<Acl>>) -> Catalo
     catalog
 }
 
-/// The keys of a lenient table do not count, so that they hide no shared table.
 fn has_index(relation: &TableSchema, name: &str) -> bool {
-    let Some(table) = relation.ordinary() else { return false };
-    table.indexes.iter().filter(|index| index.name == name).any(|index| match index.kind {
-        IndexKind::Plain | IndexKind::Unique => true,
-        IndexKind::Exclusion(_) | IndexKind::PrimaryKey | IndexKind::UniqueConstraint => {
-            !table.is_lenient()
-        }
-        IndexKind::Hidden => false,
-    })
+    let mut indexes = relation.ordinary().into_iter().flat_map(|table| &table.indexes);
+    indexes.any(|index| index.name == name && index.kind != IndexKind::Hidden)
 }
 
 fn ids_of(relation: &TableSchema) -> Vec<TableId> {

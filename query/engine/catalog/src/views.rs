@@ -10,6 +10,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use meta::View;
 use model::time::{Span, exact_span};
+use sql::marks;
 use sql::simple_view::SimpleView;
 use values::error::Error;
 
@@ -73,7 +74,7 @@ pub(crate) fn snapshot_options(catalog: &meta::Catalog, view: &View) -> Vec<(Str
     all.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
 
-/// Returns the list of options that makes a snapshot again, in any dialect.
+/// Returns the list of options that makes a snapshot again.
 pub fn snapshot_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
     view.snapshot.as_ref()?;
     let manual = catalog.refresh_schedule(view).is_none().then(|| "refresh = 'manual'".to_owned());
@@ -92,14 +93,25 @@ pub fn continuous_options(catalog: &meta::Catalog, view: &View) -> Vec<(String, 
     all
 }
 
-/// Returns them as WITH takes them, if there are any.
+/// Returns the list of options that makes a continuous view again.
 pub fn continuous_clause(catalog: &meta::Catalog, view: &View) -> Option<String> {
+    view.materialized.as_ref()?;
     let policies = crate::pg_catalog::policies::statements(catalog, view.id);
     let policies = (!policies.is_empty()).then(|| ("policies".to_owned(), policies.join("; ")));
-    let all = continuous_options(catalog, view).into_iter().chain(policies);
-    let all: Vec<_> =
-        all.map(|(name, value)| format!("{name} = {}", values::quoting::text(&value))).collect();
-    (!all.is_empty()).then(|| format!("({})", all.join(", ")))
+    let options = continuous_options(catalog, view).into_iter().chain(policies);
+    let options: String = options
+        .map(|(name, value)| format!(", {name} = {}", values::quoting::text(&value)))
+        .collect();
+    Some(format!("(timescaledb.continuous{options})"))
+}
+
+/// Returns a stored query as clients get it, which has a mark only if it has the old rules.
+pub fn shown_query(stored: &str) -> String {
+    if marks::is_old(stored) {
+        marks::always_marked(stored)
+    } else {
+        marks::unmarked(stored).to_owned()
+    }
 }
 
 /// Returns a view in terms of its table, if it takes writes.

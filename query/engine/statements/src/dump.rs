@@ -13,7 +13,7 @@ use std::str::FromStr;
 use datafusion::arrow::datatypes::DataType;
 use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, Used, View};
 use model::time::{Span, exact_span};
-use model::{Dialect, TableSchema, UserId};
+use model::{TableSchema, UserId};
 use session::owners::OWNER_SETTING;
 use table_definitions::written::dump::{
     Numbers, statements, statements_of_snapshot, statements_of_table,
@@ -32,6 +32,10 @@ use catalog::uses::{self, in_order};
 use runtime::access::{Need, Object, has_lost_owner};
 use session::Session;
 use session::planning::files::CLAUSES;
+
+/// The first line. `cnosdb-cli` takes a dump without it for one of 0.5.0 or earlier.
+// FORMAT: docs/formats/stored_sql.md
+const HEADER: &str = concat!("/* DDL of CnosDB ", env!("CARGO_PKG_VERSION"), " */");
 
 /// Returns the statements that make some tenants with their members, or all tenants and users.
 pub(crate) async fn ddl_lines(session: &Session, named: &[String]) -> Result<Vec<Vec<String>>> {
@@ -63,7 +67,8 @@ fn all_lines(
     let instances = DumpedInstance::all(catalog, tenants, users);
     // PostgreSQL mode reads the statements about users and tenants in another way.
     let leave_mode = || (!instances.is_empty()).then(|| change_tenant(meta::FIRST_TENANT));
-    let mut lines = Vec::from_iter(leave_mode());
+    let mut lines = vec![HEADER.to_owned()];
+    lines.extend(leave_mode());
     lines.extend(users.creations());
     let policies =
         catalog.policies().filter(|one| users.is_whole() || follows_policy(catalog, tenants, one));
@@ -79,8 +84,6 @@ fn all_lines(
     // These come last, so that they do not change how the statements before them are read.
     instances.iter().for_each(|instance| instance.setting_lines(&mut lines));
     lines.extend(leave_mode());
-    lines.extend(users.all().filter_map(|user| dialect_line("USER", &user.name, user.dialect)));
-    lines.extend(tenants.iter().filter_map(|one| dialect_line("TENANT", &one.name, one.dialect)));
     // Of several changes of the tenant in a row, only the last counts.
     lines.dedup_by(|next, last| {
         let is_needless = next.starts_with('\\') && last.starts_with('\\');
@@ -129,12 +132,6 @@ pub(crate) fn create_table_lines(session: &Session, name: &[String]) -> Result<V
         relation.iter().flat_map(|one| catalog::pg_catalog::policies::statements(&catalog, one.id)),
     );
     Ok(lines.into_iter().map(|line| vec![line]).collect())
-}
-
-/// Returns the statement that gives a user or a tenant its default dialect, if it has one.
-fn dialect_line(kind: &str, name: &str, dialect: Option<Dialect>) -> Option<String> {
-    let (name, value) = (quoting::name(name), quoting::text(dialect?.name()));
-    Some(format!("ALTER {kind} {name} SET {} = {value}", Dialect::SETTING))
 }
 
 fn policy_line(policy: &PlacementPolicy) -> String {
@@ -226,14 +223,10 @@ fn object_lines(
     numbers: &Numbers,
     lines: &mut Vec<String>,
 ) {
-    // In PostgreSQL mode the owners follow, and sessions start in the dialect that definitions mark.
+    // In PostgreSQL mode the owners follow.
     let is_mode = tenant.postgres.is_some();
     let owned_by = |owner: Option<UserId>, own| owned_by(users, owner.filter(|_| !is_mode), own);
-    let dialect = |own: Dialect| {
-        is_mode.then(|| format!("SET {} = {}", Dialect::SETTING, quoting::text(own.name())))
-    };
     lines.extend(is_mode.then(|| "SET check_function_bodies = off".to_owned()));
-    lines.extend(dialect(Dialect::Cnosdb));
     let databases = || catalog.databases(tenant.id);
     let used =
         |id| uses::of(catalog, Dependent::Relation(id)).objects.clone().into_iter().map(|it| it.1);
@@ -241,14 +234,12 @@ fn object_lines(
         database_lines(catalog, database, lines);
         lines.extend(enums::statements(catalog, database));
     }
-    lines.extend(dialect(Dialect::Postgresql));
     lines.extend(
         databases()
             .flat_map(|one| functions(one))
             .flat_map(|one| [one.statement()].into_iter().chain(one.comment_statement())),
     );
     lines.extend(is_mode.then(|| "RESET check_function_bodies".to_owned()));
-    lines.extend(dialect(Dialect::Cnosdb));
     let needs = |id| {
         let tables = catalog.relations(id).filter(|one| catalog.snapshot(one.id).is_none());
         let relations = tables.flat_map(|one| used(one.id));
@@ -275,7 +266,6 @@ fn object_lines(
         lines.extend(owned_by(view.owner, Vec::from_iter(view_line(catalog, view))));
         lines.extend(statements_of_snapshot(catalog, view.id));
     }
-    lines.extend(dialect(Dialect::Postgresql));
 }
 
 fn privilege_lines(
@@ -393,11 +383,7 @@ fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String
     ];
     lines.extend(policies.iter().flatten().map(|set| format!("ALTER {kind} {name} SET {set}")));
     for table in catalog.tables(database.id).filter(|table| table.hypertable().is_none()) {
-        let definition = match catalog.instance(database.tenant) {
-            Some(_) => series::with_kind(table),
-            None => series::declared_definition(table).unwrap_or_else(|| series::definition(table)),
-        };
-        lines.push(table_line(&name, table, &definition));
+        lines.push(table_line(&name, table));
     }
 }
 
@@ -460,8 +446,9 @@ fn later_options(options: &meta::DatabaseOptions) -> impl Iterator<Item = String
     all.into_iter().flatten()
 }
 
-fn table_line(database: &str, table: &TableSchema, definition: &str) -> String {
-    format!("CREATE TABLE IF NOT EXISTS {database}.{} {definition}", quoting::name(&table.name))
+fn table_line(database: &str, table: &TableSchema) -> String {
+    let (name, definition) = (quoting::name(&table.name), series::definition(table));
+    format!("CREATE TABLE IF NOT EXISTS {database}.{name} {definition}")
 }
 
 fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
@@ -471,18 +458,11 @@ fn view_line(catalog: &Catalog, view: &View) -> Option<String> {
         return external_line(&name, view);
     }
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
-    let (columns, query) = (columns.join(", "), sql::view_sources::definition(catalog, view));
-    if view.materialized.is_some() {
-        let options = catalog::views::continuous_clause(catalog, view);
-        // Without this option, PostgreSQL mode makes a snapshot.
-        let options = match (catalog.instance(database.tenant), options) {
-            (Some(_), Some(own)) => Some(own.replacen('(', "(timescaledb.continuous, ", 1)),
-            (Some(_), None) => Some("(timescaledb.continuous)".to_owned()),
-            (None, options) => options,
-        };
-        let with = options.map(|options| format!(" WITH {options}"));
+    let columns = columns.join(", ");
+    let query = catalog::views::shown_query(&sql::view_sources::definition(catalog, view));
+    if let Some(options) = catalog::views::continuous_clause(catalog, view) {
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");
-        return Some(format!("{head}{} AS {query}", with.unwrap_or_default()));
+        return Some(format!("{head} WITH {options} AS {query}"));
     }
     if let Some(options) = catalog::views::snapshot_clause(catalog, view) {
         let head = format!("CREATE MATERIALIZED VIEW IF NOT EXISTS {name} ({columns})");

@@ -26,9 +26,9 @@ use runtime::access::Need;
 use runtime::database::running;
 use session::Session;
 use session::state::notice::Notice;
-use table_definitions::written::series::constraints;
+use table_definitions::written::series::{constraints, type_name};
 
-/// Programs read the row of DESCRIBE DATABASE by position, so it keeps its released columns.
+/// Programs read the row of DESCRIBE DATABASE by position, so it gets no further columns.
 const DESCRIBED_OPTIONS: usize = 13;
 
 /// Returns the columns of what is shown.
@@ -290,6 +290,6 @@ fn describe_column(column: &model::Column) -> Vec<String> {
         ColumnKind::Tag if column.default.is_none() => String::new(),
         _ => constraints(column),
     };
-    let data_type = format!("{}{constraints}", column.sql());
+    let data_type = format!("{}{constraints}", type_name(column));
     [&column.name, &data_type, kind, &column.codec.to_string()].map(str::to_owned).to_vec()
 }

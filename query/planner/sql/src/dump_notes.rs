@@ -2,12 +2,13 @@
 //!
 //! | note | stands in | means |
 //! |---|---|---|
-//! | `cnosdb.table = (columns) …` | the columns of CREATE TABLE | this definition instead of them |
-//! | `cnosdb.table = WITH (…)` | the same | this clause after them |
+//! | `cnosdb.table = (columns) …` | the columns of CREATE TABLE | this definition of a series table instead of them |
+//! | `cnosdb.table = WITH (…)` or `USING heap` | the same | this clause after them |
 //! | `cnosdb.index = WITH (…)` | CREATE INDEX | this clause here |
 //! | `cnosdb.owner = name` | the start of the query of a view | who owns the view |
 //! | `cnosdb.view = (…)` | the same | the options of a materialized view |
 //! | `cnosdb.jobs = [JSON]` | the start of the arguments of a routine | the jobs that run it |
+// FORMAT: docs/formats/stored_sql.md
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};

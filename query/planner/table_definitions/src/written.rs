@@ -1,4 +1,6 @@
 //! Definitions as SQL text, in PostgreSQL's spelling: for `pg_get_indexdef` and its like, DESCRIBE and SHOW DDL.
+//!
+//! A written expression has a mark (`sql::marks`) only if it has the old rules.
 
 pub mod dump;
 mod expression;
@@ -10,7 +12,8 @@ use model::ordinary::{
     OrdinaryTable, Timing,
 };
 use model::routine::Trigger;
-use sql::dialect_marks::{marked, unmarked};
+use sql::marks::{Mark, needs_upgrade, unmarked};
+use values::column_types::NUMERIC_DIGITS;
 use values::quoting;
 
 /// Ends a constraint that older rows may violate.
@@ -191,8 +194,19 @@ pub fn index_settings(index: &Index) -> Option<String> {
 
 /// Respells what follows the mark of a stored expression, if `respell` can.
 fn keeping_mark(stored: &str, respell: impl Fn(&str) -> Option<String>) -> String {
-    let (dialect, text) = unmarked(stored);
-    marked(respell(text).as_deref().unwrap_or(text), dialect)
+    let (mark, text) =
+        (if needs_upgrade(stored) { Mark::Old.comment() } else { "" }, unmarked(stored));
+    format!("{mark}{}", respell(text).as_deref().unwrap_or(text))
+}
+
+/// Returns a column's type as clients are told it. A bare `numeric` keeps every digit, so the fixed
+/// form that was stored under that name gets its digits.
+pub fn listed_type(stored: &ColumnType) -> ColumnType {
+    match stored {
+        ColumnType::Numeric(None) => ColumnType::Numeric(Some(NUMERIC_DIGITS)),
+        ColumnType::Array(element) => ColumnType::Array(Box::new(listed_type(element))),
+        other => other.clone(),
+    }
 }
 
 /// Returns the columns that a stored expression names, in the order of their first use.

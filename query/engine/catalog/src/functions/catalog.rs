@@ -15,7 +15,6 @@ use crate::pg_catalog::routines::Function;
 use crate::pg_catalog::rows::text_array;
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::{partitions, types};
-use crate::search_path::SearchPath;
 
 /// The encoding of everything, and its number.
 const ENCODING: (&str, i32) = ("UTF8", 6);
@@ -174,7 +173,7 @@ fn format_type(call: &Call<'_>) -> Answer {
         let changed = || Error::new(model::sqlstate::SERIALIZATION_FAILURE, message);
         let dumped = all.get(modifier).ok_or_else(changed)?;
         let name = names.type_name(oid, Some(dumped.modifier)).ok_or_else(changed)?;
-        return Ok(Some(format!("{}{name}{}", dumped.before, dumped.after)));
+        return Ok(Some(name + &dumped.suffix));
     }
     let name = names.type_name(oid, modifier);
     Ok(Some(name.unwrap_or_else(|| "???".to_owned())))
@@ -211,7 +210,7 @@ fn type_is_visible(call: &Call<'_>) -> Answer {
 
 fn current_schemas(call: &Call<'_>) -> Answer {
     let (path, system) = (&call.session.names.path, &call.session.names.system);
-    let has_temporary = matches!(path, SearchPath::List(_)) && !system.temporary.is_empty();
+    let has_temporary = !system.temporary.is_empty();
     let is_listed = |schema: &&str| {
         (call.text(0) == "t" || path.named().iter().any(|name| name == schema))
             && (*schema != meta::TEMPORARY_SCHEMA
@@ -248,9 +247,7 @@ fn expression(call: &Call<'_>) -> Answer {
     }
     let objects = names.system.objects();
     let table = call.number(1).and_then(|oid| objects.by_oid(oid));
-    Ok(table
-        .map(|table| texts(call, 2).expression(table, &stored))
-        .or_else(|| text(sql::dialect_marks::unmarked(&stored).1)))
+    Ok(table.map(|table| texts(call, 2).expression(table, &stored)).or_else(|| text(&*stored)))
 }
 
 /// Names the sequence that a column owns.
@@ -281,7 +278,7 @@ fn constraint_definition(call: &Call<'_>) -> Answer {
     }
     let of_domain = objects.enums.iter().flat_map(|one| &one.checks).find(|one| one.oid == oid);
     if let Some(condition) = of_domain.and_then(|check| check.condition()) {
-        let (_, condition) = sql::dialect_marks::unmarked(condition.get(call.text(1) == "t"));
+        let condition = condition.get(call.text(1) == "t");
         return Ok(Some(format!("CHECK ({condition})")));
     }
     let (exported, wanted) = (exported()?, oid.to_string());

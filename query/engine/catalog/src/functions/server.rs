@@ -47,12 +47,8 @@ fn zero() -> Option<String> {
     Some("0".to_owned())
 }
 
-/// The dialect `cnosdb` answers the version of the catalog, as released versions do.
 fn transaction_id(call: &Call<'_>) -> Answer {
     let system = &call.session.names.system;
-    if !system.settings.is_postgresql() {
-        return Ok(Some(version(call).to_string()));
-    }
     let runtime = &system.database;
     let take = || runtime.transaction_ids.take(runtime.cluster().node(), runtime.now_ns());
     Ok(Some(system.transaction.lock().id.get_or_insert_with(take).to_string()))

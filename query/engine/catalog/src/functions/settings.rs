@@ -133,10 +133,10 @@ impl SessionFunction {
                 .filter(|value| !value.is_empty() || name.eq_ignore_ascii_case("search_path"));
             let is_local = arrays[2].as_boolean().value(row)
                 || name.eq_ignore_ascii_case("transaction_read_only");
-            if is_local && (settings.is_in_block() || settings.is_postgresql()) {
+            if is_local {
                 settings.set_local(name, value)?;
             } else {
-                settings.set(name, value)?;
+                settings.set_config(name, value)?;
             }
         }
         let missing_ok = self.kind == Kind::CurrentSetting

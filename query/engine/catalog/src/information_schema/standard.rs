@@ -182,7 +182,7 @@ impl Source<'_> {
                 .column(0, value)
                 .into_iter()
                 .filter(|(name, _)| OF_TYPE.iter().any(|start| name.starts_with(start)));
-            let default = value.default.as_deref().map(|text| sql::dialect_marks::unmarked(text).1);
+            let default = value.default.as_deref();
             rows.add(
                 of_type.chain(self.domain_names(one)).chain([("domain_default", default.into())]),
             );

@@ -29,14 +29,14 @@ pub(super) struct CachedCatalog {
     pinned: Option<Arc<SystemTables>>,
 }
 
-type TableKey = (String, bool, bool);
+type TableKey = (String, bool);
 
 #[derive(Debug)]
 struct SystemTables {
     viewer: Viewer,
     version: TenantVersion,
     objects: OnceLock<Arc<Objects>>,
-    /// By name, by whether the dialect was `postgresql`, and by whether the client was `pg_dump`.
+    /// By name, and by whether the client was `pg_dump`.
     /// Behind the trait, because a `MemTable` in a session is slow to compile (docs/contribute/building.md).
     tables: Mutex<HashMap<TableKey, Arc<dyn TableProvider>>>,
     bytes: AtomicUsize,
@@ -66,10 +66,7 @@ impl SystemCatalog {
         name: &str,
         make: impl FnOnce(&Objects) -> Result<Arc<dyn TableProvider>>,
     ) -> Result<Arc<dyn TableProvider>> {
-        let (catalog, key) = (
-            self.catalog(),
-            (name.to_owned(), self.settings.is_postgresql(), self.settings.is_dumping()),
-        );
+        let (catalog, key) = (self.catalog(), (name.to_owned(), self.settings.is_dumping()));
         let shared = self.tables(&catalog);
         let objects = self.objects_of(&shared, &catalog);
         let mut tables = shared.tables.lock();

@@ -12,7 +12,7 @@ use model::ordinary::{
 use model::{ColumnId, TableId, TableSchema};
 use table_definitions::written::dump::column_kind;
 use table_definitions::written::dump::hypertable_options;
-use table_definitions::written::{Writer, columns_in, generation, referred_columns};
+use table_definitions::written::{Writer, columns_in, generation, listed_type, referred_columns};
 use typing::{SqlType, TypeModifier};
 use values::pg_type as pg;
 
@@ -117,7 +117,7 @@ pub(super) fn attribute(
         type_oid: user_oid(stored)
             .unwrap_or_else(|| if ty.is(pg::TEXT) { pg::TEXT } else { type_oid(stored) }),
         modifier: match ty.modifier {
-            TypeModifier::None if column.is_lenient => TypeModifier::of_form(&ty.form),
+            TypeModifier::None => SqlType::of_stored(&listed_type(stored)).modifier,
             own => own,
         },
         collation: column.collation.clone(),
@@ -127,9 +127,7 @@ pub(super) fn attribute(
             table,
             column.generated().into_iter().flat_map(|text| columns_in(table, text)),
         ),
-        has_exact_type: !(column.is_lenient
-            || is_borrowed_enum
-            || matches!(column.column_type, ColumnType::Native(_))),
+        has_exact_type: !(is_borrowed_enum || matches!(column.column_type, ColumnType::Native(_))),
         default: match default {
             Some(ColumnDefault::Generated(text)) => Some(writer.expression(text)),
             Some(ColumnDefault::Expression(text)) => {

@@ -56,10 +56,7 @@ impl Enum {
             ]);
             return cells;
         }
-        let ((base, modifier), default) = (
-            first.listed_type(),
-            first.default.as_deref().map(|text| sql::dialect_marks::unmarked(text).1),
-        );
+        let ((base, modifier), default) = (first.listed_type(), first.default.as_deref());
         let category =
             values::export::type_row(first.type_oid).map_or('E', |row| row.category.into());
         cells.extend([

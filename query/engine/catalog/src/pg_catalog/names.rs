@@ -109,7 +109,7 @@ impl CatalogNames {
             PG_CATALOG => PG_CATALOG_OID,
             INFORMATION_SCHEMA => exported.information_schema,
             _ => {
-                // The dialect `postgresql` has truncated a long name.
+                // A long name was truncated if SQL created it.
                 let (objects, short) = (self.system.objects(), values::quoting::truncated(name));
                 return objects.oid_of(schema, name).or_else(|| objects.oid_of(schema, short));
             }
@@ -173,9 +173,7 @@ impl CatalogNames {
 
     /// Returns whether a schema is searched, and none before it hides a name.
     fn is_first(&self, schema: &str, hides: impl Fn(&str) -> bool) -> bool {
-        let may_hide = matches!(self.path, SearchPath::List(_));
-        self.path.searched().find(|other| *other == schema || (may_hide && hides(other)))
-            == Some(schema)
+        self.path.searched().find(|other| *other == schema || hides(other)) == Some(schema)
     }
 
     fn types_of<'a>(&self, names: impl Iterator<Item = &'a str>) -> Option<Vec<i32>> {

@@ -11,7 +11,9 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use meta::{Catalog, Securable, TextForm};
 use model::{ColumnKind, DatabaseId, TableId, TableSchema, TenantId, UserId};
 use sql::column_names::names;
-use sql::dialect_marks;
+use sql::marks;
+use table_definitions::written::listed_type;
+use table_definitions::written::series::shown_default;
 use typing::{SqlType, TypeModifier};
 use values::pg_type::type_oid;
 use values::quoting;
@@ -255,14 +257,13 @@ pub struct Objects {
     pub namespaces: Vec<Namespace>,
     pub relations: Vec<Relation>,
     pub roles: Vec<acl::Role>,
-    pub(crate) is_postgres_mode: bool,
     pub(crate) descriptions: Descriptions,
     pub(crate) parents: super::partitions::Parents,
     pub(crate) enums: Vec<Enum>,
     pub(crate) functions: Vec<routines::Function>,
     pub(crate) triggers: Vec<routines::TableTrigger>,
-    /// For a dump in each dialect, once it asks.
-    pub(crate) dumped_types: [OnceLock<Arc<DumpedTypes>>; 2],
+    /// For a dump, once it asks.
+    pub(crate) dumped_types: OnceLock<Arc<DumpedTypes>>,
     /// The places in `relations`, by OID.
     places: HashMap<i32, usize>,
     /// The OIDs of relations, by the OIDs of their indexes and constraints.
@@ -274,8 +275,7 @@ pub struct Objects {
 impl Objects {
     pub fn of(catalog: &Catalog, who: Identity) -> Self {
         let is_postgres_mode = catalog.instance(who.tenant).is_some();
-        let mut made =
-            Self { roles: acl::roles(catalog, who), is_postgres_mode, ..Self::default() };
+        let mut made = Self { roles: acl::roles(catalog, who), ..Self::default() };
         for database in catalog.schemas(who.tenant) {
             let mut ownership = acl::Ownership::of(catalog, Securable::Schema(database.id));
             if !is_postgres_mode {
@@ -406,11 +406,11 @@ fn of_table(
                 .as_ref()
                 .map_or_else(|| type_oid(&field), definitions::type_oid),
             modifier: match &column.exact_type {
-                Some(exact) => SqlType::of_stored(exact).modifier,
+                Some(exact) => SqlType::of_stored(&listed_type(exact)).modifier,
                 None => TypeModifier::of_form(field.data_type()),
             },
             not_null: column.not_null || column.kind == ColumnKind::Time,
-            default: column.default.clone(),
+            default: shown_default(column).map(str::to_owned),
             has_exact_type: *field.data_type() != DataType::UInt64
                 && values::enums::definition_of(&field).is_none(),
             own: (kind, column.codec.to_string()),
@@ -480,7 +480,7 @@ fn with_query(catalog: &Catalog, mut table: Relation) -> Relation {
 /// Returns a query with the columns of a view.
 fn view_query(catalog: &Catalog, view: &meta::View) -> String {
     let definition = sql::view_sources::definition(catalog, view);
-    let (dialect, own_text) = dialect_marks::unmarked(&definition);
+    let own_text = marks::unmarked(&definition);
     let own = query_of(&TextForm::Query, &definition).ok().and_then(|query| names(&query.body));
     let is_named = own.is_none_or(|own| own.iter().eq(view.columns.iter().map(|(name, _)| name)));
     if !is_named || own_text.starts_with("VALUES") || own_text.starts_with('(') {
@@ -488,7 +488,7 @@ fn view_query(catalog: &Catalog, view: &meta::View) -> String {
             view.columns.iter().map(|(name, _)| quoting::name(name)).collect();
         let (columns, name) = (columns.join(", "), quoting::name(&view.name));
         let named = format!("SELECT {columns} FROM ({own_text}) AS {name} ({columns})");
-        return dialect_marks::marked(&named, dialect);
+        return marks::marked_like(&definition, &named);
     }
     definition.into_owned()
 }

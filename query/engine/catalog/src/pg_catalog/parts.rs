@@ -126,7 +126,7 @@ impl Index {
     pub(crate) fn expressions(&self) -> Option<String> {
         let computed = self.keys.iter().filter(|key| key.place == 0);
         let texts: Vec<&str> =
-            computed.map(|key| sql::dialect_marks::unmarked(key.text.get(true)).1).collect();
+            computed.map(|key| sql::marks::unmarked(key.text.get(true))).collect();
         (!texts.is_empty()).then(|| texts.join(", "))
     }
 }

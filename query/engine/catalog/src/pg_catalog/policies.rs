@@ -1,8 +1,7 @@
 //! The policies of relations: as rows of `pg_policy` and `pg_policies`, and as statements.
 
 use meta::{Catalog, PUBLIC_ROLE, Privileges, RowPolicy, RowSecurity};
-use model::{Dialect, TableId};
-use sql::dialect_marks::marked;
+use model::TableId;
 use sql::policy_queries::condition_of;
 use sql::written::written_expression;
 use values::quoting;
@@ -78,8 +77,8 @@ pub(super) fn add(rows: &mut Rows<'_>, objects: &Objects, catalog: &Catalog) {
                 ("polcmd", letter.map_or("*", |(_, letter)| *letter).into()),
                 ("polpermissive", policy.is_permissive.into()),
                 ("polroles", Cell::array(roles)),
-                ("polqual", policy.using.as_deref().map(expression).into()),
-                ("polwithcheck", policy.check.as_deref().map(expression).into()),
+                ("polqual", policy.using.as_deref().map(condition).into()),
+                ("polwithcheck", policy.check.as_deref().map(condition).into()),
             ]);
         }
     }
@@ -97,7 +96,7 @@ pub(super) fn add_listed(
             let mut roles: Vec<&str> =
                 policy.roles.iter().map(|id| catalog.role_name(*id).unwrap_or("public")).collect();
             roles.sort_unstable();
-            let shown = |text: &str| texts.column_value(one, &expression(text));
+            let shown = |text: &str| texts.column_value(one, &condition(text));
             rows.add([
                 ("schemaname", (&one.schema_name).into()),
                 ("tablename", (&one.name).into()),
@@ -124,9 +123,4 @@ fn command(policy: &RowPolicy) -> &'static str {
 fn condition(stored: &str) -> String {
     let text = condition_of(stored).and_then(|condition| written_expression(&condition));
     text.unwrap_or_else(|_| stored.to_owned())
-}
-
-/// Returns a stored condition as `pg_get_expr` takes it.
-fn expression(stored: &str) -> String {
-    marked(&condition(stored), Dialect::Postgresql)
 }

@@ -27,8 +27,6 @@ const BPCHAR_ARRAY: i32 = 1_014;
 pub(crate) const NEXT_VALUE: &str = "{NEXTVAL} ";
 /// Likewise, a label is this, the OID of its enum, a space and its literal.
 pub(crate) const LABEL: &str = "{LABEL} ";
-/// A storage parameter that changes nothing in PostgreSQL. In a dump it keeps a table with a column `time` ordinary.
-const ORDINARY_OPTION: &str = "fillfactor=100";
 
 /// The system tables that `pg_depend` and `pg_description` refer to.
 pub(crate) const PG_CLASS: i32 = 1_259;
@@ -167,7 +165,7 @@ fn classes(
         ("relhasrules", is_view.into()),
         ("relhastriggers", parts.has_references.into()),
         ("relreplident", if ["r", "m"].contains(&one.letter()) { "d" } else { "n" }.into()),
-        ("reloptions", options(one, objects, catalog, is_dump)),
+        ("reloptions", options(one, catalog, is_dump)),
         ("relrowsecurity", security.is_some_and(|own| own.is_enabled).into()),
         ("relforcerowsecurity", security.is_some_and(|own| own.is_forced).into()),
     ];
@@ -184,11 +182,8 @@ fn classes(
 }
 
 /// Returns `reloptions`.
-fn options(one: &Relation, objects: &Objects, catalog: &Catalog, is_dump: bool) -> Cell<'static> {
+fn options(one: &Relation, catalog: &Catalog, is_dump: bool) -> Cell<'static> {
     let (parts, of_view) = (&one.parts, one.row_security(catalog).map(|own| own.view.listed()));
-    let has_time = parts.is_ordinary
-        && !objects.is_postgres_mode
-        && one.columns.iter().any(|column| column.name == "time");
     match one.kind {
         RelationKind::View if let Some(all) = of_view.filter(|all| !all.is_empty()) => {
             Cell::array(all)
@@ -200,7 +195,6 @@ fn options(one: &Relation, objects: &Objects, catalog: &Catalog, is_dump: bool) 
         _ if !parts.options.is_empty() => {
             Cell::array(parts.options.iter().map(|(name, value)| format!("{name}={value}")))
         }
-        _ if has_time && one.definition.is_none() => Cell::array([ORDINARY_OPTION]),
         _ => Cell::NULL,
     }
 }
@@ -267,7 +261,7 @@ fn attributes(
     for index in indexes {
         for (at, key) in index.keys.iter().enumerate() {
             // The type of an expression is not known without planning it.
-            let (_, text) = sql::dialect_marks::unmarked(&key.text.full);
+            let text = sql::marks::unmarked(&key.text.full);
             let name = text.split('(').next().filter(|call| !call.is_empty());
             let name = name.unwrap_or("expr").to_lowercase();
             let computed = Attribute { name, type_oid: TEXT, ..Attribute::default() };

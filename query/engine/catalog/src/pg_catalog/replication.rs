@@ -123,7 +123,7 @@ fn listed_columns<'a>(
 /// Returns a filter as `pg_get_expr` takes it. Subscribers join several with OR.
 fn stored_filter(part: &PublishedPart) -> Option<String> {
     let text = sql::written::with_column_names(part.filter.as_ref()?, &part.tested);
-    Some(sql::dialect_marks::marked(&format!("({text})"), model::Dialect::Postgresql))
+    Some(format!("({text})"))
 }
 
 /// Returns [`SLOTS`] or [`CURRENT_LSN`].

@@ -1,7 +1,8 @@
 //! The SQL text of views, constraints, indexes, defaults and triggers, as one session is shown it.
 //!
-//! The dialect `postgresql` gets PostgreSQL's spelling where the deparser knows it. The dialect
-//! `cnosdb` and `pg_dump` get the stored text, so a restore does not depend on the deparser.
+//! A session gets PostgreSQL's spelling where the deparser knows it. `pg_dump` gets the stored text,
+//! so a restore does not depend on the deparser. A text with the old rules keeps its spelling and
+//! its mark.
 
 mod lookup;
 pub(crate) mod on_demand;
@@ -12,11 +13,10 @@ use std::collections::HashMap;
 
 use datafusion::sql::sqlparser::ast::Expr;
 use deparser::{Place, Style};
-use model::Dialect;
 use model::TableId;
 use model::routine::{Argument, Trigger};
-use sql::dialect_marks;
 use sql::dump_notes::Note;
+use sql::marks::{self, Mark};
 use sql::object_names::{Name, each_name};
 use sql::written::{exact_text, read_expression};
 use table_definitions::written::{NOT_VALID, Writer};
@@ -28,7 +28,7 @@ use crate::pg_catalog::names::{CatalogNames, is_plain, quoted};
 use crate::pg_catalog::objects::{Relation, RelationKind, relation_oid};
 use crate::pg_catalog::parts::{Constraint, ConstraintKind, Index, Key, Text};
 use crate::pg_catalog::routines::{Function, TableTrigger};
-use crate::views::{continuous_clause, snapshot_clause};
+use crate::views::{continuous_clause, shown_query, snapshot_clause};
 use lookup::{Lookup, table_columns};
 
 /// What follows a key of an index, by its `indoption`.
@@ -38,10 +38,8 @@ const DIRECTIONS: [&str; 4] = ["", " DESC NULLS LAST", " NULLS FIRST", " DESC"];
 pub(crate) struct Texts<'a> {
     pub(crate) names: &'a CatalogNames,
     is_deparsed: bool,
-    /// Whether a view of the dialect `cnosdb` names that dialect.
-    marks_all_views: bool,
-    /// The dialect of the dump that the texts are for.
-    dump: Option<Dialect>,
+    /// Whether the texts are for `pg_dump`.
+    is_dump: bool,
     style: Style,
     zone: Zone,
     /// The types of the columns of the views that were met, by OID.
@@ -65,28 +63,20 @@ impl CatalogNames {
 impl<'a> Texts<'a> {
     pub(crate) fn new(names: &'a CatalogNames, style: Style) -> Self {
         let settings = &names.system.settings;
-        let marks_all_views = settings.is_postgresql();
-        let is_deparsed = marks_all_views && !settings.is_dumping();
-        let dialect = if marks_all_views { Dialect::Postgresql } else { Dialect::Cnosdb };
+        let is_dump = settings.is_dumping();
         Self {
             names,
-            is_deparsed,
-            marks_all_views,
-            dump: settings.is_dumping().then_some(dialect),
+            is_deparsed: !is_dump,
+            is_dump,
             style,
             zone: settings.zone(),
             view_types: RefCell::default(),
         }
     }
 
-    /// Writes the texts of the dialect `cnosdb`, which no setting changes.
+    /// Writes the texts as they are stored, which no setting changes.
     pub(crate) fn stored(names: &'a CatalogNames) -> Self {
-        Self {
-            is_deparsed: false,
-            marks_all_views: false,
-            dump: None,
-            ..Self::new(names, Style::default())
-        }
+        Self { is_deparsed: false, is_dump: false, ..Self::new(names, Style::default()) }
     }
 
     /// Returns the query of a view for `pg_views` and `information_schema.views`.
@@ -101,13 +91,11 @@ impl<'a> Texts<'a> {
 
     /// In PostgreSQL mode, returns the query of a continuous aggregate as TimescaleDB spells it.
     pub(crate) fn continuous_view(&self, view: &meta::View) -> Option<String> {
-        let (dialect, query) = dialect_marks::unmarked(&view.definition);
-        if !(self.is_deparsed
-            && self.names.system.is_postgres_mode
-            && dialect == Dialect::Postgresql)
-        {
+        let is_deparsed = self.is_deparsed && self.names.system.is_postgres_mode;
+        if !is_deparsed || marks::is_old(&view.definition) {
             return None;
         }
+        let query = marks::unmarked(&view.definition);
         let columns: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
         deparser::view(&Lookup::of_view(self, view), query, &columns, self.style)
     }
@@ -184,7 +172,7 @@ impl<'a> Texts<'a> {
             text += &format!(" INCLUDE ({})", list(included));
         }
         text += table_definitions::written::nulls(index.nulls_are_equal);
-        if let Some(settings) = index.settings.as_ref().filter(|_| self.dump.is_some()) {
+        if let Some(settings) = index.settings.as_ref().filter(|_| self.is_dump) {
             text += &format!(" {}", Note::Index.written(settings));
         }
         if let Some(predicate) = &index.predicate {
@@ -232,15 +220,22 @@ impl<'a> Texts<'a> {
         Some(self.is_deparsed.then(deparsed).flatten().unwrap_or_else(|| stored.clone()))
     }
 
-    /// Writes an expression of a table. Only a dump gets its mark, which would confuse tools that compare schemas.
+    /// Writes an expression of a table, as [`Writer`] has written it.
     fn shown(&self, table: &Relation, text: &Text, place: Place) -> String {
-        let mark = self.dump.map_or("", |dump| dialect_marks::mark_in_dump(&text.full, dump));
-        let text = self.deparsed(table, &text.full, place).unwrap_or_else(|| self.as_stored(text));
-        format!("{mark}{text}")
+        let (mark, expression) = match text.full.strip_prefix(Mark::Old.comment()) {
+            Some(old) => (Mark::Old.comment(), old),
+            None => ("", text.full.as_str()),
+        };
+        let respelled = match mark {
+            _ if self.is_dump => self.with_enum_schemas(table, expression),
+            "" => self.deparsed(table, expression, place),
+            _ => None,
+        };
+        respelled.map_or_else(|| self.as_stored(text), |respelled| format!("{mark}{respelled}"))
     }
 
     fn as_stored(&self, text: &Text) -> String {
-        dialect_marks::unmarked(text.get(self.style.is_pretty)).1.to_owned()
+        text.get(self.style.is_pretty).to_owned()
     }
 
     fn table_name(&self, table: &Relation) -> String {
@@ -264,9 +259,6 @@ impl<'a> Texts<'a> {
     }
 
     fn deparsed(&self, table: &Relation, stored: &str, place: Place) -> Option<String> {
-        if self.dump == Some(Dialect::Postgresql) {
-            return self.with_enum_schemas(table, stored);
-        }
         let lookup = self.is_deparsed.then(|| Lookup::in_schema(self, &table.schema_name))?;
         deparser::expression(&lookup, stored, &table_columns(table), place, self.style)
     }
@@ -297,23 +289,19 @@ impl<'a> Texts<'a> {
         let stored = view.view.as_ref().filter(|_| {
             self.is_deparsed && matches!(view.kind, RelationKind::View | RelationKind::Snapshot)
         })?;
-        let (Dialect::Postgresql, query) = dialect_marks::unmarked(&stored.definition) else {
+        if marks::is_old(&stored.definition) {
             return None;
-        };
+        }
+        let query = marks::unmarked(&stored.definition);
         let columns: Vec<String> = view.columns.iter().map(|one| one.name.clone()).collect();
         deparser::view(&Lookup::of_view(self, stored), query, &columns, self.style)
     }
 
     fn stored_view(&self, view: &Relation) -> Option<String> {
-        let stored = view.definition.as_ref()?;
-        let text = if self.marks_all_views {
-            dialect_marks::always_marked(stored)
-        } else {
-            stored.clone()
-        };
+        let text = shown_query(view.definition.as_ref()?);
         let (catalog, owner) =
             (self.names.system.catalog(), view.view.as_ref().and_then(|one| one.owner));
-        let dumped = view.view.as_ref().filter(|_| self.dump.is_some());
+        let dumped = view.view.as_ref().filter(|_| self.is_dump);
         let options = dumped.and_then(|one| {
             snapshot_clause(&catalog, one).or_else(|| continuous_clause(&catalog, one))
         });
@@ -321,7 +309,7 @@ impl<'a> Texts<'a> {
             Some(options) => format!("{} {text}", Note::View.written(&options)),
             None => text,
         };
-        let owner = owner.filter(|_| self.dump.is_some()).and_then(|id| catalog.user_by_id(id));
+        let owner = owner.filter(|_| self.is_dump).and_then(|id| catalog.user_by_id(id));
         Some(
             match owner.filter(|owner| {
                 owner.name != meta::FIRST_USER && !self.names.system.is_postgres_mode

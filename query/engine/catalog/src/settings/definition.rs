@@ -23,8 +23,22 @@ const REPORTED: [&str; 13] = [
     "TimeZone",
 ];
 
-/// Settings that PostgreSQL takes but does not list. Old versions of `pg_dump` write them.
-const UNLISTED: [&str; 1] = ["default_with_oids|bool||user||||off|"];
+/// Settings that only dumps and their restores set. `pg_settings` does not list them.
+const UNLISTED: [&str; 2] =
+    ["cnosdb.old_dump|enum||user|||always,on,off|off|", "default_with_oids|bool||user||||off|"];
+
+/// Settings that do nothing and accept only their default, each with the upgrade step for programs
+/// that send another value.
+const RETIRED: [(&str, &str); 2] = [
+    (
+        "cnosdb.dialect",
+        "remove the setting, and see CHANGELOG.md for the casts that keep the old results",
+    ),
+    (
+        "cnosdb.strict_transactions",
+        "all sessions wait for locks: remove this setting, and set lock_timeout to limit waits",
+    ),
+];
 
 /// A setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +110,16 @@ impl Definition {
         let message = format!("parameter \"{}\" cannot be changed{when}", self.name);
         Err(Error::new("55P02", message))
     }
+}
+
+/// Returns the upgrade step of a setting that does nothing any more.
+pub(super) fn upgrade_step(name: &str) -> Option<&'static str> {
+    RETIRED.iter().find(|(retired, _)| retired.eq_ignore_ascii_case(name)).map(|(_, step)| *step)
+}
+
+/// Returns whether a setting does nothing any more. Its stored values are ignored.
+pub fn is_retired(name: &str) -> bool {
+    upgrade_step(name).is_some()
 }
 
 /// Makes the error of a name that no setting has.

@@ -51,7 +51,7 @@ pub(super) const ROWS: [&str; 363] = [
     "client_encoding|string||user||||UTF8|Client Connection Defaults / Locale and Formatting",
     "client_min_messages|enum||user|||debug5,debug4,debug3,debug2,debug1,log,notice,warning,error|notice|Client Connection Defaults / Statement Behavior",
     "cluster_name|string||postmaster|||||Reporting and Logging / Process Title",
-    "cnosdb.dialect|enum||user|||cnosdb,postgresql|cnosdb|CnosDB",
+    "cnosdb.dialect|enum||user|||postgresql|postgresql|CnosDB",
     "cnosdb.optimizer|bool||user||||on|CnosDB",
     "cnosdb.skip_expired|bool||user||||off|CnosDB",
     "cnosdb.strict_transactions|bool||user||||on|CnosDB",

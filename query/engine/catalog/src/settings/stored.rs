@@ -4,6 +4,7 @@ use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::statement::Modes;
 use values::error::{Error, Result};
 
+use super::definition::is_retired;
 use super::role::ROLE;
 use super::{Replaced, SESSION_USER, Settings, key};
 
@@ -38,6 +39,9 @@ impl Settings {
 
     /// Gives a new session a stored setting of its role or its database.
     pub fn set_stored(&mut self, name: &str, value: &str) -> Result<()> {
+        if is_retired(name) {
+            return Ok(());
+        }
         if name == REPORTED_VERSION {
             self.facts.insert("server_version_num".into(), version_number(value)?.to_string());
             let version = format!("{value} (CnosDB {})", env!("CARGO_PKG_VERSION"));
@@ -49,7 +53,7 @@ impl Settings {
     /// Changes the settings of a function, until [`Self::leave_function`].
     pub fn enter_function(&mut self, settings: &[(String, String)]) -> Result<OuterSettings> {
         let mut outer = Replaced::new();
-        for (name, value) in settings {
+        for (name, value) in settings.iter().filter(|(name, _)| !is_retired(name)) {
             outer
                 .entry(name.clone().into())
                 .or_insert_with(|| self.changed.get(name.as_str()).cloned());

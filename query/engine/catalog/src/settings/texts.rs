@@ -4,7 +4,7 @@ use intake::encoding::Encoding;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
-use crate::settings::definition::Definition;
+use crate::settings::definition::{Definition, upgrade_step};
 
 /// The most letters of the name an application gives itself.
 const APPLICATION_NAME_MAX: usize = 63;
@@ -25,6 +25,11 @@ const SIZES: [(&str, f64); 5] = [
 /// # Errors
 /// 22023 for what the setting cannot be.
 pub fn checked(known: &Definition, value: &str) -> Result<String> {
+    if let Some(step) = upgrade_step(known.name) {
+        let is_default = switch(value).unwrap_or(value).eq_ignore_ascii_case(known.default);
+        let default = is_default.then(|| known.default.to_owned());
+        return default.ok_or_else(|| invalid(known, value).hint(step));
+    }
     match known.name {
         "application_name" => Ok(application(value)),
         "client_encoding" => {
@@ -40,8 +45,6 @@ pub fn checked(known: &Definition, value: &str) -> Result<String> {
             let hint = "name a zone as in Europe/Berlin, or hours ahead of UTC";
             zone.ok_or_else(|| invalid(known, value).hint(hint))
         }
-        "cnosdb.strict_transactions" if switch(value) == Some("off") => Err(invalid(known, value)
-            .hint("all sessions wait for locks: remove this setting, and set lock_timeout to limit waits")),
         "default_with_oids" if switch(value) == Some("on") => {
             Err(Error::unsupported("a table WITH OIDS").hint("use an identity column"))
         }
@@ -194,6 +197,8 @@ mod tests {
             ("synchronous_commit", "true", "on", "on"),
             ("client_encoding", "'utf-8'", "UTF8", "UTF8"),
             ("client_encoding", "windows-1252", "WIN1252", "WIN1252"),
+            ("cnosdb.strict_transactions", "true", "on", "on"),
+            ("cnosdb.dialect", "PostgreSQL", "postgresql", "postgresql"),
             ("DateStyle", "iso, dmy", "ISO, DMY", "ISO, DMY"),
         ];
         for (name, value, kept, expected) in cases {
@@ -219,6 +224,7 @@ mod tests {
             ("client_encoding", "KOI8R"),
             ("standard_conforming_strings", "off"),
             ("cnosdb.strict_transactions", "off"),
+            ("cnosdb.dialect", "cnosdb"),
         ];
         for (name, value) in cases {
             let known = Definition::find(name).unwrap();

@@ -32,7 +32,7 @@ impl Settings {
         length_of(&text.filter(|_| self.is_postgres_mode())?).ok()
     }
 
-    fn is_postgres_mode(&self) -> bool {
+    pub(super) fn is_postgres_mode(&self) -> bool {
         self.system.upgrade().is_some_and(|system| system.is_postgres_mode)
     }
 

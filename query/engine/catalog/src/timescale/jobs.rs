@@ -9,7 +9,7 @@ use meta::{
     ScheduleKind, ScheduledJob, Securable,
 };
 use model::time::{DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS};
-use model::{DatabaseId, Dialect, TableSchema, TenantId, UserId};
+use model::{DatabaseId, TableSchema, TenantId, UserId};
 use runtime::access::postgres::Actor;
 use runtime::access::{Identity, Need, Object, check};
 use serde_json::Value;
@@ -63,7 +63,7 @@ pub fn default_settings(policy: Option<JobPolicy>) -> JobSettings {
         zone: None,
         config: None,
         check: None,
-        dialect: Dialect::Cnosdb,
+        dialect: meta::StoredDialect::default(),
     }
 }
 

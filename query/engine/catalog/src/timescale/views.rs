@@ -1,6 +1,6 @@
 //! The views of `timescaledb_information`, and what applications read of `_timescaledb_catalog`.
 //!
-//! In PostgreSQL mode they have TimescaleDB's columns. Elsewhere those of released versions come
+//! In PostgreSQL mode they have TimescaleDB's columns. Elsewhere CnosDB's own come
 //! first, with their types.
 
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ const SIGNS: [char; 7] = ['#', '%', '^', '?', '@', '+', '$'];
 const TABLE_SETTINGS: &str = "hypertable segmentby orderby compress_interval_length index$";
 const CHUNK_SETTINGS: &str = "hypertable chunk segmentby orderby index$";
 
-/// A name with TimescaleDB's columns, and with those of released versions.
+/// A name with TimescaleDB's columns, and with CnosDB's own.
 type View = (&'static str, &'static str, &'static str);
 
 const VIEWS: [View; 13] = [
@@ -137,13 +137,12 @@ impl TimescaleSchema {
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
         Box::pin(async move {
-            let Some((_, columns, released)) = self.1.iter().find(|(view, ..)| *view == name)
-            else {
+            let Some((_, columns, own)) = self.1.iter().find(|(view, ..)| *view == name) else {
                 return Ok(None);
             };
-            let released = released.split_whitespace().filter(|_| !self.0.system.is_postgres_mode);
+            let own = own.split_whitespace().filter(|_| !self.0.system.is_postgres_mode);
             let mut fields: Vec<Field> = Vec::new();
-            for field in released.chain(columns.split(' ')).map(field_of) {
+            for field in own.chain(columns.split(' ')).map(field_of) {
                 if fields.iter().all(|other| other.name() != field.name()) {
                     fields.push(field);
                 }

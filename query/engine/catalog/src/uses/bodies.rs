@@ -1,6 +1,6 @@
 //! Lets the bound bodies of functions follow the objects that get another name or schema.
 //!
-//! A bound body is a query with qualified names behind the mark of the dialect `postgresql`, which
+//! A bound body is a query with qualified names behind a mark (`sql::marks`), which
 //! dumps keep. The catalog has no record of what it uses, and it holds back no DROP.
 //!
 //! Programs swap a table by two renames and a DROP. So a body that follows a table notes the first
@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, HashSet};
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Command, Dependent, TextForm, Used};
 use model::routine::{Language, Routine};
-use model::{DatabaseId, Dialect, TableId, TenantId};
-use sql::dialect_marks::unmarked;
+use model::{DatabaseId, TableId, TenantId};
+use sql::marks::is_old;
 use sql::parser::fold;
 use values::error::Result;
 
@@ -151,7 +151,7 @@ fn bound_routines(catalog: &Catalog, tenant: TenantId) -> Vec<(DatabaseId, &Rout
 }
 
 fn is_bound(routine: &Routine) -> bool {
-    routine.language == Language::Sql && unmarked(&routine.body).0 == Dialect::Postgresql
+    routine.language == Language::Sql && !is_old(&routine.body)
 }
 
 /// Returns whether a qualified name means some of these objects, and no other overload.

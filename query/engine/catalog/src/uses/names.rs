@@ -6,7 +6,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use meta::TextForm;
 use sql::ast::{parts, quoted, select_values};
-use sql::dialect_marks::{marked, read_marked, unmarked, written_marked};
+use sql::marks::{marked_like, read_marked, written_marked};
 use sql::object_names::{Name, each_name};
 use sql::parser::{fold, parse_one};
 use sql::statement::Statement;
@@ -60,7 +60,7 @@ pub fn edited(
         (TextForm::Expression, Some(ast::SelectItem::ExprWithAlias { expr, .. })) => {
             written_marked(expr)
         }
-        _ => Ok(marked(&sql::written::written(&new)?, unmarked(text).0)),
+        _ => Ok(marked_like(text, &sql::written::written(&new)?)),
     }
 }
 

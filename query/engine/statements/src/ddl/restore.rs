@@ -84,16 +84,14 @@ pub(super) fn drop_dumped_database(
     }
 }
 
-/// Refuses to drop a database with its tables and views under RESTRICT, which is the default in a restore
-/// and in the dialect `postgresql`.
+/// Refuses to drop a database with its tables and views under RESTRICT, which is the default of
+/// DROP SCHEMA.
 pub(super) fn check_restricted_drop(
     session: &Session,
     database: &meta::Database,
     spelling: DropSpelling,
 ) -> Result<()> {
-    let is_restricted = spelling == DropSpelling::Restrict
-        || (spelling == DropSpelling::Schema
-            && (is_restoring(session) || session.dialect() == model::Dialect::Postgresql));
+    let is_restricted = matches!(spelling, DropSpelling::Restrict | DropSpelling::Schema);
     let catalog = session.catalog();
     let tables = catalog.relations(database.id).map(|table| &table.name);
     let policies = catalog.policy_databases(database).map(|policy| &policy.name);

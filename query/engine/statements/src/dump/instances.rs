@@ -5,6 +5,7 @@
 
 use catalog::descriptions::time_text;
 use catalog::search_path;
+use catalog::settings::definition::is_retired;
 use meta::{
     Catalog, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, StoredSettings, Tenant, User,
 };
@@ -210,5 +211,5 @@ fn settings(subject: &str, stored: &StoredSettings) -> Vec<String> {
         let name: Vec<_> = name.split('.').map(quoting::name).collect();
         format!("ALTER {subject} SET {} TO {}", name.join("."), values.join(", "))
     };
-    stored.iter().map(line).collect()
+    stored.iter().filter(|(name, _)| !is_retired(name)).map(line).collect()
 }

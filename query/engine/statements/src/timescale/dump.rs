@@ -7,7 +7,7 @@ use catalog::timescale::jobs::{
     AFTER_RESTORE_NS, JOB_INPUTS, ListedJob, interval_text, listed_jobs, retention_age, time_text,
 };
 use meta::{Catalog, JobPolicy, JobSettings, JobWork, ScheduledJob, ScheduledJobCommand};
-use model::{Dialect, TenantId, UserId, sqlstate};
+use model::{TenantId, UserId, sqlstate};
 use runtime::access::Need;
 use runtime::access::postgres::Actor;
 use serde_json::{Map, Value};
@@ -42,11 +42,7 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
         }
         JobWork::Routine(name) => {
             let add = format!("add_job({}, '1 day', scheduled => false)", named(name));
-            return Some(vec![
-                format!("SET {} = {}", Dialect::SETTING, text(settings.dialect.name())),
-                altered(&add, &found.job, found.config(catalog)),
-                format!("RESET {}", Dialect::SETTING),
-            ]);
+            return Some(vec![altered(&add, &found.job, found.config(catalog))]);
         }
     };
     let relation = named(catalog.relation_name(id)?.1);

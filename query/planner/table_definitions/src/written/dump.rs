@@ -6,19 +6,13 @@ use std::collections::HashMap;
 
 use meta::Catalog;
 use model::hypertable::Hypertable;
-use model::ordinary::{
-    ColumnDefault, ColumnType, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence,
-};
+use model::ordinary::{ColumnDefault, IndexKind, OrdinaryColumn, OrdinaryTable, Sequence};
 use model::partitions::Strategy;
 use model::user_type::UserType;
 use model::{DatabaseId, TableId, TableSchema};
-use sql::dialect_marks::unmarked;
-use sql::statement::ordinary::{FREE_NUMERIC, WIDE_TIMESTAMP, WIDE_TIMESTAMPTZ};
-use values::column_types::arrow_type;
-use values::numeric::arrays::has_free;
 use values::quoting;
 
-use super::{Writer, generation, next_value};
+use super::{Writer, generation, keeping_mark, listed_type, next_value};
 
 /// The `last_value` and `is_called` of sequences.
 pub type Numbers = HashMap<TableId, (i64, bool)>;
@@ -83,7 +77,7 @@ pub fn statements_of_table(catalog: &Catalog, table: &TableSchema) -> Vec<String
 /// Returns the statement that makes a type of a database.
 pub fn statement_of_type(catalog: &Catalog, database: &str, own: &UserType) -> String {
     let name = quoting::dotted(&[database.to_owned(), own.name.clone()]);
-    let written = |column| column_type(catalog, column, str::to_owned);
+    let written = |column| column_type(catalog, column, |text| keeping_mark(text, |_| None));
     if let Some((value, table)) = own.domain() {
         let parts: Vec<_> = [written(value)].into_iter().chain(valid_checks(table)).collect();
         return format!("CREATE DOMAIN IF NOT EXISTS {name} AS {}", parts.join(" "));
@@ -121,9 +115,9 @@ pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
     options
         .extend(crate::define::indexed_tag(table).map(|tag| ("indexed_series", tag.name.clone())));
     options.extend(table.drop_after.clone().map(|age| ("drop_after", age)));
-    // Dimensions name columns by their ids, which a restore does not keep.
-    let others =
-        table.options.iter().filter(|(name, _)| *name != crate::listed_options::DIMENSIONS);
+    // Dimensions name columns by their ids, which a restore does not keep. The other is no option.
+    let unlisted = [crate::listed_options::DIMENSIONS, crate::define::implied::NULLABLE_TIME];
+    let others = table.options.iter().filter(|(name, _)| !unlisted.contains(&name.as_str()));
     options.extend(others.map(|(name, value)| (name.as_str(), value.clone())));
     options.into_iter().map(|(name, value)| (format!("timescaledb.{name}"), value)).collect()
 }
@@ -131,8 +125,7 @@ pub fn hypertable_options(table: &Hypertable) -> Vec<(String, String)> {
 /// Returns the name, the type with its constraints, and the kind of each column.
 pub fn described(catalog: &Catalog, table: &OrdinaryTable) -> Vec<[String; 3]> {
     let line = |column: &OrdinaryColumn| {
-        let written =
-            column_type(catalog, column, |text| writer(table).expression(unmarked(text).1));
+        let written = column_type(catalog, column, |text| writer(table).expression(text));
         [column.name.clone(), written, column_kind(table, column).to_owned()]
     };
     table.columns.iter().map(line).collect()
@@ -185,7 +178,10 @@ fn column_type(
     let not_null = if column.not_null { " NOT NULL" } else { "" };
     let written = match column.domain {
         Some(_) => column.declared_type().sql(),
-        None => own_spelling(&column.column_type, column.type_sql()),
+        None => {
+            let column_type = listed_type(&column.column_type);
+            with_type_schema(OrdinaryColumn { column_type, ..column.clone() }.type_sql())
+        }
     };
     let collation =
         column.collation.as_ref().map(|name| format!(" COLLATE {}", quoting::name(name)));
@@ -193,22 +189,10 @@ fn column_type(
     format!("{written}{not_null}{}", default.unwrap_or_default())
 }
 
-/// Gives a written type the name that its form has in the dialect `cnosdb`, in which a dump is restored.
-pub(super) fn own_spelling(column_type: &ColumnType, mut written: String) -> String {
-    if *column_type != column_type.narrow() {
-        let (zone, name) = if written.contains("without") {
-            (" without time zone", WIDE_TIMESTAMP)
-        } else {
-            (" with time zone", WIDE_TIMESTAMPTZ)
-        };
-        written = written.replace(zone, "").replace("timestamp", name);
-    }
-    // Without its schema, `geometry(Point)` may mean the type of well-known texts.
-    if written.starts_with("geometry(") && !written.contains(',') {
-        written.insert_str(0, "public.");
-    }
-    let is_free = has_free(&arrow_type(column_type)) && !written.contains('(');
-    if is_free { written.replace("numeric", FREE_NUMERIC) } else { written }
+/// Qualifies `geometry(Point)`, which may mean the type of well-known texts without its schema.
+pub(super) fn with_type_schema(written: String) -> String {
+    let is_ambiguous = written.starts_with("geometry(") && !written.contains(',');
+    if is_ambiguous { format!("public.{written}") } else { written }
 }
 
 /// Returns the clause of CREATE TABLE that makes a hypertable again.

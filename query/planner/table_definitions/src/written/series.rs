@@ -1,49 +1,24 @@
 //! The definitions of series tables that are no hypertables, as dumps and SHOW CREATE TABLE write them.
 
-use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::time::MICROSECOND_NS;
-use model::{Codec, Column, ColumnKind, TableSchema, ValueType};
+use model::{Codec, Column, ColumnKind, TableSchema};
+use sql::marks::Mark;
 use values::quoting;
 
-use super::dump::{own_spelling, valid_checks};
-use crate::define::undecided::lacks_time;
+use super::dump::{valid_checks, with_type_schema};
+use super::listed_type;
 
-/// Returns what follows the name of a series table in CREATE TABLE.
+/// Returns what follows the name of a series table in CREATE TABLE. It has `TAGS` or `USING series`.
 ///
 /// A table whose tags do not all stand before its fields is made as in PostgreSQL, where the order of columns is
 /// that in which they are written; so is one without a key, which has `time` among its columns.
 pub fn definition(table: &TableSchema) -> String {
-    // Otherwise such a field or a check would make a hypertable or an ordinary table.
-    let is_exact = table.columns.iter().any(|column| column.exact_type.is_some());
-    if is_exact || !table.rules.is_empty() {
-        with_kind(table)
-    } else {
+    let has_tags = lists_only_fields(table) && table.tags().next().is_some();
+    if has_tags && table.rules.is_empty() {
         format!("({})", elements(table))
+    } else {
+        with_kind(table)
     }
-}
-
-/// Returns the same for an undecided table, with the types that it has if it becomes an ordinary one.
-/// `None` for other tables, and if these are the types of its fields.
-pub fn declared_definition(table: &TableSchema) -> Option<String> {
-    use ColumnType::{Bool, F64, I64, Text};
-    let columns = undecided_columns(table)?;
-    let differs = columns.iter().any(|one| !matches!(one.column_type, Bool | F64 | I64 | Text));
-    differs.then(|| format!("({})", declared_list(columns)))
-}
-
-/// Returns the definition for a note of `pg_dump`, if PostgreSQL's types and keys would give another table.
-pub fn noted_definition(table: &TableSchema) -> Option<String> {
-    if let Some(columns) = undecided_columns(table) {
-        return Some(format!("({}) USING auto", declared_list(columns)));
-    }
-    let is_own = |column: &Column| {
-        column.exact_type.is_some()
-            || column.declared.is_some()
-            || column.shape.is_some()
-            || column.codec != Codec::Default
-            || column.kind == ColumnKind::Field(ValueType::U64)
-    };
-    (table.columns.iter().any(is_own) || !table.rules.is_empty()).then(|| with_kind(table))
 }
 
 /// Returns the definition that names the kind of the table.
@@ -63,56 +38,49 @@ pub fn with_kind(table: &TableSchema) -> String {
     format!("({}) USING series{with}", elements(table))
 }
 
-/// Returns the declared columns of an undecided table without `time`, if they would make such a table again.
-fn undecided_columns(table: &TableSchema) -> Option<&[OrdinaryColumn]> {
-    let columns = &table.undecided().filter(|_| lacks_time(table))?.columns;
-    let is_bare = |column: &OrdinaryColumn| column.default.is_none() && !column.not_null;
-    columns.iter().all(is_bare).then_some(columns.as_slice())
+/// Returns whether `time` can be left out of the definition, and the tags need only their names.
+fn lists_only_fields(table: &TableSchema) -> bool {
+    let is_bare = |column: &Column| match column.kind {
+        ColumnKind::Time => column.default.is_none(),
+        ColumnKind::Tag => {
+            !column.not_null && column.default.is_none() && column.declared.is_none()
+        }
+        ColumnKind::Field(_) => true,
+    };
+    !table.keyless
+        && table.key_name.is_none()
+        && has_usual_order(table)
+        && table.columns.iter().all(is_bare)
 }
 
-fn declared_list(columns: &[OrdinaryColumn]) -> String {
-    let column = |one: &OrdinaryColumn| format!("{} {}", quoting::name(&one.name), one.type_sql());
-    columns.iter().map(column).collect::<Vec<_>>().join(", ")
-}
-
-fn elements(table: &TableSchema) -> String {
-    let tags: Vec<&Column> = table.tags().collect();
-    let named: Vec<String> = tags.iter().map(|tag| quoting::name(&tag.name)).collect();
-    let fields = table.fields().map(|(field, _)| field_text(field));
-    let mut parts = Vec::new();
-    let rank = |column: &Column| match column.kind {
+/// Returns whether `time` comes first, and the tags stand before the fields.
+fn has_usual_order(table: &TableSchema) -> bool {
+    table.columns.is_sorted_by_key(|column| match column.kind {
         ColumnKind::Time => 0,
         ColumnKind::Tag => 1,
         ColumnKind::Field(_) => 2,
-    };
-    let is_usual = table.columns.is_sorted_by_key(rank);
-    let is_more = |column: &&Column| match column.kind {
-        ColumnKind::Time => column.default.is_some(),
-        ColumnKind::Tag => column.not_null || column.default.is_some() || column.declared.is_some(),
-        // Without a tag or a key, such a field would make an ordinary table.
-        ColumnKind::Field(_) => {
-            tags.is_empty()
-                && (column.not_null || column.default.is_some() || column.declared.is_some())
-        }
-    };
+    })
+}
+
+fn elements(table: &TableSchema) -> String {
+    let tags: Vec<String> = table.tags().map(|tag| quoting::name(&tag.name)).collect();
+    let mut parts = Vec::new();
     if table.keyless {
         parts.extend(table.columns.iter().map(field_text));
-    } else if !is_usual
-        || table.key_name.is_some()
-        || table.columns.iter().any(|column| is_more(&column))
-    {
+    } else if lists_only_fields(table) {
+        parts.extend(table.fields().map(|(field, _)| field_text(field)));
+        if !tags.is_empty() {
+            parts.push(format!("TAGS({})", tags.join(", ")));
+        }
+    } else {
+        let is_usual = has_usual_order(table);
         let is_written =
             |one: &&Column| !is_usual || one.kind != ColumnKind::Time || one.default.is_some();
         parts.extend(table.columns.iter().filter(is_written).map(field_text));
-        let key = std::iter::once("time".to_owned()).chain(named);
+        let key = std::iter::once("time".to_owned()).chain(tags);
         let constraint = table.key_name.as_deref().map(quoting::name);
         let constraint = constraint.map(|name| format!("CONSTRAINT {name} ")).unwrap_or_default();
         parts.push(format!("{constraint}PRIMARY KEY ({})", key.collect::<Vec<_>>().join(", ")));
-    } else {
-        parts.extend(fields);
-        if !named.is_empty() {
-            parts.push(format!("TAGS({})", named.join(", ")));
-        }
     }
     parts.extend(valid_checks(&table.as_defined().unwrap_or_default()));
     parts.join(", ")
@@ -123,15 +91,25 @@ fn field_text(column: &Column) -> String {
         Codec::Default => String::new(),
         codec => format!(" CODEC({codec})"),
     };
-    let exact = column.exact_type.as_ref().map(|exact| own_spelling(exact, exact.sql()));
-    let of_type = exact.unwrap_or_else(|| column.sql());
+    let of_type = with_type_schema(type_name(column));
     format!("{} {of_type}{codec}{}", quoting::name(&column.name), constraints(column))
+}
+
+/// Writes the type of a column.
+pub fn type_name(column: &Column) -> String {
+    column.exact_type.as_ref().map_or_else(|| column.sql(), |exact| listed_type(exact).sql())
+}
+
+/// Returns the default of a column as clients get it. Without a mark, it has the current rules.
+pub fn shown_default(column: &Column) -> Option<&str> {
+    let stored = column.default.as_deref()?;
+    Some(stored.strip_prefix(Mark::Current.comment()).unwrap_or(stored))
 }
 
 /// Writes what stands behind a column's type; `time` is never NULL without a word.
 pub fn constraints(column: &Column) -> String {
     let not_null =
         if column.not_null && column.kind != ColumnKind::Time { " NOT NULL" } else { "" };
-    let default = column.default.as_ref().map(|default| format!(" DEFAULT {default}"));
+    let default = shown_default(column).map(|default| format!(" DEFAULT {default}"));
     format!("{not_null}{}", default.unwrap_or_default())
 }

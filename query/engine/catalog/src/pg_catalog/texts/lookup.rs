@@ -6,9 +6,8 @@ use std::sync::LazyLock;
 use datafusion::sql::sqlparser::ast::DataType;
 use deparser::{Catalog, Function, Table, TableColumn};
 use meta::{Renamed, View};
-use model::Dialect;
 use model::routine::Argument;
-use sql::dialect_marks;
+use sql::marks;
 use sql::statement::routines::read_type;
 use sql::view_sources::later_columns::is_hidden;
 use typing::SqlType;
@@ -135,8 +134,8 @@ impl<'a> Lookup<'a> {
         if let Some(known) = self.texts.view_types.borrow().get(&oid) {
             return known.clone();
         }
-        let (dialect, query) = dialect_marks::unmarked(&view.definition);
-        if dialect != Dialect::Postgresql || self.depth == VIEW_DEPTH_MAX {
+        let query = marks::unmarked(&view.definition);
+        if marks::is_old(&view.definition) || self.depth == VIEW_DEPTH_MAX {
             return None;
         }
         let below = Lookup { depth: self.depth + 1, ..Lookup::of_view(self.texts, view) };

@@ -13,7 +13,6 @@ use deparser::Style;
 use futures::future::BoxFuture;
 
 use super::Texts;
-use crate::SystemCatalog;
 use crate::pg_catalog::lookup;
 use crate::pg_catalog::names::CatalogNames;
 
@@ -44,9 +43,8 @@ pub(crate) struct OnDemand {
 }
 
 /// Returns the columns of a table that a session is shown otherwise than they are stored.
-pub(crate) fn text_columns(system: &SystemCatalog, table: &str) -> Option<&'static [&'static str]> {
-    let (_, columns) = TEXT_COLUMNS.into_iter().find(|(name, _)| *name == table)?;
-    system.settings.is_postgresql().then_some(columns)
+pub(crate) fn text_columns(table: &str) -> Option<&'static [&'static str]> {
+    TEXT_COLUMNS.into_iter().find(|(name, _)| *name == table).map(|(_, columns)| columns)
 }
 
 impl OnDemand {

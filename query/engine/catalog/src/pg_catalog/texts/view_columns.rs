@@ -1,4 +1,4 @@
-//! The types of the columns of views in the dialect `postgresql`.
+//! The types of the columns of views.
 //!
 //! A view stores only their Arrow forms, which do not tell `text` from `jsonb`, `uuid` or an enum.
 
@@ -13,11 +13,7 @@ use crate::pg_catalog::objects::{Attribute, Relation};
 impl Texts<'_> {
     /// Returns the columns of a relation. A view's are typed once for each version of the catalog.
     pub(crate) fn columns<'r>(&self, relation: &'r Relation) -> &'r [Attribute] {
-        let Some(view) = relation
-            .view
-            .as_ref()
-            .filter(|one| one.snapshot.is_none() && self.names.system.settings.is_postgresql())
-        else {
+        let Some(view) = relation.view.as_ref().filter(|one| one.snapshot.is_none()) else {
             return &relation.columns;
         };
         let typed = relation.parts.typed_columns.get_or_init(|| {
