@@ -7,7 +7,7 @@ use model::time::EPOCH_2000_US;
 use query::wire_type::{BinaryArray, Codec, WireType, malformed};
 use query::{
     Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Zone, array_parameter,
-    parameter_of_text, time_bound, uuid, wide_form,
+    parameter_of_text, uuid, wide_form,
 };
 
 /// Reads a parameter as the type the statement wants.
@@ -24,22 +24,8 @@ pub(crate) fn parameter(
         true => binary(bytes, wanted, sent, settings),
         false => of_text(&settings.decode(bytes)?, wanted, sent, settings),
     };
-    let value = read(wanted);
-    // In the dialect `postgresql`, a time that the narrow form cannot hold gets the wide one.
-    if value.is_err() && settings.zone.is_strict() {
-        return read(&wide_form(wanted));
-    }
-    let DataType::Timestamp(TimeUnit::Nanosecond, zone) = wanted else { return value };
-    // A time beyond the range of timestamps is a bound. The session checks that it is only compared with.
-    value.or_else(|error| {
-        let bound = match is_binary {
-            true => array(bytes)
-                .ok()
-                .map(|us| if i64::from_be_bytes(us) < 0 { i64::MIN } else { i64::MAX }),
-            false => std::str::from_utf8(bytes).ok().and_then(time_bound),
-        };
-        Ok(ScalarValue::TimestampNanosecond(Some(bound.ok_or(error)?), zone.clone()))
-    })
+    // A time that the narrow form cannot hold gets the wide one.
+    read(wanted).or_else(|_| read(&wide_form(wanted)))
 }
 
 fn of_text(

@@ -30,7 +30,7 @@ impl Form {
     pub(crate) fn binary(ty: WireType) -> Self {
         use Codec::{Address, Array, Extension, Jsonb, Record, Tid, Uuid};
         match &ty.codec {
-            // The dialect `cnosdb` describes some other arrays so.
+            // Arrays of other types may be described so.
             Array(_) if ty.oid == pg_type::TEXT_ARRAY => Self::Binary,
             Record(fields) if fields.is_empty() => Self::Binary,
             Address | Array(_) | Extension(_) | Jsonb | Record(_) | Tid | Uuid => {
@@ -67,12 +67,10 @@ impl Style {
     /// Prepares the columns of a batch.
     pub(crate) fn columns(&self, batch: &RecordBatch) -> Result<Vec<TypedColumn>, query::Error> {
         let mut columns = typed_columns(batch, &self.zone)?;
-        if self.zone.is_strict() {
-            columns
-                .iter_mut()
-                .zip(batch.schema_ref().fields())
-                .for_each(|(column, field)| pad(column, field));
-        }
+        columns
+            .iter_mut()
+            .zip(batch.schema_ref().fields())
+            .for_each(|(column, field)| pad(column, field));
         if self.nanoseconds {
             return Ok(columns);
         }

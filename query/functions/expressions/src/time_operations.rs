@@ -1,6 +1,6 @@
 //! Recognizes what an expression does with a time, or with a number that is made of one.
 //!
-//! One operation of SQL has several forms in plans, by dialect, zone, type and stage of planning.
+//! One operation of SQL has several forms in plans, by zone, type and stage of planning.
 //! Scan bounds, window states, materialized views, gap filling and timelines all learn them here.
 //! They check the operand's type themselves. A constant is `None` unless it is a valid literal.
 
@@ -238,7 +238,7 @@ fn of_arithmetic<'a, N: Node>(
     Some((operation, operand))
 }
 
-/// Returns `cut` of the form in which the dialect `postgresql` truncates to the hours of a zone:
+/// Returns `cut` of the form in which the analyzer truncates to the hours of a zone:
 /// `CASE WHEN wall <> cut THEN time - (wall - cut) WHEN wall = cut THEN time ELSE … END`.
 fn truncated_wall_time<'a, N: Node>(
     branches: &[(&'a N, &'a N)],

@@ -15,6 +15,6 @@ mod scalars;
 mod units;
 
 pub use casts::replace_wide_casts;
-pub use scalars::{Kernel, cast_operand, scalars};
+pub use scalars::{Kernel, scalars};
 pub(crate) use scalars::{epoch_operand, find_zone};
 pub use units::Unit;

@@ -73,7 +73,7 @@ fn downsample(readings: &[Reading], resolution: usize) -> Cell {
     timevector(lttb(&Pairs { times: &times, values: &values, texts: &[] }, resolution))
 }
 
-/// Smooths as the Toolkit does. Unlike the released `asap_smooth`, it averages only whole chunks,
+/// Smooths as the Toolkit does. Unlike `asap_smooth` without the extension, it averages only whole chunks,
 /// finds the width by bisection, and gives each mean the time of its middle chunk.
 fn smooth(readings: &[Reading], resolution: usize) -> Result<Cell> {
     let chunk = if readings.len() > 2 * resolution { readings.len() / resolution } else { 1 };

@@ -14,7 +14,7 @@ use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use model::user_type::UserType;
-use typing::{Dialect, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
@@ -53,21 +53,9 @@ impl Nested {
     }
 }
 
-/// Which second arguments order the rows of `first` and `last`. The latest rule is the least.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum OrderRule {
-    #[default]
-    TimesAndDates,
-    /// As in version 0.3.0.
-    Times,
-    /// As in version 0.2.0.
-    Never,
-}
-
 /// What a view does not share with the query that reads it.
 #[derive(Default)]
 pub(crate) struct Context {
-    pub(crate) dialect: Dialect,
     /// Whether this is a materialized view, or is read by one.
     pub(crate) is_materialized: bool,
     /// The queries around the present place, the innermost last.
@@ -78,7 +66,6 @@ pub(crate) struct Context {
     pub(crate) arguments: Option<Vec<Typed>>,
     /// Whether `*` has the order of version 0.1.0 after USING.
     pub(crate) has_early_wildcards: bool,
-    pub(crate) order_rule: OrderRule,
     /// Whose rights tables are read with, if not those of the session.
     pub(crate) reader: Option<model::UserId>,
     /// Whether a locking clause applies to the view, and so to the tables in its FROM.
@@ -94,6 +81,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) parameters: Found<'a>,
     /// Present if the analysis only looks at the places of parameters.
     pub(crate) survey: Option<Box<Survey>>,
+    /// Present while an old stored text is rewritten.
+    pub(crate) upgrade: Option<Box<crate::upgrade::Pass>>,
     pub(crate) context: Context,
     /// How many relations the statement reads so far.
     pub(crate) relations: usize,
@@ -116,8 +105,6 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) reads_files: bool,
     /// Whether a hypertable is read, so that `first` and `last` are TimescaleDB's.
     pub(crate) reads_hypertable: bool,
-    /// How many calls of `first` and `last` go by their second argument.
-    pub(crate) swapped_orders: usize,
     /// Whether a hypertable or a table with a column `time` is read.
     pub(crate) reads_series: bool,
     /// Whether such columns have their names in lower case.
@@ -149,7 +136,7 @@ pub(crate) struct Analyzer<'a> {
     /// How many nodes the plan has so far, with views and WITH queries written out.
     pub(crate) nodes: usize,
     /// How many nodes the statement's own text has so far.
-    own_nodes: usize,
+    pub(crate) own_nodes: usize,
     /// The levels of the highest operand so far of the present expression.
     pub(crate) height: usize,
 }
@@ -178,36 +165,13 @@ impl UniqueNames {
     }
 }
 
-/// Numbers the names that repeat, as released versions do: `id`, `id:1`, `id:2`.
-#[derive(Default)]
-pub(crate) struct Repeats {
-    taken: HashSet<String>,
-    counts: HashMap<String, usize>,
-}
-
-impl Repeats {
-    pub(crate) fn numbered(&mut self, name: &str) -> String {
-        let mut own = name.to_owned();
-        while !self.taken.insert(own.clone()) {
-            let count = self.counts.entry(name.to_owned()).or_default();
-            *count += 1;
-            own = format!("{name}:{count}");
-        }
-        own
-    }
-}
-
 impl<'a> Analyzer<'a> {
     pub(crate) fn new(
         state: &'a SessionState,
         catalog: &'a dyn Catalog,
-        dialect: Dialect,
         parameters: Found<'a>,
     ) -> Self {
-        let now = state
-            .execution_props()
-            .query_execution_start_time
-            .filter(|_| dialect == Dialect::Postgresql);
+        let now = state.execution_props().query_execution_start_time;
         Self {
             state,
             catalog,
@@ -215,7 +179,8 @@ impl<'a> Analyzer<'a> {
                 .with_now(now.and_then(|now| now.timestamp_nanos_opt())),
             parameters,
             survey: None,
-            context: Context { dialect, ..Context::default() },
+            upgrade: None,
+            context: Context::default(),
             relations: 0,
             repeated_terms: 0,
             is_specific: false,
@@ -227,7 +192,6 @@ impl<'a> Analyzer<'a> {
             shared_queries: HashSet::new(),
             reads_files: false,
             reads_hypertable: false,
-            swapped_orders: 0,
             reads_series: false,
             folds_files: false,
             keyed_types: HashMap::new(),
@@ -251,18 +215,19 @@ impl<'a> Analyzer<'a> {
         }
     }
 
-    pub(crate) fn is_postgresql(&self) -> bool {
-        self.context.dialect == Dialect::Postgresql
+    /// Returns whether functions answer as TimescaleDB's do, also where CnosDB's own differ.
+    pub(crate) fn follows_timescale(&self) -> bool {
+        self.catalog.is_postgres_mode()
     }
 
-    /// Returns whether functions answer as TimescaleDB's do, also where released versions differ.
-    pub(crate) fn follows_timescale(&self) -> bool {
-        self.is_postgresql() && self.catalog.is_postgres_mode()
+    /// Returns whether the present place is in a template, which has the plain rules of `templates`.
+    pub(crate) fn is_in_template(&self) -> bool {
+        self.context.arguments.is_some()
     }
 
     /// Returns whether the present place is in the statement, and not in a view or a template.
     pub(crate) fn is_in_own_text(&self) -> bool {
-        self.context.arguments.is_none() && self.depths[Nested::Views as usize] == 0
+        !self.is_in_template() && self.depths[Nested::Views as usize] == 0
     }
 
     pub(crate) fn report(&self, resolved: &Resolved<'_>) {
@@ -288,8 +253,8 @@ impl<'a> Analyzer<'a> {
     pub(crate) fn supported(&self, oid: i32) -> Option<SqlType> {
         let free = || SqlType::of_form(values::numeric::arrays::free_form());
         match oid {
-            values::pg_type::NUMERIC if self.is_postgresql() => Some(free()),
-            values::pg_type::NUMERIC_ARRAY if self.is_postgresql() => Some(free().array()),
+            values::pg_type::NUMERIC => Some(free()),
+            values::pg_type::NUMERIC_ARRAY => Some(free().array()),
             values::pg_type::XID8 | values::pg_type::REFCURSOR => {
                 Some(SqlType::new(oid, values::pg_type::arrow_type(oid)))
             }

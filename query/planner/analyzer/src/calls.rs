@@ -7,7 +7,6 @@ mod by_row;
 mod definitions;
 mod derived;
 mod documents;
-mod epoch_windows;
 mod extensions;
 mod finished;
 mod floats;
@@ -44,9 +43,10 @@ use crate::analyzer::{Analyzer, Nested};
 use crate::errors::refuse;
 use crate::expr::bare;
 use crate::expr::extension_types::check_equality;
+use crate::expr::rows::has_records;
 use crate::query::order::SortKey;
 use crate::templates::OWN;
-use crate::typed::{COUNTING, Origin, Typed};
+use crate::typed::Typed;
 
 pub(crate) use windows::named_windows;
 
@@ -156,21 +156,23 @@ impl Analyzer<'_> {
             within_group,
         } = call;
         refuse(&[(*parameters != ast::FunctionArguments::None, "a second list of arguments")])?;
-        let called = function_name(name)?;
+        let called = &*function_name(name)?;
+        let unchecked = floats::unchecked_name(called);
         if called == "date"
-            && self.is_postgresql()
             && let Some((_, arguments)) = sql::ast::call(call)
             && let [literal] = arguments[..]
             && sql::ast::literal_text(bare(literal)).is_some()
         {
             return self.expr(&sql::ast::cast_to(literal.clone(), ast::DataType::Date));
         }
-        if let Some(value) = self.routine_call(&called, call)? {
+        if unchecked.is_none()
+            && let Some(value) = self.routine_call(called, call)?
+        {
             return Ok(value);
         }
         let mut clauses = Clauses { nulls: null_treatment.map(Into::into), ..Clauses::default() };
         let (list, order) = match args {
-            ast::FunctionArguments::None => return self.keyword(name, &called),
+            ast::FunctionArguments::None => return self.keyword(name, called),
             ast::FunctionArguments::Subquery(query) if called == "array" => {
                 return self.array_subquery(query);
             }
@@ -185,31 +187,28 @@ impl Analyzer<'_> {
             && over.is_none()
             && !clauses.is_distinct
             && clauses.nulls.is_none();
-        if is_plain && let Some(value) = self.variadic_call(&called, list)? {
+        if is_plain && let Some(value) = self.variadic_call(called, list)? {
             return Ok(value);
         }
-        // Within an aggregate, a name is never an alias of the select list.
-        let is_aggregate =
-            self.is_aggregate(&called, list.len()) || analytics::is_aggregate(&called);
-        let prefers_aliases = self.level()?.prefers_aliases;
-        self.level()?.prefers_aliases &= !is_aggregate;
         clauses.within_group = self.sort_keys(within_group)?;
-        let given = match called.as_str() {
+        let given = match called {
             // A survey looks at each call by itself.
             "coalesce" if self.survey.is_none() => self.nested(Nested::Coalesces, |own| {
-                own.written_arguments(&called, flattened(list), &mut clauses)
+                own.written_arguments(called, flattened(list), &mut clauses)
             })?,
             other if COALESCES.contains(&other) => self.nested(Nested::Coalesces, |own| {
-                own.written_arguments(&called, list, &mut clauses)
+                own.written_arguments(called, list, &mut clauses)
             })?,
-            _ => self.written_arguments(&called, list, &mut clauses)?,
+            _ => self.written_arguments(called, list, &mut clauses)?,
         };
         clauses.order = self.sort_keys(order)?;
         clauses.filter =
             filter.as_deref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
         clauses.window = over.as_ref().map(|over| self.window(over)).transpose()?;
-        self.level()?.prefers_aliases = prefers_aliases;
-        self.resolved_call(&called, given, &clauses)
+        match unchecked {
+            Some(own) => self.unchecked_aggregate(own, given, &clauses),
+            None => self.resolved_call(called, given, &clauses),
+        }
     }
 
     /// Finds the function of a call whose arguments and clauses are analyzed.
@@ -226,10 +225,7 @@ impl Analyzer<'_> {
         let mut arguments = self.positional(called, given, clauses)?;
         arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
-            Some(own) if self.context.arguments.is_some() => self.implementation(own, arguments),
-            _ if COUNTING.contains(&called) => {
-                Ok(Typed { origin: Origin::Count, ..self.overloaded(called, arguments, clauses)? })
-            }
+            Some(own) if self.is_in_template() => self.implementation(own, arguments),
             _ => self.overloaded(called, arguments, clauses),
         }
     }
@@ -304,7 +300,7 @@ impl Analyzer<'_> {
                     values.extend(self.columns_of(name)?.into_iter().map(|(_, value)| value));
                 }
                 (None, Err(ast::FunctionArgExpr::QualifiedWildcard(name))) => {
-                    values.push(self.row_argument(called, &crate::expr::rows::idents(name)?)?);
+                    values.push(self.whole_row_named(name)?);
                 }
                 (_, Err(other)) => {
                     return Err(Error::unsupported(format!("{other} as an argument")));
@@ -344,15 +340,10 @@ impl Analyzer<'_> {
         let value = self.expr(tree)?;
         match bare(tree) {
             ast::Expr::Identifier(name)
-                if self.is_written_as_record(&value.ty)
-                    && !matches!(value.expr, Expr::Column(_)) =>
+                if has_records(&value.ty) && !matches!(value.expr, Expr::Column(_)) =>
             {
                 let name = std::slice::from_ref(name);
-                if self.entry(name)?.is_some() {
-                    self.row_argument(called, name)
-                } else {
-                    Ok(value)
-                }
+                if self.entry(name)?.is_some() { self.whole_row(name) } else { Ok(value) }
             }
             _ => Ok(value),
         }
@@ -416,8 +407,8 @@ impl Analyzer<'_> {
             arguments.extend(from.is_none().then(|| self.number("1")).transpose()?);
             arguments.push(self.expr(length)?);
         }
-        // Released versions take a pattern for `substr` too.
-        let has_pattern = matches!(arguments.as_slice(), [_, second] if !(self.is_postgresql() && matches!(second.ty.base, typing::ENUM | values::pg_type::UUID)) && second.text().is_some_and(|text| text.trim().parse::<i32>().is_err()));
+        // Unlike in PostgreSQL, `substr` takes a pattern too.
+        let has_pattern = matches!(arguments.as_slice(), [_, second] if !matches!(second.ty.base, typing::ENUM | values::pg_type::UUID) && second.text().is_some_and(|text| text.trim().parse::<i32>().is_err()));
         self.function(if is_short && !has_pattern { "substr" } else { "substring" }, arguments)
     }
 

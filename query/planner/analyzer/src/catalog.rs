@@ -11,7 +11,6 @@ use datafusion::sql::sqlparser::ast;
 use model::user_type::UserType;
 use model::{TableId, UserId};
 use sql::access_marks::AccessMark;
-use typing::Dialect;
 use values::error::{Error, Result};
 
 /// For each new column of a PIVOT, its value of each key as a string.
@@ -75,7 +74,7 @@ pub trait Catalog {
         false
     }
 
-    /// Returns whether calls may have the released signatures that PostgreSQL and TimescaleDB lack:
+    /// Returns whether calls may have the signatures that PostgreSQL and TimescaleDB lack:
     /// a `text` for an address, as in `host(text)`, and a fraction as the offset of integer windows.
     fn has_released_signatures(&self) -> bool {
         !self.is_postgres_mode()
@@ -89,11 +88,6 @@ pub trait Catalog {
     /// Returns whether an object has a name that PostgreSQL would truncate.
     fn has_long_name(&self, _name: &str) -> bool {
         false
-    }
-
-    /// Returns the dialect of the session, which defaults and views need not have.
-    fn session_dialect(&self) -> Dialect {
-        Dialect::Cnosdb
     }
 
     /// Learns what a name in the statement's own text means.
@@ -206,8 +200,8 @@ pub struct View {
     pub path: Vec<String>,
     pub query: Box<ast::Query>,
     pub columns: Vec<String>,
-    /// The dialect in which it was made.
-    pub dialect: Dialect,
+    /// Whether its query has the rules of an old release, so that it must be rewritten.
+    pub is_old: bool,
     /// Whose rights its tables are read with, if not those of the session.
     pub reader: Option<UserId>,
     /// The functions that it is bound to. Their later overloads are no candidates.

@@ -42,7 +42,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::checkpoint;
 use expressions::rules::levels::{LEVELS_MAX, is_replaced_call, levels};
 use sql::assignments::ASSIGNED_ROW;
-use sql::dialect_marks::split_dialect;
+use sql::marks::{Mark, split_mark};
 use sql::parser::elements::WITH_PART;
 use sql::statement::routines::read_type;
 use typing::TypeModifier;
@@ -54,6 +54,7 @@ use crate::errors::{Located, refuse, wrong_argument};
 use crate::typed::Typed;
 
 pub(crate) use choices::Choice;
+pub(crate) use comparisons::has_document_order;
 pub(crate) use conversions::plain_cast;
 use patterns::Pattern;
 pub(crate) use sql::ast::bare;
@@ -127,16 +128,18 @@ impl Analyzer<'_> {
     #[recursive::recursive]
     pub(crate) fn expr(&mut self, tree: &ast::Expr) -> Result<Typed> {
         self.count_nodes(1)?;
-        let (Some(dialect), stored) = split_dialect(tree) else {
-            if self.survey.is_some() && self.is_in_own_text() {
-                return Ok(self.surveyed(tree, |own| own.with_checkpoints(tree)));
+        match split_mark(tree) {
+            (Some(Mark::Old), stored) => {
+                let upgraded = self.upgraded_expression(stored);
+                self.stored_value(&upgraded)
             }
-            return self.with_checkpoints(tree).at(tree);
-        };
-        let around = std::mem::replace(&mut self.context.dialect, dialect);
-        let value = self.stored_value(stored);
-        self.context.dialect = around;
-        value
+            (Some(Mark::Current), stored) => self.stored_value(stored),
+            _ if self.upgrade.is_some() => self.noting(tree, |own| own.with_checkpoints(tree)),
+            _ if self.survey.is_some() && self.is_in_own_text() => {
+                Ok(self.surveyed(tree, |own| own.with_checkpoints(tree)))
+            }
+            _ => self.with_checkpoints(tree).at(tree),
+        }
     }
 
     /// Analyzes an expression, and counts its levels from the leaves, so that equal texts get equal checkpoints.
@@ -158,7 +161,7 @@ impl Analyzer<'_> {
     /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.
     fn stored_value(&mut self, tree: &ast::Expr) -> Result<Typed> {
         let value = self.expr(tree)?;
-        if value.ty.base != BPCHAR || !self.is_postgresql() {
+        if value.ty.base != BPCHAR {
             return Ok(value);
         }
         let text = read_type(if value.ty.is_array() { "text[]" } else { "text" })?;
@@ -184,7 +187,7 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn truth(&mut self, value: Typed, construct: &str) -> Result<Expr> {
-        // Released versions take a number or a text for the condition of WHEN and FILTER.
+        // Unlike in PostgreSQL, a number or a text may be the condition of WHEN and FILTER.
         let is_lenient = matches!(construct, "CASE/WHEN" | "FILTER")
             && (value.ty.form.is_numeric() || value.ty.form.is_string());
         if value.ty.form != DataType::Boolean && !value.ty.is_unknown() && !is_lenient {

@@ -14,19 +14,18 @@ use datafusion::common::TableReference;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast;
-use model::sqlstate::{INVALID_COLUMN_REFERENCE, UNDEFINED_COLUMN};
+use model::sqlstate::INVALID_COLUMN_REFERENCE;
 use sql::access_marks::AccessMark;
-use sql::early_views::selects_all;
 use sql::parser::{PG_CATALOG, fold};
 use sql::relations::{RELATIONS_MAX, too_many_relations};
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 
-use crate::analyzer::{Analyzer, Context, Nested, OrderRule};
+use crate::analyzer::{Analyzer, Context, Nested};
 use crate::catalog::{Mention, PlannedView, Relation, Resolved, Usage, View};
 use crate::errors::{Located, refuse};
 use crate::expr::rows::idents;
-use crate::query::{Rows, extended, project};
+use crate::query::{Rows, extended};
 use crate::scope::{Clause, Entry, Level, Named, Scope};
 
 /// A part of a FROM clause.
@@ -55,33 +54,13 @@ fn with_alias(mut entry: Entry, alias: Option<&ast::TableAlias>) -> Result<Entry
     for (named, ast::TableAliasColumnDef { name, data_type: _ }) in
         entry.columns.iter_mut().zip(columns)
     {
-        (named.name, named.also) = (fold(name), None);
+        named.name = fold(name);
     }
     Ok(entry)
 }
 
 fn alias_name(alias: Option<&ast::TableAlias>) -> Option<String> {
     alias.map(|alias| fold(&alias.name))
-}
-
-/// Returns the name of the only table of a subquery that passes on its columns. Released versions let that name qualify
-/// them outside, if the subquery has no alias.
-fn passed_on(subquery: &ast::Query) -> Option<String> {
-    let select = subquery.body.as_select()?;
-    let is_passed = |item: &ast::SelectItem| match item {
-        ast::SelectItem::UnnamedExpr(value) => {
-            matches!(value, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
-        }
-        other => {
-            matches!(other, ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..))
-        }
-    };
-    match select.from.as_slice() {
-        [only] if only.joins.is_empty() && select.projection.iter().all(is_passed) => {
-            sql::ast::name_of(&only.relation).as_ref().map(fold)
-        }
-        _ => None,
-    }
 }
 
 impl Analyzer<'_> {
@@ -159,16 +138,13 @@ impl Analyzer<'_> {
                 } else {
                     self.query(subquery)?
                 };
-                let path =
-                    passed_on(subquery).filter(|_| !self.is_postgresql()).into_iter().collect();
-                let rows = self.named_apart(rows.into_relation(), alias.is_some());
-                self.relation_of(rows, Entry { path, ..Entry::default() }, alias.as_ref())
+                self.relation_of(rows.into_relation(), Entry::default(), alias.as_ref())
             }
             ast::TableFactor::NestedJoin { table_with_joins, alias } => {
                 let mut source = self.joined(table_with_joins, before)?;
                 if alias.is_some() {
                     source.scope = Scope::of(with_alias(
-                        Entry { columns: self.under_one_alias(source.scope), ..Entry::default() },
+                        Entry { columns: source.scope.columns, ..Entry::default() },
                         alias.as_ref(),
                     )?);
                 }
@@ -210,7 +186,6 @@ impl Analyzer<'_> {
     fn with_mark(&mut self, Source { mut plan, mut scope }: Source) -> Result<Source> {
         if let [entry] = scope.entries.as_mut_slice()
             && self.marked.contains(entry.name())
-            && self.is_postgresql()
         {
             let name = self.unique_name("?found?");
             let mark = [lit(true).alias(&name)];
@@ -222,8 +197,7 @@ impl Analyzer<'_> {
                 other => extended(other, mark)?,
             };
             let ty = self.usual(values::pg_type::BOOL);
-            entry.mark =
-                plan.schema().columns().pop().map(|column| Named { name, also: None, column, ty });
+            entry.mark = plan.schema().columns().pop().map(|column| Named { name, column, ty });
         }
         Ok(Source { plan, scope })
     }
@@ -254,7 +228,7 @@ impl Analyzer<'_> {
         {
             let is_last_step = matches!(rows.plan, LogicalPlan::TableScan(_));
             return self.relation_of(
-                self.named_apart(rows, true),
+                rows,
                 Entry { path: vec![fold(bare)], is_last_step, ..Entry::default() },
                 alias,
             );
@@ -338,9 +312,8 @@ impl Analyzer<'_> {
                 } else {
                     column.name.clone()
                 },
-                also: None,
                 column,
-                ty: SqlType::of_column(field, self.context.dialect),
+                ty: SqlType::of_column(field),
             })
             .collect();
         for (field, named) in plan.schema().fields().iter().zip(&entry.columns) {
@@ -363,41 +336,28 @@ impl Analyzer<'_> {
         Ok(Source { plan, scope: Scope::of(with_alias(entry, alias)?) })
     }
 
-    /// Analyzes a view in its own dialect.
+    /// Analyzes a view, whose query is rewritten first if it is old.
     fn view(&mut self, view: View, is_locked: bool) -> Result<Rows> {
+        let query = if view.is_old { self.upgraded_view(&view)? } else { view.query };
         let View {
             path: _,
-            query,
+            query: _,
             columns,
-            dialect,
+            is_old: _,
             reader,
             routines,
             materialized,
             is_barrier: _,
         } = view;
         let is_nested = self.context.is_materialized;
-        let has_early_wildcards = selects_all(&query.body);
-        let context = |order_rule| Context {
-            dialect,
+        let context = Context {
             is_materialized: is_nested || materialized.is_some(),
-            has_early_wildcards,
-            order_rule,
             is_locked,
             reader,
-            routines: routines.clone(),
+            routines,
             ..Context::default()
         };
-        let (relations, swaps) = (self.relations, self.swapped_orders);
-        let latest = self.context.order_rule;
-        let mut rows = self.apart(context(latest), |own| own.query(&query));
-        // It was valid when it was stored, so `first` and `last` may have had an earlier meaning, also in the views it reads.
-        for earlier in [OrderRule::Times, OrderRule::Never] {
-            if earlier > latest && rows.is_err() && self.swapped_orders > swaps {
-                (self.relations, self.swapped_orders) = (relations, swaps);
-                rows = self.apart(context(earlier), |own| own.query(&query)).or(rows);
-            }
-        }
-        let mut rows = rows?.into_relation();
+        let mut rows = self.apart(context, |own| own.query(&query))?.into_relation();
         if let Some(id) = materialized {
             let (plan, is_specific) =
                 self.catalog.stored(PlannedView { id, plan: rows.plan, is_nested }, self.state)?;
@@ -405,35 +365,8 @@ impl Analyzer<'_> {
             self.is_specific |= is_specific;
         }
         self.view_plans.push(rows.plan.clone());
-        if has_early_wildcards && rows.columns.len() != columns.len() {
-            // A table has got or lost a column, perhaps in the middle.
-            let (values, mut places) = (rows.values(), Vec::new());
-            for name in &columns {
-                let missing =
-                    || Error::new(UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"));
-                places.push(
-                    rows.columns
-                        .iter()
-                        .position(|column| column.name == *name)
-                        .ok_or_else(missing)?,
-                );
-            }
-            rows.plan = project(
-                rows.plan,
-                columns
-                    .iter()
-                    .map(String::as_str)
-                    .zip(places.iter().map(|at| values[*at].expr.clone())),
-            )?;
-            rows.columns = places.iter().map(|at| rows.columns[*at].clone()).collect();
-        }
         for (column, name) in rows.columns.iter_mut().zip(columns) {
-            column.rename(name);
-            column.ty.reach = match dialect {
-                typing::Dialect::Postgresql if column.ty.form.is_string() => Reach::Stored,
-                _ if column.ty.reach == Reach::Written => Reach::Nowhere,
-                _ => column.ty.reach,
-            };
+            column.name = name;
         }
         Ok(rows)
     }

@@ -13,6 +13,7 @@
 //! | `query`      | SELECT and its clauses, VALUES, WITH, set operations                         |
 //! | `output`     | the columns of the answer; EXPLAIN                                           |
 //! | `templates`  | expressions and queries that are defined in SQL                              |
+//! | `upgrade`    | stored texts of old releases, rewritten before they are analyzed             |
 //! | `errors`     | errors that several modules raise, and their positions                       |
 //!
 //! Every field of the syntax tree is used or refused: patterns name all fields, so a new one fails to compile. Each
@@ -30,7 +31,9 @@ mod query;
 mod scope;
 mod templates;
 mod typed;
+mod upgrade;
 
+pub use self::upgrade::{OldQuery, Upgraded, upgrade_query};
 pub use calls::analytics::has_function as is_analytic;
 pub use calls::geography::{extension_functions, has_function as is_extension_function};
 pub use calls::routines::yields_to_users;
@@ -39,10 +42,9 @@ pub use catalog::{
     Callable, Catalog, Mention, PivotValues, PlannedView, Relation, Resolved, Restricted,
     RowFilter, TimeSteps, Usage, View,
 };
-pub use output::{Analyzed, Reading, analyze, answer_form, literal_value};
+pub use output::{Analyzed, Reading, analyze, literal_value};
 pub use parameters::casts::{cast_parameters, cast_selected, with_types, without_decimals};
 pub use parameters::places::{Demand, Place, Places, declared_or_demanded};
 pub use parameters::survey::survey;
 pub use parameters::{Input, Parameter, Parameters, SlotCheck};
-pub use typing::Dialect;
 pub use typing::is_built_in;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::ScalarValue;
 use datafusion::common::ToDFSchema;
 use datafusion::common::display::{PlanType, ToStringifiedPlan};
@@ -13,20 +13,18 @@ use datafusion::sql::parser::{ExplainStatement, Statement};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use model::sqlstate::UNDEFINED_COLUMN;
-use typing::{Detail, Dialect, Reach, SqlType, with_field_types};
+use typing::{Detail, SqlType, with_field_types};
 use values::error::{Error, Result};
 use values::named::is_named;
-use values::pg_type::{INT4, pg_metadata, with_modifier};
+use values::pg_type::{pg_metadata, with_modifier};
 
 use crate::analyzer::Analyzer;
 use crate::catalog::Catalog;
 use crate::errors::refuse;
+use crate::expr::rows::has_records;
 use crate::parameters::{Parameter, Parameters};
 use crate::query::{Rows, project};
 use crate::typed::Typed;
-
-/// Marks a column that is computed in 64 bits and sent to clients as `integer`.
-const NARROW: &str = "answer.narrow";
 
 /// A statement, ready for the optimizer.
 pub struct Analyzed {
@@ -39,9 +37,9 @@ pub struct Analyzed {
     pub is_specific: bool,
     /// Whether it depends on the users' functions as they are now.
     pub names_routines: bool,
-    /// Kept only in the dialect `postgresql`.
+    /// Its quoted literals that were given a type.
     pub readings: Vec<Reading>,
-    /// What is probably a mistake in it, but was accepted by a released version.
+    /// What is probably a mistake in it.
     pub warning: Option<String>,
 }
 
@@ -60,10 +58,9 @@ pub struct Reading {
 pub fn analyze(
     statement: &Statement,
     (state, catalog): (&SessionState, &dyn Catalog),
-    dialect: Dialect,
     parameters: Parameters<'_>,
 ) -> Result<Analyzed> {
-    let begin = || Analyzer::new(state, catalog, dialect, parameters.into());
+    let begin = || Analyzer::new(state, catalog, parameters.into());
     let mut analyzer = begin();
     let (mut plan, mut columns) = match analyzer.statement(statement) {
         // `time` may mean the column `Time` of a file. No query that is valid as written changes its meaning.
@@ -91,26 +88,6 @@ pub fn analyze(
     })
 }
 
-/// Returns the form in which a client gets a column, if that is not the one in which it is computed. Tables and files
-/// that are made of a query keep the latter.
-pub fn answer_form(column: &Field) -> Option<DataType> {
-    fn narrowed(form: &DataType) -> Option<DataType> {
-        match form {
-            DataType::Int64 => Some(DataType::Int32),
-            DataType::List(item) => Some(DataType::new_list(narrowed(item.data_type())?, true)),
-            _ => None,
-        }
-    }
-    narrowed(column.data_type()).filter(|_| column.metadata().contains_key(NARROW))
-}
-
-fn begins_with_select(mut body: &ast::SetExpr) -> bool {
-    while let ast::SetExpr::SetOperation { left, op: _, set_quantifier: _, right: _ } = body {
-        body = left;
-    }
-    matches!(body, ast::SetExpr::Select(_))
-}
-
 impl Analyzer<'_> {
     fn statement(&mut self, statement: &Statement) -> Result<(LogicalPlan, SchemaRef)> {
         let Statement::Explain(ExplainStatement { options, statement }) = statement else {
@@ -133,24 +110,13 @@ impl Analyzer<'_> {
         let rows = self.query(query);
         self.restrictions.check_uses()?;
         let rows = rows?;
-        let mut rows = self.spread_assigned_rows(rows)?;
-        // Released versions tell only of stored types in VALUES and in a query within parentheses.
-        if !begins_with_select(&query.body) {
-            let written = rows.columns.iter_mut().filter(|column| column.ty.reach < Reach::Stored);
-            written.for_each(|column| column.ty.reach = Reach::Nowhere);
-        }
+        let rows = self.spread_assigned_rows(rows)?;
         let types: Vec<_> = rows.columns.iter().map(|column| column.ty.clone()).collect();
         let Rows { plan, columns } = self.as_answered(rows)?;
         let field = |name: &str, ty: &SqlType| {
-            let mut field = ty.field(name, self.context.dialect);
-            if self.is_postgresql() {
-                field = with_modifier(field, ty.modifier);
-            }
+            let mut field = with_modifier(ty.field(name), ty.modifier);
             if is_named(&ty.form) {
                 field.set_metadata(pg_metadata(typing::RECORD));
-            }
-            if !self.is_postgresql() && ty.base == INT4 && ty.reach == Reach::Outermost {
-                field.metadata_mut().insert(NARROW.to_owned(), String::new());
             }
             field
         };
@@ -166,8 +132,8 @@ impl Analyzer<'_> {
     }
 
     /// A summary of the Toolkit keeps its type, because a table may be made of the answer.
-    fn is_answered_as_record(&self, ty: &SqlType) -> bool {
-        self.is_written_as_record(ty) && toolkit::summary_kind(&ty.element().form).is_none()
+    fn is_answered_as_record(ty: &SqlType) -> bool {
+        has_records(ty) && toolkit::summary_kind(&ty.element().form).is_none()
     }
 
     /// Writes the records of an answer, and its arrays of `char(n)`, as PostgreSQL does.
@@ -176,13 +142,13 @@ impl Analyzer<'_> {
         if !rows
             .columns
             .iter()
-            .any(|column| self.is_answered_as_record(&column.ty) || lacks_blanks(&column.ty))
+            .any(|column| Self::is_answered_as_record(&column.ty) || lacks_blanks(&column.ty))
         {
             return Ok(rows);
         }
         let mut exprs = Vec::new();
         for (value, column) in rows.values().into_iter().zip(&mut rows.columns) {
-            let Typed { expr, ty, origin: _ } = match self.is_answered_as_record(&value.ty) {
+            let Typed { expr, ty, origin: _ } = match Self::is_answered_as_record(&value.ty) {
                 true => self.answered_records(value)?,
                 false if lacks_blanks(&value.ty) => self.padded(value)?,
                 false => value,
@@ -242,13 +208,12 @@ fn explain(
     }))
 }
 
-/// Computes arithmetic on numbers that are written out, without a plan. `None` if it takes one.
+/// Returns the value of a literal, without a plan. `None` if it takes one.
 pub fn literal_value(
     tree: &ast::Expr,
     (state, catalog): (&SessionState, &dyn Catalog),
-    dialect: Dialect,
 ) -> Option<ScalarValue> {
-    let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Values(&[]).into());
+    let mut analyzer = Analyzer::new(state, catalog, Parameters::Values(&[]).into());
     analyzer.context.levels.push(crate::scope::Level::empty(crate::scope::Clause::Function));
     analyzer.expr(tree).ok()?.expr.as_literal().cloned()
 }

@@ -1,8 +1,8 @@
 //! `$1`: its value, or the type that its place gives it.
 
 pub(crate) mod casts;
+mod demands;
 pub(crate) mod places;
-mod released;
 pub(crate) mod survey;
 
 use std::ops::Range;
@@ -14,7 +14,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
 use model::sqlstate::UNDEFINED_PARAMETER;
-use typing::{Dialect, SqlType, UNKNOWN};
+use typing::{SqlType, UNKNOWN};
 use values::error::{Error, Result};
 use values::named::is_reg;
 use values::parameter::placeholder;
@@ -74,13 +74,9 @@ pub struct Parameter {
 pub struct SlotCheck<'a>(Analyzer<'a>);
 
 impl<'a> SlotCheck<'a> {
-    /// Makes the check for a session's dialect and zone.
-    pub fn new(
-        (state, catalog): (&'a SessionState, &'a dyn Catalog),
-        dialect: Dialect,
-        zone: Zone,
-    ) -> Self {
-        let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Values(&[]).into());
+    /// Makes the check for a session's zone.
+    pub fn new((state, catalog): (&'a SessionState, &'a dyn Catalog), zone: Zone) -> Self {
+        let mut analyzer = Analyzer::new(state, catalog, Parameters::Values(&[]).into());
         analyzer.zone = zone;
         Self(analyzer)
     }
@@ -151,7 +147,7 @@ impl Analyzer<'_> {
     pub(crate) fn parameter(&mut self, name: &str) -> Result<Typed> {
         let missing = || Error::new(UNDEFINED_PARAMETER, format!("there is no parameter {name}"));
         let number = placeholder(name).ok_or_else(missing)?;
-        if self.context.arguments.is_some() {
+        if self.is_in_template() {
             return self.template_argument(number);
         }
         if let Some(values) = self.parameters.values {
@@ -225,29 +221,6 @@ impl Analyzer<'_> {
         (is_comparable && !numbers.is_empty()).then(|| numbers.map(element_slot).collect())
     }
 
-    /// Keeps this place from giving a parameter its type. Released versions ask for a text there, and a driver that
-    /// checks the types of its arguments would refuse the string that a program passes.
-    pub(crate) fn leave_text(&self, value: &mut Typed) {
-        let is_untyped = |number: usize| {
-            self.parameters.types.get(number - 1).is_some_and(|found| found.form.is_none())
-        };
-        if matches!(value.origin, Origin::Parameter(number) if is_untyped(number))
-            && !self.is_postgresql()
-        {
-            value.origin = Origin::Computed;
-        }
-    }
-
-    /// Does [`Self::leave_text`] for the parameters beside a number, an interval or bytes.
-    pub(crate) fn leave_texts(&self, values: &mut [Typed]) {
-        let is_unasked = |form: &DataType| {
-            form.is_numeric() || matches!(form, DataType::Binary | DataType::Interval(_))
-        };
-        if values.iter().any(|value| is_unasked(&value.ty.form)) {
-            values.iter_mut().for_each(|value| self.leave_text(value));
-        }
-    }
-
     /// Returns [`Parameter::told`] for a parameter that gets a type from its place.
     fn described_field(&self, ty: &SqlType) -> Option<Field> {
         if ty.fields.is_some() {
@@ -257,14 +230,13 @@ impl Analyzer<'_> {
             return self.catalog.is_postgres_mode().then_some(field);
         }
         let is_told = match ty.oid() {
-            pg::OID => true,
+            pg::OID | pg::UUID | pg::JSON | pg::JSONB => true,
             _ if pg::is_always_told(ty.base) => true,
-            pg::UUID | pg::JSON | pg::JSONB => self.is_postgresql(),
             // A `varchar` is compared as a `text`, and the value of a `regclass` is a name.
             _ if matches!(ty.base, pg::TEXT | pg::VARCHAR) || is_reg(ty.base) => false,
             _ => self.catalog.is_postgres_mode(),
         };
-        is_told.then(|| ty.field("", Dialect::Postgresql))
+        is_told.then(|| ty.field(""))
     }
 
     /// In PostgreSQL mode, describes a parameter that has no type yet by the type that PostgreSQL
@@ -281,7 +253,6 @@ impl Analyzer<'_> {
 
     /// Gives a parameter that has no type yet the type of its place. Any other value stays as it is.
     pub(crate) fn infer(&mut self, value: Typed, wanted: &SqlType) -> Typed {
-        let is_postgresql = self.is_postgresql();
         let Origin::Parameter(number) = value.origin else { return value };
         let is_untyped =
             self.parameters.types.get(number - 1).is_some_and(|known| known.form.is_none());
@@ -296,9 +267,7 @@ impl Analyzer<'_> {
             let is_name = is_reg(wanted.oid()) || wanted.fields.is_some();
             found.form = Some(match is_name {
                 true => DataType::Utf8,
-                false if is_postgresql && is_reg(wanted.base) => {
-                    DataType::new_list(DataType::Utf8, true)
-                }
+                false if is_reg(wanted.base) => DataType::new_list(DataType::Utf8, true),
                 // Beside a `timestamp(0)`, a parameter keeps its fraction of a second.
                 false
                     if let DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) =

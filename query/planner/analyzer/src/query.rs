@@ -9,7 +9,6 @@ mod list;
 pub(crate) mod literal_rows;
 pub(crate) mod order;
 mod pivots;
-mod released_names;
 pub(crate) mod select;
 mod set_operations;
 pub(crate) mod set_returning;
@@ -27,12 +26,11 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Projection, SubqueryAlias};
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::opaque_casts::hidden;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
-use values::pg_type::{INT4, TEXT};
+use values::pg_type::TEXT;
 
-use self::released_names::Numbered;
-use crate::analyzer::{Analyzer, Repeats, UniqueNames};
+use crate::analyzer::{Analyzer, UniqueNames};
 use crate::errors::refuse;
 use crate::scope::Named;
 use crate::typed::Typed;
@@ -47,10 +45,6 @@ pub(crate) struct Rows {
 #[derive(Clone)]
 pub(crate) struct Output {
     pub(crate) name: String,
-    /// What takes the place of its name for the queries around.
-    pub(crate) numbered: Option<Numbered>,
-    /// The name whose place has been taken.
-    pub(crate) also: Option<String>,
     pub(crate) ty: SqlType,
     /// The quoted literal or the parameter that it is, to which a set operation may still give a type.
     pub(crate) untyped: Option<Typed>,
@@ -58,11 +52,7 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn new(name: String, ty: SqlType) -> Self {
-        Self { name, numbered: None, also: None, ty, untyped: None }
-    }
-
-    pub(crate) fn rename(&mut self, name: String) {
-        (self.name, self.numbered, self.also) = (name, None, None);
+        Self { name, ty, untyped: None }
     }
 }
 
@@ -116,7 +106,6 @@ impl Rows {
         let both = self.columns.iter().zip(self.plan.schema().columns());
         both.map(|(output, column)| Named {
             name: output.name.clone(),
-            also: output.also.clone(),
             column,
             ty: output.ty.clone(),
         })
@@ -130,14 +119,7 @@ impl Rows {
     /// Returns the rows as another query reads them.
     #[must_use]
     pub(crate) fn into_relation(mut self) -> Self {
-        for Output { name: _, numbered: _, also: _, ty, untyped } in &mut self.columns {
-            *untyped = None;
-            if ty.base == INT4 {
-                (ty.base, ty.reach) = (SqlType::of_form(ty.form.clone()).base, Reach::Nowhere);
-            } else if ty.reach == Reach::Outermost {
-                ty.reach = Reach::Nowhere;
-            }
-        }
+        self.columns.iter_mut().for_each(|column| column.untyped = None);
         self
     }
 }
@@ -193,9 +175,7 @@ impl Analyzer<'_> {
         self.count_nodes(crate::analyzer::QUERY_NODES)?;
         match body {
             ast::SetExpr::Select(select) => self.select(select, &[], false),
-            ast::SetExpr::Query(query) => {
-                self.query(query).map(|rows| self.named_apart(rows, false))
-            }
+            ast::SetExpr::Query(query) => self.query(query),
             ast::SetExpr::Values(values) => self.values(values),
             ast::SetExpr::SetOperation { left, op, set_quantifier, right } => {
                 let (left, right) = (self.body(left)?, self.body(right)?);
@@ -209,24 +189,6 @@ impl Analyzer<'_> {
                 Err(Error::unsupported("INSERT, UPDATE or DELETE within a query"))
             }
         }
-    }
-
-    /// Names the columns of a subquery as released versions do: some have their places, and under an alias a
-    /// name that repeats has a number, so that a client that reads rows into maps gets both values.
-    pub(crate) fn named_apart(&self, mut rows: Rows, has_alias: bool) -> Rows {
-        if self.is_postgresql() {
-            return rows;
-        }
-        let mut repeats = Repeats::default();
-        for column in &mut rows.columns {
-            if let Some(Numbered { name, is_sortable: _ }) = column.numbered.take() {
-                column.also = Some(std::mem::replace(&mut column.name, name));
-            }
-            if has_alias {
-                column.name = repeats.numbered(&column.name);
-            }
-        }
-        rows
     }
 
     /// Returns a column of a query's result. A quoted literal that nothing has given a type is a text.

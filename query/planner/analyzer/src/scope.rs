@@ -23,8 +23,6 @@ use crate::typed::Typed;
 #[derive(Clone, Debug)]
 pub(crate) struct Named {
     pub(crate) name: String,
-    /// PostgreSQL's name, if the dialect has given it another. It counts where no column has that name.
-    pub(crate) also: Option<String>,
     pub(crate) column: Column,
     pub(crate) ty: SqlType,
 }
@@ -90,8 +88,6 @@ pub(crate) struct Level {
     pub(crate) nesting: Nesting,
     /// The items of the select list by their names, for the clauses after it.
     pub(crate) aliases: Vec<(String, Typed)>,
-    /// Whether an alias hides a column of the same name.
-    pub(crate) prefers_aliases: bool,
     /// Its aggregates that stand within subqueries, each under the name by which they read it.
     pub(crate) outer_aggregates: Vec<(String, Expr)>,
     /// The subqueries of the clauses that may repeat a key of GROUP BY or DISTINCT ON.
@@ -212,7 +208,6 @@ impl Level {
             is_in_window: false,
             nesting: Nesting::default(),
             aliases: Vec::new(),
-            prefers_aliases: false,
             outer_aggregates: Vec::new(),
             subqueries: Vec::new(),
         }

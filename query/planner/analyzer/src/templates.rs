@@ -1,6 +1,10 @@
 //! Expressions and queries that are defined in SQL. In their text, `$1` is an argument that has been analyzed, and
-//! `own.f(…)` calls the implementation of `f` without looking for a definition. They are always read in the dialect
-//! `cnosdb`.
+//! `own.f(…)` calls the implementation of `f` without looking for a definition.
+//!
+//! PostgreSQL's behaviour is itself defined by templates, so within one it is not added again:
+//! - Calls get no checks or corrections, and keep the forms of their implementations if those fit.
+//! - A fraction is a double. Arithmetic of doubles and subscripts are unchecked.
+//! - A timestamp is wide only if an operand is, and the blanks of a `char` stay as they are.
 
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use sql::dialect::Postgres;

@@ -5,26 +5,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::tokenizer::Location;
-use typing::{Reach, SqlType, UNKNOWN};
+use typing::{SqlType, UNKNOWN};
 use values::error::Result;
-use values::pg_type::INT4;
-
-/// Functions that count or find places, in 32 bits.
-pub(crate) const COUNTING: [&str; 13] = [
-    "array_length",
-    "array_lower",
-    "array_ndims",
-    "array_upper",
-    "ascii",
-    "bit_length",
-    "cardinality",
-    "char_length",
-    "character_length",
-    "length",
-    "octet_length",
-    "strpos",
-    "num_nulls",
-];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Typed {
@@ -40,10 +22,8 @@ pub(crate) enum Origin {
     /// A literal in quotes, which is read as the type that its place gives it; where it begins, if it is in
     /// the statement's own text.
     Quoted(Option<Location>),
-    /// A number that is written out, or arithmetic of such, with all its digits.
+    /// A number that is written out, with all its digits.
     Number(Box<BigDecimal>),
-    /// A written call of a function that counts, such as `length`.
-    Count,
     /// A parameter. Its value never decides a type: a statement is described before it has one.
     Parameter(usize),
 }
@@ -101,15 +81,6 @@ impl Typed {
     /// Returns whether it is a literal, or stands for one.
     pub(crate) fn is_constant(&self) -> bool {
         matches!(self.expr, Expr::Literal(..) | Expr::Placeholder(_))
-    }
-
-    /// Returns whether the dialect `cnosdb` sends a CASE, an array or a series of such values as
-    /// `integer`. Arithmetic and counts make it a `bigint`.
-    pub(crate) fn is_sent_as_integer(&self) -> bool {
-        self.ty.base == INT4
-            && matches!(self.ty.reach, Reach::Outermost | Reach::Written)
-            && !matches!(self.expr, Expr::BinaryExpr(_))
-            && self.origin != Origin::Count
     }
 
     pub(crate) fn is_quoted(&self) -> bool {

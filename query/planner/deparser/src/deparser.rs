@@ -37,7 +37,7 @@ pub enum Place {
     Parameter(SqlType),
 }
 
-/// Writes the stored query of a view of the dialect `postgresql`, given the names of its columns.
+/// Writes the stored query of a view, given the names of its columns.
 pub fn view(
     catalog: &dyn Catalog,
     stored: &str,
@@ -157,7 +157,7 @@ fn wrapped(query: &ast::Query) -> Option<(&ast::Query, Vec<String>)> {
     let names = sql::column_names::names(&query.body)?;
     let list: Vec<String> = names.iter().map(|name| quoting::name(name)).collect();
     let (inner, alias) = (exact_text(&**subquery), quoting::name(&fold(&alias.as_ref()?.name)));
-    let is_wrapper = sql::early_views::selects_all(&subquery.body)
+    let is_wrapper = sql::ast::selects_all(&subquery.body)
         && exact_text(query) == format!("SELECT {} FROM ({inner}) AS {alias}", list.join(", "));
     is_wrapper.then_some((&**subquery, names))
 }

@@ -1,7 +1,7 @@
 //! The table of casts: in which contexts a value of one type becomes one of another, and how.
 //!
 //! Its entries are PostgreSQL's `pg_cast`, those of the extensions, the casts through a value's
-//! text, and the assignments that only released versions allow. It converts nothing itself: the
+//! text, and the assignments that PostgreSQL lacks. It converts nothing itself: the
 //! analyzer makes an expression of a method, and the writer applies it to an array.
 
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ pub enum CastContext {
     Implicit,
     /// A default, a generated column or a change of a column's type, when it is defined.
     Assignment,
-    /// A value that is written to a column. Released versions allow more here than PostgreSQL.
+    /// A value that is written to a column. More is allowed here than in PostgreSQL.
     Write,
     /// A written cast.
     Explicit,
@@ -56,8 +56,8 @@ const OF_EXTENSIONS: [(i32, i32, CastContext); 6] = [
     (TEXT, GEOMETRY, CastContext::Assignment),
 ];
 
-/// Casts that released versions have and PostgreSQL lacks. A `bigint unsigned` is a `numeric`.
-const RELEASED: [(i32, i32, CastContext); 4] = [
+/// Casts that PostgreSQL lacks. A `bigint unsigned` is a `numeric`.
+const FURTHER: [(i32, i32, CastContext); 4] = [
     (BPCHAR, GEOMETRY, CastContext::Assignment),
     (VARCHAR, GEOMETRY, CastContext::Assignment),
     (OID, INT2, CastContext::Assignment),
@@ -74,7 +74,7 @@ static LISTED: LazyLock<HashMap<(i32, i32), CastContext>> = LazyLock::new(|| {
         };
         (number(row[1]), number(row[2]), context)
     });
-    let all = of_postgresql.chain(OF_EXTENSIONS).chain(RELEASED);
+    let all = of_postgresql.chain(OF_EXTENSIONS).chain(FURTHER);
     all.map(|(from, to, context)| ((from, to), context)).collect()
 });
 
@@ -93,7 +93,7 @@ pub fn find_cast(from: i32, to: i32, context: CastContext) -> Option<CastMethod>
         || match context {
             CastContext::Implicit => false,
             CastContext::Assignment => is_string(to),
-            CastContext::Write => is_string(to) || is_released_write(from, to),
+            CastContext::Write => is_string(to) || is_written_by_form(from, to),
             CastContext::Explicit => is_string(to) || is_string(from),
         };
     is_allowed.then(|| method(from, to))
@@ -109,11 +109,10 @@ fn method(from: i32, to: i32) -> CastMethod {
     }
 }
 
-/// Released versions write a value by its physical type. They read any string as a quoted literal,
-/// also a `uuid`, a `jsonb` or an enum, and take an OID for an integer.
-fn is_released_write(from: i32, to: i32) -> bool {
+/// Returns whether a value can be written by its physical type. Any string is read as a quoted
+/// literal, also a `uuid`, a `jsonb` or an enum, and an OID counts as an integer.
+fn is_written_by_form(from: i32, to: i32) -> bool {
     match arrow_type(from) {
-        // They had no bit strings.
         DataType::Utf8 => !matches!(from, BIT | VARBIT),
         form => form.is_integer() && has_category(to, NUMBERS),
     }

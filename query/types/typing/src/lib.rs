@@ -18,13 +18,10 @@ mod source_types;
 
 pub use casts::{CastContext, CastMethod, find_cast};
 pub use common::{common_type, have_one_category};
-pub use model::Dialect;
 pub use overloads::{
     Resolved, Unresolved, has_function, is_built_in, operator_of, resolve_function,
     resolve_operator,
 };
 pub use source_types::{source_type, with_field_types};
 pub use values::export::type_named;
-pub use values::sql_type::{
-    ANY, BPCHAR, Detail, ENUM, RECORD, Reach, SqlType, TypeModifier, UNKNOWN,
-};
+pub use values::sql_type::{ANY, BPCHAR, Detail, ENUM, RECORD, SqlType, TypeModifier, UNKNOWN};

@@ -77,10 +77,7 @@ pub fn composite_of(field: &Field) -> Option<UserType> {
 impl SqlType {
     /// Returns the type of a column.
     pub fn of_definition(column: &OrdinaryColumn) -> Self {
-        let ty = match &column.column_type {
-            ColumnType::Varchar(_) if column.is_lenient => Self::of(pg::TEXT),
-            own => Self::of_stored(own),
-        };
+        let ty = Self::of_stored(&column.column_type);
         let digits = column.second_digits.map(|digits| TypeModifier::SecondDigits(digits.into()));
         Self { modifier: digits.unwrap_or(ty.modifier), ..ty }
     }
@@ -179,7 +176,7 @@ pub fn numeric(precision: u64, scale: i64) -> Result<ColumnType> {
 fn base(stored: &ColumnType) -> i32 {
     match stored {
         ColumnType::Char(_) => pg::BPCHAR,
-        // Not among the plain types: a table that is made of a query holds an `oid` as in released versions.
+        // Not among the plain types: a table that is made of a query holds an `oid` as an integer.
         ColumnType::Oid => pg::OID,
         ColumnType::Extension(own) => crate::extension_types::oid(*own),
         ColumnType::FreeNumeric(_) => pg::NUMERIC,

@@ -1,6 +1,6 @@
 //! Times beyond the narrow form of timestamps: `infinity`, `-infinity`, `9999-12-31`.
 //!
-//! In comparisons, the dialect `cnosdb` takes them for the first and the last narrow timestamp.
+//! As bounds of narrow times, they stand for the first and the last narrow timestamp.
 
 use crate::error::Error;
 

@@ -20,7 +20,7 @@ pub fn parse(text: &str) -> Option<(i32, i32, i64)> {
     read(text)?.finish()
 }
 
-/// Returns whether a text gives a unit twice. PostgreSQL refuses that, and released versions add the parts.
+/// Returns whether a text gives a unit twice. PostgreSQL refuses that, and [`parse`] adds the parts.
 pub fn repeats_unit(text: &str) -> bool {
     read(text).is_some_and(|sum| sum.has_repeat)
 }

@@ -18,7 +18,7 @@
 //! | `text_search`                                      | `tsvector` and `tsquery`                         |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
-//! | `strict`                                           | literals that the dialect `postgresql` refuses   |
+//! | `strict`                                           | literals that PostgreSQL refuses                 |
 //! | `long_texts`                                       | texts that are too long for Arrow's parsers      |
 //! | `floats`                                           | one NaN for all that is stored                   |
 //! | `date_time`, `interval`, `time_zone`, `zone_rules` | times                                            |

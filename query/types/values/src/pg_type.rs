@@ -73,7 +73,7 @@ impl ArrayOids {
     }
 }
 
-/// Returns whether a type is held as strings, and told to the clients of both dialects.
+/// Returns whether a type is an address or the type of an extension, which are held as strings.
 pub fn is_always_told(oid: i32) -> bool {
     is_address(oid) || crate::extension_types::of_oid(oid).is_some()
 }
@@ -191,7 +191,7 @@ pub(crate) fn oid_of(data_type: &DataType) -> i32 {
             oid_of(item.data_type())
         }
         DataType::List(item) | DataType::LargeList(item) => match type_oid(item) {
-            // Released versions send these as texts.
+            // The form of such an array is that of texts. Only its own metadata tells another type.
             TIME | VARCHAR | BPCHAR | UUID | JSON | JSONB | TID | XID => TEXT_ARRAY,
             element if reads_otherwise(element) || is_always_told(element) => TEXT_ARRAY,
             element => array_of(element).unwrap_or(TEXT_ARRAY),

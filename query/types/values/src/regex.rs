@@ -18,9 +18,13 @@ use crate::long_texts::TextUse;
 
 pub use matcher::{Groups, Matcher};
 
-/// Before a pattern, it asks for PostgreSQL's meaning where released versions have another: `\b` is a backspace, and
-/// the longest alternative matches. The dialect `postgresql` puts it before each.
+/// Before a pattern, it asks for PostgreSQL's meaning where the library has another: `\b` is a backspace, and
+/// the longest alternative matches. The analyzer puts it before each pattern of a statement.
 pub const STRICT: &str = "***!";
+
+/// Before a pattern, also behind [`STRICT`], it asks for the rules of the library: the first alternative matches, and
+/// `\b` is the edge of a word. Upgraded stored texts have it.
+pub const FIRST_MATCH: &str = "***1";
 
 /// Returns the expression that the library reads, its flags within.
 ///
@@ -68,11 +72,16 @@ fn compiled(translated: &str) -> Result<regex::Regex> {
 
 impl Options {
     /// Returns the options of the flags and of the start of a pattern, and the rest of the pattern.
-    fn read<'a>(pattern: &'a str, flags: &str) -> Result<(Self, &'a str)> {
+    fn read<'a>(mut pattern: &'a str, flags: &str) -> Result<(Self, &'a str)> {
         TextUse::Pattern.check(pattern)?;
-        let mut options = Self { is_strict: pattern.starts_with(STRICT), ..Self::default() };
+        let mut options = Self::default();
+        while let Some(rest) =
+            pattern.strip_prefix(STRICT).or_else(|| pattern.strip_prefix(FIRST_MATCH))
+        {
+            (options.is_strict, pattern) = (pattern.starts_with(STRICT), rest);
+        }
         flags.chars().try_for_each(|flag| options.set(flag))?;
-        let mut pattern = pattern.trim_start_matches(STRICT).trim_start_matches("***:");
+        pattern = pattern.trim_start_matches("***:");
         if let Some(literal) = pattern.strip_prefix("***=") {
             (pattern, options.is_literal) = (literal, true);
         }

@@ -5,7 +5,6 @@
 
 mod fields;
 mod modifier;
-mod reach;
 
 use std::sync::Arc;
 
@@ -19,7 +18,6 @@ use crate::named::is_reg;
 use crate::numeric::arrays::is_free;
 use crate::pg_type::{self as pg, arrow_type};
 pub use modifier::TypeModifier;
-pub use reach::Reach;
 
 /// The type of NULL, of a quoted literal and of a parameter, until their place gives them one.
 pub const UNKNOWN: i32 = 705;
@@ -61,12 +59,12 @@ const SUPPORTED: [i32; 23] = [
 ];
 
 /// The type of an expression or a column.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct SqlType {
     /// PostgreSQL's type; of an array, that of its elements. An enum has [`ENUM`], but its own OID
     /// in the texts of the catalog.
     pub base: i32,
-    /// It may be another than the usual one of `base`: in the dialect `cnosdb`, the `integer` 1 has 64 bits.
+    /// It may be another than the usual one of `base`: a `numeric` and a timestamp have two forms.
     pub form: DataType,
     /// The declared length or digits, which all its values or elements fit.
     pub modifier: TypeModifier,
@@ -74,13 +72,12 @@ pub struct SqlType {
     pub labels: Option<Arc<str>>,
     /// The types of the fields of a record, where they are known beyond their forms.
     pub fields: Option<Arc<[SqlType]>>,
-    pub reach: Reach,
-    /// Whether it is a sum of `bigint`. That is a `numeric` in PostgreSQL, so its quotients have fractions.
+    /// Whether an old stored text divides it as a sum of `bigint`, with a fraction. Equality ignores it.
     pub is_sum: bool,
     pub detail: Detail,
 }
 
-/// What the dialect `postgresql` must know of values beyond their type and their form.
+/// What the analyzer must know of values beyond their type and their form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     None,
@@ -92,6 +89,21 @@ pub enum Detail {
     LogPosition,
 }
 
+impl PartialEq for SqlType {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { base, form, modifier, labels, fields, is_sum: _, detail } = self;
+        (base, form, modifier, labels, fields, detail)
+            == (
+                &other.base,
+                &other.form,
+                &other.modifier,
+                &other.labels,
+                &other.fields,
+                &other.detail,
+            )
+    }
+}
+
 impl SqlType {
     pub fn new(base: i32, form: DataType) -> Self {
         Self {
@@ -100,7 +112,6 @@ impl SqlType {
             modifier: TypeModifier::None,
             labels: None,
             fields: None,
-            reach: Reach::Nowhere,
             is_sum: false,
             detail: Detail::None,
         }
@@ -286,11 +297,6 @@ impl SqlType {
 
     pub fn dimensions(&self) -> usize {
         std::iter::successors(item(&self.form), |form| item(form)).count()
-    }
-
-    #[must_use]
-    pub fn with_reach(self, reach: Reach) -> Self {
-        Self { reach, ..self }
     }
 
     /// Returns the name that PostgreSQL's messages have for it.

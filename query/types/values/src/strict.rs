@@ -1,4 +1,4 @@
-//! Literals that released versions read, and the dialect `postgresql` refuses as PostgreSQL does.
+//! Checks that refuse literals which the parsers of this crate read, but PostgreSQL does not.
 
 use model::calendar::DateOrder;
 use model::declared::is_stored_uuid;

@@ -89,7 +89,6 @@ pub struct Zone {
     order: DateOrder,
     interval_style: IntervalStyle,
     bytea_output: ByteaOutput,
-    is_strict: bool,
     /// What the literal `now` means, if not the time at which it is read.
     now_ns: Option<i64>,
 }
@@ -103,7 +102,6 @@ impl Default for Zone {
             order: DateOrder::MonthFirst,
             interval_style: IntervalStyle::Postgres,
             bytea_output: ByteaOutput::Hex,
-            is_strict: false,
             now_ns: None,
         }
     }
@@ -173,12 +171,6 @@ impl Zone {
         self.bytea_output
     }
 
-    /// Returns the zone of a session in the dialect `postgresql`.
-    #[must_use]
-    pub fn strict(self) -> Self {
-        Self { is_strict: true, ..self }
-    }
-
     /// Returns the zone of a transaction whose clock stands still.
     #[must_use]
     pub fn with_now(self, now_ns: Option<i64>) -> Self {
@@ -193,11 +185,6 @@ impl Zone {
     /// Returns the time that `now` stands for in a literal.
     pub fn present_ns(&self) -> i64 {
         self.now_ns().or_else(|| Utc::now().timestamp_nanos_opt()).unwrap_or_default()
-    }
-
-    /// Returns whether what is assigned to columns must pass [`crate::strict`].
-    pub fn is_strict(&self) -> bool {
-        self.is_strict
     }
 
     /// Returns the style in which intervals are written.
@@ -421,7 +408,7 @@ pub fn offset_hours(text: &str) -> Option<f64> {
         .filter(|hours| hours.abs() <= OFFSET_HOURS_MAX)
 }
 
-/// Returns a value of the setting `TimeZone` under which `+02:00` is ahead of UTC in both dialects.
+/// Returns a value of the setting `TimeZone` under which `+02:00` is ahead of UTC.
 pub fn iso_zone_setting(zone: &str) -> String {
     offset_hours(zone).map_or_else(|| zone.to_owned(), |hours| hours.to_string())
 }

@@ -1,4 +1,4 @@
-//! `clock_timestamp()` of the dialect `postgresql`, which reads the node's clock for each row.
+//! `clock_timestamp()`, which reads the node's clock for each row.
 
 use std::sync::Arc;
 

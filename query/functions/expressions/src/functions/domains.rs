@@ -1,5 +1,5 @@
 //! Functions of numbers that are not defined everywhere: outside they are errors, as PostgreSQL has it, and
-//! no NaN or infinity that spreads through what is computed of it. The dialect `cnosdb` does not check conditions.
+//! no NaN or infinity that spreads through what is computed of it.
 
 use std::sync::Arc;
 

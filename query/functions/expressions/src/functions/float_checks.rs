@@ -1,4 +1,4 @@
-//! Checks around functions and aggregates of doubles, for the dialect `postgresql`.
+//! Checks around functions and aggregates of doubles.
 //!
 //! Sums are computed unchecked, by storage and from stored states too. A sum that is not finite has
 //! overflowed if the least and the greatest of its values are finite. Where those two would double

@@ -145,7 +145,7 @@ impl Statistic {
     }
 
     fn of_group(self, moments: Moments) -> Option<f64> {
-        // As in released versions. The dialect `postgresql` makes a NaN of it.
+        // The analyzer makes a NaN of it.
         let parts = moments.parts();
         let is_unknown = self == Self::Corr && parts[X].is_nan() != parts[Y].is_nan();
         moments.finish(self).filter(|_| !is_unknown)

@@ -1,4 +1,4 @@
-//! Floats as the dialect `postgresql` computes them: a result beyond their range is an error, there is one NaN, above
+//! Floats as PostgreSQL computes them: a result beyond their range is an error, there is one NaN, above
 //! all numbers, and -0 equals 0.
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};

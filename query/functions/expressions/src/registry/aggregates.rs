@@ -226,7 +226,7 @@ const fn statistic(
     AggregateProperties { merge: Merge::FromMeasures { measures, merger }, ..ORDERLESS }
 }
 
-/// Released versions sealed the views above these aggregates as not additive.
+/// Stored views above these aggregates may be sealed as not additive.
 const fn without_backfill(merge: Merge) -> AggregateProperties {
     AggregateProperties { merge, blocks_backfill: true, ..ORDERLESS }
 }

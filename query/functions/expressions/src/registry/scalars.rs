@@ -168,7 +168,6 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     ("sqrt", PARTIAL),
     ("unsigned_zero", LEAKPROOF),
     // Numerics
-    ("divide_numeric", DIVISION),
     ("__numeric_/", DIVISION.with_role(Role::NumericQuotient)),
     ("__numeric_cast", UNKNOWN.with_role(Role::NumericCast)),
     ("__numeric_tobytes", UNKNOWN.with_role(Role::NumericBytes)),

@@ -15,7 +15,7 @@ use datafusion::arrow::compute::kernels::concat_elements::concat_elements_utf8;
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{
     DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, DurationNanosecondType, Float32Type,
-    Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, TimeUnit, i256,
+    Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, TimeUnit,
 };
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::config::ConfigOptions;
@@ -69,7 +69,7 @@ fn rewrite_plan(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         other => other,
     };
-    // Conditions of the dialect `cnosdb` get infinities and NaN. For `postgresql` the analyzer chose checked kernels.
+    // Conditions get infinities and NaN, unless the analyzer has chosen checked kernels.
     let chooses =
         matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::TableScan(_));
     rewrite_expressions(plan, |expr| match expr {
@@ -150,7 +150,7 @@ pub(crate) fn unsigned_zero_function() -> ScalarUDF {
 /// Returns the functions that replace operators and casts, for the stages of other nodes.
 pub fn checked_functions() -> impl Iterator<Item = ScalarUDF> {
     use Checked as C;
-    let operators = [C::Add, C::Subtract, C::Multiply, C::Divide, C::DivideNumeric, C::Concat];
+    let operators = [C::Add, C::Subtract, C::Multiply, C::Divide, C::Concat];
     let signs_and_times = [C::Negate, C::NegateDouble, C::Since, C::Length];
     let casts = [C::RoundDouble, C::RoundNumeric, C::ToDouble];
     let all = operators.into_iter().chain(signs_and_times).chain(casts);
@@ -171,16 +171,6 @@ pub fn length_of(interval: Expr) -> Expr {
 /// Returns whether an expression is made by `unsigned_zero`.
 pub fn is_unsigned_zero(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(called) if called.name() == "unsigned_zero")
-}
-
-/// Rounds a double that stands for a `numeric`: halves go away from zero.
-pub fn round_numeric(number: Expr) -> Expr {
-    call(Checked::RoundNumeric, vec![number])
-}
-
-/// Returns the function of the quotient of two decimals, with as many digits as PostgreSQL gives.
-pub fn divide_numeric() -> Arc<ScalarUDF> {
-    Arc::new(CheckedNumbers::new(Checked::DivideNumeric).into())
 }
 
 /// Returns the function of the interval between two timestamps of one form.
@@ -408,8 +398,6 @@ enum Checked {
     Concat,
     /// Not by zero.
     Divide,
-    /// A numeric by another, with as many digits as PostgreSQL gives.
-    DivideNumeric,
     /// The days and the rest between two instants.
     Since,
     /// An interval as nanoseconds, a month having 30 days.
@@ -446,7 +434,6 @@ impl ScalarUDFImpl for CheckedNumbers {
             Checked::NegateDouble => "negate_double",
             Checked::Concat => "checked_concat",
             Checked::Divide => "checked_divide",
-            Checked::DivideNumeric => "divide_numeric",
             Checked::Since => "time_since",
             Checked::Length => "interval_length",
             Checked::UnsignedZero => "unsigned_zero",
@@ -465,10 +452,6 @@ impl ScalarUDFImpl for CheckedNumbers {
             Checked::Since => DataType::Interval(IntervalUnit::MonthDayNano),
             Checked::Length => DataType::Decimal128(38, 0),
             Checked::ToDouble => DataType::Float64,
-            Checked::DivideNumeric => {
-                let scales = arguments.iter().map(scale_of);
-                DataType::Decimal128(38, scales.fold(QUOTIENT_SCALE, i8::max))
-            }
             _ => arguments.first().cloned().unwrap_or(DataType::Int64),
         })
     }
@@ -525,7 +508,6 @@ impl CheckedNumbers {
             Checked::Add => numeric::add(left, right),
             Checked::Subtract => numeric::sub(left, right),
             Checked::Divide => divide(left, right),
-            Checked::DivideNumeric => numeric_quotients(left, right),
             Checked::Since => spans_between(left, right),
             Checked::Concat => {
                 let (left, right) = (left.get().0, right.get().0);
@@ -584,51 +566,6 @@ fn divide(left: &dyn Datum, right: &dyn Datum) -> Computed {
         }
     }
     numeric::div(left, right)
-}
-
-/// The fewest digits behind the point of a quotient: PostgreSQL's where it is between 1 and 9,999.
-const QUOTIENT_SCALE: i8 = 16;
-
-fn scale_of(data_type: &DataType) -> i8 {
-    match data_type {
-        DataType::Decimal128(_, scale) => *scale,
-        _ => 0,
-    }
-}
-
-fn numeric_quotients(left: &dyn Datum, right: &dyn Datum) -> Computed {
-    let ((dividends, one_dividend), (divisors, one_divisor)) = (left.get(), right.get());
-    let scales = (scale_of(dividends.data_type()), scale_of(divisors.data_type()));
-    let scale = QUOTIENT_SCALE.max(scales.0).max(scales.1);
-    let shift = u32::try_from(scale - scales.0 + scales.1).unwrap_or(0);
-    let overflow = || ArrowError::ArithmeticOverflow("numeric".to_owned());
-    let factor = i256::from_i128(10).checked_pow(shift).ok_or_else(overflow)?;
-    let rows = if one_dividend { divisors.len() } else { dividends.len() };
-    let (dividends, divisors) =
-        (dividends.as_primitive::<Decimal128Type>(), divisors.as_primitive::<Decimal128Type>());
-    let quotient = |row: usize| {
-        let (a, b) = (if one_dividend { 0 } else { row }, if one_divisor { 0 } else { row });
-        if dividends.is_null(a) || divisors.is_null(b) {
-            return Ok(None);
-        }
-        let divisor = i256::from_i128(divisors.value(b));
-        if divisor == i256::ZERO {
-            return Err(ArrowError::DivideByZero);
-        }
-        let dividend = i256::from_i128(dividends.value(a)).checked_mul(factor);
-        let dividend = dividend.ok_or_else(overflow)?;
-        let (whole, rest) = (dividend / divisor, dividend % divisor);
-        // Halves go away from zero.
-        let half_or_more = rest.wrapping_abs() >= divisor.wrapping_abs() - rest.wrapping_abs();
-        let away = match (half_or_more, dividend.is_negative() == divisor.is_negative()) {
-            (false, _) => i256::ZERO,
-            (true, true) => i256::ONE,
-            (true, false) => i256::MINUS_ONE,
-        };
-        (whole + away).to_i128().map(Some).ok_or_else(overflow)
-    };
-    let quotients = (0..rows).map(quotient).collect::<std::result::Result<Decimal128Array, _>>()?;
-    Ok(Arc::new(quotients.with_precision_and_scale(38, scale)?))
 }
 
 fn spans_between(left: &dyn Datum, right: &dyn Datum) -> Computed {

@@ -81,11 +81,6 @@ pub fn scalars() -> Vec<Arc<ScalarUDF>> {
     all.map(|kernel| Arc::new(kernel.function(&DataType::Null))).into()
 }
 
-/// Returns what a call of [`Kernel::Cast`] casts; `None` for any other expression.
-pub fn cast_operand(expr: &Expr) -> Option<&Expr> {
-    Kernel::Cast.last_argument(expr)
-}
-
 /// Returns the seconds of `to_timestamp(seconds)`; `None` for any other expression.
 pub(crate) fn epoch_operand(expr: &Expr) -> Option<&Expr> {
     Kernel::OfEpoch.last_argument(expr)

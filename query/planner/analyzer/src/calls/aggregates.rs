@@ -15,7 +15,7 @@ use expressions::walk::Walk;
 use model::sqlstate::{
     FEATURE_NOT_SUPPORTED, GROUPING_ERROR, INVALID_COLUMN_REFERENCE, WRONG_OBJECT_TYPE,
 };
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -23,8 +23,9 @@ use super::definitions::renamed;
 use super::implementations::{fit, refusal, unfit};
 use super::windows::LENGTH;
 use super::{Clauses, documents};
-use crate::analyzer::{Analyzer, OrderRule};
+use crate::analyzer::Analyzer;
 use crate::errors::refuse;
+use crate::expr::has_document_order;
 use crate::expr::keys::by_key;
 use crate::query::order::SortKey;
 use crate::typed::Typed;
@@ -148,20 +149,18 @@ impl Analyzer<'_> {
             ("min" | "max", [value]) if value.ty.is_array() && !is_window => {
                 return self.outermost_array(name, value, clauses);
             }
-            ("string_agg", [value, _])
-                if value.ty.oid() == pg::BYTEA && self.is_postgresql() && !clauses.is_distinct =>
-            {
+            ("string_agg", [value, _]) if value.ty.oid() == pg::BYTEA && !clauses.is_distinct => {
                 return self.joined_bytes(arguments, clauses);
-            }
-            ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
-                return self.distinct_values(arguments, clauses);
             }
             ("string_agg", [value, delimiter])
                 if delimiter.ty.form.is_string()
                     && (delimiter.expr.any_column_refs() || delimiter.expr.contains_outer())
-                    && !clauses.is_distinct =>
+                    && !(clauses.is_distinct && is_window) =>
             {
                 return self.joined_by_rows([value, delimiter], clauses);
+            }
+            ("array_agg", [_]) | ("string_agg", [_, _]) if clauses.is_distinct && !is_window => {
+                return self.distinct_values(arguments, clauses);
             }
             // Two calls of `string_agg` could not have different orders.
             ("string_agg", [value, delimiter])
@@ -178,7 +177,7 @@ impl Analyzer<'_> {
             {
                 return self.outermost_span(name, value, clauses);
             }
-            ("sum", [value]) if self.is_postgresql() && value.ty.form == DataType::Int64 => {
+            ("sum", [value]) if value.ty.form == DataType::Int64 => {
                 arguments[0] = self.as_declared(value.clone(), pg::NUMERIC, &[])?;
             }
             _ if documents::AGGREGATES.iter().any(|(known, ..)| *known == name) => {
@@ -224,10 +223,20 @@ impl Analyzer<'_> {
         [value, delimiter]: [&Typed; 2],
         clauses: &Clauses,
     ) -> Result<Typed> {
-        let pair =
-            self.expand("ARRAY[$1::text, $2::text]", vec![delimiter.clone(), value.clone()])?;
-        let pairs =
-            self.library_aggregate("array_agg", vec![pair], &without_nulls(clauses, value))?;
+        let (both, mut known) =
+            (vec![delimiter.clone(), value.clone()], without_nulls(clauses, value));
+        let pairs = if clauses.is_distinct {
+            // The value before each pair only sorts them.
+            let triple = self.expand("ARRAY[$2::text, $1::text, $2::text]", both)?;
+            for key in known.order.iter_mut().filter(|key| key.value.expr == value.expr) {
+                key.value = triple.clone();
+            }
+            let triples = self.distinct_values(vec![triple], &known)?;
+            self.expand("($1)[1:][2:3]", vec![triples])?
+        } else {
+            let pair = self.expand("ARRAY[$1::text, $2::text]", both)?;
+            self.library_aggregate("array_agg", vec![pair], &known)?
+        };
         self.expand("own.array_to_string(own.array_pop_front(own.flatten($1)), '')", vec![pairs])
     }
 
@@ -328,12 +337,6 @@ impl Analyzer<'_> {
         if PASSING_ON.contains(&name) {
             value = Self::inherit(value, &first);
         }
-        value.ty.is_sum |=
-            name == "sum" && matches!(first.form, DataType::Int64 | DataType::UInt64);
-        // Drivers read the catalog's arrays of these only where they are declared so.
-        if name == "array_agg" && matches!(first.oid(), pg::OID | pg::NAME) {
-            value.ty.reach = first.reach;
-        }
         Ok(value)
     }
 
@@ -417,11 +420,9 @@ impl Analyzer<'_> {
         let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
         let is_called_time =
             arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
-        let has_dates = self.context.order_rule == OrderRule::TimesAndDates;
-        let is_date = |value: &Typed| has_dates && value.ty.form == DataType::Date32;
+        let is_date = |value: &Typed| value.ty.form == DataType::Date32;
         let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
             _ if self.follows_timescale() => true,
-            _ if self.context.order_rule == OrderRule::Never => false,
             (true, false) => false,
             (false, true) => self.reads_hypertable || !is_called_time,
             (false, false) if is_date(&arguments[1]) && !is_date(&arguments[0]) => {
@@ -429,7 +430,6 @@ impl Analyzer<'_> {
             }
             _ => self.reads_hypertable,
         };
-        self.swapped_orders += usize::from(is_second);
         let key = arguments.remove(usize::from(is_second));
         if clauses.window.is_some() {
             return self.end_of_frame(name, key, arguments.remove(0), clauses);
@@ -457,7 +457,7 @@ impl Analyzer<'_> {
         value: Typed,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        if self.has_nested_keys(&key.ty) || self.has_document_order(&key) {
+        if self.has_nested_keys(&key.ty) || has_document_order(&key) {
             let error = Error::unsupported(format!("{name} over a window by a {}", key.ty.name()));
             return Err(error.hint(format!("write {name}_value(value) OVER (… ORDER BY key)")));
         }
@@ -495,9 +495,7 @@ impl Analyzer<'_> {
             if arguments.is_empty() { clauses.clone() } else { without_nulls(clauses, &value) };
         unordered.order.clear();
         let like = value.ty.clone();
-        if arguments.is_empty()
-            && (self.has_element_keys(&like) || (like.is_array() && self.is_postgresql()))
-        {
+        if arguments.is_empty() && (self.has_element_keys(&like) || like.is_array()) {
             let all = self.library_aggregate(
                 "array_agg",
                 vec![value],
@@ -527,10 +525,7 @@ impl Analyzer<'_> {
         }
         match arguments.pop() {
             Some(delimiter) => self.implementation("array_to_string", vec![sorted, delimiter]),
-            None => {
-                sorted.ty.reach = if like.oid() == pg::NAME { like.reach } else { Reach::Nowhere };
-                Ok(sorted)
-            }
+            None => Ok(sorted),
         }
     }
 
@@ -587,18 +582,16 @@ impl Analyzer<'_> {
         match (name, arguments.as_slice()) {
             ("mode", [])
                 if value.ty.oid() == pg::INTERVAL
-                    || (self.is_postgresql()
-                        && (self.has_element_keys(&value.ty)
-                            || value.ty.is_free()
-                            || !key.is_ascending)) =>
+                    || self.has_element_keys(&value.ty)
+                    || value.ty.is_free()
+                    || !key.is_ascending =>
             {
                 self.most_frequent(&key, &plain)
             }
             ("mode", []) => self.aggregate(name, vec![value], &plain),
             ("percentile_disc", [share])
                 if self.has_element_keys(&value.ty)
-                    && !matches!(value.ty.oid(), pg::INTERVAL | pg::BPCHAR)
-                    && self.is_postgresql() =>
+                    && !matches!(value.ty.oid(), pg::INTERVAL | pg::BPCHAR) =>
             {
                 self.keyed_percentile(share, key, &plain)
             }

@@ -33,14 +33,6 @@ impl Family {
     }
 }
 
-pub(super) fn is_aggregate(name: &str) -> bool {
-    timelines::is_aggregate(name)
-        || signals::is_aggregate(name)
-        || toolkit::is_aggregate(name)
-        || geography::is_aggregate(name)
-        || influx3::is_aggregate(name)
-}
-
 /// Returns whether an analytic function has a name.
 pub fn has_function(name: &str) -> bool {
     Family::of(name).is_some()
@@ -62,7 +54,7 @@ impl Analyzer<'_> {
         match Family::of(name) {
             Some(Family::Timelines) => self.timeline_call(name, given, clauses),
             Some(Family::Signals) => self.signal_call(name, given, clauses),
-            // These two leave some calls to the released function of the same name.
+            // These two leave some calls to an older function of the same name.
             Some(Family::Toolkit) => self.toolkit_call(name, given, clauses),
             Some(Family::Geography) => self.geography_call(name, given, clauses),
             Some(Family::Influx3) => self.influx3_call(name, given, clauses).map(Some),

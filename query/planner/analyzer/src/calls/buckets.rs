@@ -227,7 +227,7 @@ impl Analyzer<'_> {
             None if self.follows_timescale() => {
                 (strict_in(strict_in(width, origin.as_ref())?, offset.as_ref())?, lit("UTC"))
             }
-            // Released versions take a constant that is NULL for no zone.
+            // Here a constant that is NULL means no zone.
             Some(zone)
                 if !self.follows_timescale()
                     && !zone.any_column_refs()

@@ -1,6 +1,5 @@
 //! What a function of SQL is: an implementation under another name, an expression in SQL, or a few lines of code.
 
-use bigdecimal::{RoundingMode, ToPrimitive};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::arrays::WITHOUT;
@@ -13,7 +12,7 @@ use expressions::rules::timestamps::INSTANT_OF;
 use expressions::walk::Walk;
 use model::sqlstate::WRONG_OBJECT_TYPE;
 use model::user_type::UserType;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -23,11 +22,11 @@ use super::implementations::unfit;
 use super::postgresql::check_constants;
 use crate::analyzer::Analyzer;
 use crate::errors::refuse;
-use crate::expr::Choice;
 use crate::expr::casts::is_half;
 use crate::expr::numerics::{free_call, freed};
 use crate::expr::records::populates;
-use crate::typed::{Origin, Typed};
+use crate::expr::{Choice, has_document_order};
+use crate::typed::Typed;
 
 /// How many calls of `coalesce` within each other may double their arguments.
 const COPYING_COALESCES_MAX: usize = 4;
@@ -57,7 +56,7 @@ const RENAMED: [(&str, usize, &str); 20] = [
 ];
 
 /// A function with so many arguments, as an expression of them (`templates`).
-const EXPRESSIONS: [(&str, usize, &str); 23] = [
+const EXPRESSIONS: [(&str, usize, &str); 21] = [
     ("array_dims", 1, "CASE WHEN own.cardinality($1) > 0 THEN concat('[1:', array_to_string(own.array_dims($1), '][1:'), ']') END"),
     ("array_length", 1, "own.array_length($1)::integer"),
     ("array_length", 2, "nullif(own.array_length($1, CASE WHEN own.array_length($1) > 0 THEN $2::bigint END), 0)::integer"),
@@ -68,7 +67,6 @@ const EXPRESSIONS: [(&str, usize, &str); 23] = [
     ("cardinality", 1, "own.cardinality($1)::integer"),
     ("current_timestamp", 1, "now()"),
     ("date", 1, "$1::date"),
-    ("date_trunc", 3, "timezone($3, date_trunc($1, timezone($3, $2)))"),
     ("isfinite", 1, "$1 = $1"),
     ("localtime", 0, "now()::timestamp::time"),
     ("localtime", 1, "now()::timestamp::time"),
@@ -78,7 +76,6 @@ const EXPRESSIONS: [(&str, usize, &str); 23] = [
     // Here `+02` is east of Greenwich; for `timezone` it is west.
     ("make_timestamptz", 7, "timezone((CASE WHEN $7 ~ '^[-+]' THEN translate($7, '+-', '-+') ELSE $7 END)::text, make_timestamp($1, $2, $3, $4, $5, $6))"),
     ("to_timestamp", 2, "__wall_by_pattern($1, $2)::timestamptz"),
-    ("trim_array", 2, "array_slice($1, 1, own.cardinality($1)::bigint - $2)"),
     ("pg_current_wal_lsn", 0, "(SELECT lsn::pg_lsn FROM pg_catalog.pg_current_wal_lsn)"),
     ("pg_wal_lsn_diff", 2, "(('x' || lpad(split_part($1::text, '/', 1), 8, '0') || lpad(split_part($1::text, '/', 2), 8, '0'))::bit(64)::bigint
         - ('x' || lpad(split_part($2::text, '/', 1), 8, '0') || lpad(split_part($2::text, '/', 2), 8, '0'))::bit(64)::bigint)::numeric"),
@@ -103,8 +100,6 @@ const PASSING_ON: [&str; 9] = [
 
 /// The largest array of several dimensions that `array_fill` makes.
 const FILLED_BYTES_MAX: usize = 8 << 20;
-/// The most digits to which a literal is rounded exactly.
-const ROUNDED_DIGITS_MAX: u64 = 80;
 
 /// Returns the name of the implementation of a function.
 pub(super) fn renamed(name: &str, count: usize) -> &str {
@@ -131,7 +126,7 @@ impl Analyzer<'_> {
             written = written.strip_suffix("_tz").unwrap_or(written);
         }
         let name = renamed(written, arguments.len());
-        if self.is_postgresql() {
+        if !self.is_in_template() {
             check_constants(name, &arguments)?;
             self.read_strictly(name, &mut arguments)?;
         }
@@ -168,10 +163,8 @@ impl Analyzer<'_> {
         };
         let written_clauses = [
             (clauses.has_star, format!("{name}(*)")),
-            // One value is distinct, so released versions are right to ignore the word.
-            (clauses.is_distinct && self.is_postgresql(), "DISTINCT".to_owned()),
-            // Nor has it an order.
-            (!clauses.order.is_empty() && self.is_postgresql(), "ORDER BY".to_owned()),
+            (clauses.is_distinct, "DISTINCT".to_owned()),
+            (!clauses.order.is_empty(), "ORDER BY".to_owned()),
             (!clauses.within_group.is_empty(), "WITHIN GROUP".to_owned()),
             (clauses.filter.is_some(), "FILTER".to_owned()),
             (clauses.nulls.is_some(), "IGNORE NULLS or RESPECT NULLS".to_owned()),
@@ -186,11 +179,6 @@ impl Analyzer<'_> {
     }
 
     fn plain(&mut self, name: &str, mut arguments: Vec<Typed>) -> Result<Typed> {
-        if let ("ceil" | "floor" | "trunc", [number]) = (name, arguments.as_mut_slice())
-            && !self.is_postgresql()
-        {
-            self.make_epoch_quotient_exact(number)?;
-        }
         if let Some(value) = self.address_call(name, &arguments)? {
             return Ok(value);
         }
@@ -226,7 +214,7 @@ impl Analyzer<'_> {
             let wider = SqlType::of_form(DataType::Decimal128(digits + 1, scale));
             *number = self.convert(number.clone(), &wider)?;
         }
-        if self.is_postgresql()
+        if !self.is_in_template()
             && let Some(value) = self.as_postgresql(name, &arguments)?
         {
             return Ok(value);
@@ -234,9 +222,7 @@ impl Analyzer<'_> {
         if let Some((.., text)) =
             EXPRESSIONS.iter().find(|known| (known.0, known.1) == (name, arguments.len()))
         {
-            let mut value = self.expand(text, arguments)?;
-            value.ty.reach = Reach::Nowhere;
-            return Ok(value);
+            return self.expand(text, arguments);
         }
         let like =
             arguments.first().filter(|_| PASSING_ON.contains(&name)).map(|first| first.ty.clone());
@@ -264,13 +250,6 @@ impl Analyzer<'_> {
         }
         let all = || arguments.to_vec();
         let value = match (name, arguments) {
-            ("nvl" | "ifnull", [first, second])
-                if !self.is_postgresql()
-                    && !((first.is_null() || first.is_parameter()) && Self::is_narrow(second)) =>
-            {
-                let both = vec![self.read_beside(first, second), self.read_beside(second, first)];
-                self.implementation(name, both)?
-            }
             ("coalesce" | "greatest" | "least" | "nullif" | "nvl" | "ifnull", [_, ..]) => {
                 self.chosen(name, all())?
             }
@@ -278,25 +257,17 @@ impl Analyzer<'_> {
                 self.populated_record(name, [base, document])?
             }
             ("row", _) => self.row(all())?,
-            ("make_array", [_, ..]) => {
-                let mut array = self.array(all())?;
-                array.ty.reach = Reach::Nowhere;
-                array
-            }
+            ("make_array", [_, ..]) => self.array(all())?,
             ("make_map", _) => self.map_of(arguments)?,
             ("map", _)
                 if arguments.len() != 2 || !arguments.iter().all(|one| one.ty.is_array()) =>
             {
                 self.map_of(arguments)?
             }
-            ("mod", [left, right]) => {
-                let mut rest = self.operator(left.clone(), "%", right.clone())?;
-                rest.ty.reach = Reach::Nowhere;
-                rest
-            }
+            ("mod", [left, right]) => self.operator(left.clone(), "%", right.clone())?,
             ("pg_typeof", [value]) => self.type_of(value)?,
             ("substring", [text, pattern]) if pattern.ty.form.is_string() => {
-                let both = vec![text.clone(), self.in_dialect(pattern.clone())?];
+                let both = vec![text.clone(), self.strict_pattern(pattern.clone())?];
                 self.expand("(regexp_match($1, $2))[1]", both)?
             }
             ("array_fill", [value, lengths]) => self.filled(value, lengths)?,
@@ -313,11 +284,6 @@ impl Analyzer<'_> {
             ("round", [number]) if number.ty.base != pg::NUMERIC && is_half(&number.expr) => {
                 let double = cast(number.expr.clone(), number.ty.form.clone());
                 self.implementation(name, vec![Typed::new(double, number.ty.clone())])?
-            }
-            ("round", [number, digits])
-                if number.ty.base == pg::NUMERIC && number.ty.form == DataType::Float64 =>
-            {
-                return Ok(Self::rounded_exactly(number, digits));
             }
             _ => {
                 return self
@@ -384,7 +350,7 @@ impl Analyzer<'_> {
             ("encode", Some("base64")) => {
                 let line = self.implementation(name, vec![value, Typed::literal("base64pad")])?;
                 let wrapped = r"regexp_replace($1, '[^=]{76}', '\&' || chr(10), 'g')";
-                if self.is_postgresql() { self.expand(wrapped, vec![line])? } else { line }
+                self.expand(wrapped, vec![line])?
             }
             ("decode", Some("escape")) => self.convert(value, &self.usual(pg::BYTEA))?,
             ("decode", Some("base64")) if value.ty.form.is_string() => {
@@ -396,28 +362,9 @@ impl Analyzer<'_> {
         Ok(Some(coded))
     }
 
-    /// Rounds a literal. The double nearest to 1.005 is below it, and would be rounded down.
-    fn rounded_exactly(number: &Typed, digits: &Typed) -> Option<Typed> {
-        let (Origin::Number(number), Origin::Number(digits)) = (&number.origin, &digits.origin)
-        else {
-            return None;
-        };
-        let digits = digits
-            .to_i64()
-            .filter(|whole| digits.is_integer() && whole.unsigned_abs() <= ROUNDED_DIGITS_MAX)?;
-        Some(Self::exact_double(number.with_scale_round(digits, RoundingMode::HalfUp)))
-    }
-
-    /// Gives an untyped value the type of another, unless that is a text or cannot read it.
-    fn read_beside(&mut self, value: &Typed, other: &Typed) -> Typed {
-        let is_read = value.ty.is_unknown() && !other.ty.is_unknown() && !other.ty.form.is_string();
-        let read = is_read.then(|| self.convert(value.clone(), &other.ty).ok()).flatten();
-        read.unwrap_or_else(|| value.clone())
-    }
-
     /// `coalesce` and the other functions that return one of their arguments.
     fn chosen(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
-        if let ("nullif", [value, other], true) = (name, arguments.as_slice(), self.is_postgresql())
+        if let ("nullif", [value, other]) = (name, arguments.as_slice())
             && let Some(value) = self.null_if_mixed(value, other)?
         {
             return Ok(value);
@@ -439,10 +386,7 @@ impl Analyzer<'_> {
         }
         let first = arguments[0].ty.clone();
         let construct = name.to_uppercase();
-        let (arguments, mut ty) = self.unify(arguments, Choice::List(&construct))?;
-        if ty.is_json() && !matches!(name, "coalesce" | "nullif") {
-            ty.reach = Reach::Nowhere;
-        }
+        let (arguments, ty) = self.unify(arguments, Choice::List(&construct))?;
         if ty.labels.is_some() && !ty.is_array() && matches!(name, "greatest" | "least") {
             let rank = |argument| Ok(Typed::of_form(self.sort_key(argument)?, DataType::Int32));
             let ranks = arguments.into_iter().map(rank).collect::<Result<_>>()?;
@@ -459,7 +403,7 @@ impl Analyzer<'_> {
         {
             return free_call(name, arguments);
         }
-        if self.is_postgresql()
+        if !self.is_in_template()
             && ty.form.is_floating()
             && let Some(choice) = FloatOperation::choice(name, arguments.len())
         {
@@ -472,7 +416,7 @@ impl Analyzer<'_> {
         let arguments =
             if name == "coalesce" { self.tested_once(arguments, &ty)? } else { arguments };
         let value = self.implementation(name, arguments)?;
-        if name == "nullif" && self.is_postgresql() {
+        if name == "nullif" {
             // It has the type that `=` gives its left operand.
             let resolved = typing::resolve_operator("=", &[first.oid(), ty.oid()]);
             if let Some(left) = resolved.ok().filter(|_| !ty.is_array()) {
@@ -499,7 +443,7 @@ impl Analyzer<'_> {
     fn chosen_by_key(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
         let first = &arguments[0];
         if !(first.ty.oid() == pg::INTERVAL
-            || self.has_document_order(first)
+            || has_document_order(first)
             || self.has_blanks(&first.ty)
             || self.has_nested_keys(&first.ty))
         {
@@ -532,7 +476,7 @@ impl Analyzer<'_> {
                 && !argument.is_null()
                 && !argument.is_parameter()
         };
-        if let Some(at) = arguments.iter().position(is_known).filter(|_| self.is_postgresql()) {
+        if let Some(at) = arguments.iter().position(is_known) {
             let is_constant = |one: &Typed| {
                 one.expr
                     .exists(|part| {
@@ -559,8 +503,7 @@ impl Analyzer<'_> {
         };
         let first =
             arguments.iter().position(|argument| is_null_by_chance(&argument.expr)).filter(|at| {
-                self.is_postgresql()
-                    && !arguments[*at..].iter().any(|one| one.expr.exists(waits).unwrap_or(true))
+                !arguments[*at..].iter().any(|one| one.expr.exists(waits).unwrap_or(true))
             });
         if let Some(at) = first.or(last).filter(|at| {
             at + 1 < arguments.len() && !may_be_copied(&arguments[*at].expr) && !ty.form.is_nested()
@@ -599,9 +542,6 @@ impl Analyzer<'_> {
 
     /// `pg_typeof`: the type that a client would be told.
     fn type_of(&mut self, value: &Typed) -> Result<Typed> {
-        if !self.is_postgresql() && value.ty.extension_type().is_none() {
-            return self.implementation("pg_typeof", vec![Self::narrowed(value.clone())]);
-        }
         let composite = self.composite_of(&value.ty);
         let bare = composite.as_ref().map_or(value.ty.element().name(), |own| own.name.clone());
         let name = quoted_ident(&bare) + if value.ty.is_array() { "[]" } else { "" };

@@ -2,7 +2,6 @@
 
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
-use typing::Dialect;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 use values::time_zone::{Zone, abbreviated};
@@ -49,18 +48,13 @@ impl Analyzer<'_> {
             return self.operator(left.clone(), symbol, right.clone()).map(Some);
         }
         let types: Vec<i32> = arguments.iter().map(|one| one.ty.oid()).collect();
-        let is_pattern = |value: &Typed| {
-            value.is_parameter()
-                || self.is_postgresql()
-                || value.text().is_some_and(|text| text.trim().parse::<i64>().is_err())
-        };
         let text = match (name, types.as_slice()) {
             ("enum_first" | "enum_last" | "enum_range", _) => {
                 return self.of_enum(name, arguments).map(Some);
             }
 
             _ if let Some(text) = self.of_bytea(name, &types) => text,
-            ("substring", [_, pg::TEXT, pg::TEXT]) if is_pattern(&arguments[1]) => {
+            ("substring", [_, pg::TEXT, pg::TEXT]) => {
                 "(regexp_match($1, __regex_of_part($2, $3)))[1]"
             }
             ("timezone", [pg::INTERVAL, pg::TIMESTAMPTZ]) => "timezone('UTC', $2) + $1",
@@ -71,10 +65,8 @@ impl Analyzer<'_> {
             ("booland_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer = 2",
             ("boolor_statefunc", [pg::BOOL, pg::BOOL]) => "$1::integer + $2::integer > 0",
             ("timestamp", [pg::DATE, pg::TIME]) => "$1 + $2",
-            // Released versions take months from a column that the optimizer finds to be constant.
             ("date_bin", [pg::INTERVAL, _, _])
-                if self.is_postgresql()
-                    && [0, 2].iter().any(|at| arguments[*at].expr.any_column_refs()) =>
+                if [0, 2].iter().any(|at| arguments[*at].expr.any_column_refs()) =>
             {
                 return self.bin_by_row(arguments).map(Some);
             }
@@ -87,7 +79,7 @@ impl Analyzer<'_> {
                 WITH_OFFSET
             }
             ("clock_timestamp", []) if self.reads_clock() => "__clock_timestamp()::timestamptz",
-            // Released versions give a time without its zone.
+            // Other tenants get a time without its zone.
             ("current_time", []) if self.catalog.is_postgres_mode() => "now()::timetz",
             ("timeofday", []) => {
                 "to_char(__clock_timestamp()::timestamptz, 'Dy Mon DD HH24:MI:SS.US YYYY TZ')"
@@ -102,16 +94,16 @@ impl Analyzer<'_> {
             ("pg_sleep_until", [pg::TIMESTAMPTZ]) => {
                 "pg_sleep(extract(epoch FROM $1 - __clock_timestamp()))"
             }
-            ("pg_size_pretty", [pg::NUMERIC]) if self.is_postgresql() => SIZE_PRETTY,
-            ("array_to_json" | "row_to_json", [_, pg::BOOL]) if self.is_postgresql() => {
+            ("pg_size_pretty", [pg::NUMERIC]) => SIZE_PRETTY,
+            ("array_to_json" | "row_to_json", [_, pg::BOOL]) => {
                 let both =
                     vec![self.function(name, vec![arguments[0].clone()])?, arguments[1].clone()];
                 return self
                     .expand("CASE $2 WHEN true THEN __json_lines($1) WHEN false THEN $1 END", both)
                     .map(Some);
             }
-            ("to_number", [_, _]) if self.is_postgresql() => "__number_by_pattern($1, $2)",
-            ("trim_array", [_, _]) if self.is_postgresql() => {
+            ("to_number", [_, _]) => "__number_by_pattern($1, $2)",
+            ("trim_array", [_, _]) => {
                 "array_slice($1, 1, __kept_elements(coalesce(array_length($1, 1), 0 * cardinality($1)), $2))"
             }
             _ => return Ok(None),
@@ -122,13 +114,9 @@ impl Analyzer<'_> {
     /// Returns whether `clock_timestamp()` advances. As a bound of a series table's time it must
     /// stand still, for storage, downsampled rows and gap filling.
     fn reads_clock(&self) -> bool {
-        let may_be_bound = self
-            .context
-            .levels
-            .last()
-            .is_some_and(|level| level.clause == Clause::Where && self.reads_series);
-        !may_be_bound
-            && (self.is_postgresql() || self.catalog.session_dialect() == Dialect::Postgresql)
+        let is_in_where =
+            self.context.levels.last().is_some_and(|level| level.clause == Clause::Where);
+        !(is_in_where && self.reads_series)
     }
 
     /// Returns the definition of a function of `bytea`.
@@ -136,10 +124,8 @@ impl Analyzer<'_> {
         Some(match (name, types) {
             ("substr" | "substring", [pg::BYTEA, _]) => "__bytes_part($1, $2)",
             ("substr" | "substring", [pg::BYTEA, _, _]) => "__bytes_part($1, $2, $3)",
-            ("length" | "octet_length", [pg::BYTEA]) if self.is_postgresql() => {
-                "__bytes_length($1)"
-            }
-            ("bit_length", [pg::BYTEA]) if self.is_postgresql() => "__bytes_length($1) * 8",
+            ("length" | "octet_length", [pg::BYTEA]) => "__bytes_length($1)",
+            ("bit_length", [pg::BYTEA]) => "__bytes_length($1) * 8",
             ("int2send", [pg::INT2]) => "decode(lpad(to_hex($1::bigint & 65535), 4, '0'), 'hex')",
             ("int4send", [pg::INT4]) => "substr(int8send($1::bigint), 5)",
             ("int8send", [pg::INT8]) => "decode(lpad(to_hex($1), 16, '0'), 'hex')",
@@ -170,10 +156,10 @@ impl Analyzer<'_> {
         Ok(Typed::new(cast(ns.expr, ty.form.clone()), ty))
     }
 
-    /// `AT TIME ZONE 'PST'`. For released versions, `CET` is the zone with its summer time.
+    /// `AT TIME ZONE 'PST'`. In a template, `CET` is the zone with its summer time.
     fn at_abbreviation(&mut self, zone: &Typed, time: &Typed) -> Result<Option<Typed>> {
         let name = zone.text().filter(|name| {
-            !zone.is_parameter() && (self.is_postgresql() || Zone::named(name).is_none())
+            !zone.is_parameter() && (!self.is_in_template() || Zone::named(name).is_none())
         });
         let Some(east) = name.and_then(abbreviated).filter(|east| east.starts_with(['+', '-']))
         else {

@@ -3,7 +3,6 @@
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::Expr;
-use datafusion::sql::sqlparser::ast;
 use expressions::functions::json;
 use expressions::functions::keys::{ByKey, document_form};
 use typing::SqlType;
@@ -39,28 +38,15 @@ pub(super) const AGGREGATES: [(&str, usize, &str); 4] = [
 ];
 
 impl Analyzer<'_> {
-    /// Returns the whole row of a table as an argument of a function.
-    pub(super) fn row_argument(&mut self, called: &str, name: &[ast::Ident]) -> Result<Typed> {
-        let makes_json =
-            MAKERS.contains(&called) || AGGREGATES.iter().any(|(name, ..)| *name == called);
-        // Only the dialect `postgresql` knows the types of fields later.
-        if makes_json && !self.is_postgresql() {
-            return self.whole_row_with(name, Self::as_document_value);
-        }
-        self.whole_row(name)
-    }
-
-    /// Adds to the arguments of a function of a JSON path what it needs of the dialect and of the session.
+    /// Adds to the arguments of a function of a JSON path what it needs of the session.
     pub(crate) fn add_path_options(&self, name: &str, arguments: &mut Vec<Typed>) -> Result<()> {
         if !(2..=4).contains(&arguments.len()) {
             return Err(unfit(name));
         }
         let zone = name.ends_with("_tz").then(|| Typed::literal(self.zone.name()));
-        if self.is_postgresql() || zone.is_some() {
-            let prefix = if self.is_postgresql() { values::regex::STRICT } else { "" };
-            let usual = [Typed::literal("{}"), Typed::literal(false), Typed::literal(prefix)];
-            arguments.extend(usual.into_iter().skip(arguments.len() - 2).chain(zone));
-        }
+        let usual =
+            [Typed::literal("{}"), Typed::literal(false), Typed::literal(values::regex::STRICT)];
+        arguments.extend(usual.into_iter().skip(arguments.len() - 2).chain(zone));
         Ok(())
     }
 
@@ -85,7 +71,7 @@ impl Analyzer<'_> {
     /// As a key, a boolean or a timestamp is spelled as it is as a value.
     fn as_document_key(&mut self, key: Typed) -> Result<Typed> {
         match key.ty.oid() {
-            pg::BOOL | pg::TIMESTAMP | pg::TIMESTAMPTZ if self.is_postgresql() => {
+            pg::BOOL | pg::TIMESTAMP | pg::TIMESTAMPTZ => {
                 self.expand("btrim(to_json($1)::text, '\"')::text", vec![key])
             }
             _ => self.as_document_value(key),
@@ -98,8 +84,7 @@ impl Analyzer<'_> {
         }
         let mut value = self.with_object_texts(value)?;
         let text = self.usual(pg::TEXT);
-        if self.is_postgresql()
-            && self.zone.interval_style() != IntervalStyle::Postgres
+        if self.zone.interval_style() != IntervalStyle::Postgres
             && let Some(styled) = replaced(&value.ty.element(), &[pg::INTERVAL], &text)
         {
             value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
@@ -109,15 +94,14 @@ impl Analyzer<'_> {
         {
             value = self.each_element(value, &|own, one| own.convert(one, &styled))?;
         }
-        let without_hstores = replaced(&value.ty.element(), &[pg::HSTORE], &self.usual(pg::JSON));
-        if let Some(nested) = &without_hstores {
-            value = self.each_element(value, &|own, one| own.convert(one, nested))?;
+        if let Some(nested) = replaced(&value.ty.element(), &[pg::HSTORE], &self.usual(pg::JSON)) {
+            value = self.each_element(value, &|own, one| own.convert(one, &nested))?;
         }
         let marked =
             replaced(&value.ty, &[pg::JSON, pg::JSONB], &SqlType::of_form(document_form()));
         let mut marked = marked.unwrap_or_else(|| value.ty.clone());
         marked.form = with_own_names(&marked.form);
-        if (self.is_postgresql() || without_hstores.is_some()) && marked.form != value.ty.form {
+        if marked.form != value.ty.form {
             let like = Typed::null_of(marked)?;
             return Ok(Typed::new(ByKey::Documents.call(vec![value.expr, like.expr]), like.ty));
         }
@@ -170,26 +154,18 @@ impl Analyzer<'_> {
             .ok_or_else(|| unfit(name))?;
         let mut arrays = Vec::new();
         for argument in arguments {
-            if clauses.is_distinct && self.is_postgresql() {
+            if clauses.is_distinct {
                 let all = self.aggregate("array_agg", vec![argument], clauses)?;
                 arrays.push(self.as_document_value(all)?);
                 continue;
             }
-            let (mut clauses, plain) = (clauses.clone(), argument.expr.clone());
             let is_key = arrays.is_empty() && name.ends_with("_object_agg");
             let marked = if is_key {
                 self.as_document_key(argument)?
             } else {
                 self.as_document_value(argument)?
             };
-            if clauses.is_distinct {
-                clauses
-                    .order
-                    .iter_mut()
-                    .filter(|key| key.value.expr == plain)
-                    .for_each(|key| key.value = marked.clone());
-            }
-            arrays.push(self.aggregate("array_agg", vec![marked], &clauses)?);
+            arrays.push(self.aggregate("array_agg", vec![marked], clauses)?);
         }
         self.implementation(document, arrays)
     }
@@ -212,7 +188,7 @@ fn replaced(ty: &SqlType, others: &[i32], by: &SqlType) -> Option<SqlType> {
     has_any.then(|| record_type(fields))
 }
 
-/// Marks the fields that are called `c0`, as the first of `ROW(…)` is in the dialect `cnosdb`.
+/// Marks the fields that are called `c0`, which would be taken for the unnamed first one of `struct(…)`.
 fn with_own_names(form: &DataType) -> DataType {
     let marked = |field: &Field| {
         let mut field = field.clone().with_data_type(with_own_names(field.data_type()));

@@ -1,11 +1,13 @@
-//! Aggregates of floats in the dialect `postgresql`: overflow is an error, and NaN is above all numbers.
+//! Aggregates of floats: overflow is an error, and NaN is above all numbers.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use expressions::functions::float_checks::{ADDED, SQUARED, TOTAL};
 use values::error::Result;
 
-use super::Clauses;
+use super::definitions::renamed;
+use super::implementations::unfit;
+use super::{Arguments, Clauses};
 use crate::analyzer::Analyzer;
 use crate::typed::Typed;
 
@@ -13,7 +15,37 @@ use crate::typed::Typed;
 const ADDING: [&str; 7] =
     ["avg", "stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp"];
 
+fn is_of_pairs(name: &str) -> bool {
+    ["corr", "covar_", "regr_"].iter().any(|start| name.starts_with(start))
+}
+
+/// Returns the aggregate that a name such as `cnosdb.avg` means.
+pub(super) fn unchecked_name(called: &str) -> Option<&str> {
+    let own = renamed(called.strip_prefix("cnosdb.")?, 1);
+    (is_of_pairs(own) || ADDING.contains(&own)).then_some(own)
+}
+
 impl Analyzer<'_> {
+    /// Calls an aggregate with the types of its implementation, and without checks. An upgraded view
+    /// needs that, because its sealed windows hold the states of exactly this call.
+    pub(super) fn unchecked_aggregate(
+        &mut self,
+        name: &str,
+        given: Arguments,
+        clauses: &Clauses,
+    ) -> Result<Typed> {
+        if clauses.has_star || !clauses.within_group.is_empty() {
+            return Err(unfit(name));
+        }
+        let arguments = self.positional(name, given, clauses)?;
+        if arguments.iter().any(|one| one.ty.is_free())
+            && let Some(value) = self.numeric_aggregate(name, &arguments, clauses)?
+        {
+            return Ok(value);
+        }
+        self.library_aggregate(name, arguments, clauses)
+    }
+
     /// Calls an aggregate, and checks its result if that is a double.
     pub(super) fn checked_aggregate(
         &mut self,
@@ -21,8 +53,8 @@ impl Analyzer<'_> {
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        let is_of_pairs = ["corr", "covar_", "regr_"].iter().any(|start| name.starts_with(start));
-        if !self.is_postgresql() || !(is_of_pairs || ADDING.contains(&name)) {
+        let is_of_pairs = is_of_pairs(name);
+        if !(is_of_pairs || ADDING.contains(&name)) {
             return self.library_aggregate(name, arguments, clauses);
         }
         let mut has_extremes = false;
@@ -80,7 +112,7 @@ impl Analyzer<'_> {
 
     /// Removes the sign of a NaN, by which Arrow would sort it below all numbers.
     pub(super) fn with_one_nan(&self, value: Typed) -> Result<Typed> {
-        if !self.is_postgresql() || value.ty.form != DataType::Float64 {
+        if value.ty.form != DataType::Float64 {
             return Ok(value);
         }
         self.implementation(TOTAL, vec![value, Typed::null(), Typed::null()])

@@ -52,7 +52,7 @@ impl Analyzer<'_> {
         use ast::WindowFrameBound as Bound;
         let ([key], ast::WindowFrameUnits::Range) = (keys, written.units) else { return Ok(None) };
         let (ty, double) = (&key.value.ty, self.usual(pg::FLOAT8));
-        if !(ty.is_free() || (self.is_postgresql() && ty.is_number() && !ty.form.is_integer())) {
+        if !(ty.is_free() || (ty.is_number() && !ty.form.is_integer())) {
             return Ok(None);
         }
         let bounds =

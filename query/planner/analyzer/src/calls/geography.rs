@@ -1,6 +1,6 @@
 //! Calls of the functions of PostGIS, `earthdistance`, `ltree` and `hstore`.
 //!
-//! Some of these names are released functions of well-known texts. The types of the arguments tell
+//! Some of these names are also functions of well-known texts. The types of the arguments tell
 //! which is meant. Only where they cannot does the extension `postgis` decide.
 
 use datafusion::logical_expr::Expr;
@@ -25,7 +25,7 @@ const FEATURE_DECIMALS: i64 = 9;
 const ONE_PAIR: &str =
     "CASE WHEN $1::text IS NOT NULL THEN hstore(ARRAY[coalesce($1::text, ''), $2::text]) END";
 
-pub(super) fn is_aggregate(name: &str) -> bool {
+fn is_aggregate(name: &str) -> bool {
     matches!(name, "st_makeline" | "st_collect" | "st_extent")
 }
 
@@ -91,7 +91,7 @@ impl Analyzer<'_> {
         given: &Arguments,
         clauses: &Clauses,
     ) -> Result<Option<Typed>> {
-        if self.is_released_call(name, given) {
+        if self.is_call_of_texts(name, given) {
             return Ok(None);
         }
         let mut arguments = given.values.clone();
@@ -149,7 +149,7 @@ impl Analyzer<'_> {
         let wanted = options.first().map_or(Some(""), Typed::text);
         let column = row.ty.record_fields().into_iter().flatten().find(|(name, ty)| match wanted {
             Some("") => ty.is(GEOMETRY) || ty.is(GEOGRAPHY),
-            // In the dialect `cnosdb`, the shapes of a row are strings.
+            // A column of well-known texts may be named too.
             _ => wanted == Some(name.as_str()) && ty.form.is_string(),
         });
         let (column, _) = column.ok_or_else(|| {
@@ -182,7 +182,7 @@ impl Analyzer<'_> {
         Ok(result.with_type(self.usual(function.returns())))
     }
 
-    fn is_released_call(&self, name: &str, Arguments { values, named }: &Arguments) -> bool {
+    fn is_call_of_texts(&self, name: &str, Arguments { values, named }: &Arguments) -> bool {
         let is_constructor = name.starts_with("st_geomfrom");
         let is_new = !self.state.scalar_functions().contains_key(name)
             || !named.is_empty()

@@ -9,7 +9,7 @@ use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_
 use datafusion::logical_expr::{Cast, Expr, ReturnFieldArgs, ScalarUDF};
 use expressions::rules::opaque_casts::hidden;
 use model::sqlstate::{STATEMENT_TOO_COMPLEX, UNDEFINED_FUNCTION};
-use typing::{Dialect, Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::numeric::arrays::{can_cast, has_free};
 use values::types::ARROW_NAME_BYTES_MAX;
@@ -65,10 +65,7 @@ fn fit_as_given(
     function: &impl UDFCoercionExt,
     arguments: Vec<Typed>,
 ) -> Result<(Vec<Expr>, Vec<FieldRef>)> {
-    let field = |argument: &Typed| match argument.ty.reach {
-        Reach::Stored => argument.ty.field("", Dialect::Cnosdb),
-        _ => argument.ty.clone().with_reach(Reach::Nowhere).field("", Dialect::Cnosdb),
-    };
+    let field = |argument: &Typed| argument.ty.told_field("");
     let fields: Vec<FieldRef> = arguments.iter().map(field).map(Arc::new).collect();
     let wanted = fields_with_udf(&fields, function).map_err(|error| {
         // Asked directly, a function of our own says how it is called.
@@ -93,10 +90,7 @@ impl Analyzer<'_> {
     /// Calls a scalar function by its name in the registry.
     pub(crate) fn implementation(&self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
         let function = self.state.scalar_functions().get(name).ok_or_else(|| unfit(name))?;
-        let checked = self
-            .is_postgresql()
-            .then(|| expressions::functions::checked_domain(function))
-            .flatten();
+        let checked = expressions::functions::checked_domain(function);
         self.scalar(checked.as_ref().unwrap_or(function), arguments)
     }
 
@@ -145,14 +139,10 @@ impl Analyzer<'_> {
         {
             (result.ty.base, result.ty.labels) = (like.base, like.labels);
             result.ty.detail = like.detail;
-            if like.form.is_nested() && !result.ty.is_array() {
-                result.ty.reach = argument.reach;
-            }
         }
         if own.base == typing::RECORD {
             result.ty.fields = like.fields;
         }
-        result.ty.is_sum = argument.is_sum && result.ty.form == argument.form;
         result
     }
 }

@@ -32,7 +32,7 @@ const START: &str =
     AND ($3 > INTERVAL '1 hour' OR timezone($1, $2) > $4)
     THEN timezone($1, $2 - INTERVAL '3 hours') + INTERVAL '3 hours' ELSE timezone($1, $2) END";
 
-pub(super) fn is_aggregate(name: &str) -> bool {
+fn is_aggregate(name: &str) -> bool {
     SELECTORS.contains(&name)
 }
 

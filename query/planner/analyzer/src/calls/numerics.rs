@@ -15,8 +15,6 @@ use crate::expr::numerics::{digits, fixed, free_call, freed, is_exact};
 use crate::expr::plain_cast;
 use crate::typed::Typed;
 
-/// Functions that no released version has, and that are computed alike in both dialects.
-const ALWAYS_FREE: [&str; 3] = ["min_scale", "scale", "trim_scale"];
 /// Functions that look for their second argument among the elements of the first.
 const SEARCHING: [&str; 4] = [
     "array_position",
@@ -33,10 +31,7 @@ impl Analyzer<'_> {
     /// Computes a scalar function of numerics; `None` if the usual implementation does.
     pub(super) fn of_numerics(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
         let name = if name == "pow" { "power" } else { name };
-        let applies = self.is_postgresql()
-            || ALWAYS_FREE.contains(&name)
-            || arguments.iter().any(|one| one.ty.is_free());
-        if !applies || expressions::numeric::function(name).is_none() {
+        if expressions::numeric::function(name).is_none() {
             return Ok(None);
         }
         let types: Vec<i32> = arguments.iter().map(|one| one.ty.oid()).collect();
@@ -81,9 +76,7 @@ impl Analyzer<'_> {
             one.ty.base == pg::NUMERIC && one.ty.element().form != values[0].ty.element().form
         };
         if !values.iter().all(|one| is_exact(&one.ty) || one.is_null())
-            || !values
-                .iter()
-                .any(|one| has_free(&one.ty.form) || (self.is_postgresql() && differ(one)))
+            || !values.iter().any(|one| has_free(&one.ty.form) || differ(one))
         {
             return;
         }
@@ -139,13 +132,11 @@ impl Analyzer<'_> {
         {
             return self.of_distinct_spans(name, value, clauses).map(Some);
         }
-        if !(value.ty.is_free()
-            || (self.is_postgresql() && value.ty.is_number() && is_exact(&value.ty)))
-        {
+        if !(value.ty.is_free() || (value.ty.is_number() && is_exact(&value.ty))) {
             return Ok(None);
         }
         let unordered = Clauses { order: Vec::new(), ..clauses.clone() };
-        // The 28 digits of a `numeric` of the dialect `cnosdb` are no declared size.
+        // The 28 digits of the usual fixed form are no declared size.
         let is_short = digits(&value.ty.form).is_some_and(|(whole, scale)| {
             (whole, scale) == (28, 10) || fixed(whole + SUM_DIGITS, scale).is_some()
         });

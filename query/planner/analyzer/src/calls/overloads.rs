@@ -1,19 +1,19 @@
 //! Chooses the types of a call's arguments and of its result.
 //!
-//! PostgreSQL's signatures are asked first. In the dialect `postgresql` the arguments and the result get the types that
-//! they declare. In `cnosdb` only quoted literals do, and the implementation's own signature decides the rest. In both, a
-//! call that fails one way is tried the other way.
+//! PostgreSQL's signatures are asked first, and the arguments and the result get the types that they declare. In a
+//! template only quoted literals do, and the implementation's own signature decides the rest. A call that fails one
+//! way is tried the other way.
 
 use datafusion::arrow::datatypes::DataType;
 use model::sqlstate::{AMBIGUOUS_FUNCTION, UNDEFINED_FUNCTION};
-use typing::{ANY, Reach, Resolved, SqlType, Unresolved, has_function, resolve_function};
+use typing::{ANY, Resolved, SqlType, Unresolved, has_function, resolve_function};
 use values::error::{Error, Result, nearest};
 use values::named::reads_otherwise;
 use values::pg_type as pg;
 
 use super::Clauses;
 use crate::analyzer::Analyzer;
-use crate::typed::{COUNTING, Origin, Typed};
+use crate::typed::Typed;
 
 /// Which arguments get the types of PostgreSQL's signature.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,12 +55,6 @@ impl Analyzer<'_> {
         if let Some(value) = self.vector_call(name, &arguments)? {
             return Ok(value);
         }
-        if let ("lag" | "lead", Some(value), false) =
-            (name, arguments.first_mut(), self.is_postgresql())
-            && value.is_quoted()
-        {
-            *value = self.text_of(value.clone())?;
-        }
         if let ("lag" | "lead", [value, offset, otherwise]) = (name, arguments.as_slice())
             && clauses.window.is_some()
             && !super::by_row::varies(offset)
@@ -85,21 +79,15 @@ impl Analyzer<'_> {
         {
             return Ok(value);
         }
-        let has_literals = arguments.iter().any(|argument| argument.is_quoted());
         let attempts: &[Attempt] = match &resolved {
             Err(Unresolved::Ambiguous)
-                if self.is_postgresql() && !arguments.iter().any(Typed::is_parameter) =>
+                if !self.is_in_template() && !arguments.iter().any(Typed::is_parameter) =>
             {
                 &[]
             }
             Err(_) => &[Attempt::None],
-            Ok(_) if self.is_postgresql() => &[Attempt::All, Attempt::None],
-            // Released versions bin a quoted time as one without a zone.
-            Ok(_) if name == "date_bin" && types[1..].iter().all(SqlType::is_unknown) => {
-                &[Attempt::None, Attempt::All]
-            }
-            Ok(_) if has_literals => &[Attempt::Literals, Attempt::None, Attempt::All],
-            Ok(_) => &[Attempt::None, Attempt::All],
+            Ok(_) if self.is_in_template() => &[Attempt::Literals, Attempt::None, Attempt::All],
+            Ok(_) => &[Attempt::All, Attempt::None],
         };
         let (mut invalid, mut hint) = (None, None);
         for attempt in attempts {
@@ -137,16 +125,9 @@ impl Analyzer<'_> {
 
     /// Returns whether a default may lose digits in the type of the value that it stands for.
     fn would_be_rounded(&self, otherwise: &Typed, value: &Typed) -> bool {
-        let has_fraction =
-            matches!(&otherwise.origin, Origin::Number(number) if !number.is_integer());
-        match self.is_postgresql() {
-            true => {
-                let is_number = otherwise.ty.is_number()
-                    || (otherwise.is_quoted() && value.ty.base == pg::NUMERIC);
-                (is_number || self.may_be_far(otherwise)) && otherwise.ty.form != value.ty.form
-            }
-            false => value.ty.is_free() || (has_fraction && value.ty.form.is_integer()),
-        }
+        let is_number =
+            otherwise.ty.is_number() || (otherwise.is_quoted() && value.ty.base == pg::NUMERIC);
+        (is_number || self.may_be_far(otherwise)) && otherwise.ty.form != value.ty.form
     }
 
     fn fitted(
@@ -171,16 +152,14 @@ impl Analyzer<'_> {
                 Attempt::Literals if value.is_quoted() && !names_object => {
                     self.as_declared(value, declared, &beside)
                 }
-                Attempt::All if !(names_object && self.is_postgresql()) => {
-                    self.as_declared(value, declared, &beside)
-                }
+                Attempt::All if !names_object => self.as_declared(value, declared, &beside),
                 _ => Ok(value),
             }
         };
         arguments.into_iter().zip(&resolved.arguments).map(fit).collect()
     }
 
-    /// Gives a result the type that PostgreSQL declares: in the dialect `cnosdb`, only if it has that form already.
+    /// Gives a result the type that PostgreSQL declares: in a template, only if it has that form already.
     fn result(
         &mut self,
         name: &str,
@@ -188,32 +167,23 @@ impl Analyzer<'_> {
         resolved: Option<&Resolved>,
         arguments: &[SqlType],
     ) -> Result<Typed> {
-        if COUNTING.contains(&name) && value.ty.form.is_integer() && !self.is_postgresql() {
-            (value.ty.base, value.ty.reach) = (pg::INT4, Reach::Written);
-        }
         if value.ty.oid() == pg::TEXT && expressions::functions::json::gives_json(name) {
             value.ty.base = if name.contains("jsonb") { pg::JSONB } else { pg::JSON };
         }
         let declared = resolved.and_then(|resolved| {
             self.declared_type(resolved.returns, &value, &arguments.iter().collect::<Vec<_>>())
         });
-        // Released versions send `inet_client_addr()` as a text, and `max` of a `cidr` keeps its spelling.
-        let is_exact =
-            self.is_postgresql() && (!arguments.is_empty() || self.catalog.is_postgres_mode());
+        // Outside of PostgreSQL mode, `inet_client_addr()` is a text.
+        let is_exact = !arguments.is_empty() || self.catalog.is_postgres_mode();
         let declared = declared.filter(|declared| is_exact || !declared.is_ip());
         if let Some(declared) = declared.filter(|declared| {
             declared.oid() != value.ty.oid() && declared.is_array() == value.ty.is_array()
         }) {
-            if declared.element().form == value.ty.element().form
-                && (value.ty.reach == Reach::Nowhere || self.is_postgresql())
-            {
+            if declared.element().form == value.ty.element().form {
                 (value.ty.base, value.ty.labels) = (declared.base, declared.labels);
-            } else if self.is_postgresql() && !declared.is_object() {
+            } else if !self.is_in_template() && !declared.is_object() {
                 value = self.convert(value.clone(), &declared).unwrap_or(value);
             }
-        }
-        if value.ty.is_json() && name.contains("json") {
-            value.ty.reach = Reach::Written;
         }
         Ok(value)
     }

@@ -1,4 +1,4 @@
-//! Functions whose results differ between the dialects, as `postgresql` has them.
+//! Checks and corrections of the functions whose implementations differ from PostgreSQL's.
 
 use datafusion::common::ScalarValue;
 use expressions::functions::float_checks::ANGLE;
@@ -24,7 +24,7 @@ const OF_ONE_MATCH: [(&str, usize); 7] = [
 const EXISTING_SCHEMA: &str = "CASE WHEN to_regnamespace(quote_ident(current_schema())) IS NOT NULL
     THEN current_schema() END";
 
-/// Refuses the constant arguments that PostgreSQL refuses, and released versions take.
+/// Refuses the constant arguments that PostgreSQL refuses, and the implementations take.
 pub(super) fn check_constants(name: &str, arguments: &[Typed]) -> Result<()> {
     let constant = |at: usize| arguments.get(at).and_then(|value| value.expr.as_literal());
     let flags = OF_ONE_MATCH.iter().find(|(known, _)| *known == name);
@@ -77,7 +77,7 @@ impl Analyzer<'_> {
     pub(super) fn read_strictly(&mut self, name: &str, arguments: &mut [Typed]) -> Result<()> {
         match arguments {
             [_, pattern, ..] if name.starts_with("regexp_") => {
-                *pattern = self.in_dialect(pattern.clone())?
+                *pattern = self.strict_pattern(pattern.clone())?
             }
             [angle]
                 if matches!(name, "cos" | "cot" | "sin" | "tan")
@@ -102,7 +102,7 @@ impl Analyzer<'_> {
 
     /// Checks the result of `array_agg`, if it is of arrays.
     pub(super) fn rectangular(&mut self, array: Typed) -> Result<Typed> {
-        if !self.is_postgresql() || array.ty.dimensions() < 2 {
+        if array.ty.dimensions() < 2 {
             return Ok(array);
         }
         self.expand("CASE WHEN __is_rectangular($1) THEN $1 END", vec![array])

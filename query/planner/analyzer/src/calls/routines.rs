@@ -103,7 +103,7 @@ impl Analyzer<'_> {
         refuse(&[
             (has_clauses, "a clause of aggregates for a user's function"),
             (
-                callable.columns.len() > 1 && !(has_row && self.is_postgresql()),
+                callable.columns.len() > 1 && !has_row,
                 "a function with several columns outside of FROM",
             ),
         ])?;
@@ -212,7 +212,7 @@ impl Analyzer<'_> {
         let yields = || {
             self.catalog.is_postgres_mode() && self.is_in_own_text() && yields_to_users(&path[0])
         };
-        if self.context.arguments.is_some() || (is_built_in && !yields()) {
+        if self.is_in_template() || (is_built_in && !yields()) {
             return Ok(None);
         }
         let candidates = self.candidates(&path, is_in_from);
@@ -315,9 +315,9 @@ impl Analyzer<'_> {
             return self.expr(&tree);
         }
         check_default(&tree)?;
-        let (dialect, reader) = (self.context.dialect, self.context.reader);
+        let reader = self.context.reader;
         let levels = vec![Level::empty(Clause::Where)];
-        self.apart(Context { dialect, reader, levels, ..Context::default() }, |own| own.expr(&tree))
+        self.apart(Context { reader, levels, ..Context::default() }, |own| own.expr(&tree))
     }
 
     /// Gives the fields of a record the types of a table's columns.
@@ -474,8 +474,8 @@ impl Analyzer<'_> {
         } else if common_type(&[to, from]) == Ok(to) {
             if [pg::TEXT, pg::FLOAT8, pg::TIMESTAMPTZ].contains(&to) { 2 } else { 3 }
         }
-        // The dialect `cnosdb` widens numbers, and has strings for JSON.
-        else if (!self.is_postgresql() || value.is_parameter())
+        // Drivers widen numbers, and send strings for JSON.
+        else if value.is_parameter()
             && (value.ty.form == wanted.form
                 || (from, to) == (pg::INT8, pg::INT4)
                 || (from, to) == (pg::FLOAT8, pg::NUMERIC))

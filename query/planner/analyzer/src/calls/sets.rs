@@ -8,7 +8,6 @@ use expressions::functions::regex::ALL_MATCHES;
 use expressions::rules::newer_zones::series_at_zone;
 use expressions::walk::Walk;
 use model::sqlstate::FEATURE_NOT_SUPPORTED;
-use typing::{Reach, SqlType};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -61,27 +60,20 @@ impl Analyzer<'_> {
         name: &str,
         arguments: &[Typed],
     ) -> Result<Option<Typed>> {
-        let mut is_narrow = false;
         let array = match (name, arguments) {
-            // A call that returns rows needs no `unnest`, and released versions take one.
+            // A call that returns rows needs no `unnest`, but may have one.
             ("unnest", [rows]) if matches!(rows.expr, Expr::Unnest(_)) && !rows.ty.is_array() => {
                 return Ok(Some(rows.clone()));
             }
             ("unnest" | "unnest_outer", [array]) => {
                 let mut array = array.clone();
-                while array.ty.dimensions() > 1 && self.is_postgresql() && !array.ty.has_vectors() {
+                while array.ty.dimensions() > 1 && !array.ty.has_vectors() {
                     array = Self::inherit(
                         self.implementation("flatten", vec![array.clone()])?,
                         &array.ty,
                     );
                 }
                 array
-            }
-            // Elsewhere released versions give an array.
-            ("generate_series", _)
-                if !self.level()?.clause.allows_sets() && !self.is_postgresql() =>
-            {
-                return Ok(None);
             }
             ("generate_series", [_, _, _, zone]) if zone.ty.form.is_string() || zone.is_null() => {
                 self.series_at_zone(arguments)?
@@ -90,8 +82,6 @@ impl Analyzer<'_> {
                 if let Some(array) = Self::numeric_series(arguments) {
                     return self.rows_of(array, name).map(Some);
                 }
-                is_narrow =
-                    arguments.iter().all(|one| one.is_sent_as_integer() || one.ty.form.is_null());
                 let arguments = self.series_arguments(name, arguments.to_vec())?;
                 self.implementation(name, arguments)?
             }
@@ -111,10 +101,7 @@ impl Analyzer<'_> {
                 self.implementation(function, arguments)?
             }
         };
-        let mut rows = self.rows_of(array, name)?;
-        if is_narrow && !self.is_postgresql() {
-            (rows.ty.base, rows.ty.reach) = (pg::INT4, Reach::Outermost);
-        }
+        let rows = self.rows_of(array, name)?;
         Ok(Some(self.with_json_types(name, rows)))
     }
 
@@ -134,7 +121,7 @@ impl Analyzer<'_> {
 
     /// Tells which of the strings in the rows of a function are documents.
     fn with_json_types(&self, name: &str, mut rows: Typed) -> Typed {
-        if name.ends_with("_each") && self.is_postgresql() {
+        if name.ends_with("_each") {
             let value = self.usual(if name == "json_each" { pg::JSON } else { pg::JSONB });
             rows.ty.fields = Some([self.usual(pg::TEXT), value].into());
         }
@@ -154,7 +141,6 @@ impl Analyzer<'_> {
                 format!("set-returning functions are not allowed in {}", clause.name()),
             ));
         }
-        let item = if item.base == pg::INT4 { SqlType::of_form(item.form) } else { item };
         Ok(Typed::new(
             Expr::Unnest(Unnest { expr: Box::new(array.expr), outer: name == "unnest_outer" }),
             item,

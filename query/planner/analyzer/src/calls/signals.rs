@@ -30,10 +30,6 @@ const ZSCORE: &str = "($1 - $2) / nullif($3, 0)";
 const MAD_SCORE: &str = "CASE WHEN $3 <> 0 THEN ($1 - $2) / $3 * 0.6744897501960817::float8
     WHEN $1 <> $2 THEN ($1 - $2) * 'Infinity'::float8 END";
 
-pub(super) fn is_aggregate(name: &str) -> bool {
-    name == FORECAST
-}
-
 pub(super) fn has_function(name: &str) -> bool {
     parameters(name, 0).is_some()
 }

@@ -84,7 +84,7 @@ fn infinite(expr: &Expr) -> Option<&str> {
 }
 
 impl Analyzer<'_> {
-    /// Names the session's zone where a function gets it from `current_setting`. In the dialect `cnosdb` that shows
+    /// Names the session's zone where a function gets it from `current_setting`. That may show
     /// `+02:00` for two hours ahead of UTC, which these functions read as two hours behind.
     pub(super) fn name_own_zone(&mut self, function: &str, arguments: &mut [Typed]) {
         if !TAKE_A_ZONE.contains(&function) || !self.zone.name().starts_with(['+', '-']) {
@@ -186,7 +186,7 @@ impl Analyzer<'_> {
             // Its type must be known before the unit is.
             return self.convert(value, &double);
         }
-        if name == "extract" && self.is_postgresql() && value.ty.form.is_floating() {
+        if name == "extract" && value.ty.form.is_floating() {
             let ty = SqlType::of_form(DataType::Decimal128(EXTRACTED_DIGITS, scale));
             return Ok(Typed::new(crate::expr::plain_cast(value, &ty.form), ty));
         }

@@ -77,11 +77,11 @@ impl Analyzer<'_> {
         let mut arguments: Vec<_> =
             inputs.iter().map(|name| argument(Mode::In, name, "text")).collect();
         let is_postgres_mode = self.catalog.is_postgres_mode();
-        // Released versions give the text of a record.
-        let was_released =
+        // Outside of PostgreSQL mode, these give the text of a record.
+        let gives_text =
             matches!(declared.function, Function::CreateHypertable | Function::NeedlessForTable)
                 || declared.name == "hypertable_detailed_size";
-        let has_records = self.is_postgresql() && (is_postgres_mode || !was_released);
+        let has_records = is_postgres_mode || !gives_text;
         let returns = match declared.columns(is_postgres_mode).as_slice() {
             _ if place == Place::Call => VOID,
             [(_, only)] => *only,

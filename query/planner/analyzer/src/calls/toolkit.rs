@@ -1,14 +1,14 @@
 //! Calls of the functions of TimescaleDB's Toolkit, which the crate `toolkit` declares.
 //!
 //! An accessor is chosen by the type of its summary, so it never hides another function of its
-//! name. The aggregates that released versions have too need the extension.
+//! name. The aggregates that CnosDB has too need the extension.
 
 mod arguments;
 
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::{UNDEFINED_FUNCTION, WRONG_OBJECT_TYPE};
 use toolkit::{Function, Implementation, Type, overloads, summary_kind};
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 
 use super::{Arguments, Clauses, function_name};
@@ -18,7 +18,7 @@ use crate::typed::Typed;
 
 const EXTENSION: &str = "timescaledb_toolkit";
 /// The aggregates that mean something else without the extension, with their numbers of arguments.
-const RELEASED: [(&str, usize); 7] = [
+const REPLACED: [(&str, usize); 7] = [
     ("approx_count_distinct", 1),
     ("asap_smooth", 3),
     ("candlestick_agg", 3),
@@ -27,10 +27,6 @@ const RELEASED: [(&str, usize); 7] = [
     ("state_agg", 2),
     ("stats_agg", 2),
 ];
-
-pub(super) fn is_aggregate(name: &str) -> bool {
-    overloads(name).iter().any(Function::is_aggregate)
-}
 
 pub(super) fn has_function(name: &str) -> bool {
     !overloads(name).is_empty()
@@ -95,7 +91,7 @@ impl Analyzer<'_> {
     ) -> Result<Option<Typed>> {
         let values = given.values.iter().chain(given.named.iter().map(|(_, value)| value));
         let types: Vec<_> = values.map(|value| &value.ty).collect();
-        if RELEASED.contains(&(name, types.len())) && !self.catalog.has_extension(EXTENSION) {
+        if REPLACED.contains(&(name, types.len())) && !self.catalog.has_extension(EXTENSION) {
             return Ok(None);
         }
         let has_summary = types.iter().any(|ty| summary_kind(&ty.form).is_some());
@@ -109,7 +105,7 @@ impl Analyzer<'_> {
                 _ => {}
             }
         }
-        let is_replaced = RELEASED.contains(&(name, types.len()));
+        let is_replaced = REPLACED.contains(&(name, types.len()));
         match has_summary || is_replaced || !crate::is_built_in(self.state, name) {
             true => Err(no_overload(name, &types)),
             false => Ok(None),
@@ -179,18 +175,14 @@ impl Analyzer<'_> {
             }
         };
         let Type::Set(item) = function.returns else { return Ok(value) };
-        let mut row = self.rows_of(value, function.name)?;
-        match (item, last_type) {
-            (Type::Record([.., (_, Type::Any)]), Some(ty)) => {
-                let mut fields = self.named_fields(&row)?;
-                if let Some((_, data)) = fields.last_mut() {
-                    *data = self.cast_as(data.clone(), ty)?;
-                }
-                row = self.record(fields)?;
-            }
-            (Type::Record(_), _) => row.ty.reach = Reach::Stored,
-            _ => {}
+        let row = self.rows_of(value, function.name)?;
+        let (Type::Record([.., (_, Type::Any)]), Some(ty)) = (item, last_type) else {
+            return Ok(row);
+        };
+        let mut fields = self.named_fields(&row)?;
+        if let Some((_, data)) = fields.last_mut() {
+            *data = self.cast_as(data.clone(), ty)?;
         }
-        Ok(row)
+        self.record(fields)
     }
 }

@@ -9,7 +9,6 @@ use values::error::Result;
 use values::moment::{Moment, is_wide, is_zoned, narrow_form, wide_form};
 use values::numeric::arrays::free_form;
 use values::pg_type as pg;
-use values::time_zone::abbreviated;
 
 use super::times::EXTRACTED_DIGITS;
 use crate::analyzer::Analyzer;
@@ -40,7 +39,7 @@ impl Analyzer<'_> {
                 let is_long = unit
                     .text()
                     .is_some_and(|unit| Unit::named(unit).is_ok_and(|unit| unit >= Unit::Century));
-                if !(is_far(time) || is_long && self.is_postgresql()) {
+                if !(is_far(time) || is_long) {
                     return Ok(None);
                 }
                 (Kernel::Truncate, vec![time.expr.clone(), text(unit)], wide_form(&time.ty.form))
@@ -48,7 +47,7 @@ impl Analyzer<'_> {
             ("date_bin", [_, _, ..]) if arguments.iter().any(|one| is_wide(&one.ty.form)) => {
                 return self.wide_bin(arguments).map(Some);
             }
-            ("timezone", [zone, time]) if self.moves_wide(zone, time) => {
+            ("timezone", [zone, time]) if is_wide(&time.ty.form) && zone.ty.form.is_string() => {
                 let other = self.usual(if is_zoned(&time.ty.form) {
                     pg::TIMESTAMP
                 } else {
@@ -56,8 +55,8 @@ impl Analyzer<'_> {
                 });
                 (Kernel::AtZone, vec![time.expr.clone(), text(zone)], wide_form(&other.form))
             }
-            _ if !self.is_postgresql() => return Ok(None),
-            ("date_trunc", [unit, time, zone]) if is_far(time) || self.is_postgresql() => {
+            _ if self.is_in_template() => return Ok(None),
+            ("date_trunc", [unit, time, zone]) => {
                 return self.truncated_in_zone(unit, time, zone).map(Some);
             }
             ("age", [time]) if is_time(time) => {
@@ -72,15 +71,6 @@ impl Analyzer<'_> {
             _ => return self.made_wide_time(name, arguments),
         };
         self.time_call(kernel, arguments, form).map(Some)
-    }
-
-    /// Returns whether `AT TIME ZONE` keeps the wide form. In the dialect `cnosdb` it does for the columns of tables,
-    /// because an index may be computed in that dialect.
-    fn moves_wide(&self, zone: &Typed, time: &Typed) -> bool {
-        let is_stored = !self.reads_files
-            && time.expr.try_as_col().is_some()
-            && zone.text().is_some_and(|name| abbreviated(name).is_none());
-        is_wide(&time.ty.form) && zone.ty.form.is_string() && (self.is_postgresql() || is_stored)
     }
 
     /// Computes a function that makes a timestamp, unless that is a constant of the narrow form.
@@ -123,11 +113,7 @@ impl Analyzer<'_> {
         let Some((text, Ok(known))) = unit.text().map(|text| (text, Unit::named(text))) else {
             return Ok(None);
         };
-        // The dialect `cnosdb` has integers for most parts.
-        if !self.is_postgresql() && known != Unit::Epoch {
-            return Ok(None);
-        }
-        let is_double = name == "date_part" || !self.is_postgresql();
+        let is_double = name == "date_part";
         let from = if is_double { common_wide_form([time]) } else { time.ty.form.clone() };
         let form = match known.scale(&from)? {
             _ if is_double => DataType::Float64,
@@ -141,7 +127,6 @@ impl Analyzer<'_> {
     /// `date_bin`. Only PostgreSQL's own form of the call, of a wide time, takes far times.
     fn wide_bin(&mut self, arguments: &[Typed]) -> Result<Typed> {
         if let [stride, time, origin] = arguments
-            && self.is_postgresql()
             && time.ty.oid() == origin.ty.oid()
             && !matches!(stride.expr.as_literal(), Some(ScalarValue::IntervalMonthDayNano(Some(span))) if span.months != 0)
         {

@@ -21,7 +21,7 @@ use model::sqlstate::{
 };
 use sql::exclusion::Exclusion;
 use sql::parser::fold;
-use typing::{Dialect, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::moment::{is_wide, narrow_form};
 use values::pg_type as pg;
@@ -34,7 +34,7 @@ use crate::analyzer::Analyzer;
 use crate::errors::{Located, refuse, wrong_argument};
 use crate::expr::{Choice, plain_cast};
 use crate::query::order::SortKey;
-use crate::typed::{Origin, Typed};
+use crate::typed::Typed;
 
 /// The form of the length of an interval, by which intervals are ordered.
 pub(super) const LENGTH: DataType = DataType::Decimal128(38, 0);
@@ -65,12 +65,8 @@ fn named<'d>(definitions: &'d Definitions, name: &ast::Ident) -> Result<&'d ast:
         .at_location(|| name.span.start, false)
 }
 
-/// Adds to a window the clauses of the one that it names. In the dialect `cnosdb` its own take their place.
-fn extended(
-    definitions: &Definitions,
-    window: &ast::WindowSpec,
-    dialect: Dialect,
-) -> Result<ast::WindowSpec> {
+/// Adds to a window the clauses of the one that it names.
+fn extended(definitions: &Definitions, window: &ast::WindowSpec) -> Result<ast::WindowSpec> {
     let mut window = window.clone();
     // A name that carries an exclusion stays.
     let name = match window.window_name.as_ref().and_then(Exclusion::in_name) {
@@ -79,19 +75,10 @@ fn extended(
     };
     let Some(name) = name else { return Ok(window) };
     let (base, name) = (named(definitions, &name)?, fold(&name));
-    if dialect == Dialect::Postgresql {
-        check_extension(&window, base, &name)?;
-    }
-    if window.partition_by.is_empty() {
-        window.partition_by.clone_from(&base.partition_by);
-    }
+    check_extension(&window, base, &name)?;
+    window.partition_by.clone_from(&base.partition_by);
     if window.order_by.is_empty() {
         window.order_by.clone_from(&base.order_by);
-    }
-    if window.window_frame.is_none() {
-        window.window_frame.clone_from(&base.window_frame);
-        // That name carries the exclusion of the frame.
-        window.window_name.clone_from(&base.window_name);
     }
     Ok(window)
 }
@@ -116,7 +103,6 @@ fn check_extension(window: &ast::WindowSpec, base: &ast::WindowSpec, name: &str)
 /// Returns the definitions of a WINDOW clause, each written out.
 pub(crate) fn named_windows(
     written: &[ast::NamedWindowDefinition],
-    dialect: Dialect,
 ) -> Result<Vec<(String, ast::WindowSpec)>> {
     let mut definitions = Vec::new();
     for ast::NamedWindowDefinition(name, window) in written {
@@ -125,7 +111,7 @@ pub(crate) fn named_windows(
         }
         let window = match window {
             ast::NamedWindowExpr::NamedWindow(other) => named(&definitions, other)?.clone(),
-            ast::NamedWindowExpr::WindowSpec(window) => extended(&definitions, window, dialect)?,
+            ast::NamedWindowExpr::WindowSpec(window) => extended(&definitions, window)?,
         };
         definitions.push((fold(name), window));
     }
@@ -197,7 +183,6 @@ fn has_offset(bound: &ast::WindowFrameBound) -> bool {
 
 impl Analyzer<'_> {
     pub(super) fn window(&mut self, over: &ast::WindowType) -> Result<Window> {
-        let dialect = self.context.dialect;
         let level = self.level()?;
         // A definition that used itself would be analyzed without end.
         if std::mem::replace(&mut level.is_in_window, true) {
@@ -205,7 +190,7 @@ impl Analyzer<'_> {
         }
         let written = match over {
             ast::WindowType::NamedWindow(name) => named(&level.windows, name)?.clone(),
-            ast::WindowType::WindowSpec(window) => extended(&level.windows, window, dialect)?,
+            ast::WindowType::WindowSpec(window) => extended(&level.windows, window)?,
         };
         let window = self.written_window(&written)?;
         self.level()?.is_in_window = false;
@@ -388,11 +373,7 @@ impl Analyzer<'_> {
         ty: &SqlType,
     ) -> Result<ScalarValue> {
         let is_span = ty.oid() == pg::INTERVAL;
-        let mut value = self.expr(if is_span { tree } else { written_number(tree) })?;
-        // Released versions take a number for months.
-        if let (true, Origin::Number(months)) = (is_span && !self.is_postgresql(), &value.origin) {
-            value = Typed::quoted(&format!("{months} months"));
-        }
+        let value = self.expr(if is_span { tree } else { written_number(tree) })?;
         let read_as = if ty.form.is_integer() { self.usual(pg::INT8) } else { ty.clone() };
         if !value.ty.is_unknown()
             && (if is_span { value.ty.oid() != pg::INTERVAL } else { !value.ty.is_number() })
@@ -402,8 +383,7 @@ impl Analyzer<'_> {
         refuse(&[(
             units == WindowFrameUnits::Range
                 && ty.form.is_integer()
-                && (value.ty.form.is_floating()
-                    || (self.is_postgresql() && value.ty.base == pg::NUMERIC)),
+                && (value.ty.form.is_floating() || value.ty.base == pg::NUMERIC),
             "a fraction as the offset of a frame of integers",
         )])?;
         let value = self.convert(value, &read_as)?;

@@ -1,7 +1,6 @@
 //! Casts, operators, functions and the order of `inet`, `cidr` and `macaddr`.
 //!
-//! In the dialect `cnosdb`, a string that is cast to `inet` or `cidr` stays a string, as in released
-//! versions. So a string is read as an address wherever one is expected.
+//! Series tables hold addresses as strings, so a string is read as an address wherever one is expected.
 
 use expressions::functions::arrays::WITHOUT;
 use typing::{CastContext, CastMethod, SqlType, find_cast};

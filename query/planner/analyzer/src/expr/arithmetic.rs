@@ -1,19 +1,17 @@
 //! Arithmetic of numbers and of times, and the operators on bits.
 
-use bigdecimal::{BigDecimal, Zero};
 use datafusion::arrow::compute::can_cast_types;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::binary::BinaryTypeCoercer;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, cast};
+use datafusion::logical_expr::{Expr, Operator, binary_expr, cast};
 use expressions::functions::intervals;
 use expressions::numeric::{FloatOperation, Kernel};
-use expressions::rules::checked_arithmetic::{divide_numeric, since};
-use typing::{Reach, SqlType};
+use expressions::rules::checked_arithmetic::since;
+use typing::SqlType;
 use values::error::Result;
 use values::pg_type as pg;
 
-use super::literals::short;
 use super::numerics::free_call;
 use super::plain_cast;
 use crate::analyzer::Analyzer;
@@ -49,50 +47,6 @@ fn float_operation(op: Operator) -> Option<FloatOperation> {
     })
 }
 
-/// Returns the exact result of arithmetic on literals, if it has a short decimal form.
-fn exact_result(left: &Typed, op: Operator, right: &Typed) -> Option<BigDecimal> {
-    let (Origin::Number(first), Origin::Number(second)) = (&left.origin, &right.origin) else {
-        return None;
-    };
-    let (first, second) = (first.as_ref(), second.as_ref());
-    let is_whole = left.ty.form.is_integer() && right.ty.form.is_integer();
-    short(match op {
-        Operator::Plus => first + second,
-        Operator::Minus => first - second,
-        Operator::Multiply => first * second,
-        Operator::Modulo if !second.is_zero() => first % second,
-        Operator::Divide if is_whole && !second.is_zero() => (first / second).with_scale(0),
-        Operator::Divide if !second.is_zero() => {
-            Some(first / second).filter(|quotient| quotient * second == *first)?
-        }
-        _ => return None,
-    })
-}
-
-/// Returns the product of the integer constants among the factors of an expression.
-fn factor(expr: &Expr) -> i64 {
-    match expr {
-        Expr::Literal(ScalarValue::Int64(Some(number)), _) => *number,
-        Expr::Literal(ScalarValue::Int32(Some(number)), _) => (*number).into(),
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right }) => {
-            factor(left).saturating_mul(factor(right))
-        }
-        Expr::Cast(widened) => factor(&widened.expr),
-        _ => 1,
-    }
-}
-
-/// Gives a literal beside a number of 32 or 16 bits 32 bits, so that `x + 1` is as wide as `x`.
-fn narrow_beside(literal: &mut Typed, other: &SqlType) {
-    if let Expr::Literal(ScalarValue::Int64(Some(number)), _) = literal.expr
-        && let (Ok(number), Origin::Number(_)) = (i32::try_from(number), &literal.origin)
-        && literal.ty.base == pg::INT4
-        && matches!(other.form, DataType::Int16 | DataType::Int32)
-    {
-        (literal.expr, literal.ty.form) = (Typed::literal(number).expr, DataType::Int32);
-    }
-}
-
 fn is_nan(expr: &Expr) -> bool {
     match expr.as_literal() {
         Some(ScalarValue::Float64(Some(number))) => number.is_nan(),
@@ -101,29 +55,7 @@ fn is_nan(expr: &Expr) -> bool {
     }
 }
 
-fn is_written_integer(value: &Typed) -> bool {
-    value.ty.base == pg::INT4 && value.ty.reach == Reach::Written && !value.ty.is_array()
-}
-
 impl Analyzer<'_> {
-    /// Gives an item of a select list 32 bits if it is made of `integer` literals, casts and lengths alone. One whose
-    /// literals need more keeps 64, as `365 * 86400 * 1000` does, which PostgreSQL refuses.
-    pub(crate) fn narrowed(value: Typed) -> Typed {
-        if !Self::is_narrow(&value) {
-            return value;
-        }
-        let ty = SqlType::of_form(DataType::Int32);
-        Typed::new(plain_cast(value, &ty.form), ty)
-    }
-
-    pub(crate) fn is_narrow(value: &Typed) -> bool {
-        let fits = match &value.origin {
-            Origin::Number(number) => bigdecimal::ToPrimitive::to_i32(number.as_ref()).is_some(),
-            _ => i32::try_from(factor(&value.expr)).is_ok(),
-        };
-        is_written_integer(value) && fits
-    }
-
     pub(super) fn arithmetic(
         &mut self,
         left: Typed,
@@ -133,7 +65,7 @@ impl Analyzer<'_> {
         let Some(op) = operator_of(symbol) else { return Ok(None) };
         let (left, right) = (self.beside(left, &right.ty)?, right);
         let right = self.beside(right, &left.ty)?;
-        if op.is_numerical_operators() && self.needs_free(&left.ty, symbol, &right.ty) {
+        if op.is_numerical_operators() && Self::needs_free(&left.ty, symbol, &right.ty) {
             return free_call(symbol, vec![left, right]).map(Some);
         }
         let (left, right) = (Self::unfreed(left), Self::unfreed(right));
@@ -143,42 +75,10 @@ impl Analyzer<'_> {
         if !op.is_numerical_operators() {
             return self.by_arrow(left, op, right);
         }
-        let exact = exact_result(&left, op, &right);
-        let is_fraction =
-            |value: &Typed| value.ty.base == pg::NUMERIC && value.ty.form == DataType::Float64;
-        let is_literal = |value: &Typed| {
-            is_fraction(value)
-                || (value.ty.form.is_integer() && value.ty.reach != Reach::Nowhere)
-                || value.ty.form == DataType::Int64
-        };
-        let has_fraction = is_fraction(&left) || is_fraction(&right);
-        if let Some(exact) =
-            exact.clone().filter(|_| has_fraction && is_literal(&left) && is_literal(&right))
-        {
-            return Ok(Some(Self::exact_double(exact)));
-        }
-        let is_numeric = has_fraction
-            && [&left, &right]
-                .iter()
-                .all(|value| is_fraction(value) || !value.ty.form.is_floating());
-        let (is_written, is_sum) = (
-            is_written_integer(&left) && is_written_integer(&right),
-            left.ty.is_sum || right.ty.is_sum,
-        );
-        let Some(mut value) = self.of_numbers(left, op, right)? else { return Ok(None) };
-        value.ty.is_sum = is_sum && value.ty.form.is_integer();
-        if is_written {
-            (value.ty.base, value.ty.reach) = (pg::INT4, Reach::Written);
-        } else if is_numeric {
-            value.ty.base = pg::NUMERIC;
-        }
-        if let Some(exact) = exact.filter(|_| value.ty.form == DataType::Int64) {
-            value.origin = Origin::Number(Box::new(exact));
-        }
-        Ok(Some(value))
+        self.of_numbers(left, op, right)
     }
 
-    /// Types an operand to which no signature of PostgreSQL gives one, as released versions do.
+    /// Types an operand to which no signature of PostgreSQL gives one.
     fn beside(&mut self, value: Typed, other: &SqlType) -> Result<Typed> {
         match &other.form {
             DataType::Time64(_) if value.ty.is_unknown() => self.convert(value, other),
@@ -187,35 +87,14 @@ impl Analyzer<'_> {
             DataType::Date32 | DataType::Timestamp(..) => {
                 self.convert(value, &self.usual(pg::INTERVAL))
             }
-            number if number.is_numeric() => {
-                self.convert(value, &other.clone().with_reach(Reach::Nowhere))
-            }
+            number if number.is_numeric() => self.convert(value, other),
             _ => Ok(value),
         }
     }
 
-    fn of_numbers(
-        &mut self,
-        mut left: Typed,
-        op: Operator,
-        mut right: Typed,
-    ) -> Result<Option<Typed>> {
-        let is_decimal = |value: &Typed| matches!(value.ty.form, DataType::Decimal128(..));
-        let are_exact =
-            [&left, &right].iter().all(|value| is_decimal(value) || value.ty.form.is_integer());
-        let is_numeric = |value: &Typed| is_decimal(value) || value.ty.is_sum;
-        if op == Operator::Divide && are_exact && (is_numeric(&left) || is_numeric(&right)) {
-            let decimal = |value: Typed| {
-                if is_decimal(&value) {
-                    value
-                } else {
-                    Typed::of_form(plain_cast(value, &WHOLE), WHOLE)
-                }
-            };
-            return self.scalar(&divide_numeric(), vec![decimal(left), decimal(right)]).map(Some);
-        }
+    fn of_numbers(&self, left: Typed, op: Operator, right: Typed) -> Result<Option<Typed>> {
         if let Some(operation) = float_operation(op)
-            && self.is_postgresql()
+            && !self.is_in_template()
             && left.ty.form.is_floating()
             && right.ty.form.is_floating()
         {
@@ -227,12 +106,6 @@ impl Analyzer<'_> {
             let call =
                 Kernel::Float(operation).chain(plain_cast(left, &form), plain_cast(right, &form));
             return Ok(Some(Typed::of_form(call, form)));
-        }
-        // In 32 bits, `hours * 3600 * 1000000` would overflow for all but 0.
-        let product = factor(&left.expr).saturating_mul(factor(&right.expr));
-        if op != Operator::Multiply || i32::try_from(product).is_ok() {
-            narrow_beside(&mut left, &right.ty);
-            narrow_beside(&mut right, &left.ty);
         }
         self.by_arrow(left, op, right)
     }
@@ -251,15 +124,7 @@ impl Analyzer<'_> {
             if op == Operator::Multiply { intervals::product() } else { intervals::quotient() };
         let span = self.convert(span, &self.usual(pg::INTERVAL))?;
         let scaled = self.scalar(&function, vec![span, factor])?;
-        if self.is_postgresql() {
-            self.time_call(
-                expressions::wide_times::Kernel::Round,
-                vec![scaled.expr],
-                scaled.ty.form,
-            )
-        } else {
-            Ok(scaled)
-        }
+        self.time_call(expressions::wide_times::Kernel::Round, vec![scaled.expr], scaled.ty.form)
     }
 
     fn of_times(&mut self, left: Typed, op: Operator, right: Typed) -> Result<Option<Typed>> {
@@ -350,13 +215,8 @@ impl Analyzer<'_> {
     pub(super) fn negated(&mut self, value: Typed) -> Result<Typed> {
         let form = &value.ty.form;
         match &value.origin {
-            Origin::Number(number)
-                if value.ty.base == pg::NUMERIC && *form == DataType::Float64 =>
-            {
-                Ok(Self::exact_double(-number.as_ref()))
-            }
             _ if value.ty.is_free() => free_call("negate", vec![value]),
-            _ if value.ty.is_unknown() && self.is_postgresql() && !value.is_parameter() => {
+            _ if value.ty.is_unknown() && !value.is_parameter() => {
                 Err(ambiguous_operator("- unknown"))
             }
             _ if value.ty.is_unknown() && !form.is_null() => {
@@ -377,13 +237,7 @@ impl Analyzer<'_> {
                     Origin::Number(number) => Origin::Number(Box::new(-number.as_ref())),
                     _ => Origin::Computed,
                 };
-                let reach =
-                    if is_written_integer(&value) { Reach::Written } else { Reach::Nowhere };
-                let ty = match reach == Reach::Nowhere && value.ty.base == pg::INT4 {
-                    true => SqlType::of_form(value.ty.form),
-                    false => value.ty.with_reach(reach),
-                };
-                Ok(Typed { expr: Expr::Negative(Box::new(value.expr)), ty, origin })
+                Ok(Typed { expr: Expr::Negative(Box::new(value.expr)), ty: value.ty, origin })
             }
         }
     }

@@ -11,7 +11,7 @@ use expressions::functions::each_element::{self, ELEMENT};
 use expressions::functions::nth_value;
 use model::sqlstate::{DATATYPE_MISMATCH, WRONG_OBJECT_TYPE};
 use sql::parser::fold;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -46,8 +46,7 @@ impl Analyzer<'_> {
             return self.array_of(elements, SqlType::of_form(DataType::Null));
         }
         let (elements, ty) = self.unify(elements, Choice::List("ARRAY"))?;
-        let reach = if ty.base == pg::INT4 { ty.reach } else { Reach::Nowhere };
-        self.array_of(elements, ty.with_reach(reach))
+        self.array_of(elements, ty)
     }
 
     /// Checks the lengths of the computed arrays within `ARRAY[…]`.
@@ -55,8 +54,7 @@ impl Analyzer<'_> {
         let is_computed = |items: Vec<Typed>| {
             items.iter().any(|one| one.ty.is_array() && Self::items(one).is_none())
         };
-        if !self.is_postgresql()
-            || array.ty.has_vectors()
+        if array.ty.has_vectors()
             || array.expr.is_volatile()
             || !Self::items(&array).is_some_and(is_computed)
         {
@@ -88,7 +86,6 @@ impl Analyzer<'_> {
             true => return self.array_of(elements, element.clone()),
             false => self.unify(elements, Choice::List("ARRAY"))?,
         };
-        item.reach = Reach::Nowhere;
         for length in lengths.iter().skip(1).rev() {
             items = items
                 .chunks(*length)
@@ -150,7 +147,7 @@ impl Analyzer<'_> {
                 matches!(access, ast::AccessExpr::Subscript(ast::Subscript::Slice { .. }))
             })
             .count();
-        if slices > 0 && chain.len() > 1 && value.ty.dimensions() > 1 && self.is_postgresql() {
+        if slices > 0 && chain.len() > 1 && value.ty.dimensions() > 1 {
             return self.slice_of_dimensions(value, chain);
         }
         for (at, access) in chain.iter().enumerate() {
@@ -166,7 +163,6 @@ impl Analyzer<'_> {
             && !value.ty.is_vector()
             && matches!(chain.last(), Some(ast::AccessExpr::Subscript(_)));
         if lacks_subscripts
-            && self.is_postgresql()
             && !matches!(&value.expr, Expr::ScalarFunction(call) if call.name() == "get_field")
         {
             return Typed::null_of(value.ty.element());
@@ -209,12 +205,10 @@ impl Analyzer<'_> {
             return match (&value.ty.form, index.text()) {
                 (DataType::Map(..), _) => self.implementation("get_field", vec![value, index]),
                 (DataType::Struct(_), Some(name)) => self.field(value.clone(), name),
-                (DataType::Utf8, _) if !(self.is_postgresql() && value.is_quoted()) => {
-                    let (ty, key) =
-                        (part_of(&value.ty).with_reach(Reach::Nowhere), self.text_of(index)?);
+                (DataType::Utf8, _) if !value.is_quoted() => {
+                    let (ty, key) = (part_of(&value.ty), self.text_of(index)?);
                     Ok(self.implementation("jsonb_extract_path", vec![value, key])?.with_type(ty))
                 }
-                (DataType::Null, _) if !self.is_postgresql() => Ok(value),
                 _ => {
                     let message = format!(
                         "cannot subscript type {} because it does not support subscripting",
@@ -228,8 +222,8 @@ impl Analyzer<'_> {
         if value.ty.is_from_zero() {
             index = self.expand("$1 + 1", vec![index])?;
         }
-        if self.is_postgresql() {
-            // Released versions count from the end.
+        if !self.is_in_template() {
+            // The implementation would count from the end.
             index = self.expand("CASE WHEN $1 > 0 THEN $1 END", vec![index])?;
         }
         if let (Expr::AggregateFunction(call), Some(&ScalarValue::Int64(Some(place @ 1..)))) =
@@ -299,7 +293,7 @@ impl Analyzer<'_> {
                 format!("cannot take a slice of type {}", array.ty.name()),
             ));
         };
-        let shifts = array.ty.is_from_zero() && self.is_postgresql();
+        let shifts = array.ty.is_from_zero();
         let mut arguments = vec![array];
         for (bound, otherwise, least) in
             [(from, 1, 1), (to, i32::MAX.into(), 0), (stride, 1_i64, i64::MIN)]
@@ -311,17 +305,15 @@ impl Analyzer<'_> {
             if is_shifted {
                 bound = self.expand("$1 + 1", vec![bound])?;
             }
-            if self.is_postgresql() {
-                bound = self.expand(
-                    "CASE WHEN $1 < $2 THEN $2 ELSE $1 END",
-                    vec![bound, Typed::literal(least)],
-                )?;
-            }
+            bound = self.expand(
+                "CASE WHEN $1 < $2 THEN $2 ELSE $1 END",
+                vec![bound, Typed::literal(least)],
+            )?;
             arguments.push(bound);
         }
         let mut slice = self.implementation("array_slice", arguments)?;
         (slice.ty.base, slice.ty.labels) = (SqlType::of_form(item.form.clone()).base, None);
-        if item.form == DataType::Utf8 || (item.is_object() && self.is_postgresql()) {
+        if item.form == DataType::Utf8 || item.is_object() {
             (slice.ty.base, slice.ty.labels) = (item.base, item.labels);
         }
         (slice.ty.fields, slice.ty.detail) = (item.fields, item.detail);
@@ -411,7 +403,7 @@ impl Analyzer<'_> {
             _ => (self.expr(tree)?, right),
         };
         let symbol = symbol_of(op)?;
-        // Elements in brackets need no common type, as released versions write them out.
+        // Elements in brackets need no common type, because each is compared by itself.
         let elements = match bare(array) {
             ast::Expr::Array(ast::Array { elem, named: _ })
                 if !elem.iter().any(|one| matches!(one, ast::Expr::Array(_))) =>
@@ -449,11 +441,7 @@ impl Analyzer<'_> {
             return Ok(Ok(slots));
         }
         self.need_value(&array);
-        let element = if value.ty.is_unknown() {
-            self.usual(pg::TEXT)
-        } else {
-            value.ty.clone().with_reach(Reach::Nowhere)
-        };
+        let element = if value.ty.is_unknown() { self.usual(pg::TEXT) } else { value.ty.clone() };
         let array = self.infer(array, &element.clone().array());
         if array.is_null() {
             return Ok(Ok(vec![Typed::null()]));
@@ -548,8 +536,7 @@ impl Analyzer<'_> {
         if let Some(operator) = pattern_operator(symbol) {
             return self.matches_array([value, array], operator, is_all);
         }
-        if self.is_postgresql()
-            && value.ty.is_number()
+        if value.ty.is_number()
             && let Ok(operator) = typing::resolve_operator(symbol, &[value.ty.oid(), element.oid()])
             && (value.ty.base == pg::NUMERIC || value.ty.base != element.base)
         {

@@ -7,31 +7,19 @@ use datafusion::logical_expr::{Expr, cast, try_cast};
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate::UNDEFINED_OBJECT;
 use sql::ast::parts;
-use typing::{Reach, SqlType, TypeModifier};
+use typing::SqlType;
 use values::error::{Error, Result};
-use values::infinity::bound;
 use values::pg_type as pg;
 
 use super::conversions::with_elements;
 use super::literals::decimal;
-use super::type_names::{Modifier, Target, released_unit};
+use super::type_names::{Modifier, Target};
 use crate::analyzer::Analyzer;
 use crate::errors::no_cast;
 use crate::typed::{Origin, Typed};
 
 /// The collations that compare texts by their bytes, as all comparisons do.
 const COLLATIONS: [&str; 4] = ["C", "POSIX", "default", "ucs_basic"];
-
-/// Returns how far the dialect `cnosdb` tells clients of the type of a cast.
-fn reach(ty: &SqlType) -> Reach {
-    match ty.oid() {
-        pg::INT4 | pg::JSON | pg::JSONB => Reach::Written,
-        pg::UUID => Reach::Outermost,
-        pg::TID | pg::REFCURSOR => Reach::Stored,
-        _ if ty.is_object() || ty.fields.is_some() => Reach::Stored,
-        _ => Reach::Nowhere,
-    }
-}
 
 /// Returns whether an expression is a literal that rounds otherwise as a double than as a `numeric`, for which the rules
 /// take it.
@@ -71,18 +59,6 @@ impl Analyzer<'_> {
         let is_untyped = matches!(value.expr, Expr::Literal(..) | Expr::Placeholder(_));
         if self.parameters.keeps_casts && !is_untyped && value.ty.fields.is_none() {
             value.expr = try_cast(value.expr, value.ty.form.clone());
-        }
-        if target.ty.form.is_unsigned_integer() || target.ty.form == DataType::Int8 {
-            self.leave_text(&mut value);
-        }
-        // Released versions give Arrow's own text here.
-        if is_try
-            && !self.is_postgresql()
-            && (&target.ty.form, target.modifier) == (&DataType::Utf8, Modifier::None)
-            && !(value.ty.form.is_string() || value.ty.form.is_numeric())
-            && can_cast_types(&value.ty.form, &DataType::Utf8)
-        {
-            return Ok(Typed::new(try_cast(value.expr, DataType::Utf8), target.ty));
         }
         if !is_try
             || target.ty.form == DataType::Utf8
@@ -155,12 +131,7 @@ impl Analyzer<'_> {
         {
             target.modifier = Modifier::None;
         }
-        let value = self.cast_to(text, &target)?;
-        let has_fewer_digits = matches!(value.ty.form, DataType::Decimal128(..=28, ..=10));
-        match has_fewer_digits && target.modifier == Modifier::None && !self.is_postgresql() {
-            true => self.convert(value, &target.ty),
-            false => Ok(value),
-        }
+        self.cast_to(text, &target)
     }
 
     pub(crate) fn cast(&mut self, value: Typed, written: &ast::DataType) -> Result<Typed> {
@@ -182,27 +153,12 @@ impl Analyzer<'_> {
     }
 
     fn cast_to(&mut self, value: Typed, target: &Target) -> Result<Typed> {
-        if let (Modifier::Address(oid), true) = (target.modifier, value.ty.element().is_ip()) {
-            let ty = SqlType { base: oid, ..target.ty.clone() };
-            return self.cast_as(value, ty);
-        }
-        // The dialect `cnosdb` sends a stored `varchar` as one, and any other as a text.
-        if (value.ty.oid(), value.ty.reach) == (pg::VARCHAR, Reach::Stored)
-            && (target.ty.oid(), target.modifier) == (pg::VARCHAR, Modifier::None)
-            && !self.is_postgresql()
-        {
-            return Ok(Typed::new(cast(value.expr, value.ty.form.clone()), value.ty));
-        }
         let mut cast = match target.ty.is_array() {
             true => self.cast_to_array(value, target)?,
             false => self.cast_to_scalar(value, target)?,
         };
-        cast.ty.reach = reach(&cast.ty);
-        // The dialect `cnosdb` does not apply every modifier.
-        let is_applied = self.is_postgresql()
-            || matches!(target.modifier, Modifier::Shape(_) | Modifier::Bits(_));
-        cast.ty.modifier = if is_applied { target.declared() } else { TypeModifier::None };
-        if matches!(cast.origin, Origin::Quoted(_) | Origin::Count) {
+        cast.ty.modifier = target.declared();
+        if cast.is_quoted() {
             cast.origin = Origin::Computed;
         }
         Ok(cast)
@@ -224,11 +180,7 @@ impl Analyzer<'_> {
                 quoted.into_iter().map(|one| self.cast_to(one, &element)).collect::<Result<_>>()?;
             return self.shaped(elements, &lengths, &element.ty);
         }
-        if !value.ty.is_array()
-            && !value.ty.form.is_string()
-            && !value.ty.is_unknown()
-            && self.is_postgresql()
-        {
+        if !value.ty.is_array() && !value.ty.form.is_string() && !value.ty.is_unknown() {
             return Err(no_cast(&value.ty, &target.ty));
         }
         // The elements of `ARRAY[…]` were cast already.
@@ -243,20 +195,12 @@ impl Analyzer<'_> {
         // `int[][]` is the type `int[]`: a text has its own dimensions.
         let mut ty =
             if value.ty.form.is_string() { element.ty.clone().array() } else { target.ty.clone() };
-        if target.modifier == Modifier::None
-            && ty.base == pg::NUMERIC
-            && (self.is_postgresql() || !ty.element().is_free())
-        {
+        if target.modifier == Modifier::None && ty.base == pg::NUMERIC {
             ty.form = with_elements(&ty, &self.free_numeric(&value).form);
         }
         let ty = self.wide_enough(ty, &value);
         let array = self.convert(value, &ty)?;
-        let is_modified = match target.modifier {
-            Modifier::None | Modifier::Digits => false,
-            Modifier::FreeDigits(..) | Modifier::Shape(_) | Modifier::Bits(_) => true,
-            _ => self.is_postgresql(),
-        };
-        if !is_modified || array.is_null() {
+        if matches!(target.modifier, Modifier::None | Modifier::Digits) || array.is_null() {
             return Ok(array);
         }
         self.each_element(array, &|own, one| own.cast_to(one, &element))
@@ -270,25 +214,11 @@ impl Analyzer<'_> {
             (Origin::Number(number), _) if value.is_constant() => {
                 decimal(number).map_or(usual, |own| SqlType::of_form(own.data_type()))
             }
-            // Like a literal, a parameter keeps the digits that the usual form lacks.
-            (Origin::Parameter(_), form) if !self.is_postgresql() => {
-                let may_lose_digits = form.is_decimal() && *form != usual.form;
-                self.is_specific |= may_lose_digits;
-                let loses_digits = |number: &ScalarValue| {
-                    let narrowed = number.cast_to(&with_elements(&value.ty, &usual.form));
-                    !narrowed
-                        .and_then(|cast| cast.cast_to(&value.ty.form))
-                        .is_ok_and(|back| back == *number)
-                };
-                let literal = value.expr.as_literal().filter(|_| may_lose_digits);
-                if literal.is_some_and(loses_digits) { from } else { usual }
-            }
             (_, DataType::Decimal128(_, 11..)) => SqlType::of_form(from.form),
-            _ if self.is_postgresql() => {
+            _ => {
                 let of_element = Typed::new(Expr::default(), from);
                 self.declared_type(pg::NUMERIC, &of_element, &[]).unwrap_or(usual)
             }
-            _ => usual,
         }
     }
 
@@ -300,27 +230,8 @@ impl Analyzer<'_> {
         let is_column = matches!(value.expr, Expr::Column(_));
         match (&ty.form, target.modifier) {
             (_, Modifier::Bits(length)) => return self.cast_to_bits(value, &ty, length),
-            (form, Modifier::None)
-                if form.is_decimal() || (ty.is_free() && self.is_postgresql()) =>
-            {
+            (form, Modifier::None) if form.is_decimal() || ty.is_free() => {
                 ty = self.free_numeric(&value)
-            }
-            (DataType::Timestamp(_, zone), Modifier::Precision(digits))
-                if value.text().and_then(bound).is_some() && !self.is_postgresql() =>
-            {
-                // Coarser units reach further than nanoseconds do.
-                let form = DataType::Timestamp(released_unit(digits), zone.clone());
-                return Ok(Typed::of_form(cast(value.expr, form.clone()), form));
-            }
-            // Released versions take a number for so many units, and cut digits of a second off.
-            (DataType::Timestamp(_, zone), Modifier::Precision(digits))
-                if !self.is_postgresql() && digits.is_multiple_of(3) =>
-            {
-                let form = DataType::Timestamp(released_unit(digits), zone.clone());
-                if !value.ty.form.is_numeric() {
-                    value = self.convert(value, &ty)?;
-                }
-                return Ok(Typed::of_form(cast(value.expr, form.clone()), form));
             }
             (DataType::Timestamp(_, zone), _) if value.ty.form == DataType::Int64 => {
                 let seconds = DataType::Timestamp(TimeUnit::Second, zone.clone());
@@ -346,10 +257,7 @@ impl Analyzer<'_> {
             value = Typed::new(cast(value.expr, ty.form.clone()), value.ty);
         }
         match target.modifier {
-            Modifier::None if ty.is_free() && !self.is_postgresql() => {
-                Ok(super::numerics::freed(value))
-            }
-            Modifier::None | Modifier::Address(_) | Modifier::Bits(_) => self.padded(value),
+            Modifier::None | Modifier::Bits(_) => self.padded(value),
             Modifier::LogPosition => {
                 Ok(value.with_type(ty.with_detail(typing::Detail::LogPosition)))
             }
@@ -375,26 +283,19 @@ impl Analyzer<'_> {
         if value.ty.is(pg::TIMETZ) {
             return self.round_time_tz(value, digits);
         }
-        if matches!(value.ty.form, DataType::Timestamp(..)) && self.is_postgresql()
-            || values::moment::is_wide(&value.ty.form)
-        {
+        if matches!(value.ty.form, DataType::Timestamp(..)) {
             return self.time_call(
                 expressions::wide_times::Kernel::Round,
                 vec![value.expr, Typed::literal(digits.cast_signed()).expr],
                 value.ty.form,
             );
         }
-        let mut ty = value.ty.clone();
+        let ty = value.ty.clone();
         let ns = Typed::of_form(cast(value.expr, DataType::Int64), DataType::Int64);
         let unit = Typed::literal(ScalarValue::from(10_i64.pow(dropped)));
         let rounded =
             self.expand("$1 + $2 / 2 - (($1 + $2 / 2) % $2 + $2) % $2", vec![ns, unit])?;
-        let mut expr = cast(rounded.expr, ty.form.clone());
-        if let (DataType::Timestamp(_, zone), false) = (&ty.form, self.is_postgresql()) {
-            ty.form = DataType::Timestamp(released_unit(digits), zone.clone());
-            expr = cast(expr, ty.form.clone());
-        }
-        Ok(Typed::new(expr, ty))
+        Ok(Typed::new(cast(rounded.expr, ty.form.clone()), ty))
     }
 
     pub(super) fn collate(

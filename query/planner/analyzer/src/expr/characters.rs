@@ -1,4 +1,4 @@
-//! The blanks of `char(n)` and the length of `name`, in the dialect `postgresql`.
+//! The blanks of `char(n)` and the length of `name`.
 //!
 //! Columns and casts hold a `char(n)` without its last blanks, and its type has `n`. It gets them
 //! where they can be seen, or where it meets values of another width.
@@ -25,12 +25,12 @@ impl Analyzer<'_> {
 
     /// Returns whether a type is a `char` whose values hold their blanks.
     pub(crate) fn has_blanks(&self, ty: &SqlType) -> bool {
-        self.is_postgresql() && ty.oid() == BPCHAR && ty.detail == Detail::None
+        !self.is_in_template() && ty.oid() == BPCHAR && ty.detail == Detail::None
     }
 
     /// Gives a `char(n)` its blanks, also within an array. Any other value stays as it is.
     pub(crate) fn padded(&mut self, value: Typed) -> Result<Typed> {
-        let (Detail::Width(width), true) = (value.ty.detail, self.is_postgresql()) else {
+        let (Detail::Width(width), false) = (value.ty.detail, self.is_in_template()) else {
             return Ok(value);
         };
         self.each_element(value, &|own, one| {
@@ -41,7 +41,7 @@ impl Analyzer<'_> {
 
     /// Makes a `char`, or an array of them, one with the width of a type, or with its own blanks.
     pub(super) fn with_width(&mut self, value: Typed, to: &SqlType) -> Result<Typed> {
-        if value.ty.detail == to.detail || value.is_null() || !self.is_postgresql() {
+        if value.ty.detail == to.detail || value.is_null() {
             return Ok(value);
         }
         let Detail::Width(width) = to.detail else { return self.padded(value) };
@@ -52,7 +52,7 @@ impl Analyzer<'_> {
     pub(super) fn cut(&self, value: Typed, width: u32, ty: SqlType) -> Result<Typed> {
         let start = self.implementation("left", vec![value, Typed::literal(i64::from(width))])?;
         let start = plain_cast(start, &ty.form);
-        Ok(match ty.base == BPCHAR && self.is_postgresql() {
+        Ok(match ty.base == BPCHAR {
             true => self.trimmed(Typed::new(start, ty.with_detail(Detail::Width(width))))?,
             false => Typed::new(start, ty),
         })
@@ -61,7 +61,7 @@ impl Analyzer<'_> {
     /// Prepares the arguments of one of PostgreSQL's functions. Those of type `text` are converted already.
     pub(crate) fn with_blanks(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Vec<Typed>> {
         let prepare = |value: Typed| match name {
-            _ if value.ty.base != BPCHAR || !self.is_postgresql() => Ok(value),
+            _ if value.ty.base != BPCHAR => Ok(value),
             "char_length" | "character_length" | "length" => self.text_of(value),
             // With DISTINCT, the argument must be the very key of ORDER BY.
             "array_agg" | "count" | "json_agg" | "jsonb_agg" | "max" | "min" => Ok(value),

@@ -2,21 +2,18 @@
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::binary::{
-    binary_numeric_coercion, comparison_coercion, type_union_coercion, type_union_resolution,
+    comparison_coercion, type_union_coercion, type_union_resolution,
 };
 use datafusion::logical_expr::{Case, Expr, cast, lit};
 use datafusion::sql::sqlparser::ast;
 use expressions::rules::levels::{LEVELS_MAX, levels};
 use expressions::walk::Walk;
 use model::sqlstate::{CANNOT_COERCE, DATATYPE_MISMATCH};
-use typing::{Detail, Reach, SqlType, TypeModifier, common_type};
+use typing::{Detail, SqlType, TypeModifier, common_type};
 use values::error::{Error, Result};
 use values::moment::{is_wide, wide_form};
-use values::named::is_reg;
-use values::numeric::arrays::has_free;
 use values::pg_type as pg;
 
-use super::conversions::with_elements;
 use super::numerics::common_form;
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator};
@@ -33,8 +30,8 @@ pub(crate) enum Choice<'a> {
 }
 
 impl Choice<'_> {
-    /// Returns the form that released versions compute the values in. CASE and UNION make texts of numbers beside texts.
-    fn released_form(self, forms: &[DataType]) -> Option<DataType> {
+    /// Returns the form that Arrow's rules give the values. CASE and UNION make texts of numbers beside texts.
+    fn arrow_form(self, forms: &[DataType]) -> Option<DataType> {
         let (first, rest) = forms.split_first()?;
         if rest.iter().all(|form| form == first) {
             return Some(first.clone());
@@ -82,42 +79,6 @@ impl Choice<'_> {
             format!("{name} types {first} and {second} cannot be matched"),
         )
     }
-
-    /// Returns how far the dialect `cnosdb` tells clients of the common type.
-    fn reach(self, common: &SqlType, values: &[Typed]) -> Reach {
-        let known =
-            || values.iter().filter(|value| !value.is_null() && value.ty.base == common.base);
-        let is_sent_narrow = |value: &Typed| {
-            value.is_sent_as_integer() || (value.is_null() && value.ty.is_unknown())
-        };
-        match self {
-            Self::SetOperation(_) if known().any(|value| value.ty.reach == Reach::Stored) => {
-                Reach::Stored
-            }
-            Self::List("VALUES") if common.is_json() && values[0].ty.reach != Reach::Written => {
-                Reach::Nowhere
-            }
-            Self::SetOperation(_) | Self::List("VALUES") if common.base != pg::INT4 => values
-                .first()
-                .filter(|first| first.ty.base == common.base)
-                .map_or(Reach::Nowhere, |first| first.ty.reach),
-            Self::SetOperation(_) | Self::List("VALUES") => Reach::Nowhere,
-            _ if is_reg(common.base) => Reach::Stored,
-            // asyncpg reads the catalog's arrays of OIDs only where they are declared so.
-            Self::Case if common.oid() == pg::OID_ARRAY => Reach::Stored,
-            _ if common.base == pg::INT4 && values.iter().all(is_sent_narrow) => Reach::Outermost,
-            _ if common.is_json() && known().any(|value| value.ty.reach == Reach::Written) => {
-                Reach::Written
-            }
-            _ => Reach::Nowhere,
-        }
-    }
-}
-
-/// Returns the decimal that holds the values of all of some decimals and integers.
-fn widest_decimal<'a>(forms: impl Iterator<Item = &'a DataType>) -> Option<DataType> {
-    let mut exact = forms.filter(|form| !form.is_floating());
-    exact.try_fold(DataType::Decimal128(1, 0), |all, form| binary_numeric_coercion(&all, form))
 }
 
 /// Returns the detail that all values but a written NULL have.
@@ -132,13 +93,6 @@ fn common_modifier(values: &[Typed]) -> TypeModifier {
     let mut types = values.iter().map(|one| (one.ty.base, one.ty.modifier));
     let first = types.next().filter(|first| types.all(|next| next == *first));
     first.map_or(TypeModifier::None, |(_, modifier)| modifier)
-}
-
-/// Returns a constant decimal in another form, if that holds it.
-fn exactly_as(value: &Typed, to: &SqlType) -> Option<Typed> {
-    let own = value.expr.as_literal().filter(|_| to.form.is_decimal())?;
-    let other = own.cast_to(&to.form).ok()?;
-    (other.cast_to(&value.ty.form).ok()? == *own).then(|| Typed::literal(other))
 }
 
 /// Returns whether a part of a CASE is volatile, or may fail for the rows that do not reach it,
@@ -181,89 +135,37 @@ impl Analyzer<'_> {
         let of_postgresql = common_type(&oids)
             .ok()
             .and_then(|oid| types.iter().find(|ty| ty.oid() == oid).copied());
-        let keeps_scales = self.is_postgresql() || forms.iter().any(has_free);
         let by_position =
             || forms.iter().try_fold(DataType::Null, |all, form| common_form(&all, form));
         let exact = of_postgresql.and_then(|ty| match ty.base {
-            pg::NUMERIC | typing::RECORD if keeps_scales => by_position(),
-            pg::NUMERIC if forms.iter().any(|form| *form != ty.form) => {
-                let elements: Vec<DataType> = types.iter().map(|ty| ty.element().form).collect();
-                Some(with_elements(ty, &widest_decimal(elements.iter())?))
-            }
+            pg::NUMERIC | typing::RECORD => by_position(),
             pg::TIMESTAMP | pg::TIMESTAMPTZ
                 if types.iter().any(|ty| ty.base == pg::DATE || is_wide(&ty.element().form)) =>
             {
                 Some(wide_form(&ty.form))
             }
-            typing::RECORD if types.iter().any(|ty| ty.fields.is_some()) => {
-                choice.released_form(&forms).or_else(by_position)
-            }
-            typing::RECORD => choice.released_form(&forms),
             _ => Some(ty.form.clone()),
         });
         // A parameter for an array of UUIDs, documents or labels comes as one of texts.
         let are_texts =
             oids.contains(&pg::TEXT_ARRAY) && forms.iter().all(|form| *form == forms[0]);
         // Only a column of the catalog may be a text here and have another type in PostgreSQL.
-        let is_strict = self.is_postgresql()
-            && !are_texts
+        let is_strict = !are_texts
             && (!oids.contains(&pg::TEXT)
                 || oids.iter().any(|oid| matches!(*oid, pg::BOOL | pg::BYTEA | pg::TIME))
                 || matches!(choice, Choice::List("NULLIF" | "GREATEST" | "LEAST")))
             && !types
                 .iter()
                 .any(|ty| ty.is_object() || matches!(ty.base, pg::CHAR | typing::UNKNOWN));
-        let released = || choice.released_form(&forms).filter(|_| !is_strict);
-        let form = if keeps_scales { exact.or_else(released) } else { released().or(exact) };
+        let form = exact.or_else(|| choice.arrow_form(&forms).filter(|_| !is_strict));
         let mut common = SqlType::of_form(form.ok_or_else(|| choice.mismatch(types))?);
-        let same_form = |ty: &&SqlType| {
-            ty.form == common.form
-                || (ty.base == pg::INT4 && common.element().form == DataType::Int64)
-        };
-        let document = || {
-            types
-                .iter()
-                .copied()
-                .find(|ty| ty.is_json() && ty.reach == Reach::Written && choice == Choice::Case)
-        };
         let has_one_enum = types.iter().all(|ty| ty.labels == types[0].labels);
-        if let Some(named) =
-            of_postgresql.filter(|_| has_one_enum).or_else(document).filter(same_form)
-        {
+        if let Some(named) = of_postgresql.filter(|ty| has_one_enum && ty.form == common.form) {
             (common.base, common.labels) = (named.base, named.labels.clone());
         }
         common.fields =
             types.iter().find_map(|ty| ty.fields.clone()).filter(|_| common.base == typing::RECORD);
-        common.is_sum = common.form.is_integer() && types.iter().any(|ty| ty.is_sum);
         Ok(common)
-    }
-
-    /// Makes texts of the untyped values that released versions take for texts, and returns whether there are any.
-    fn as_released(
-        &mut self,
-        values: &mut [Typed],
-        common: &SqlType,
-        choice: Choice<'_>,
-    ) -> Result<bool> {
-        if matches!(choice, Choice::SetOperation(_) | Choice::List("VALUES")) {
-            self.leave_texts(values);
-        }
-        let mut has_texts = false;
-        for value in values.iter_mut().filter(|one| one.ty.is_unknown() && one.ty.form.is_string())
-        {
-            let is_text = match &common.form {
-                DataType::Utf8 => {
-                    value.text().is_some_and(|text| self.input(text, common).is_err())
-                }
-                other => other.is_numeric() && choice == Choice::SetOperation("UNION"),
-            };
-            if is_text {
-                self.is_specific |= value.is_parameter();
-                *value = self.text_of(value.clone())?;
-                has_texts = true;
-            }
-        }
-        Ok(has_texts)
     }
 
     /// Gives some values their common type. Quoted literals and parameters get that of the others.
@@ -282,31 +184,26 @@ impl Analyzer<'_> {
             types
         };
         let types = known(&values);
-        let is_all_null = values.iter().all(|value| value.ty.form == DataType::Null);
         let mut common = match types.is_empty() {
-            true if is_all_null && !self.is_postgresql() => SqlType::of_form(DataType::Null),
             true => self.usual(pg::TEXT),
             false => self.common_of(&types.iter().collect::<Vec<_>>(), choice)?,
         };
-        if !self.is_postgresql() && self.as_released(&mut values, &common, choice)? {
-            common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
-        }
         // The second argument of `nullif` is only compared, and so is a `text`.
         if common.is(pg::VARCHAR) && choice != Choice::List("NULLIF") {
             values.iter().for_each(|value| self.describe_as(value, pg::VARCHAR));
         }
-        let reach = choice.reach(&common, &values);
         let are_positions =
             !types.is_empty() && types.iter().all(|ty| ty.detail == Detail::LogPosition);
         if values.iter().any(|value| value.is_quoted()) {
-            self.read_quoted(&mut values, &common, choice)?;
+            for value in values.iter_mut().filter(|value| value.is_quoted()) {
+                *value = self.convert(value.clone(), &common)?;
+            }
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
-        (common.reach, common.modifier) = (reach, common_modifier(&values));
+        common.modifier = common_modifier(&values);
         common.detail = if are_positions { Detail::LogPosition } else { common_detail(&values) };
         let converted = values.into_iter().map(|value| {
-            let has_char = value.ty.base == pg::BPCHAR && self.is_postgresql();
-            let is_respelled = has_char
+            let is_respelled = value.ty.base == pg::BPCHAR
                 || matches!(
                     (value.ty.base, common.base),
                     (pg::CIDR, pg::INET) | (pg::GEOMETRY, pg::GEOGRAPHY)
@@ -317,46 +214,6 @@ impl Analyzer<'_> {
             }
         });
         Ok((converted.collect::<Result<_>>()?, common))
-    }
-
-    /// Reads the quoted literals among some values as the common type of the others.
-    fn read_quoted(
-        &mut self,
-        values: &mut [Typed],
-        common: &SqlType,
-        choice: Choice<'_>,
-    ) -> Result<()> {
-        let (has_released, text) = (
-            matches!(choice, Choice::Case | Choice::SetOperation("UNION"))
-                || common.form == DataType::Utf8,
-            self.usual(pg::TEXT),
-        );
-        for value in values.iter_mut().filter(|value| value.is_quoted()) {
-            *value = match self.convert(value.clone(), common) {
-                // Released versions give it the digits of the others, which must not round it.
-                Ok(read)
-                    if !self.is_postgresql()
-                        && matches!(choice, Choice::List("GREATEST" | "LEAST")) =>
-                {
-                    exactly_as(&read, common).unwrap_or(read)
-                }
-                Ok(read) => read,
-                Err(error) if self.is_postgresql() => return Err(error),
-                Err(_)
-                    if has_released
-                        && common.labels.is_none()
-                        && (common.form.is_numeric() || common.form.is_string()) =>
-                {
-                    self.convert(value.clone(), &text)?
-                }
-                // Released versions take a fraction beside an integer.
-                Err(error) if common.form.is_integer() => {
-                    self.convert(value.clone(), &self.usual(pg::NUMERIC)).map_err(|_| error)?
-                }
-                Err(error) => return Err(error),
-            };
-        }
-        Ok(())
     }
 
     /// Gives a value a type in exactly its form.
@@ -410,10 +267,7 @@ impl Analyzer<'_> {
         let mut conditions = match operand {
             Some(operand) => {
                 let mut compared = self.exprs(std::iter::once(operand).chain(whens))?;
-                if self.is_postgresql()
-                    && compared[0].ty.is_unknown()
-                    && !compared[0].is_parameter()
-                {
+                if compared[0].ty.is_unknown() && !compared[0].is_parameter() {
                     compared[0] = self.text_of(compared[0].clone())?;
                     if let Some(other) = compared.iter().find(|one| {
                         typing::resolve_operator("=", &[pg::TEXT, one.ty.oid()]).is_err()
@@ -422,10 +276,7 @@ impl Analyzer<'_> {
                     }
                 }
                 self.type_by_first(&mut compared)?;
-                self.leave_texts(&mut compared);
-                self.leave_unreadable(&mut compared);
-                let has_floats =
-                    self.is_postgresql() && compared.iter().any(|one| one.ty.form.is_floating());
+                let has_floats = compared.iter().any(|one| one.ty.form.is_floating());
                 // Adding 0 turns -0 into 0.
                 let unsigned =
                     |one| if has_floats { cast(one, DataType::Float64) + lit(0.0) } else { one };
@@ -447,7 +298,7 @@ impl Analyzer<'_> {
         let mut results = results.into_iter().map(|result| Box::new(result.expr));
         let otherwise = otherwise.and_then(|_| results.next());
         let mut case = Case::new(operand, conditions.zip(results).collect(), otherwise);
-        if self.is_postgresql() {
+        if !self.is_in_template() {
             self.drop_dead_results(&mut case, &ty)?;
         }
         // Without an operand the optimizer writes a boolean one as AND and OR, which compute all parts, and some twice.

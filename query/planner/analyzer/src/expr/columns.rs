@@ -34,16 +34,6 @@ fn only<'n>(
     }
 }
 
-/// Finds a column by its name, or else by the one that the dialect has taken from it.
-fn called<'n>(
-    columns: impl Iterator<Item = &'n Named> + Clone,
-    name: &ast::Ident,
-) -> Result<Option<&'n Named>> {
-    let is_meant = means(name);
-    let by_other = || columns.clone().find(|column| column.also.as_deref().is_some_and(&is_meant));
-    Ok(only(columns.clone(), &is_meant)?.or_else(by_other))
-}
-
 fn alias(level: &Level, name: &ast::Ident) -> Option<Typed> {
     let is_meant = means(name);
     level.aliases.iter().find(|(alias, _)| is_meant(alias)).map(|(_, value)| value.clone())
@@ -60,7 +50,7 @@ impl Analyzer<'_> {
         if up == 0 {
             return named.value();
         }
-        let field = named.ty.field(&named.column.name, self.context.dialect);
+        let field = named.ty.field(&named.column.name);
         Typed::new(
             Expr::OuterReferenceColumn(Arc::new(field), named.column.clone()),
             named.ty.clone(),
@@ -146,12 +136,8 @@ impl Analyzer<'_> {
     pub(super) fn unqualified(&self, name: &ast::Ident) -> Result<Option<Typed>> {
         let innermost = self.context.levels.last();
         for (up, level) in self.levels() {
-            let own_alias = || alias(level, name).filter(|_| up == 0);
-            if let Some(alias) = level.prefers_aliases.then(own_alias).flatten() {
-                return Ok(Some(alias));
-            }
             let hidden = level.scope.entries.iter().flat_map(|entry| &entry.ctid);
-            if let Some(named) = called(level.scope.columns.iter().chain(hidden), name)? {
+            if let Some(named) = only(level.scope.columns.iter().chain(hidden), means(name))? {
                 if let Some((Some(entry), _)) = level.scope.find(&named.column)
                     && let Some(relation) = entry.path.last()
                 {
@@ -159,20 +145,18 @@ impl Analyzer<'_> {
                 }
                 return Ok(Some(self.reference(self.mention(named, Mention::Name), up)));
             }
-            if let Some(alias) = own_alias().filter(|_| !self.is_postgresql()) {
-                return Ok(Some(alias));
-            }
         }
         Ok(innermost.and_then(|level| alias(level, name)))
     }
 
-    /// Released versions take two relations of one name, and look further out if the nearest lacks the column.
+    /// Looks further out if the nearest relation of that name lacks the column.
     fn qualified(&self, qualifier: &[ast::Ident], name: &ast::Ident) -> Result<Option<Typed>> {
         for (up, level) in self.levels() {
             let entries = || level.scope.entries.iter().filter(|entry| entry.is_called(qualifier));
-            if let Some(named) =
-                called(entries().flat_map(|entry| entry.columns.iter().chain(&entry.ctid)), name)?
-            {
+            if let Some(named) = only(
+                entries().flat_map(|entry| entry.columns.iter().chain(&entry.ctid)),
+                means(name),
+            )? {
                 return Ok(Some(self.reference(self.mention(named, Mention::Name), up)));
             }
         }

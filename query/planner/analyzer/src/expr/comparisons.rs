@@ -10,14 +10,14 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::length_of;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
 use super::extension_types::{check_equality, check_order};
 use super::keys::key_of;
 use super::literals::{decimal, double};
-use super::rows::{is_row, row_operands};
+use super::rows::{has_records, is_row, row_operands};
 use super::{balanced, negated_if, plain_cast};
 use crate::analyzer::Analyzer;
 use crate::errors::{Located, no_operator};
@@ -38,6 +38,11 @@ pub(super) fn comparison(symbol: &str) -> Option<Operator> {
         ">=" => Operator::GtEq,
         _ => return None,
     })
+}
+
+/// Returns whether a value is compared as a document, and not as its text.
+pub(crate) fn has_document_order(value: &Typed) -> bool {
+    value.ty.oid() == pg::JSONB
 }
 
 /// Returns the form in which some values are compared.
@@ -84,7 +89,7 @@ impl Analyzer<'_> {
                 self.usual(pg::INET)
             }
             named if named.is_object() && named.base != pg::XID => self.usual(pg::OID),
-            other => other.clone().with_reach(Reach::Nowhere),
+            other => other.clone(),
         }
     }
 
@@ -96,7 +101,7 @@ impl Analyzer<'_> {
             {
                 Ok(self.infer(value, beside))
             }
-            // Released versions compare a document with any text.
+            // A document may be compared with any text.
             (Origin::Quoted(_) | Origin::Parameter(_), _)
                 if beside.is_json() && value.ty.is_unknown() =>
             {
@@ -110,8 +115,7 @@ impl Analyzer<'_> {
             _ if value.ty.is_unknown() => self.convert(value, beside),
             // An array of `char` arrives as one of texts, with its padding.
             (Origin::Parameter(_), _)
-                if self.is_postgresql()
-                    && matches!(beside.detail, typing::Detail::Width(_))
+                if matches!(beside.detail, typing::Detail::Width(_))
                     && value.ty.oid() == pg::TEXT_ARRAY =>
             {
                 self.each_element(value, &|own, element| own.trimmed(element))
@@ -127,35 +131,9 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Makes texts of enums and UUIDs beside a literal that is no such value, where released versions compare them so.
-    pub(super) fn leave_unreadable(&mut self, values: &mut [Typed]) {
-        let beside = self.type_beside(values);
-        if self.is_postgresql()
-            || beside.is_array()
-            || (beside.labels.is_none() && beside.base != pg::UUID)
-        {
-            return;
-        }
-        self.is_specific |= values.iter().any(Typed::is_parameter);
-        let mut texts = values.iter().filter(|value| value.ty.is_unknown()).filter_map(Typed::text);
-        if let Some(error) = texts.find_map(|text| self.input(text, &beside).err()) {
-            // A cached plan would not warn again.
-            self.is_specific = true;
-            self.warning = Some(format!("{}; it is compared as a string", error.message));
-            for value in values.iter_mut().filter(|value| value.ty.oid() == beside.oid()) {
-                value.ty = self.usual(pg::TEXT);
-            }
-        }
-    }
-
     /// Returns what some values are compared by, under an operator: all in one form.
     pub(crate) fn comparable(&mut self, mut values: Vec<Typed>, symbol: &str) -> Result<Vec<Expr>> {
         let is_equality = matches!(symbol, "=" | "<>");
-        let is_computed_enum =
-            |value: &Typed| value.ty.labels.is_some() && value.expr.try_as_col().is_none();
-        if is_equality && values.iter().any(is_computed_enum) {
-            self.leave_unreadable(&mut values);
-        }
         super::wide_times::refine_coarse_times(&mut values);
         let mut beside = self.type_beside(&values);
         if let Some(exact) = values.iter().find(|value| {
@@ -188,8 +166,7 @@ impl Analyzer<'_> {
                 .map(|value| self.sort_key(value.with_type(labelled.clone())))
                 .collect();
         }
-        if self.is_postgresql()
-            && values.iter().any(|value| value.ty.oid() == pg::DATE)
+        if values.iter().any(|value| value.ty.oid() == pg::DATE)
             && values.iter().any(|value| value.ty.is_number())
         {
             return Err(mismatch(&values));
@@ -265,7 +242,7 @@ impl Analyzer<'_> {
         let is_plain = |value: &Typed| {
             value.text().is_some_and(|text| !text.contains(|c: char| c.is_ascii_digit()))
         };
-        if values.iter().all(|value| self.has_document_order(value))
+        if values.iter().all(has_document_order)
             && !(is_equality && values[1..].iter().all(is_plain))
         {
             return values
@@ -279,17 +256,10 @@ impl Analyzer<'_> {
     /// Prepares values of which one is a `char`. Its last blanks do not count, nor do those of a
     /// `varchar` beside it. A parameter that a client declares as either is a `text` here.
     fn without_blanks(&self, values: Vec<Typed>) -> Result<Vec<Typed>> {
-        let is_stored =
-            |value: &Typed| value.ty.reach == Reach::Stored && value.expr.try_as_col().is_some();
-        let are_released =
-            values.iter().all(|value| value.ty.oid() == pg::BPCHAR) && values.iter().any(is_stored);
-        let has_blanks = |value: &Typed| match self.is_postgresql() {
-            true => {
-                self.has_blanks(&value.ty)
-                    || value.ty.oid() == pg::VARCHAR
-                    || (value.ty.oid() == pg::TEXT && value.is_parameter())
-            }
-            false => are_released && !is_stored(value),
+        let has_blanks = |value: &Typed| {
+            self.has_blanks(&value.ty)
+                || value.ty.oid() == pg::VARCHAR
+                || (value.ty.oid() == pg::TEXT && value.is_parameter())
         };
         values
             .into_iter()
@@ -297,14 +267,9 @@ impl Analyzer<'_> {
             .collect()
     }
 
-    /// Released versions compare documents as texts.
-    pub(crate) fn has_document_order(&self, value: &Typed) -> bool {
-        self.is_postgresql() && value.ty.oid() == pg::JSONB
-    }
-
     /// Reads quoted literals as the type of the first value, because PostgreSQL compares it with each by itself.
     pub(super) fn type_by_first(&mut self, values: &mut [Typed]) -> Result<()> {
-        if self.is_postgresql() && !values[0].ty.is_unknown() {
+        if !values[0].ty.is_unknown() {
             let beside = self.type_beside(&values[..1]);
             for value in values.iter_mut().filter(|value| value.is_quoted()) {
                 *value = self.type_operand(value.clone(), &beside)?;
@@ -338,16 +303,15 @@ impl Analyzer<'_> {
     }
 
     /// PostgreSQL reads an untyped literal anew for each value that it is compared with.
-    fn is_read_twice(&self, value: &Typed) -> bool {
-        self.is_postgresql() && value.ty.is_unknown() && !value.is_parameter()
+    fn is_read_twice(value: &Typed) -> bool {
+        value.ty.is_unknown() && !value.is_parameter()
     }
 
     /// Returns whether some values would be read or rounded otherwise if all got one type.
-    fn are_mixed(&self, values: &[Typed]) -> bool {
+    fn are_mixed(values: &[Typed]) -> bool {
         let mut known =
             values.iter().filter(|value| !value.ty.is_unknown()).map(|value| value.ty.oid());
-        self.is_postgresql()
-            && known.next().is_some_and(|first| known.any(|other| other != first))
+        known.next().is_some_and(|first| known.any(|other| other != first))
             && values.iter().any(|value| value.ty.is_unknown() || value.ty.form.is_floating())
             && !values.iter().any(|value| value.is_parameter() || value.ty.is_object())
     }
@@ -366,9 +330,7 @@ impl Analyzer<'_> {
             DataType::Interval(_) => {
                 Ok(Typed::of_form(length_of(value.expr), DataType::Decimal128(38, 0)))
             }
-            _ if self.has_document_order(&value) => {
-                self.implementation(json::ORDER_KEY, vec![value])
-            }
+            _ if has_document_order(&value) => self.implementation(json::ORDER_KEY, vec![value]),
             _ if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
             _ if self.has_blanks(&value.ty) => self.trimmed(value),
             _ => Ok(super::numerics::keyed(value)),
@@ -397,15 +359,13 @@ impl Analyzer<'_> {
             Some(definition) => {
                 self.implementation(enums::RANK, vec![value, Typed::literal(&*definition)])
             }
-            None if self.has_document_order(&value) => {
-                self.implementation(json::ORDER_KEY, vec![value])
-            }
+            None if has_document_order(&value) => self.implementation(json::ORDER_KEY, vec![value]),
             None if value.ty.is_ip() => self.address_key(value),
             None if self.has_nested_keys(&value.ty) => Ok(key_of(value)),
             None if self.has_blanks(&value.ty) => self.trimmed(value),
             None if value.ty.is_log_position() => self.expand(LOG_POSITION_KEY, vec![value]),
             // Their elements count before their shapes.
-            None if value.ty.dimensions() > 1 && self.is_postgresql() => {
+            None if value.ty.dimensions() > 1 => {
                 let elements = super::numerics::keyed(value);
                 Ok(Typed::of_form(order_key(elements.expr), DataType::Binary))
             }
@@ -439,9 +399,7 @@ impl Analyzer<'_> {
         if is_row(left) && is_row(right) {
             return self.compare_written_rows(left, op, right);
         }
-        let mut both = [self.expr(left)?, self.expr(right)?];
-        self.leave_unreadable(&mut both);
-        let [first, second] = both;
+        let (first, second) = (self.expr(left)?, self.expr(right)?);
         self.compare(first, op, second).map(Typed::boolean).after(left)
     }
 
@@ -459,17 +417,14 @@ impl Analyzer<'_> {
                 from.expr.and(self.compare_written_rows(tree, Operator::LtEq, high)?.expr),
             ));
         }
-        let mut values = self.exprs([tree, low, high])?;
+        let values = self.exprs([tree, low, high])?;
         if let ([value, low, high], true) =
-            (values.as_slice(), self.are_mixed(&values) || self.is_read_twice(&values[0]))
+            (values.as_slice(), Self::are_mixed(&values) || Self::is_read_twice(&values[0]))
         {
             let copy = self.copy(value)?;
             let from = self.compare(copy, Operator::GtEq, low.clone()).after(tree)?;
             let to = self.compare(value.clone(), Operator::LtEq, high.clone()).after(tree)?;
             return Ok(negated_if(negated, from.and(to)));
-        }
-        if values[0].is_parameter() && values[0].ty.is_unknown() {
-            self.leave_texts(&mut values);
         }
         let all = <[Expr; 3]>::try_from(self.comparable(values, ">=").after(tree)?);
         let [value, low, high] =
@@ -487,21 +442,12 @@ impl Analyzer<'_> {
             return self.row_in_list(tree, list, negated);
         }
         let mut values = self.exprs(std::iter::once(tree).chain(list))?;
-        if values[0].is_parameter() && values[0].ty.is_unknown() {
-            self.leave_texts(&mut values);
-        }
         // PostgreSQL makes an array of several items, and compares a single one as a `text`.
         if values[0].ty.is(pg::VARCHAR) && list.len() > 1 {
             values.iter().for_each(|value| self.describe_as(value, pg::VARCHAR));
         }
-        // A label that an enum lacks matches nothing. Where that may choose all rows, it stays an error.
-        let excludes =
-            negated || self.context.levels.last().is_some_and(|level| level.nesting.may_be_negated);
-        if values[0].ty.is_unknown() || (values[0].ty.labels.is_some() && !excludes) {
-            self.leave_unreadable(&mut values);
-        }
-        if self.are_mixed(&values)
-            || (self.is_read_twice(&values[0]) && !values.iter().any(Typed::is_parameter))
+        if Self::are_mixed(&values)
+            || (Self::is_read_twice(&values[0]) && !values.iter().any(Typed::is_parameter))
         {
             return Ok(negated_if(
                 negated,
@@ -530,7 +476,7 @@ impl Analyzer<'_> {
             Some(fields) => self.row_fields(&fields)?,
             None => {
                 let value = self.expr(tree)?;
-                if self.is_written_as_record(&value.ty) && !value.ty.is_array() {
+                if has_records(&value.ty) && !value.ty.is_array() {
                     self.fields_of(&value)?
                 } else {
                     vec![value]

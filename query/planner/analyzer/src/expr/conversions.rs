@@ -9,9 +9,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
 use expressions::functions::objects::{self, TextOfObject};
 use expressions::functions::{enums, json};
-use expressions::rules::checked_arithmetic::round_numeric;
 use sql::normalize::is_moving;
-use typing::{BPCHAR, Detail, ENUM, Reach, SqlType};
+use typing::{BPCHAR, Detail, ENUM, SqlType};
 use values::error::Result;
 use values::named::reads_otherwise;
 use values::pg_type as pg;
@@ -65,10 +64,10 @@ impl Analyzer<'_> {
             Detail::Width(_) if to.base == BPCHAR && from.is_array() == to.is_array() => {
                 from.detail
             }
-            _ if from.is_from_zero() && to.is_array() && self.is_postgresql() => Detail::FromZero,
+            _ if from.is_from_zero() && to.is_array() => Detail::FromZero,
             _ => Detail::None,
         };
-        let becomes_name = self.is_postgresql() && to.oid() == pg::NAME && from.base != pg::NAME;
+        let becomes_name = to.oid() == pg::NAME && from.base != pg::NAME;
         let value = match (from.is_array(), to.is_array()) {
             (true, false) => self.padded(value)?,
             _ if self.has_blanks(from) && to.base != BPCHAR => self.trimmed(value)?,
@@ -83,7 +82,7 @@ impl Analyzer<'_> {
         let value = self.infer(value, to);
         if let (Origin::Quoted(start), Some(text)) = (&value.origin, value.text()) {
             let read = self.input(text, to)?;
-            if let Some(start) = start.filter(|_| self.is_postgresql()) {
+            if let Some(start) = start.filter(|_| !self.is_in_template()) {
                 let is_time = matches!(to.form, DataType::Timestamp(..) | DataType::Date32);
                 let time = read.expr.as_literal().filter(|_| is_time).cloned();
                 self.readings.push(crate::Reading { start, text: text.to_owned(), time });
@@ -122,24 +121,17 @@ impl Analyzer<'_> {
         }
         let mut value = value;
         // As a number, a timestamp counts nanoseconds in either form.
-        if self.is_postgresql() && is_wide(&value.ty.form) && to.form.is_numeric() {
+        if is_wide(&value.ty.form) && to.form.is_numeric() {
             let narrow = narrow_form(&value.ty.form);
             value = Typed::of_form(plain_cast(value, &narrow), narrow);
         }
         // Arrow would round the binary fraction of a float, and read fewer texts.
-        if self.is_postgresql()
-            && to.form.is_decimal()
-            && (value.ty.form.is_floating() || value.ty.form.is_string())
-        {
+        if to.form.is_decimal() && (value.ty.form.is_floating() || value.ty.form.is_string()) {
             value = freed(value);
-        }
-        if value.ty.base == pg::NUMERIC && value.ty.form.is_floating() && to.form.is_integer() {
-            value.expr = round_numeric(value.expr);
         }
         let keeps_origin =
             value.ty.form == to.form || (value.is_constant() && to.form.is_numeric());
-        let rescales = self.is_postgresql()
-            && value.ty.form != to.form
+        let rescales = value.ty.form != to.form
             && !matches!(to.form, DataType::Decimal128(_, 0))
             && !to.form.is_integer();
         let origin =
@@ -178,7 +170,6 @@ impl Analyzer<'_> {
     fn by_function(&mut self, value: &Typed, to: &SqlType) -> Result<Option<Typed>> {
         // A time of day arrives as a text, and a cast of that would read the clock again.
         if value.is_parameter()
-            && self.is_postgresql()
             && matches!(to.oid(), pg::TIME | pg::TIMETZ)
             && let Some(text) = value.text().filter(|text| is_moving(text))
         {
@@ -199,38 +190,32 @@ impl Analyzer<'_> {
             (oid, true) if reads_otherwise(oid) => {
                 Typed::new(TextOfObject::function(oid).call(vec![all().expr]), to.clone())
             }
-            (_, true) if self.is_written_as_record(from) => {
+            (_, true) if super::rows::has_records(from) => {
                 Typed::new(plain_cast(self.record_text(all()), &to.form), to.clone())
             }
             // Arrow writes three, six or nine digits of a second.
-            (pg::TIME, true) if self.is_postgresql() => {
+            (pg::TIME, true) if !self.is_in_template() => {
                 self.expand(r"regexp_replace($1::text, '(\.\d*[1-9])0+$', '\1')", vec![all()])?
             }
-            (pg::CHAR, false) if to.oid() == pg::INT4 && self.is_postgresql() => {
+            (pg::CHAR, false) if to.oid() == pg::INT4 => {
                 self.implementation("ascii", vec![all()])?
             }
-            (pg::INT4, true) if to.oid() == pg::CHAR && self.is_postgresql() => {
+            (pg::INT4, true) if to.oid() == pg::CHAR => {
                 self.expand("CASE $1 WHEN 0 THEN '' ELSE chr(nullif($1, 0)) END", vec![all()])?
             }
-            (pg::TEXT | pg::VARCHAR | BPCHAR, true)
-                if to.oid() == pg::CHAR && self.is_postgresql() =>
-            {
-                match value.text() {
-                    Some(text) => self.input(text, to)?,
-                    None => self.expand("left($1, 1)::text", vec![all()])?,
-                }
-            }
+            (pg::TEXT | pg::VARCHAR | BPCHAR, true) if to.oid() == pg::CHAR => match value.text() {
+                Some(text) => self.input(text, to)?,
+                None => self.expand("left($1, 1)::text", vec![all()])?,
+            },
             // PostgreSQL has no such cast, but PL/pgSQL assigns 20150717 to a date by its text.
-            (pg::INT4 | pg::INT8, false) if to.oid() == pg::DATE && self.is_postgresql() => {
+            (pg::INT4 | pg::INT8, false) if to.oid() == pg::DATE => {
                 let digits = self.text_of(all())?;
                 self.convert(digits, to)?
             }
             (pg::INTERVAL, false) if to.oid() == pg::TIME => {
                 self.expand("time '00:00' + $1", vec![all()])?
             }
-            (pg::JSONB, false) if to.form.is_integer() && self.is_postgresql() => {
-                self.convert(freed(all()), to)?
-            }
+            (pg::JSONB, false) if to.form.is_integer() => self.convert(freed(all()), to)?,
             (pg::TIME, false) if to.oid() == pg::INTERVAL => self.since_midnight(all()),
             _ => return Ok(None),
         }))
@@ -271,11 +256,7 @@ impl Analyzer<'_> {
         beside: &[&SqlType],
     ) -> Option<SqlType> {
         // A parameter keeps its own digits, whatever it stands beside.
-        if oid == pg::NUMERIC
-            && self.is_postgresql()
-            && value.is_parameter()
-            && value.ty.is_unknown()
-        {
+        if oid == pg::NUMERIC && value.is_parameter() && value.ty.is_unknown() {
             return self.supported(oid);
         }
         let known = || std::iter::once(&value.ty).chain(beside.iter().copied());
@@ -283,12 +264,11 @@ impl Analyzer<'_> {
         if let Some(same) = same.filter(|same| {
             value.ty.is_unknown() || same.base != pg::NUMERIC || value.ty.oid() == oid
         }) {
-            return Some(SqlType { is_sum: false, ..same.with_reach(Reach::Nowhere) });
+            return Some(SqlType { is_sum: false, ..same });
         }
         let mut usual = self.supported(oid)?;
         // A literal needs only its own digits, so that more results keep the fixed form.
-        if let (pg::NUMERIC, Origin::Number(number), true) =
-            (oid, &value.origin, self.is_postgresql())
+        if let (pg::NUMERIC, Origin::Number(number)) = (oid, &value.origin)
             && let Some(own) = decimal(number)
         {
             return Some(SqlType::of_form(own.data_type()));

@@ -41,7 +41,7 @@ impl Analyzer<'_> {
         found.map(|(_, columns)| Arc::clone(columns)).unwrap_or_default()
     }
 
-    /// Notes that a type is the row of a table. Released versions accept any length there.
+    /// Notes that a type is the row of a table. Only PostgreSQL mode checks its lengths.
     pub(super) fn note_row_type(&self, ty: &SqlType, path: &[String]) {
         if let Some(row_type) = ty.fields.clone().zip(self.catalog.row_type_oid(path)) {
             self.row_types.borrow_mut().push(row_type);
@@ -139,8 +139,7 @@ fn has_modifier(column: &OrdinaryColumn) -> bool {
         other => other,
     };
     column.second_digits.is_some()
-        || (matches!(element, Char(_) | Varchar(Some(_)) | FreeNumeric(Some(_)))
-            && !column.is_lenient)
+        || matches!(element, Char(_) | Varchar(Some(_)) | FreeNumeric(Some(_)))
 }
 
 pub(crate) fn is_restricted(column: &OrdinaryColumn) -> bool {

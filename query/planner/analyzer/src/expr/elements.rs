@@ -2,7 +2,7 @@
 
 use datafusion::logical_expr::{Volatility, ident};
 use expressions::functions::each_element::{self, ELEMENT};
-use typing::{ENUM, RECORD, Reach, SqlType};
+use typing::{ENUM, RECORD, SqlType};
 use values::error::Result;
 use values::named::{is_reg, reads_otherwise};
 use values::numeric::arrays::can_cast;
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
         Ok(Typed::new(cast(value, &ty.form), ty))
     }
 
-    /// Returns whether elements need more than Arrow's cast. Released versions use that for the types which they have.
+    /// Returns whether elements need more than Arrow's cast.
     pub(super) fn converts_each(&self, from: &SqlType, to: &SqlType) -> bool {
         let is_text = from.form.is_string();
         if from.is_unknown() || (from.base == to.base && from.labels == to.labels) {
@@ -59,7 +59,7 @@ impl Analyzer<'_> {
         }
         let keeps_values = (from.form.is_integer() && to.is_number())
             || (is_text && matches!(to.base, pg::TEXT | pg::VARCHAR) && !self.has_blanks(from));
-        self.is_postgresql() && !keeps_values && to.base != RECORD
+        !keeps_values && to.base != RECORD
     }
 
     /// Returns the array of what `make` gives for each element; of any other value, what it gives for that.
@@ -81,11 +81,7 @@ impl Analyzer<'_> {
         let from = array.ty.element();
         let body = make(self, Typed::new(ident(ELEMENT), from.clone()))?;
         let lists = with_elements(&array.ty, &from.form);
-        let ty = SqlType {
-            form: with_elements(&array.ty, &body.ty.form),
-            reach: Reach::Nowhere,
-            ..body.ty
-        };
+        let ty = SqlType { form: with_elements(&array.ty, &body.ty.form), ..body.ty };
         let function = each_element::function(body.expr, from.form, self.state)?;
         // It holds the objects and the time of this statement.
         self.is_specific |= function.signature().volatility != Volatility::Immutable;

@@ -146,9 +146,8 @@ impl Analyzer<'_> {
         right: &Typed,
     ) -> Result<Option<Typed>> {
         if !is_of_extension(&left.ty) && !is_of_extension(&right.ty) {
-            // Released versions read two strings as a document and a JSON path.
-            let may_search =
-                symbol == "@@" && self.is_postgresql() && self.catalog.is_postgres_mode();
+            // Outside of PostgreSQL mode, two strings are a document and a JSON path.
+            let may_search = symbol == "@@" && self.catalog.is_postgres_mode();
             return if may_search {
                 self.text_search_operator(left, symbol, right)
             } else {

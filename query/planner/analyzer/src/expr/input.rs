@@ -10,8 +10,8 @@ use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
 use typing::{ENUM, SqlType};
 use values::array::parse_nested;
 use values::error::{Error, Result};
-use values::infinity::{bound, infinity};
-use values::moment::{narrow_form, wide_form};
+use values::infinity::bound;
+use values::moment::wide_form;
 use values::numeric::Numeric;
 use values::pg_type as pg;
 
@@ -85,10 +85,8 @@ fn numeric(text: &str, ty: &SqlType) -> Result<Typed> {
 impl Analyzer<'_> {
     /// Reads a text as a value of a type. Digits of a `numeric` and dimensions of an array are those of the text.
     pub(crate) fn input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {
-        if self.is_postgresql() {
-            values::strict::check(text, ty.oid())?;
-            values::strict::check_rounding(text, ty.oid())?;
-        }
+        values::strict::check(text, ty.oid())?;
+        values::strict::check_rounding(text, ty.oid())?;
         let of_type = |value: ScalarValue| Ok(Typed::new(Expr::Literal(value, None), ty.clone()));
         match &ty.form {
             _ if ty.is_vector() && !text.contains('{') => {
@@ -98,30 +96,17 @@ impl Analyzer<'_> {
             _ if ty.is_object() => self.convert(Typed::literal(text), ty),
             DataType::Utf8 => self.text_input(text, ty),
             DataType::Boolean => of_type(boolean(text).ok_or_else(|| invalid(text, ty))?.into()),
-            form if ty.is_free() || (self.is_postgresql() && form.is_decimal()) => {
+            form if ty.is_free() || form.is_decimal() => {
                 super::numerics::constant(Numeric::parse(text)?)
-            }
-            DataType::Decimal256(precision, scale) => {
-                let digits =
-                    Numeric::parse(text)?.fitted((*precision).into(), (*scale).into())?.to_string();
-                of_type(ScalarValue::from(digits).cast_to(&ty.form)?)
             }
             form if ty.base == pg::NUMERIC && !form.is_floating() => numeric(text, ty),
             form if form.is_integer() => of_type(integer(text, ty)?),
-            DataType::Timestamp(TimeUnit::Nanosecond, _) if self.is_postgresql() => self
+            DataType::Timestamp(TimeUnit::Nanosecond, _) if !self.is_in_template() => self
                 .read(text, &ty.form)
                 .or_else(|_| self.read(text, &wide_form(&ty.form)))
                 .map(Typed::literal),
-            // Released versions cut further digits off.
-            DataType::Timestamp(TimeUnit::Microsecond, _)
-                if self.is_postgresql() || self.read(text, &narrow_form(&ty.form)).is_err() =>
-            {
-                of_type(self.read(text, &ty.form)?)
-            }
+            DataType::Timestamp(TimeUnit::Microsecond, _) => of_type(self.read(text, &ty.form)?),
             // Only a later rule knows whether it is a bound of a comparison.
-            DataType::Date32 if !self.is_postgresql() && infinity(text).is_some() => {
-                Ok(Typed::new(cast(lit(text), DataType::Date32), ty.clone()))
-            }
             DataType::Timestamp(..)
                 if bound(text).is_some() && self.read(text, &ty.form).is_err() =>
             {
@@ -165,7 +150,7 @@ impl Analyzer<'_> {
                 expr = lit(values::address::canonical(text, ty.base)?)
             }
             (pg::UUID, _) => expr = lit(values::declared::uuid(text)?),
-            (pg::CHAR, _) if self.is_postgresql() => expr = lit(single_byte(text)),
+            (pg::CHAR, _) => expr = lit(single_byte(text)),
             (pg::JSON, _) => drop(values::json::parse(text)?),
             (pg::JSONB, _) => {
                 values::json::parse(text)?;
@@ -180,9 +165,7 @@ impl Analyzer<'_> {
 
     /// Returns the elements of the text of an array as quoted literals, and the lengths of its dimensions.
     pub(super) fn array_text(&self, text: &str) -> Result<(Vec<Typed>, Vec<usize>)> {
-        if self.is_postgresql() {
-            values::strict::check_array(text)?;
-        }
+        values::strict::check_array(text)?;
         let read = parse_nested(text)?;
         let element =
             |element: &Option<String>| element.as_deref().map_or_else(Typed::null, Typed::quoted);

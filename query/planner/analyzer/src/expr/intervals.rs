@@ -1,8 +1,5 @@
 //! Literals of intervals, with the fields that may follow them: `INTERVAL '1:30' MINUTE TO SECOND`.
 
-use datafusion::arrow::compute::kernels::cast_utils::{
-    IntervalParseConfig, IntervalUnit, parse_interval_month_day_nano_config,
-};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, DateTimeField, IntervalFields};
 use model::time::{HOUR_NS, MINUTE_NS};
@@ -157,7 +154,7 @@ impl Analyzer<'_> {
             fractional_seconds_precision,
         } = interval;
         let text = text_of(value)?;
-        let Some(first) = leading_field else { return self.interval_in_words(&text) };
+        let Some(first) = leading_field else { return self.input(&text, &self.usual(INTERVAL)) };
         let is_second = *first == DateTimeField::Second;
         refuse(&[(
             leading_precision.is_some() && !is_second,
@@ -165,32 +162,12 @@ impl Analyzer<'_> {
         )])?;
         let digits = fractional_seconds_precision.or(*leading_precision);
         match fields(first, last_field.as_ref()) {
-            // Released versions take the field for a unit, and keep what is smaller.
-            _ if last_field.is_none()
-                && digits.is_none()
-                && is_number(&text)
-                && !self.is_postgresql() =>
-            {
-                self.interval_in_words(&format!("{text} {first}"))
-            }
             Some(fields) => self.interval_with_fields(&text, Some(fields), digits),
-            None if last_field.is_none() => self.interval_in_words(&format!("{text} {first}")),
+            None if last_field.is_none() => {
+                self.input(&format!("{text} {first}"), &self.usual(INTERVAL))
+            }
             None => Err(Error::syntax("invalid fields of an interval")),
         }
-    }
-
-    /// Reads what PostgreSQL reads, and the further units of released versions.
-    fn interval_in_words(&mut self, text: &str) -> Result<Typed> {
-        self.input(text, &self.usual(INTERVAL)).or_else(|error| {
-            if self.is_postgresql() {
-                return Err(error);
-            }
-            let read = parse_interval_month_day_nano_config(
-                text,
-                IntervalParseConfig::new(IntervalUnit::Second),
-            );
-            Ok(Typed::literal(ScalarValue::IntervalMonthDayNano(Some(read.map_err(|_| error)?))))
-        })
     }
 
     /// Drops what is smaller than some fields from a computed interval, and rounds its seconds.

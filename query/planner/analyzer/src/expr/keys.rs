@@ -26,7 +26,7 @@ fn keyed_extension(ty: &SqlType) -> Option<ExtensionType> {
     ty.extension_type().filter(|own| own.has_keys())
 }
 
-/// Returns whether a type is or contains one that needs keys in both dialects, such as a range.
+/// Returns whether a type is or contains one whose equal values have several spellings, such as a range.
 pub(crate) fn has_keyed_extension(ty: &SqlType) -> bool {
     keyed_extension(ty).is_some()
         || ty
@@ -62,7 +62,7 @@ impl Analyzer<'_> {
             }
             DataType::Struct(_) if ty.fields.is_some() => true,
             DataType::Utf8 | DataType::Struct(_) => {
-                self.is_postgresql() && matches!(ty.base, pg::BPCHAR | pg::JSONB | ENUM | RECORD)
+                matches!(ty.base, pg::BPCHAR | pg::JSONB | ENUM | RECORD)
             }
             _ => false,
         }
@@ -102,7 +102,7 @@ impl Analyzer<'_> {
         let values = self.with_addresses(values)?;
         let values = self.with_extension_type(values)?;
         let mut values = self.with_tids(values)?;
-        if values.iter().any(|value| value.ty.base == pg::BPCHAR) && self.is_postgresql() {
+        if values.iter().any(|value| value.ty.base == pg::BPCHAR) {
             let texts = |value: Typed| match value.ty.base {
                 pg::BPCHAR | pg::VARCHAR => self.each_element(value, &|own, one| {
                     Ok(own.trimmed(one)?.with_type(own.usual(pg::TEXT)))
@@ -143,7 +143,7 @@ impl Analyzer<'_> {
     /// Makes all timestamps and their arrays wide, if one of them is.
     pub(crate) fn with_one_time_form(&mut self, values: Vec<Typed>) -> Result<Vec<Typed>> {
         use values::moment::{is_wide, wide_form};
-        if !self.is_postgresql() || !values.iter().any(|value| is_wide(&value.ty.element().form)) {
+        if !values.iter().any(|value| is_wide(&value.ty.element().form)) {
             return Ok(values);
         }
         let widened = |value: Typed| match value.ty.base {

@@ -1,23 +1,21 @@
-//! Literals. A number has PostgreSQL's type; in the dialect `cnosdb` it is computed in 64 bits or as a double.
+//! Literals. A number has PostgreSQL's type, except that a fraction in a template is a double.
 
 use bigdecimal::{BigDecimal, ToPrimitive};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
-use typing::Reach;
 use values::error::{Error, Result};
 use values::numeric::Numeric;
-use values::pg_type::{BPCHAR, INT4, NUMERIC};
+use values::pg_type::BPCHAR;
 
 use crate::analyzer::Analyzer;
 use crate::typed::{Origin, Typed};
 
-/// Numbers with more digits or a greater exponent are left to the arithmetic of doubles.
+/// Numbers with more digits or a greater exponent are only held in the free form.
 const EXACT_DIGITS_MAX: u64 = 80;
 /// The digits of a `numeric`.
 pub(super) const PRECISION_MAX: u8 = 38;
 
-/// Returns a number if its arithmetic is done exactly.
+/// Returns a number unless it is that long.
 pub(super) fn short(number: BigDecimal) -> Option<BigDecimal> {
     (number.digits().max(number.fractional_digit_count().unsigned_abs()) <= EXACT_DIGITS_MAX)
         .then_some(number)
@@ -51,12 +49,10 @@ impl Analyzer<'_> {
             ast::Value::Boolean(value) => Ok(Typed::literal(*value)),
             ast::Value::Number(digits, _is_long) => self.number(digits),
             ast::Value::Placeholder(name) => self.parameter(name),
-            // Only its padding tells a `bpchar` from a quoted literal, which released versions read
-            // as any type.
+            // Only its padding tells a `bpchar` from a quoted literal, which may be read as any
+            // type.
             ast::Value::NationalStringLiteral(text)
-                if text.ends_with(' ')
-                    && self.is_postgresql()
-                    && self.catalog.is_postgres_mode() =>
+                if text.ends_with(' ') && self.catalog.is_postgres_mode() =>
             {
                 Ok(Typed::literal(text.as_str()).with_type(self.usual(BPCHAR)))
             }
@@ -70,14 +66,7 @@ impl Analyzer<'_> {
                     .filter(|start| start.line > 0 && self.is_in_own_text());
                 Ok(Typed { origin: Origin::Quoted(start), ..Typed::quoted(text) })
             }
-            ast::Value::HexStringLiteral(digits) if self.is_postgresql() => {
-                self.bits_literal('x', digits)
-            }
-            ast::Value::HexStringLiteral(digits) => {
-                let padding = if digits.len().is_multiple_of(2) { "" } else { "0" };
-                let bytes = values::bytes::parse_bytes(&format!("\\x{padding}{digits}"))?;
-                Ok(Typed::literal(ScalarValue::Binary(Some(bytes))))
-            }
+            ast::Value::HexStringLiteral(digits) => self.bits_literal('x', digits),
             ast::Value::SingleQuotedByteStringLiteral(digits) => self.bits_literal('b', digits),
             ast::Value::DoubleQuotedByteStringLiteral(_)
             | ast::Value::TripleSingleQuotedString(_)
@@ -98,40 +87,16 @@ impl Analyzer<'_> {
     /// Reads a number, which may have a sign.
     pub(crate) fn number(&self, written: &str) -> Result<Typed> {
         let digits = written.replace('_', "");
-        let exact = exact(&digits);
-        let mut value = match (digits.parse::<i32>(), digits.parse::<i64>(), digits.parse::<u64>())
-        {
-            (Ok(small), _, _) if self.is_postgresql() => Typed::literal(small),
-            (Ok(small), _, _) if small != i32::MIN && digits == written => {
-                let mut value = Typed::literal(i64::from(small));
-                (value.ty.base, value.ty.reach) = (INT4, Reach::Written);
-                value
+        let value = match (digits.parse::<i32>(), digits.parse::<i64>()) {
+            (Ok(small), _) => Typed::literal(small),
+            (_, Ok(large)) => Typed::literal(large),
+            _ if self.is_in_template() => {
+                return Ok(Typed::literal(digits.parse::<f64>().map_err(Error::internal)?));
             }
-            (_, Ok(large), _) => Typed::literal(large),
-            _ if self.is_postgresql() => {
-                return super::numerics::constant(Numeric::parse(&digits)?);
-            }
-            (_, _, Ok(unsigned)) => Typed::literal(unsigned),
-            _ => {
-                let invalid =
-                    || Error::new(NUMERIC_VALUE_OUT_OF_RANGE, format!("invalid number: {written}"));
-                let mut value = Typed::literal(digits.parse::<f64>().map_err(|_| invalid())?);
-                value.ty.base = NUMERIC;
-                value
-            }
+            _ => return super::numerics::constant(Numeric::parse(&digits)?),
         };
-        if let Some(exact) = exact {
-            value.origin = Origin::Number(Box::new(exact));
-        }
-        Ok(value)
-    }
-
-    /// Returns the exact result of arithmetic on literals, which the dialect `cnosdb` sends as a double.
-    pub(crate) fn exact_double(number: BigDecimal) -> Typed {
-        let mut value = Typed::literal(double(&number));
-        let scale = number.fractional_digit_count().max(1);
-        (value.ty.base, value.origin) =
-            (NUMERIC, Origin::Number(Box::new(number.with_scale(scale))));
-        value
+        let origin =
+            exact(&digits).map_or(Origin::Computed, |exact| Origin::Number(Box::new(exact)));
+        Ok(Typed { origin, ..value })
     }
 }

@@ -1,7 +1,6 @@
 //! Chooses between the two forms of `numeric`, for casts, operators and comparisons.
 //!
-//! The fixed form is fast. The dialect `postgresql` keeps it where the types prove one scale and at most 38 digits.
-//! The dialect `cnosdb` computes in the free form only what has a free operand.
+//! The fixed form is fast. It is kept where the types prove one scale and at most 38 digits.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -169,14 +168,14 @@ fn stays_fixed(left: &DataType, symbol: &str, right: &DataType) -> bool {
 
 impl Analyzer<'_> {
     /// Returns whether an operator of two numbers is computed in the free form.
-    pub(super) fn needs_free(&self, left: &SqlType, symbol: &str, right: &SqlType) -> bool {
+    pub(super) fn needs_free(left: &SqlType, symbol: &str, right: &SqlType) -> bool {
         let both = [left, right];
         let is_beyond = || {
             both.iter().any(|ty| ty.base == pg::NUMERIC)
                 && !stays_fixed(&left.form, symbol, &right.form)
         };
         both.iter().all(|ty| ty.is_number() && is_exact(ty))
-            && (both.iter().any(|ty| ty.is_free()) || (self.is_postgresql() && is_beyond()))
+            && (both.iter().any(|ty| ty.is_free()) || is_beyond())
     }
 
     /// Makes a double of a free numeric, for what takes no such.
@@ -201,8 +200,6 @@ impl Analyzer<'_> {
         };
         let is_decimal_parameter =
             |value: &Typed| value.is_parameter() && value.ty.element().form.is_decimal();
-        let may_become_free = self.is_postgresql()
-            || values.iter().any(|value| value.ty.is_free() || is_decimal_parameter(value));
         let is_too_wide = !fit_together(&values);
         let has_spare_digits = |value: &Typed| {
             value.ty.is_free()
@@ -223,7 +220,7 @@ impl Analyzer<'_> {
         if values.iter().any(|value| matches!(value.ty.base, pg::FLOAT4 | pg::FLOAT8)) {
             return Ok(values.into_iter().map(Self::unfreed).collect());
         }
-        let is_beyond = may_become_free && !fit_together(&values);
+        let is_beyond = !fit_together(&values);
         if !is_beyond && !values.iter().any(|value| has_free(&value.ty.form)) {
             return Ok(values);
         }

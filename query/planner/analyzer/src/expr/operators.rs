@@ -1,18 +1,17 @@
 //! Operators: PostgreSQL's signatures give the operands their types, and a module for each family computes them.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, try_cast};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 use expressions::functions::intervals::OVERLAPS;
 use expressions::functions::json;
 use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::parser::PG_CATALOG;
-use typing::{Reach, Resolved, SqlType, Unresolved, resolve_operator};
+use typing::{Resolved, SqlType, Unresolved, resolve_operator};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
-use super::comparisons::comparison;
+use super::comparisons::{comparison, has_document_order};
 use super::numerics::scaled;
 use super::patterns::pattern_operator;
 use super::rows::{is_row, row_operands};
@@ -56,7 +55,7 @@ pub(super) fn symbol_of(op: &BinaryOperator) -> Result<String> {
     })
 }
 
-/// Returns whether `||` and `-` take a value for a document. Released versions take a `json` column for a text.
+/// Returns whether `||` and `-` take a value for a document. A `json` column is a text for them.
 fn is_document(value: &Typed) -> bool {
     value.ty.is_json() && (value.ty.base == pg::JSONB || !matches!(value.expr, Expr::Column(_)))
 }
@@ -119,9 +118,7 @@ impl Analyzer<'_> {
         if let Some(tree) = self.with_signed_interval(left, op, right) {
             return self.expr(&tree);
         }
-        if self.is_postgresql()
-            && let Some(tree) = regrouped(left, op, right)
-        {
+        if let Some(tree) = regrouped(left, op, right) {
             return self.expr(&tree);
         }
         let symbol = symbol_of(op)?;
@@ -141,11 +138,7 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let second = self.expr(right)?;
-        let mut value = self.operator(first, &symbol, second).after(left)?;
-        if matches!(op, BinaryOperator::PGCustomBinaryOperator(_)) && value.ty.base == pg::INT4 {
-            value.ty = SqlType::of_form(value.ty.form);
-        }
-        Ok(value)
+        self.operator(first, &symbol, second).after(left)
     }
 
     pub(crate) fn operator(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
@@ -170,7 +163,6 @@ impl Analyzer<'_> {
         }
         let (left, right) = (decoded(left), decoded(right));
         if symbol == "*"
-            && self.is_postgresql()
             && let Some(product) = scaled(&left, &right).or_else(|| scaled(&right, &left))
         {
             return Ok(product);
@@ -178,10 +170,8 @@ impl Analyzer<'_> {
         let written = [left.ty.clone(), right.ty.clone()];
         let resolved = resolve_operator(symbol, &[left.ty.oid(), right.ty.oid()]);
         let [left, right] = match &resolved {
-            Ok(resolved) => self.operands([left, right], symbol, resolved)?,
-            Err(Unresolved::Ambiguous)
-                if self.is_postgresql() && !left.is_parameter() && !right.is_parameter() =>
-            {
+            Ok(resolved) => self.operands([left, right], resolved)?,
+            Err(Unresolved::Ambiguous) if !left.is_parameter() && !right.is_parameter() => {
                 return Err(ambiguous_operator(&format!(
                     "{} {symbol} {}",
                     left.ty.name(),
@@ -200,64 +190,16 @@ impl Analyzer<'_> {
             });
         };
         match resolved {
-            Ok(resolved) if self.is_postgresql() => self.as_declared(value, resolved.returns, &[]),
-            _ => Ok(value),
+            Ok(resolved) => self.as_declared(value, resolved.returns, &[]),
+            Err(_) => Ok(value),
         }
     }
 
-    /// Gives the operands the types of a signature: in the dialect `cnosdb`, only those that have none.
-    fn operands(
-        &mut self,
-        [left, right]: [Typed; 2],
-        symbol: &str,
-        resolved: &Resolved,
-    ) -> Result<[Typed; 2]> {
-        let types = [left.ty.clone(), right.ty.clone()];
-        let mut typed = |value: Typed, at: usize| {
-            let beside = &types[1 - at];
-            // Released versions append a text that is no array.
-            if symbol == "||"
-                && value.ty.is_unknown()
-                && beside.oid() == pg::TEXT_ARRAY
-                && !self.is_postgresql()
-            {
-                self.is_specific |= value.is_parameter();
-                if !value.is_null()
-                    && !value.text().is_some_and(|text| {
-                        text.trim_start().starts_with('{')
-                            && values::array::parse_nested(text).is_ok()
-                    })
-                {
-                    return self.text_of(value);
-                }
-            }
-            // They give a factor the digits of the other, which must not round it.
-            if let (true, DataType::Decimal128(..), Some(text)) = (
-                symbol == "*" && value.is_quoted() && !self.is_postgresql(),
-                &beside.form,
-                value.text(),
-            ) {
-                let read = self.input(text, beside)?;
-                let fitted = self.convert(read.clone(), beside)?;
-                let is_exact = |own: &ScalarValue| {
-                    own.cast_to(&read.ty.form).ok().as_ref() == read.expr.as_literal()
-                };
-                return Ok(if fitted.expr.as_literal().is_some_and(is_exact) {
-                    fitted
-                } else {
-                    read
-                });
-            }
-            // They read a path from its text, and give these the type of the other operand.
-            let is_beside = matches!(symbol, "<<" | ">>") || beside.oid() == pg::TIME;
-            let is_left = value.is_parameter() && (beside.is_json() || is_beside);
-            let is_left = is_left || (value.is_null() && beside.oid() == pg::TIME);
-            match (value.ty.is_unknown() && !is_left) || self.is_postgresql() {
-                true => self.as_declared(value, resolved.arguments[at], &[beside]),
-                false => Ok(value),
-            }
-        };
-        Ok([typed(left, 0)?, typed(right, 1)?])
+    /// Gives the operands the types of a signature.
+    fn operands(&mut self, [left, right]: [Typed; 2], resolved: &Resolved) -> Result<[Typed; 2]> {
+        let left_type = left.ty.clone();
+        let left = self.as_declared(left, resolved.arguments[0], &[&right.ty])?;
+        Ok([left, self.as_declared(right, resolved.arguments[1], &[&left_type])?])
     }
 
     /// Computes an operator; `None` if nothing takes these operands.
@@ -278,19 +220,15 @@ impl Analyzer<'_> {
         match symbol {
             "^" => fitting(self.function("power", vec![left, right])),
             "-" if is_document(&left) => self.on_document(json::WITHOUT, true, left, right),
-            "||" if has_array => match self.concatenated_arrays(left.clone(), right.clone())? {
-                None if !self.is_postgresql() => self.concatenated(left, right),
-                joined => Ok(joined),
-            },
+            "||" if has_array => self.concatenated_arrays(left, right),
             "||" if [(&left, &right), (&right, &left)].iter().any(|(one, other)| {
                 is_document(one) && (is_document(other) || other.ty.is_unknown())
             }) =>
             {
                 let like = if is_document(&left) { left.ty.clone() } else { right.ty.clone() };
-                let reach = left.ty.reach.max(right.ty.reach);
                 Ok(self
                     .on_document(json::MERGED, false, left, right)?
-                    .map(|merged| merged.with_type(part_of(&like.with_reach(reach)))))
+                    .map(|merged| merged.with_type(part_of(&like))))
             }
             "||" => self.concatenated(left, right),
             "@>" | "<@" | "&&" if has_array => self.searched_arrays(left, symbol, right),
@@ -299,9 +237,6 @@ impl Analyzer<'_> {
             }
             "<@" if is_text(&left) && is_text(&right) => {
                 self.on_document(json::CONTAINS, false, right, left)
-            }
-            "@>" | "<@" if (left.is_null() || right.is_null()) && !self.is_postgresql() => {
-                Typed::null_of(self.usual(pg::BOOL)).map(Some)
             }
             _ => self.arithmetic(left, symbol, right),
         }
@@ -318,7 +253,7 @@ impl Analyzer<'_> {
         let like = part_of(&left.ty);
         let takes_scalar = matches!(function, json::GET | json::GET_TEXT)
             && right.ty.form.is_integer()
-            && self.has_document_order(&left);
+            && has_document_order(&left);
         let left =
             if takes_scalar { self.implementation(json::AS_ARRAY, vec![left])? } else { left };
         let mut arguments = vec![left, right];
@@ -393,11 +328,7 @@ impl Analyzer<'_> {
                     value = self.convert(value, &self.usual(pg::INT8))?;
                 }
                 let (ty, ones) = (value.ty.clone(), self.number("-1")?);
-                let ones = if self.is_postgresql() && ty.form.is_integer() {
-                    self.convert(ones, &ty)?
-                } else {
-                    ones
-                };
+                let ones = if ty.form.is_integer() { self.convert(ones, &ty)? } else { ones };
                 self.by_arrow(value, Operator::BitwiseXor, ones)?
                     .ok_or_else(|| no_operator(None, "~", &ty))
             }
@@ -405,7 +336,7 @@ impl Analyzer<'_> {
             UnaryOperator::PGAbs => self.spelled("abs", [tree]),
             UnaryOperator::PGSquareRoot | UnaryOperator::PGCubeRoot => {
                 let mut value = self.expr(tree)?;
-                if self.is_postgresql() && value.ty.is_number() {
+                if value.ty.is_number() {
                     value = self.convert(value, &self.usual(pg::FLOAT8))?;
                 }
                 self.function(
@@ -450,12 +381,7 @@ impl Analyzer<'_> {
 /// Returns the type of a part of a document, or of a changed one.
 pub(super) fn part_of(document: &SqlType) -> SqlType {
     let base = if document.is_json() { document.base } else { pg::JSON };
-    let reach = if document.is_json() && document.reach == Reach::Written {
-        Reach::Written
-    } else {
-        Reach::Nowhere
-    };
-    SqlType::new(base, DataType::Utf8).with_reach(reach)
+    SqlType::new(base, DataType::Utf8)
 }
 
 /// Returns `None` for the error of a call that no function takes.

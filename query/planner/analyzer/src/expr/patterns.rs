@@ -80,9 +80,7 @@ impl Analyzer<'_> {
         let escape = escape.ok_or_else(|| {
             Error::unsupported("this ESCAPE").hint("write one character in quotes")
         })?;
-        if self.is_postgresql() {
-            of_like("", &escape)?;
-        }
+        of_like("", &escape)?;
         let (mut value, mut pattern) = (self.expr(tree)?, self.expr(pattern)?);
         if kind == Pattern::Like && value.ty.is(pg::BYTEA) && pattern.ty.is(pg::BYTEA) {
             value = self.implementation("__bytes_as_letters", vec![value])?;
@@ -103,9 +101,9 @@ impl Analyzer<'_> {
         self.matches_as_written(value, operator, pattern).after(tree)
     }
 
-    /// Marks a regular expression of the dialect `postgresql` as such.
-    pub(crate) fn in_dialect(&mut self, pattern: Typed) -> Result<Typed> {
-        if !self.is_postgresql() || !pattern.ty.form.is_string() {
+    /// Marks a regular expression as one with PostgreSQL's meaning.
+    pub(crate) fn strict_pattern(&mut self, pattern: Typed) -> Result<Typed> {
+        if !pattern.ty.form.is_string() {
             return Ok(pattern);
         }
         match pattern.text() {
@@ -124,7 +122,7 @@ impl Analyzer<'_> {
         let operator = for_value(operator, &value);
         if matches!(operator.1, Pattern::Regex | Pattern::IRegex) {
             self.need_value(&pattern);
-            pattern = self.in_dialect(pattern)?;
+            pattern = self.strict_pattern(pattern)?;
             pattern = match pattern.text().and_then(|text| translated(text, "").ok()) {
                 Some(text) => Typed::quoted(&text),
                 // Arrow has neither back references nor look-around.
@@ -186,7 +184,7 @@ impl Analyzer<'_> {
         let pattern = if self.has_blanks(&pattern.ty) { self.text_of(pattern)? } else { pattern };
         let is_of_bytes = kind == Pattern::Like
             && value.ty.oid() == pg::BYTEA
-            && (pattern.ty.oid() == pg::BYTEA || (pattern.ty.is_unknown() && self.is_postgresql()));
+            && (pattern.ty.oid() == pg::BYTEA || pattern.ty.is_unknown());
         let mut text = |value: Typed| match value.ty.is_unknown() {
             _ if is_of_bytes => self.expand("__bytes_as_letters($1::bytea)", vec![value]),
             true => self.text_of(value),
@@ -202,10 +200,7 @@ impl Analyzer<'_> {
         };
         let coercion = if is_like { like_coercion } else { regex_coercion };
         let form = coercion(&value.ty.form, &pattern.ty.form)
-            .filter(|_| {
-                !self.is_postgresql()
-                    || (value.ty.base != pg::BYTEA && pattern.ty.base != pg::BYTEA)
-            })
+            .filter(|_| value.ty.base != pg::BYTEA && pattern.ty.base != pg::BYTEA)
             .ok_or_else(|| no_operator(Some(&types[0]), symbol, &types[1]))?;
         let (value, pattern) = (plain_cast(value, &form), plain_cast(pattern, &form));
         let op = match (kind, negated) {

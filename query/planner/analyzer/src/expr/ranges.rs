@@ -5,7 +5,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, cast};
 use expressions::time_operations::{Operation, operation};
 use model::extension_type::{ExtensionType, RangeKind};
-use typing::{Reach, SqlType, common_type};
+use typing::{SqlType, common_type};
 use values::error::Result;
 use values::extension_types::oid;
 use values::moment::{Moment, wide_form};
@@ -19,7 +19,7 @@ use crate::typed::Typed;
 /// Returns whether a value is a range whose string tells equality, so that an index finds it.
 pub(super) fn has_one_spelling(value: &Typed) -> bool {
     kind_of(value).is_some_and(|kind| kind != RangeKind::Numeric)
-        && (value.ty.reach == Reach::Stored || !value.expr.any_column_refs())
+        && (value.expr.try_as_col().is_some() || !value.expr.any_column_refs())
 }
 
 pub(super) fn kind_of(value: &Typed) -> Option<RangeKind> {
@@ -188,7 +188,7 @@ impl Analyzer<'_> {
         self.extension_call(&format!("__range_{name}"), &arguments)
     }
 
-    /// The dialect `cnosdb` and drivers give numbers wider types than PostgreSQL does.
+    /// Drivers give numbers wider types than PostgreSQL does.
     pub(super) fn is_element(&self, value: &Typed, kind: RangeKind) -> bool {
         let wanted = element_oid(kind);
         let is_number = match kind {
@@ -196,8 +196,7 @@ impl Analyzer<'_> {
             RangeKind::Numeric => value.ty.is_number(),
             _ => false,
         };
-        common_type(&[wanted, value.ty.oid()]) == Ok(wanted)
-            || (is_number && (!self.is_postgresql() || value.is_parameter()))
+        common_type(&[wanted, value.ty.oid()]) == Ok(wanted) || (is_number && value.is_parameter())
     }
 
     fn element_type(&self, kind: RangeKind) -> SqlType {

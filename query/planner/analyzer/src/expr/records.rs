@@ -5,7 +5,7 @@ use datafusion::logical_expr::{Case, Expr};
 use expressions::functions::record_input::RECORD_FIELDS;
 use expressions::functions::{checkpoint, json};
 use model::ordinary::OrdinaryColumn;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::named::{TEXT, VALUE};
 
@@ -21,7 +21,6 @@ pub(crate) fn record_type(fields: Vec<(String, SqlType)>) -> SqlType {
     );
     SqlType {
         fields: Some(fields.into_iter().map(|(_, ty)| ty).collect()),
-        reach: Reach::Stored,
         ..SqlType::of_form(form)
     }
 }
@@ -59,11 +58,7 @@ impl Analyzer<'_> {
             .iter()
             .filter(|field| !super::rows::HIDDEN.contains(&field.name().as_str()));
         let ty = record_type(
-            columns
-                .map(|field| {
-                    (field.name().clone(), SqlType::of_column(field, self.context.dialect))
-                })
-                .collect(),
+            columns.map(|field| (field.name().clone(), SqlType::of_column(field))).collect(),
         );
         self.note_row_type(&ty, &path);
         Some(ty)
@@ -162,8 +157,7 @@ impl Analyzer<'_> {
         };
         let text = self.record_text(records.clone());
         // A volatile field must be computed once.
-        if !self.is_postgresql()
-            || records.expr.is_volatile()
+        if records.expr.is_volatile()
             || !records
                 .ty
                 .record_fields()

@@ -29,8 +29,6 @@ const WRITTEN_OUT_MAX: usize = 3;
 pub(crate) struct Nesting {
     /// Whether such a form is around it.
     is_inner: bool,
-    /// Whether anything but AND and OR is around it, so that its being false may choose a row.
-    pub(super) may_be_negated: bool,
     /// The operands so far, if it is an operand of a form that becomes a function.
     operands: Option<Vec<Typed>>,
 }
@@ -71,16 +69,6 @@ impl Visitor for Levels {
     }
 }
 
-fn may_negate(tree: &ast::Expr) -> bool {
-    use ast::BinaryOperator::{And, Or};
-    !matches!(
-        tree,
-        ast::Expr::Nested(_)
-            | ast::Expr::BinaryOp { left: _, op: And | Or, right: _ }
-            | ast::Expr::InList { expr: _, list: _, negated: false }
-    )
-}
-
 fn operand_name(at: usize) -> String {
     format!("?operand {at}?")
 }
@@ -93,7 +81,7 @@ fn operand_place(expr: &Expr) -> Option<usize> {
 
 /// Returns whether a column can stand for a value. What is written out may still get its type from its place.
 fn is_replaceable(value: &Typed) -> bool {
-    matches!(value.origin, Origin::Computed | Origin::Count)
+    value.origin == Origin::Computed
         && !value.is_constant()
         && !value.ty.is_unknown()
         && (!value.ty.is_array() || value.expr.any_column_refs())
@@ -113,7 +101,6 @@ impl Analyzer<'_> {
             && visit(tree, &mut Levels(0)).is_break();
         let own = Nesting {
             is_inner: level.nesting.is_inner || repeats,
-            may_be_negated: level.nesting.may_be_negated || may_negate(tree),
             operands: is_function.then(Vec::new),
         };
         let around = std::mem::replace(&mut level.nesting, own);
@@ -153,9 +140,7 @@ impl Analyzer<'_> {
             value.expr = written_out?.data;
             return Ok(value);
         }
-        let field = |(at, operand): (usize, &Typed)| {
-            operand.ty.field(&operand_name(at), self.context.dialect)
-        };
+        let field = |(at, operand): (usize, &Typed)| operand.ty.field(&operand_name(at));
         let schema = Schema::new(operands.iter().enumerate().map(field).collect::<Vec<_>>());
         let function = with_operands::function(value.expr, schema, self.state)?;
         value.expr = function.call(operands.into_iter().map(|operand| operand.expr).collect());

@@ -9,11 +9,10 @@ use expressions::functions::checkpoint;
 use expressions::rules::text_casts::record_texts;
 use model::sqlstate::{PROGRAM_LIMIT_EXCEEDED, UNDEFINED_COLUMN, WRONG_OBJECT_TYPE};
 use sql::ast::{ROW_NUMBER, call};
-use typing::{Detail, Reach, SqlType};
+use typing::{Detail, SqlType};
 use values::error::{Error, Result};
 use values::pg_type::TEXT;
 
-use super::keys::has_keyed_extension;
 use super::{balanced, bare, negated_if};
 use crate::analyzer::{Analyzer, Nested};
 use crate::catalog::Mention;
@@ -35,6 +34,11 @@ pub(crate) fn row_operands(tree: &ast::Expr) -> Option<Vec<&ast::Expr>> {
         _ => return None,
     };
     Some(fields).filter(|fields: &Vec<_>| !fields.is_empty())
+}
+
+/// Returns whether the values of a type, or its elements, are records, which read as `(1,a)`.
+pub(crate) fn has_records(ty: &SqlType) -> bool {
+    ty.base == typing::RECORD && matches!(ty.element().form, DataType::Struct(_))
 }
 
 pub(super) fn is_row(tree: &ast::Expr) -> bool {
@@ -74,11 +78,6 @@ impl Analyzer<'_> {
     }
 
     pub(crate) fn row(&mut self, fields: Vec<Typed>) -> Result<Typed> {
-        // A struct forgets the types of its fields, by which ranges and the like are compared.
-        let needs_types = fields.iter().any(|one| has_keyed_extension(&one.ty));
-        if !self.is_postgresql() && !needs_types && !fields.is_empty() {
-            return self.implementation("struct", fields);
-        }
         self.record(
             fields
                 .into_iter()
@@ -88,21 +87,18 @@ impl Analyzer<'_> {
         )
     }
 
-    /// Makes a record of named fields. It is written as PostgreSQL writes one, in both dialects.
+    /// Makes a record of named fields.
     pub(crate) fn record(&mut self, fields: Vec<(String, Typed)>) -> Result<Typed> {
         refuse(&[(fields.is_empty(), "a row without fields")])?;
         let (mut arguments, mut types) = (Vec::new(), Vec::new());
         for (name, field) in fields {
-            let is_text =
-                self.is_postgresql() && field.ty.is_unknown() && field.ty.form.is_string();
+            let is_text = field.ty.is_unknown() && field.ty.form.is_string();
             let field = if is_text { self.text_of(field)? } else { self.with_object_texts(field)? };
             types.push(field.ty.clone());
             arguments.extend([Typed::literal(name), field]);
         }
         let mut record = self.implementation("named_struct", arguments)?;
-        record.ty.reach = Reach::Stored;
-        let keeps_types = self.is_postgresql() || types.iter().any(has_keyed_extension);
-        record.ty.fields = keeps_types.then(|| types.into());
+        record.ty.fields = Some(types.into());
         Ok(record)
     }
 
@@ -110,16 +106,8 @@ impl Analyzer<'_> {
         self.whole_row(&idents(name)?)
     }
 
-    pub(crate) fn whole_row(&mut self, name: &[ast::Ident]) -> Result<Typed> {
-        self.whole_row_with(name, |_, field| Ok(field))
-    }
-
     /// Returns the row of an item of FROM. It is NULL where an outer join found none.
-    pub(crate) fn whole_row_with(
-        &mut self,
-        name: &[ast::Ident],
-        prepare: fn(&mut Self, Typed) -> Result<Typed>,
-    ) -> Result<Typed> {
+    pub(crate) fn whole_row(&mut self, name: &[ast::Ident]) -> Result<Typed> {
         let (up, entry) = self.required_entry(name)?;
         let table_path = entry.table_path.clone();
         let mut columns = self.values_of(entry, up);
@@ -130,23 +118,17 @@ impl Analyzer<'_> {
         let known =
             columns.iter().map(|(_, value)| value).chain(&mark).filter(|_| entry.is_optional);
         let found = known.map(|value| value.expr.clone().is_not_null()).collect();
-        if self.is_postgresql() {
-            let shown = entry
-                .columns
-                .iter()
-                .zip(&entry.type_names)
-                .filter(|(named, _)| !HIDDEN.contains(&named.name.as_str()));
-            columns.iter_mut().zip(shown).for_each(|((name, _), (_, own))| name.clone_from(own));
-            if entry.is_optional && entry.key.is_empty() {
-                let name = entry.name().to_owned();
-                self.marked.insert(name);
-            }
+        let shown = entry
+            .columns
+            .iter()
+            .zip(&entry.type_names)
+            .filter(|(named, _)| !HIDDEN.contains(&named.name.as_str()));
+        columns.iter_mut().zip(shown).for_each(|((name, _), (_, own))| name.clone_from(own));
+        if entry.is_optional && entry.key.is_empty() {
+            let name = entry.name().to_owned();
+            self.marked.insert(name);
         }
-        let fields = columns
-            .into_iter()
-            .map(|(name, value)| Ok((name, prepare(self, value)?)))
-            .collect::<Result<_>>()?;
-        let mut row = self.record(fields)?;
+        let mut row = self.record(columns)?;
         if !table_path.is_empty() {
             self.note_row_type(&row.ty, &table_path);
         }
@@ -163,7 +145,6 @@ impl Analyzer<'_> {
             (bare(tree), &value.expr)
             && let Some((up, entry)) = self.entry(std::slice::from_ref(name))?
             && !entry.type_names.is_empty()
-            && self.is_postgresql()
         {
             return self.record(self.values_of(entry, up));
         }
@@ -186,7 +167,7 @@ impl Analyzer<'_> {
                     .into_iter()
                     .fold(field, |field, (_, ty)| field.with_type(ty.with_detail(Detail::None))))
             }
-            // Released versions read a field of a document so.
+            // A field of a document may be read so.
             DataType::Utf8 => {
                 self.implementation("jsonb_extract_path", vec![record, Typed::literal(name)])
             }
@@ -220,7 +201,7 @@ impl Analyzer<'_> {
                 .collect());
         }
         let names: HashSet<&String> = fields.iter().map(|(name, _)| name).collect();
-        if self.is_postgresql() && names.len() < fields.len() {
+        if names.len() < fields.len() {
             return Err(Error::unsupported(
                 "reading a computed record whose fields have the same name",
             )
@@ -235,14 +216,6 @@ impl Analyzer<'_> {
 
     pub(super) fn fields_of(&mut self, record: &Typed) -> Result<Vec<Typed>> {
         Ok(self.named_fields(record)?.into_iter().map(|(_, field)| field).collect())
-    }
-
-    /// Returns whether values of a type, or its elements, read as `(1,a)` and not as `{c0: 1, c1: a}` does in released
-    /// versions.
-    pub(crate) fn is_written_as_record(&self, ty: &SqlType) -> bool {
-        ty.base == typing::RECORD
-            && matches!(ty.element().form, DataType::Struct(_))
-            && (self.is_postgresql() || (ty.reach == Reach::Stored && !ty.is_array()))
     }
 
     /// Returns the text of a record, or an array of the texts of records.

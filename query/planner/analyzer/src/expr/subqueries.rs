@@ -10,9 +10,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_of::ARRAY_OF;
 use expressions::functions::maybe_null::scalar_value;
 use expressions::walk::Walk;
-use typing::Reach;
 use values::error::{Error, Result};
-use values::pg_type::{NAME, OID};
 
 use super::bare;
 use super::comparisons::comparison;
@@ -77,12 +75,7 @@ impl Analyzer<'_> {
     pub(crate) fn array_subquery(&mut self, query: &ast::Query) -> Result<Typed> {
         let (plan, column) = self.one_column(query)?;
         let value = Typed::new(Expr::ScalarSubquery(subquery(plan)), column.ty);
-        let reach = if matches!(value.ty.base, OID | NAME) && self.is_postgresql() {
-            value.ty.reach
-        } else {
-            Reach::Nowhere
-        };
-        let ty = value.ty.clone().array().with_reach(reach);
+        let ty = value.ty.clone().array();
         Ok(self.implementation(ARRAY_OF, vec![value])?.with_type(ty))
     }
 
@@ -266,7 +259,7 @@ impl Analyzer<'_> {
             return Ok(aggregate);
         };
         let name = self.unique_name("outer_aggregate");
-        let field = Arc::new(aggregate.ty.field(&name, self.context.dialect));
+        let field = Arc::new(aggregate.ty.field(&name));
         let level = &mut self.context.levels[owner];
         let own = aggregate.expr.transform_up(|expr| match expr {
             Expr::OuterReferenceColumn(_, column) if level.scope.find(&column).is_some() => {

@@ -1,6 +1,6 @@
 //! The type that a cast names.
 
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast;
 use model::extension_type::{ExtensionType, ShapeModifier};
 use model::ordinary::ColumnType;
@@ -46,8 +46,6 @@ pub(super) enum Modifier {
     Path,
     /// None, but the text is a `pg_lsn`.
     LogPosition,
-    /// None, but the type is `inet` or `cidr`, to which the dialect `cnosdb` casts only addresses.
-    Address(i32),
     Shape(ShapeModifier),
 }
 
@@ -94,9 +92,7 @@ impl Analyzer<'_> {
             Sql::SmallInt(_) | Sql::Int2(_) => (pg::INT2, Modifier::None),
             Sql::Int(_) | Sql::Integer(_) | Sql::Int4(_) => (pg::INT4, Modifier::None),
             Sql::BigInt(_) | Sql::Int8(_) => (pg::INT8, Modifier::None),
-            Sql::Float(ast::ExactNumberInfo::Precision(bits))
-                if *bits <= 24 || !self.is_postgresql() =>
-            {
+            Sql::Float(ast::ExactNumberInfo::Precision(bits)) if *bits <= 24 => {
                 (pg::FLOAT4, Modifier::None)
             }
             Sql::Float(_) => (pg::FLOAT8, Modifier::None),
@@ -157,12 +153,6 @@ impl Analyzer<'_> {
             }
         };
         let (form, modifier) = match declared {
-            // Released versions compute these in 256 bits, and send them as texts.
-            ColumnType::FreeNumeric(Some((precision @ ..=76, scale @ 0..)))
-                if scale.unsigned_abs() <= precision && !self.is_postgresql() =>
-            {
-                (DataType::Decimal256(precision as u8, scale as i8), Modifier::Digits)
-            }
             ColumnType::FreeNumeric(Some((precision, scale))) => {
                 (column_types::arrow_type(&declared), Modifier::FreeDigits(precision, scale))
             }
@@ -191,13 +181,8 @@ impl Analyzer<'_> {
                 self.is_specific = true;
                 Some(self.of_user_type(&definition)?)
             }
-            (None, Some(_)) if self.is_postgresql() && name == "jsonpath" => {
+            (None, Some(_)) if name == "jsonpath" => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Path });
-            }
-            (None, Some(oid @ (pg::CIDR | pg::INET)))
-                if !self.is_postgresql() && !has_arguments =>
-            {
-                return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::Address(oid) });
             }
             (None, Some(_)) if name == "pg_lsn" => {
                 return Ok(Target { ty: self.usual(pg::TEXT), modifier: Modifier::LogPosition });
@@ -223,15 +208,5 @@ impl Analyzer<'_> {
             Some(_) => Err(Error::unsupported(format!("a modifier of type {name}"))),
             None => Err(Error::unsupported(format!("type {name}"))),
         }
-    }
-}
-
-/// Returns the unit in which released versions hold a `timestamp(p)`.
-pub(super) fn released_unit(precision: u64) -> TimeUnit {
-    match precision {
-        0 => TimeUnit::Second,
-        3 => TimeUnit::Millisecond,
-        6 => TimeUnit::Microsecond,
-        _ => TimeUnit::Nanosecond,
     }
 }

@@ -11,9 +11,8 @@ use expressions::functions::record_input::{DOMAIN_CHECK, is_domain_mark};
 use expressions::walk::Walk;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::user_type::UserType;
-use sql::dialect_marks::unmarked;
+use sql::marks::{read_stored, unmarked};
 use sql::statement::routines::read_type;
-use sql::written::read_expression;
 use typing::SqlType;
 use values::column_types::{self, composite_of};
 use values::error::{Error, Result};
@@ -186,13 +185,12 @@ impl Analyzer<'_> {
             tests.push(self.implementation(DOMAIN_CHECK, vec![holds, name.clone()])?.expr);
         }
         for check in &table.checks {
-            let (dialect, text) = unmarked(&check.condition);
-            let (tree, mut level) = (read_expression(text)?, Level::empty(Clause::Where));
+            let (tree, mut level) = (read_stored(&check.condition)?, Level::empty(Clause::Where));
             // A check may name its value often, and each time counts as a copy.
-            for _ in text.to_lowercase().matches(&column.name) {
+            for _ in unmarked(&check.condition).to_lowercase().matches(&column.name) {
                 level.aliases = vec![(column.name.clone(), self.copy(&value)?)];
             }
-            let context = Context { dialect, levels: vec![level], ..Context::default() };
+            let context = Context { levels: vec![level], ..Context::default() };
             let holds = self.nested(Nested::Views, |own| {
                 own.apart(context, |own| own.condition(&tree, "CHECK"))
             })?;

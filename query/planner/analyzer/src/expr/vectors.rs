@@ -28,17 +28,18 @@ impl Analyzer<'_> {
     /// Computes a function of the subscripts of a vector, or of an array of vectors; `None` for any other.
     pub(crate) fn vector_call(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
         let Some(Typed { ty, .. }) = arguments.first() else { return Ok(None) };
-        let text = match (name, arguments.len(), self.is_postgresql()) {
-            ("cardinality", 1, true) if ty.has_vectors() => "own.array_length($1)::integer",
-            ("array_ndims", 1, true) if ty.has_vectors() => "array_lower($1, 1)",
-            ("array_dims", 1, true) if ty.has_vectors() => "'[1:' || array_upper($1, 1) || ']'",
+        let text = match (name, arguments.len()) {
+            ("cardinality", 1) if ty.has_vectors() => "own.array_length($1)::integer",
+            ("array_ndims", 1) if ty.has_vectors() => "array_lower($1, 1)",
+            ("array_dims", 1) if ty.has_vectors() => "'[1:' || array_upper($1, 1) || ']'",
             _ if !ty.is_from_zero() => return Ok(None),
-            ("array_lower", 2, _) => "(array_length($1, $2) * 0)::integer",
-            ("array_upper", 2, _) => "(array_length($1, $2) - 1)::integer",
-            ("array_dims", 1, true) => "'[0:' || array_upper($1, 1) || ']'",
-            ("array_position", 2, true) => "(array_position($1, $2) - 1)::integer",
-            ("array_position", 3, true) => "(array_position($1, $2, $3 + 1) - 1)::integer",
-            ("array_positions", _, true) => {
+            ("array_lower", 2) => "(array_length($1, $2) * 0)::integer",
+            ("array_upper", 2) => "(array_length($1, $2) - 1)::integer",
+            ("array_dims", 1) => "'[0:' || array_upper($1, 1) || ']'",
+            ("array_position", _) if self.is_in_template() => return Ok(None),
+            ("array_position", 2) => "(array_position($1, $2) - 1)::integer",
+            ("array_position", 3) => "(array_position($1, $2, $3 + 1) - 1)::integer",
+            ("array_positions", _) => {
                 return Err(Error::unsupported("array_positions of a vector"));
             }
             _ => return Ok(None),

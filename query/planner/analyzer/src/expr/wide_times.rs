@@ -1,7 +1,6 @@
 //! Chooses between the two forms of timestamps, for casts, operators and comparisons.
 //!
-//! Series have the narrow form, so a value keeps it unless it may lie beyond its range. The dialect `cnosdb` computes
-//! in the wide form only what has a wide operand.
+//! Series have the narrow form, so a value keeps it unless it may lie beyond its range.
 
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -38,7 +37,7 @@ fn reads_rows(value: &Typed) -> bool {
     value.expr.any_column_refs() || value.expr.contains_outer()
 }
 
-/// Returns whether a date is read or given, or is made of an infinity. That can be so in both dialects.
+/// Returns whether a date is read or given, or is made of an infinity.
 fn may_be_infinite(date: &Typed) -> bool {
     let is_source = |part: &Expr| {
         Ok(match part {
@@ -128,7 +127,7 @@ impl Analyzer<'_> {
     /// Returns whether a value needs the wide form to become a timestamp, or to be computed with.
     pub(crate) fn may_be_far(&self, value: &Typed) -> bool {
         let form = value.ty.element().form;
-        if is_wide(&form) || !self.is_postgresql() {
+        if is_wide(&form) || self.is_in_template() {
             return is_wide(&form);
         }
         match form {
@@ -152,7 +151,7 @@ impl Analyzer<'_> {
 
     /// Gives a type of timestamps the wide form, if a value that becomes one needs it.
     pub(crate) fn wide_enough(&self, mut ty: SqlType, value: &Typed) -> SqlType {
-        if self.is_postgresql()
+        if !self.is_in_template()
             && matches!(ty.base, pg::TIMESTAMP | pg::TIMESTAMPTZ)
             && self.may_be_far(value)
         {
@@ -161,7 +160,7 @@ impl Analyzer<'_> {
         ty
     }
 
-    /// Reads a far literal of the dialect `cnosdb`, which has stayed a cast because it might have been a bound.
+    /// Reads a far literal of a template, which has stayed a cast because it might have been a bound.
     pub(crate) fn far_literal(&mut self, value: Typed) -> Result<Typed> {
         let (Expr::Cast(written), DataType::Timestamp(TimeUnit::Nanosecond, _)) =
             (&value.expr, &value.ty.form)
@@ -192,11 +191,7 @@ impl Analyzer<'_> {
             values.into_iter().map(|value| self.far_literal(value)).collect::<Result<Vec<_>>>()?;
         let is_narrow =
             |value: &Typed| matches!(value.ty.form, DataType::Timestamp(TimeUnit::Nanosecond, _));
-        let has_nanoseconds =
-            |value: &Typed| match value.expr.as_literal().and_then(Moment::of_scalar) {
-                Some(time) => !self.is_postgresql() && time != time.rounded(6),
-                None => reads_rows(value) || is_scalar_value(&value.expr),
-            };
+        let has_nanoseconds = |value: &Typed| reads_rows(value) || is_scalar_value(&value.expr);
         // Two times that both end there could no longer be told apart.
         let stays_narrow = (is_narrow(&values[0]) || values[1..].iter().all(is_narrow))
             && values.iter().any(|value| is_narrow(value) && has_nanoseconds(value));
@@ -237,7 +232,7 @@ impl Analyzer<'_> {
         let (form, interval) = (common_wide_form([left, right]), self.usual(pg::INTERVAL).form);
         let as_form = |value: &Typed, form: &DataType| plain_cast(value.clone(), form);
         let leads_far = || {
-            self.is_postgresql()
+            !self.is_in_template()
                 && self.peek(&right.expr).ok().flatten().is_some_and(|span| is_long(&span))
         };
         let (kernel, arguments, form) = match (op, &right.ty.form) {

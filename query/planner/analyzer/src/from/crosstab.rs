@@ -53,9 +53,9 @@ impl Analyzer<'_> {
             Error::unsupported("crosstab of a text that is NULL or no constant")
                 .hint("pass it as a parameter")
         })?;
-        let context = Context { dialect: self.context.dialect, ..Context::default() };
-        let rows =
-            self.nested(Nested::Views, |own| own.apart(context, |own| own.query_of_text(text)))?;
+        let rows = self.nested(Nested::Views, |own| {
+            own.apart(Context::default(), |own| own.query_of_text(text))
+        })?;
         if !is_width(rows.columns.len()) {
             let message = format!("a query of crosstab returns {} columns", rows.columns.len());
             let hint =

@@ -16,7 +16,7 @@ use sql::ast::parts;
 use sql::column_names::column_name;
 use sql::parser::fold;
 use sql::parser::from_items::ROWS_FROM;
-use typing::{Reach, SqlType};
+use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -129,9 +129,6 @@ fn defined_columns(
 /// WITH ORDINALITY.
 fn numbered(rows: Rows) -> Result<Rows> {
     let Rows { plan, mut columns } = rows;
-    for column in columns.iter_mut().filter(|column| column.ty.is_json()) {
-        column.ty.reach = Reach::Nowhere;
-    }
     let window = LogicalPlan::Window(Window::try_new(
         vec![row_number().alias("?ordinality?")],
         Arc::new(plan),
@@ -217,14 +214,6 @@ impl Analyzer<'_> {
         arguments: Vec<Typed>,
         (alias, is_numbered): Naming<'_>,
     ) -> Result<Rows> {
-        // Released versions give the four columns of the view. psql names PostgreSQL's three.
-        if called == "pg_available_extensions"
-            && !self.is_postgresql()
-            && alias.is_none_or(|alias| alias.columns.len() != 3)
-        {
-            let text = "SELECT * FROM pg_catalog.pg_available_extensions";
-            return Ok(self.expand_query(text, arguments)?.into_relation());
-        }
         // psql also numbers those of each trigger's table, which is never a partition.
         if called == "pg_partition_ancestors" && !is_numbered && arguments.len() == 1 {
             return Ok(self.expand_query(PARTITION_ANCESTORS, arguments)?.into_relation());
@@ -238,13 +227,8 @@ impl Analyzer<'_> {
         let columns = match called {
             PROMQL => return self.table_function(called, arguments),
             "generate_series" | "range" if called == "range" || arguments.len() != 4 => {
-                let is_constant =
-                    !arguments.iter().any(|one| one.is_parameter() || one.expr.contains_outer());
                 let mut rows = self.series(called, arguments, is_numbered)?;
-                // Without an alias, released versions leave the column of a constant series its own name.
-                let keeps_name =
-                    alias.is_none() && is_constant && !is_numbered && !self.is_postgresql();
-                rows.columns[0].name = if keeps_name { "value".to_owned() } else { own_name };
+                rows.columns[0].name = own_name;
                 return Ok(rows);
             }
             "unnest"
@@ -252,20 +236,17 @@ impl Analyzer<'_> {
                     one.ty.base == typing::RECORD && matches!(one.ty.form, DataType::Struct(_))
                 }) =>
             {
-                self.with_records(arguments, &own_name)?
+                self.with_records(arguments)?
             }
             // Several arrays stand side by side.
-            "unnest" if arguments.len() > 1 => {
-                self.side_by_side(arguments, &own_name, is_numbered)?
-            }
+            "unnest" if arguments.len() > 1 => self.side_by_side(arguments)?,
 
             "json_each" | "jsonb_each" | "json_each_text" | "jsonb_each_text" => {
                 let pair = self.function(called, arguments)?;
                 let mut columns = self.named_fields(&pair)?;
                 if let Some((_, value)) = columns.last_mut().filter(|_| !called.ends_with("_text"))
                 {
-                    (value.ty.base, value.ty.reach) =
-                        (if called == "json_each" { pg::JSON } else { pg::JSONB }, Reach::Written);
+                    value.ty.base = if called == "json_each" { pg::JSON } else { pg::JSONB };
                 }
                 columns
             }
@@ -313,39 +294,21 @@ impl Analyzer<'_> {
     }
 
     /// Returns the columns of `unnest` of records, which are their fields, and of the arrays beside them.
-    fn with_records(
-        &mut self,
-        arguments: Vec<Typed>,
-        own_name: &str,
-    ) -> Result<Vec<(String, Typed)>> {
+    fn with_records(&mut self, arguments: Vec<Typed>) -> Result<Vec<(String, Typed)>> {
         let mut columns = Vec::new();
         for argument in arguments {
             columns.extend(match argument.ty.form {
-                DataType::Struct(_) => self.unnested_fields(&argument)?,
-                _ => self.side_by_side(vec![argument], own_name, false)?,
+                DataType::Struct(_) => self.named_fields(&argument)?,
+                _ => self.side_by_side(vec![argument])?,
             });
         }
         Ok(columns)
     }
 
     /// Returns the columns of `unnest` of several arrays.
-    fn side_by_side(
-        &mut self,
-        arrays: Vec<Typed>,
-        own_name: &str,
-        is_numbered: bool,
-    ) -> Result<Vec<(String, Typed)>> {
-        let is_plain = !is_numbered && !arrays.iter().any(|one| one.expr.contains_outer());
-        let column = |(at, array): (usize, Typed)| {
-            let name = match at {
-                _ if self.is_postgresql() => "unnest".to_owned(),
-                _ if is_plain => format!("UNNEST({})", array.expr.schema_name()),
-                0 => own_name.to_owned(),
-                _ => format!("unnest_{at}"),
-            };
-            Ok((name, self.function("unnest", vec![array])?))
-        };
-        arrays.into_iter().enumerate().map(column).collect()
+    fn side_by_side(&mut self, arrays: Vec<Typed>) -> Result<Vec<(String, Typed)>> {
+        let column = |array| Ok(("unnest".to_owned(), self.function("unnest", vec![array])?));
+        arrays.into_iter().map(column).collect()
     }
 
     /// Returns the rows of a select list without FROM.
@@ -417,9 +380,7 @@ impl Analyzer<'_> {
             };
             let text =
                 self.implementation(reader, vec![document.clone(), Typed::literal(name.as_str())])?;
-            let mut value = self.cast(text, written)?;
-            value.ty.reach = Reach::Nowhere;
-            columns.push((name, value));
+            columns.push((name, self.cast(text, written)?));
         }
         Ok(columns)
     }
@@ -456,7 +417,6 @@ impl Analyzer<'_> {
             return self.without_table(vec![(name.to_owned(), value)]);
         }
         let types: Vec<i32> = written.iter().map(|one| one.ty.oid()).collect();
-        let is_narrow = name != "range" && written.iter().all(Typed::is_sent_as_integer);
         let Ok(arguments) = self.series_arguments(name, written.clone()) else {
             // It has the words for what is wrong.
             return self
@@ -496,15 +456,11 @@ impl Analyzer<'_> {
             let value = self.rows_of(array, name)?;
             self.without_table(vec![(name.to_owned(), value)])?
         };
-        if self.is_postgresql()
-            && typing::resolve_function(name, &types)
-                .is_ok_and(|resolved| resolved.returns == pg::INT4)
+        if typing::resolve_function(name, &types).is_ok_and(|resolved| resolved.returns == pg::INT4)
         {
             let ty = self.usual(pg::INT4);
             let narrow = cast(rows.values().swap_remove(0).expr, ty.form.clone());
             (rows.plan, rows.columns[0].ty) = (project(rows.plan, [(name, narrow)])?, ty);
-        } else if is_narrow && !self.is_postgresql() {
-            (rows.columns[0].ty.base, rows.columns[0].ty.reach) = (pg::INT4, Reach::Outermost);
         }
         Ok(rows)
     }

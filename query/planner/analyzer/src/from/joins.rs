@@ -9,11 +9,10 @@ use model::sqlstate::{
 };
 use sql::ast::parts;
 use sql::parser::from_items::USING_ALIAS;
-use typing::Reach;
 use values::error::{Error, Result};
 
 use super::Source;
-use crate::analyzer::{Analyzer, Repeats};
+use crate::analyzer::Analyzer;
 use crate::catalog::Mention;
 use crate::errors::{DUPLICATE_ALIAS, Located};
 use crate::expr::subqueries::subquery;
@@ -71,8 +70,7 @@ fn take(columns: &mut Vec<Named>, name: &str, side: &str) -> Result<Named> {
         )
     };
     let at = columns.iter().position(|named| named.name == name);
-    let at = at.or_else(|| columns.iter().position(|named| named.also.as_deref() == Some(name)));
-    let taken = Named { name: name.to_owned(), ..columns.remove(at.ok_or_else(missing)?) };
+    let taken = columns.remove(at.ok_or_else(missing)?);
     if columns.iter().any(|named| named.name == name) {
         return Err(Error::new(
             AMBIGUOUS_COLUMN,
@@ -188,7 +186,7 @@ impl Analyzer<'_> {
                 let columns = all.scope.columns.iter().take(shared.len()).cloned().collect();
                 let own =
                     Scope::of(Entry { path: vec![alias.to_owned()], columns, ..Entry::default() });
-                self.check_names(&all.scope, &own)?;
+                Self::check_names(&all.scope, &own)?;
                 all.scope.entries.extend(own.entries);
             }
         }
@@ -198,36 +196,15 @@ impl Analyzer<'_> {
         Ok(all)
     }
 
-    /// Returns the columns of a join that has an alias. Released versions give those of both sides, and number the names
-    /// that repeat.
-    pub(super) fn under_one_alias(&self, scope: Scope) -> Vec<Named> {
-        if self.is_postgresql() {
-            return scope.columns;
-        }
-        let mut repeats = Repeats::default();
-        let column = |named: &Named| {
-            let name = repeats.numbered(&named.name);
-            let merged =
-                scope.columns.iter().find(|merged| merged.name == name && name == named.name);
-            Named { name, ..merged.unwrap_or(named).clone() }
-        };
-        scope.entries.iter().flat_map(|entry| &entry.columns).map(column).collect()
-    }
-
-    /// Released versions take two items of one name if their columns have different names.
-    fn check_names(&self, left: &Scope, right: &Scope) -> Result<()> {
+    /// Refuses two items of one name.
+    fn check_names(left: &Scope, right: &Scope) -> Result<()> {
         for (one, other) in
             left.entries.iter().flat_map(|one| right.entries.iter().map(move |other| (one, other)))
         {
             let is_same = !one.path.is_empty()
                 && !other.path.is_empty()
                 && one.path.iter().rev().zip(other.path.iter().rev()).all(|(a, b)| a == b);
-            let shares_column = || {
-                one.columns
-                    .iter()
-                    .any(|named| other.columns.iter().any(|own| own.name == named.name))
-            };
-            if is_same && (self.is_postgresql() || shares_column()) {
+            if is_same {
                 return Err(Error::new(
                     DUPLICATE_ALIAS,
                     format!("table name \"{}\" specified more than once", one.name()),
@@ -243,7 +220,7 @@ impl Analyzer<'_> {
         mut right: Source,
         (kind, constraint, nearest): (JoinType, &JoinConstraint, Option<&ast::Expr>),
     ) -> Result<Source> {
-        self.check_names(&left.scope, &right.scope)?;
+        Self::check_names(&left.scope, &right.scope)?;
         let (mut conditions, mut pairs) = (Vec::new(), Vec::new());
         let on = if let JoinConstraint::On(on) = constraint { Some(on) } else { None };
         if on.is_some() || nearest.is_some() {
@@ -284,13 +261,7 @@ impl Analyzer<'_> {
             .for_each(|entry| entry.is_optional |= matches!(kind, JoinType::Left | JoinType::Full));
         let (plan, mut columns) = self.merged(plan, pairs, kind)?;
         columns.extend(left.scope.columns.into_iter().chain(right.scope.columns));
-        let mut scope =
-            Scope { entries: [left.scope.entries, right.scope.entries].concat(), columns };
-        let all =
-            scope.entries.iter_mut().flat_map(|entry| &mut entry.columns).chain(&mut scope.columns);
-        for named in all.filter(|named| named.ty.reach == Reach::Outermost) {
-            named.ty = typing::SqlType::of_form(named.ty.form.clone());
-        }
+        let scope = Scope { entries: [left.scope.entries, right.scope.entries].concat(), columns };
         Ok(Source { plan, scope })
     }
 
@@ -352,7 +323,7 @@ impl Analyzer<'_> {
         for [left, right] in pairs {
             self.mention(&left, Mention::Name);
             self.mention(&right, Mention::Name);
-            let is_common = left.ty.oid() == right.ty.oid() || !self.is_postgresql();
+            let is_common = left.ty.oid() == right.ty.oid();
             let value = match kind {
                 JoinType::Full => self.function(
                     "coalesce",
@@ -376,7 +347,6 @@ impl Analyzer<'_> {
             computed.push(value.expr.alias_qualified(Some(qualifier.clone()), &name));
             columns.push(Named {
                 name: left.name,
-                also: None,
                 column: Column::new(Some(qualifier), name),
                 ty: value.ty,
             });

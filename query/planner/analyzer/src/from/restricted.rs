@@ -18,7 +18,6 @@ use expressions::barrier::{Hiding, place_barriers};
 use model::TableId;
 use model::sqlstate::{INSUFFICIENT_PRIVILEGE, INVALID_OBJECT_DEFINITION};
 use sql::visit::visit_expressions;
-use typing::Dialect;
 use values::error::{Error, Result};
 
 use super::{Source, with_alias};
@@ -124,11 +123,7 @@ impl Analyzer<'_> {
     }
 
     fn row_condition(&mut self, filter: &RowFilter, entry: &Entry) -> Result<Option<Expr>> {
-        let context = Context {
-            dialect: Dialect::Postgresql,
-            reader: Some(filter.reader),
-            ..Context::default()
-        };
+        let context = Context { reader: Some(filter.reader), ..Context::default() };
         let mut entry = Entry { path: filter.path.clone(), ..entry.clone() };
         entry.columns.retain(|named| named.name != sql::ast::STORED);
         let level = Level::of(Scope::of(entry), Clause::Where);

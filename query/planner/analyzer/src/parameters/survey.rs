@@ -3,7 +3,7 @@
 //! 1. The queries of a statement are analyzed with untyped parameters. An expression that fails
 //!    stands for NULL, because a later place may demand the type with which it is valid, as in
 //!    `$1 - interval '1 h' < time AND date_trunc('day', $1) < time`.
-//! 2. After each expression, its operands' types decide what it demands (`released`), and whether
+//! 2. After each expression, its operands' types decide what it demands (`demands`), and whether
 //!    it compares a parameter, passes it on or computes with it.
 //! 3. Expressions that were not reached, as behind a FROM that failed, are analyzed without tables.
 
@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::ast::{self, DataType, Expr, TableFactor};
 use expressions::functions::CHOOSING;
 use sql::statement::Statement;
 use sql::visit::{visit, visit_expressions};
-use typing::{Dialect, SqlType};
+use typing::SqlType;
 use values::error::Result;
 use values::pg_type as pg;
 
@@ -57,9 +57,8 @@ pub fn survey(
     statement: &Statement,
     queries: &[Statement],
     (state, catalog): (&SessionState, &dyn Catalog),
-    dialect: Dialect,
 ) -> Result<Places> {
-    let mut analyzer = Analyzer::new(state, catalog, dialect, Parameters::Types(&[]).into());
+    let mut analyzer = Analyzer::new(state, catalog, Parameters::Types(&[]).into());
     let is_postgres_mode = catalog.is_postgres_mode();
     analyzer.survey = Some(Box::new(Survey { places, is_postgres_mode, ..Survey::default() }));
     for query in queries.iter().filter_map(sql::locking::tree) {

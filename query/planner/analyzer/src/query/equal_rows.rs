@@ -35,10 +35,11 @@ pub(super) type KeyedTypes = [Option<SqlType>];
 
 impl Analyzer<'_> {
     pub(super) fn keyed_type(&self, ty: &SqlType) -> Option<SqlType> {
-        let is_document = self.is_postgresql() && ty.oid() == JSONB;
-        let is_float = self.is_postgresql() && ty.form.is_floating();
-        (is_document || is_float || self.has_blanks(ty) || self.has_nested_keys(ty))
-            .then(|| ty.clone())
+        (ty.oid() == JSONB
+            || ty.form.is_floating()
+            || self.has_blanks(ty)
+            || self.has_nested_keys(ty))
+        .then(|| ty.clone())
     }
 
     /// Returns the type by whose keys a recursive UNION tells its rows apart, if their bytes will not do.

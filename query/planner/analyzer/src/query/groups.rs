@@ -20,7 +20,7 @@ use sql::ast::call;
 use values::error::{Error, Result};
 
 use super::list::Item;
-use super::order::{named_item, written_item};
+use super::order::{check_position, named_item, written_item};
 use super::select::Block;
 use super::{equal_rows, extended, set_returning, timelines};
 use crate::analyzer::{Analyzer, UniqueNames};
@@ -429,23 +429,18 @@ impl Analyzer<'_> {
         items: &[Item<'_>],
         keys: &mut Vec<Expr>,
     ) -> Result<Vec<usize>> {
-        let tree = if self.is_postgresql() { bare(tree) } else { tree };
-        self.check_position(tree, "GROUP BY")?;
+        let tree = bare(tree);
+        check_position(tree, "GROUP BY")?;
         let is_listed = written_item(items, tree, "GROUP BY").at(tree)?;
-        if let (ast::Expr::Tuple(fields), None) = (bare(tree), is_listed) {
+        if let (ast::Expr::Tuple(fields), None) = (tree, is_listed) {
             return Ok(fields
                 .iter()
                 .map(|field| self.group_keys(field, items, keys))
                 .collect::<Result<Sets>>()?
                 .concat());
         }
-        let columns = self.level()?.scope.columns.iter();
-        let count = match tree {
-            ast::Expr::Identifier(name) => columns.filter(|named| means(name)(&named.name)).count(),
-            _ => 0,
-        };
-        // Where several columns have the name, released versions take the item of that name.
-        let is_column = count == 1 || (count > 1 && self.is_postgresql());
+        let columns = &self.level()?.scope.columns;
+        let is_column = matches!(tree, ast::Expr::Identifier(name) if columns.iter().any(|named| means(name)(&named.name)));
         let named = if is_column { None } else { named_item(items, tree, "GROUP BY").at(tree)? };
         let crate::typed::Typed { expr: key, ty, origin: _ } = match named.or(is_listed) {
             Some(at) => items[at].value.clone(),
@@ -456,7 +451,7 @@ impl Analyzer<'_> {
             self.keyed_types.insert(key.clone(), function);
         }
         let is_twin = |at: &usize| items[..*at].iter().any(|item| item.value.expr == key);
-        let key = match named.filter(|at| self.is_postgresql() && is_twin(at)) {
+        let key = match named.filter(is_twin) {
             Some(at) => key.alias(format!("{TWIN}{at}")),
             None => key,
         };
@@ -484,9 +479,7 @@ impl Analyzer<'_> {
 
     /// Refuses an aggregate of the last step of a recursive query, which has a row for ever.
     fn check_recursion(&mut self) -> Result<()> {
-        if self.is_postgresql()
-            && self.level()?.scope.entries.iter().any(|entry| entry.is_last_step)
-        {
+        if self.level()?.scope.entries.iter().any(|entry| entry.is_last_step) {
             let message =
                 "aggregate functions are not allowed in a recursive query's recursive term";
             return Err(Error::new(INVALID_RECURSION, message));

@@ -25,7 +25,7 @@ use crate::typed::Typed;
 
 const CLAUSE: &str = "LATEST ON";
 
-/// Returns the keys of ORDER BY without the qualifier `latest`, by which released versions know the items.
+/// Returns the keys of ORDER BY without the qualifier `latest`, which may stand before the items.
 pub(super) fn without_qualifier(order: &[ast::OrderByExpr]) -> Vec<ast::OrderByExpr> {
     let mut order = order.to_vec();
     for key in &mut order {

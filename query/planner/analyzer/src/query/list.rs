@@ -6,12 +6,9 @@ use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::ast::{REPAIRS, TOPS, call};
 use sql::column_names::{column_name, postgresql_name};
 use sql::parser::fold;
-use typing::Reach;
 use values::error::{Error, Result};
-use values::pg_type::INT4;
 
 use super::order::{SortKey, Sorting};
-use super::released_names::Numbered;
 use super::select::Block;
 use crate::analyzer::Analyzer;
 use crate::catalog::Mention;
@@ -26,16 +23,12 @@ pub(super) struct Item<'t> {
     pub(super) value: Typed,
     /// As it is written, unless it comes of a wildcard.
     pub(super) tree: Option<&'t ast::Expr>,
-    pub(super) has_alias: bool,
-    /// As in [`super::Output`].
-    pub(super) numbered: Option<Numbered>,
-    pub(super) also: Option<String>,
 }
 
 impl Item<'_> {
     /// Returns an item that is not written as an expression.
     pub(super) fn of(name: String, value: Typed) -> Self {
-        Self { name, value, tree: None, has_alias: false, numbered: None, also: None }
+        Self { name, value, tree: None }
     }
 }
 
@@ -91,14 +84,10 @@ impl Analyzer<'_> {
     pub(super) fn list<'t>(
         &mut self,
         list: &'t [ast::SelectItem],
-        numbered: Vec<Option<Numbered>>,
         is_ordered: bool,
     ) -> Result<Block<'t>> {
         let mut block = Block::default();
-        let mut numbered = numbered.into_iter();
-        let mut follows_wildcard = false;
         for item in list {
-            let at = block.items.len();
             let of_wildcard = match item {
                 ast::SelectItem::UnnamedExpr(tree) => {
                     self.item(&mut block, None, tree, (list.len() == 1, is_ordered)).at(tree)?
@@ -125,29 +114,7 @@ impl Analyzer<'_> {
                     }
                 }
             };
-            if let (Some(numbered), Some(written)) = (numbered.next(), block.items.get_mut(at)) {
-                written.numbered = numbered.filter(|_| !written.has_alias);
-            }
-            for (name, value) in of_wildcard {
-                let scope = &self.level()?.scope;
-                let named = value
-                    .expr
-                    .try_as_col()
-                    .filter(|_| name.starts_with("?column "))
-                    .and_then(|column| scope.find(column));
-                let also = named.and_then(|(_, named)| named.also.clone());
-                block.items.push(Item { also, ..Item::of(name, value) });
-            }
-            // Released versions send these as `bigint` behind a wildcard.
-            for ty in block.items[at..].iter_mut().map(|item| &mut item.value.ty) {
-                if follows_wildcard && (ty.base, ty.reach) == (INT4, Reach::Outermost) {
-                    ty.reach = Reach::Nowhere;
-                }
-            }
-            follows_wildcard |= matches!(
-                item,
-                ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..)
-            );
+            block.items.extend(of_wildcard.into_iter().map(|(name, value)| Item::of(name, value)));
         }
         Ok(block)
     }
@@ -176,7 +143,7 @@ impl Analyzer<'_> {
         if alias.is_none()
             && let Some((name, value)) = self.with_quoted_alias(tree)?
         {
-            block.items.push(Item { has_alias: true, ..Item::of(name, value) });
+            block.items.push(Item::of(name, value));
             return Ok(Vec::new());
         }
         let called = called(tree);
@@ -198,7 +165,7 @@ impl Analyzer<'_> {
                     let pair = self.rows_of(pairs, repair)?;
                     return self.named_fields(&pair);
                 }
-                // Released versions make columns of the fields of a record.
+                // The fields of a record become columns.
                 Some(("unnest", [argument])) => {
                     let argument = self.expr(argument)?;
                     let points = self.unnested_summary(&argument)?;
@@ -206,7 +173,7 @@ impl Analyzer<'_> {
                         && matches!(argument.ty.form, DataType::Struct(_))
                         && !crate::calls::sets::has_set(&argument.expr)
                     {
-                        return self.unnested_fields(&argument);
+                        return self.named_fields(&argument);
                     }
                     let ty = argument.ty.unmodified();
                     let items = || self.function("unnest", vec![argument.with_type(ty)]);
@@ -215,26 +182,9 @@ impl Analyzer<'_> {
                 _ => self.expr(tree)?,
             };
         let value = self.far_literal(value)?;
-        let value = self.unless_series_value(value, tree)?;
-        let has_alias = alias.is_some();
-        let name = alias
-            .or_else(|| postgresql_name(tree).filter(|_| self.is_postgresql()))
-            .unwrap_or_else(|| column_name(tree));
-        block.items.push(Item {
-            tree: Some(tree),
-            has_alias,
-            ..Item::of(name, Self::narrowed(value))
-        });
+        let name = alias.or_else(|| postgresql_name(tree)).unwrap_or_else(|| column_name(tree));
+        block.items.push(Item { tree: Some(tree), ..Item::of(name, value) });
         Ok(Vec::new())
-    }
-
-    /// Returns the columns of `unnest` of a record.
-    pub(crate) fn unnested_fields(&mut self, record: &Typed) -> Result<Vec<(String, Typed)>> {
-        let mut fields = self.named_fields(record)?;
-        for (name, _) in fields.iter_mut().filter(|_| !self.is_postgresql()) {
-            *name = format!("{}.{name}", record.expr.schema_name());
-        }
-        Ok(fields)
     }
 
     /// Analyzes an item that ends in `date "Day"`, if `date` is a column. The parser takes the two for a literal.
@@ -252,16 +202,7 @@ impl Analyzer<'_> {
             last = expr;
         }
         *last = name;
-        Ok(Some((alias, Self::narrowed(self.expr(&whole)?))))
-    }
-
-    /// Released versions send the column of a `generate_series` without an alias as `bigint`, if it is named.
-    fn unless_series_value(&mut self, value: Typed, tree: &ast::Expr) -> Result<Typed> {
-        let entries = &self.level()?.scope.entries;
-        let is_named = matches!(tree, ast::Expr::Identifier(name) if fold(name) == "value")
-            && value.ty.form == DataType::Int64
-            && entries.iter().any(|entry| entry.name() == "generate_series");
-        Ok(if is_named { Typed::of_form(value.expr, DataType::Int64) } else { value })
+        Ok(Some((alias, self.expr(&whole)?)))
     }
 
     /// `topk(x, n)` is `x … ORDER BY x DESC LIMIT n`.
@@ -288,7 +229,7 @@ impl Analyzer<'_> {
             )
         };
         block.top = Some(count.filter(|count| (1..=TOP_MAX).contains(count)).ok_or_else(usage)?);
-        let value = Self::narrowed(self.expr(arguments[0])?);
+        let value = self.expr(arguments[0])?;
         let key = SortKey {
             value: value.clone(),
             is_ascending: name == "bottom",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, Values};
 use datafusion::sql::sqlparser::ast;
@@ -15,9 +15,6 @@ use crate::errors::{Located, refuse};
 use crate::expr::Choice;
 use crate::scope::{Clause, Level};
 use crate::typed::Typed;
-
-/// In more rows than these, released versions leave `integer` literals in 64 bits.
-const NARROWED_ROWS_MAX: usize = 1_000;
 
 /// Returns whether only a query can compute an expression.
 pub(crate) fn needs_query(expr: &Expr) -> bool {
@@ -43,17 +40,10 @@ impl Analyzer<'_> {
             return Err(Error::syntax("VALUES lists must all be the same length"))
                 .at_location(|| row.opening_token.0.span.start, false);
         }
-        let is_narrow = |value: &Typed| {
-            Self::is_narrow(value) || (value.ty.form == DataType::Int32 && needs_query(&value.expr))
-        };
         let (mut cells, mut columns) = (vec![Vec::with_capacity(width); rows.len()], Vec::new());
         for at in 0..width {
             let trees = rows.iter().map(|row| &row.content[at]);
-            let (mut values, _) =
-                self.within(Level::empty(Clause::Values), |own| own.exprs(trees))?;
-            if rows.len() <= NARROWED_ROWS_MAX && values.iter().all(is_narrow) {
-                values = values.into_iter().map(Self::narrowed).collect();
-            }
+            let (values, _) = self.within(Level::empty(Clause::Values), |own| own.exprs(trees))?;
             let (values, ty): (Vec<Typed>, _) =
                 self.unify(values, Choice::List("VALUES")).at(&rows[rows.len() - 1].content[at])?;
             cells.iter_mut().zip(values).for_each(|(row, value)| row.push(value.expr));

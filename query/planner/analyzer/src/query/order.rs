@@ -18,7 +18,7 @@ use values::pg_type::INT8;
 use super::list::Item;
 use super::literal_rows::needs_query;
 use super::select::Block;
-use super::{Output, Rows, extended, project};
+use super::{Rows, extended, project};
 use crate::analyzer::Analyzer;
 use crate::calls::sets::has_set;
 use crate::errors::{Located, refuse, wrong_argument};
@@ -109,27 +109,26 @@ pub(super) fn named_item(
     }
 }
 
-impl Analyzer<'_> {
-    /// Refuses a negative number as a key, which PostgreSQL reads as a position.
-    pub(super) fn check_position(&self, tree: &ast::Expr, clause: &str) -> Result<()> {
-        if let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = bare(tree)
-            && let ast::Expr::Value(ast::ValueWithSpan {
-                value: ast::Value::Number(digits, _),
-                span: _,
-            }) = bare(expr)
-            && self.is_postgresql()
-        {
-            return Err(match digits.parse::<i32>() {
-                Ok(position) => Error::new(
-                    INVALID_COLUMN_REFERENCE,
-                    format!("{clause} position {} is not in select list", -position),
-                ),
-                Err(_) => Error::syntax(format!("non-integer constant in {clause}")),
-            });
-        }
-        Ok(())
+/// Refuses a negative number as a key, which PostgreSQL reads as a position.
+pub(super) fn check_position(tree: &ast::Expr, clause: &str) -> Result<()> {
+    if let ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } = bare(tree)
+        && let ast::Expr::Value(ast::ValueWithSpan {
+            value: ast::Value::Number(digits, _),
+            span: _,
+        }) = bare(expr)
+    {
+        return Err(match digits.parse::<i32>() {
+            Ok(position) => Error::new(
+                INVALID_COLUMN_REFERENCE,
+                format!("{clause} position {} is not in select list", -position),
+            ),
+            Err(_) => Error::syntax(format!("non-integer constant in {clause}")),
+        });
     }
+    Ok(())
+}
 
+impl Analyzer<'_> {
     /// Analyzes the keys of an aggregate or a window, which never mean items of the select list.
     pub(crate) fn sort_keys(&mut self, written: &[ast::OrderByExpr]) -> Result<Vec<SortKey>> {
         written.iter().map(|key| key_of(key, self.expr(&key.expr)?)).collect()
@@ -150,22 +149,9 @@ impl Analyzer<'_> {
         tree: &ast::Expr,
         clause: &str,
     ) -> Result<(Typed, Option<usize>)> {
-        self.check_position(tree, clause)?;
-        // Released versions take an alias in parentheses as they take it within any expression.
-        let inner = bare(tree);
-        let is_position = matches!(inner, ast::Expr::Value(value) if matches!(value.value, ast::Value::Number(..)));
-        let tree = if is_position || self.is_postgresql() { inner } else { tree };
-        let named = match tree {
-            // Released versions take the first item that has kept its name.
-            ast::Expr::Identifier(name) if !self.is_postgresql() => {
-                Ok(items.iter().position(|item| {
-                    means(name)(&item.name)
-                        && item.numbered.as_ref().is_none_or(|own| own.is_sortable)
-                }))
-            }
-            _ => named_item(items, tree, clause),
-        };
-        match named
+        check_position(tree, clause)?;
+        let tree = bare(tree);
+        match named_item(items, tree, clause)
             .and_then(|named| {
                 named.map_or_else(|| written_item(items, tree, clause), |at| Ok(Some(at)))
             })
@@ -182,25 +168,11 @@ impl Analyzer<'_> {
         order: &[ast::OrderByExpr],
         on: &[ast::Expr],
     ) -> Result<()> {
-        let prefers_aliases = !self.is_postgresql();
-        let level = self.level()?;
-        level.clause = Clause::OrderBy;
-        // Released versions let a written alias hide a column within an expression too.
-        if prefers_aliases {
-            let is_implicit = |name: &String| {
-                block.items.iter().any(|item| item.name == *name && !item.has_alias)
-            };
-            let columns = &level.scope.columns;
-            level.aliases.retain(|(name, _)| {
-                !is_implicit(name) || columns.iter().all(|column| column.name != *name)
-            });
-        }
-        level.prefers_aliases = prefers_aliases;
+        self.level()?.clause = Clause::OrderBy;
         for written in order {
             let (value, item) = self.sorted_value(&block.items, &written.expr, "ORDER BY")?;
             block.order.push(Sorting { key: key_of(written, value)?, item });
         }
-        self.level()?.prefers_aliases = false;
         for tree in on {
             let (value, item) = self.sorted_value(&block.items, tree, "DISTINCT ON")?;
             check_equality([&value.ty])?;
@@ -218,11 +190,7 @@ impl Analyzer<'_> {
             return Ok(rows);
         }
         let columns = rows.named();
-        let items = columns.iter().zip(&rows.columns).map(|(named, output)| Item {
-            numbered: output.numbered.clone(),
-            also: output.also.clone(),
-            ..Item::of(named.name.clone(), named.value())
-        });
+        let items = columns.iter().map(|named| Item::of(named.name.clone(), named.value()));
         let mut block = Block { items: items.collect(), ..Block::default() };
         let level = Level::of(Scope::of(Entry { columns, ..Entry::default() }), Clause::OrderBy);
         self.within(level, |own| own.order_by(&mut block, order, &[]))?;
@@ -248,11 +216,7 @@ impl Analyzer<'_> {
         block: Block<'_>,
         is_distinct: bool,
     ) -> Result<Rows> {
-        let output = |item: &Item<'_>| Output {
-            numbered: item.numbered.clone(),
-            also: item.also.clone(),
-            ..self.output(item.name.clone(), &item.value)
-        };
+        let output = |item: &Item<'_>| self.output(item.name.clone(), &item.value);
         let columns = block.items.iter().map(output).collect();
         let top = block.top;
         let plan = if block.distinct_on.is_empty() {
@@ -295,7 +259,7 @@ impl Analyzer<'_> {
                 });
             keys.push((at, key));
         }
-        // Released versions order distinct rows by what is computed of their columns.
+        // Unlike in PostgreSQL, distinct rows may be ordered by what is computed of their columns.
         let is_listed =
             |column| list[..width].iter().any(|(_, expr)| expr.try_as_col() == Some(column));
         if is_distinct
@@ -343,7 +307,7 @@ impl Analyzer<'_> {
     ) -> Result<LogicalPlan> {
         let items = || block.items.iter().map(|item| &item.value.expr);
         let mut keys = block.order.iter().chain(&block.distinct_on);
-        let postpones_sets = self.is_postgresql() && !block.order.is_empty();
+        let postpones_sets = !block.order.is_empty();
         if block.distinct_on.is_empty()
             || !(items().any(needs_query) || (postpones_sets && items().any(has_set)))
             || keys.any(|sorting| has_set(&sorting.key.value.expr))
@@ -382,7 +346,7 @@ impl Analyzer<'_> {
                 block.items[item].value.expr = ident(&name);
             }
             computed.extend(known.is_none().then(|| (key, name.clone())));
-            let has_shapes = value.ty.dimensions() > 1 && self.is_postgresql();
+            let has_shapes = value.ty.dimensions() > 1;
             let form = if has_shapes || self.has_nested_keys(&value.ty) {
                 DataType::Binary
             } else {

@@ -9,7 +9,7 @@ use values::error::{Error, Result};
 
 use super::list::Item;
 use super::order::{SortKey, Sorting};
-use super::{Rows, latest, released_names, set_returning};
+use super::{Rows, latest, set_returning};
 use crate::analyzer::Analyzer;
 use crate::calls::named_windows;
 use crate::errors::refuse;
@@ -120,11 +120,6 @@ impl<'t> Written<'t> {
             latest,
         })
     }
-
-    fn has_groups(&self) -> bool {
-        self.having.is_some()
-            || !matches!(self.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.is_empty())
-    }
 }
 
 impl Analyzer<'_> {
@@ -138,17 +133,13 @@ impl Analyzer<'_> {
         let written = Written::of(select)?;
         let Source { plan, scope } = self.from(written.from)?;
         let has_latest = scope.entries.iter().any(|entry| entry.name() == "latest");
-        let windows = named_windows(written.windows, self.context.dialect)?;
+        let windows = named_windows(written.windows)?;
         let level = Level { windows, ..Level::of(scope, Clause::List) };
         let unqualified =
             (written.latest.is_some() && !has_latest).then(|| latest::without_qualifier(order));
         let order = unqualified.as_deref().unwrap_or(order);
         let (rows, _) = self.within(level, |own| own.clauses(plan, &written, order, has_limit))?;
-        // Released versions name and type the columns of such a query as those of a subquery.
-        Ok(match written.latest {
-            Some(_) => self.named_apart(rows.into_relation(), true),
-            None => rows,
-        })
+        Ok(if written.latest.is_some() { rows.into_relation() } else { rows })
     }
 
     fn clause(&mut self, clause: Clause, tree: Option<&ast::Expr>) -> Result<Option<Expr>> {
@@ -163,11 +154,7 @@ impl Analyzer<'_> {
         order: &[ast::OrderByExpr],
         has_limit: bool,
     ) -> Result<Rows> {
-        let numbered = match self.is_postgresql() {
-            true => Vec::new(),
-            false => released_names::numbered(written.list, written.has_groups(), order),
-        };
-        let mut block = self.list(written.list, numbered, !order.is_empty() || has_limit)?;
+        let mut block = self.list(written.list, !order.is_empty() || has_limit)?;
         let condition = self.clause(Clause::Where, written.selection)?;
         let condition = condition.map(|own| self.with_plain_buckets(plan.schema(), own));
         let plan = filtered(plan, condition.transpose()?)?;

@@ -92,10 +92,7 @@ impl Analyzer<'_> {
             (op == SetOperator::Minus, "MINUS"),
         ])?;
         let (names, [first, second]) = match is_by_name {
-            true => by_name(
-                &self.named_apart(left.clone(), false),
-                &self.named_apart(right.clone(), false),
-            ),
+            true => by_name(&left, &right),
             false => (
                 left.columns.iter().map(|column| column.name.clone()).collect(),
                 [values_of(&left), values_of(&right)],
@@ -108,20 +105,10 @@ impl Analyzer<'_> {
         }
         refuse(&[(first.is_empty(), "a set operation without columns")])?;
         let (mut sides, mut columns) = ([Vec::new(), Vec::new()], Vec::new());
-        // Released versions give the rows of the left side as they are.
-        let (keeps_left, mut kept) =
-            (op != SetOperator::Union && !self.is_postgresql(), Vec::new());
         for (name, (first, second)) in names.into_iter().zip(first.into_iter().zip(second)) {
-            let (both, ty) =
-                self.unify(vec![first.clone(), second], Choice::SetOperation(&word))?;
+            let (both, ty) = self.unify(vec![first, second], Choice::SetOperation(&word))?;
             sides.iter_mut().zip(both).for_each(|(side, value)| side.push(value));
-            if keeps_left && !first.ty.is_unknown() && first.ty.form != ty.form {
-                kept.push((columns.len(), first));
-            }
-            let known = left.columns.get(columns.len()).filter(|_| !is_by_name);
-            let (numbered, also) =
-                known.map(|own| (own.numbered.clone(), own.also.clone())).unwrap_or_default();
-            columns.push(Output { numbered, also, ..Output::new(name, ty) });
+            columns.push(Output::new(name, ty));
         }
         // A chain of unions keeps the names of its first, and so needs no projection for each link.
         let own: Vec<String> = match &left.plan {
@@ -132,26 +119,13 @@ impl Analyzer<'_> {
         };
         let compares = op != SetOperator::Union || !is_all;
         check_equality(columns.iter().filter(|_| compares).map(|column| &column.ty))?;
-        let [mut first, second] = sides;
+        let [first, second] = sides;
         let functions: Vec<_> = columns.iter().map(|column| self.keyed_type(&column.ty)).collect();
-        let right = renamed(right.plan, second, &own)?;
-        if op == SetOperator::Union {
-            let plan = union([renamed(left.plan, first, &own)?, right], is_all, &functions)?;
-            return Ok(Rows { plan, columns });
-        }
-        let (mut own, mut places): (_, Vec<usize>) = (own, (0..columns.len()).collect());
-        for (at, value) in kept {
-            (places[at], columns[at].ty) = (first.len(), value.ty.clone());
-            own.push(format!("{}_kept", own[at]));
-            first.push(value);
-        }
-        let plan = self.compared(
-            [renamed(left.plan, first, &own)?, right],
-            op,
-            is_all,
-            &places,
-            &functions,
-        )?;
+        let inputs = [renamed(left.plan, first, &own)?, renamed(right.plan, second, &own)?];
+        let plan = match op {
+            SetOperator::Union => union(inputs, is_all, &functions)?,
+            _ => self.compared(inputs, op, is_all, &functions)?,
+        };
         Ok(Rows { plan, columns })
     }
 
@@ -165,18 +139,17 @@ impl Analyzer<'_> {
             .collect()
     }
 
-    /// INTERSECT and EXCEPT, by the columns of the right side; the result has those at some `places` of the left. With
-    /// ALL, each copy of a row is compared with its number.
+    /// INTERSECT and EXCEPT. With ALL, each copy of a row is compared with its number.
     fn compared(
         &mut self,
         inputs: [LogicalPlan; 2],
         op: SetOperator,
         is_all: bool,
-        places: &[usize],
         functions: &KeyedTypes,
     ) -> Result<LogicalPlan> {
+        let width = inputs[0].schema().fields().len();
         let mut side = |mut plan: LogicalPlan| -> Result<_> {
-            let mut keys: Vec<usize> = (0..places.len()).collect();
+            let mut keys: Vec<usize> = (0..width).collect();
             for (at, column) in keys.iter_mut().zip(plan.schema().columns()) {
                 if let Some(key) = key_at(*at, &Expr::Column(column), plan.schema(), functions) {
                     *at = plan.schema().fields().len();
@@ -211,8 +184,7 @@ impl Analyzer<'_> {
                 NullEquality::NullEqualsNull,
             )?
             .build()?;
-        let all = plan.schema().columns();
-        let columns = places.iter().map(|at| Expr::Column(all[*at].clone())).collect();
+        let columns = plan.schema().columns().into_iter().take(width).map(Expr::Column).collect();
         Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?))
     }
 }

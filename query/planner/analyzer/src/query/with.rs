@@ -27,7 +27,6 @@ use super::{Rows, opaque, order};
 use crate::analyzer::Analyzer;
 use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
 use crate::scope::means;
-use crate::typed::Typed;
 
 /// How many recursive terms a statement analyzes again. Within each other, they would double the work at each level.
 const REPEATED_TERMS_MAX: usize = 64;
@@ -74,7 +73,7 @@ fn with_names(mut rows: Rows, alias: &ast::TableAlias) -> Result<Rows> {
     rows.columns
         .iter_mut()
         .zip(columns)
-        .for_each(|(column, written)| column.rename(fold(&written.name)));
+        .for_each(|(column, written)| column.name = fold(&written.name));
     Ok(rows)
 }
 
@@ -182,10 +181,6 @@ impl Analyzer<'_> {
     }
 
     fn traversed(&mut self, alias: &ast::TableAlias, traversal: &Traversal<'_>) -> Result<Rows> {
-        if !self.is_postgresql() {
-            return Err(Error::unsupported("SEARCH or CYCLE in the dialect cnosdb")
-                .hint("SET cnosdb.dialect = 'postgresql'"));
-        }
         self.repeated_terms += 1;
         if self.repeated_terms > REPEATED_TERMS_MAX {
             return Err(Error::new(STATEMENT_TOO_COMPLEX, "too many queries with SEARCH or CYCLE"));
@@ -278,7 +273,6 @@ impl Analyzer<'_> {
     /// Returns the first rows with all digits of a `numeric`, if a step computes more than they have: 100.0 times 1.05.
     /// Their timestamps become wide if those of a step are.
     fn with_digits_for(&mut self, first: &Rows, step: &Rows) -> Result<Option<Rows>> {
-        let (most, usual) = values::column_types::NUMERIC_DIGITS;
         let (mut values, mut columns, mut is_wider) =
             (first.values(), first.columns.clone(), false);
         for ((value, column), next) in values.iter_mut().zip(&mut columns).zip(&step.columns) {
@@ -286,24 +280,15 @@ impl Analyzer<'_> {
                 && value.ty.form != next.ty.form
                 && !value.ty.element().is_free();
             let wide = wide_form(&value.ty.form);
-            if self.is_postgresql()
-                && is_wide(&next.ty.element().form)
+            if is_wide(&next.ty.element().form)
                 && matches!(value.ty.element().form, DataType::Timestamp(..))
                 && wide != value.ty.form
             {
                 column.ty = SqlType::of_form(wide);
                 (*value, is_wider) = (self.convert(value.clone(), &column.ty)?, true);
-            } else if differs && (self.is_postgresql() || next.ty.element().is_free()) {
+            } else if differs {
                 *value = crate::expr::numerics::freed(value.clone());
                 (column.ty, is_wider) = (value.ty.clone(), true);
-            } else if let (&DataType::Decimal128(digits, scale), &DataType::Decimal128(more, finer)) =
-                (&value.ty.form, &next.ty.form)
-                && ((more > digits && digits < most) || (finer > scale && scale < usual))
-            {
-                let scale = if finer > scale { scale.max(usual) } else { scale };
-                column.ty = SqlType::of_form(DataType::Decimal128(most, scale));
-                *value = self.convert(value.clone(), &column.ty)?;
-                is_wider = true;
             }
         }
         if !is_wider {
@@ -331,10 +316,7 @@ impl Analyzer<'_> {
         refuse(&[
             (query.order_by.is_some(), "ORDER BY in a recursive query"),
             (query.limit_clause.is_some() || query.fetch.is_some(), "LIMIT in a recursive query"),
-            (
-                !query.locks.is_empty() && self.is_postgresql(),
-                "FOR UPDATE or FOR SHARE in a recursive query",
-            ),
+            (!query.locks.is_empty(), "FOR UPDATE or FOR SHARE in a recursive query"),
             (
                 self.readers_of_steps() > outer_readers,
                 "a recursive term that reads another recursive query around it",
@@ -385,10 +367,8 @@ impl Analyzer<'_> {
         let mut values = Vec::new();
         for (at, (value, column)) in values_of(&next).into_iter().zip(&working.columns).enumerate()
         {
-            // Released versions cast any type.
             let overall = typing::common_type(&[column.ty.oid(), value.ty.oid()]);
-            if self.is_postgresql()
-                && overall != Ok(column.ty.oid())
+            if overall != Ok(column.ty.oid())
                 && !(value.ty.form.is_integer() && column.ty.form.is_integer())
             {
                 let (at, first, then) = (at + 1, column.ty.name(), value.ty.name());
@@ -398,11 +378,6 @@ impl Analyzer<'_> {
                 return Err(Error::new(DATATYPE_MISMATCH, message)
                     .hint("cast the output of the non-recursive term to the correct type"));
             }
-            // They round a fraction as a double.
-            let value = match value.ty.form.is_floating() {
-                true => Typed::of_form(value.expr, value.ty.form),
-                false => value,
-            };
             values.push(self.convert_exactly(value, &column.ty)?);
         }
         let names: Vec<String> =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use analyzer::{Analyzed, Catalog, Dialect, Parameters, Relation, TimeSteps, View};
+use analyzer::{Analyzed, Catalog, Parameters, Relation, TimeSteps, View};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
@@ -18,12 +18,12 @@ use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
-/// Each view has one column, `x`.
-const VIEWS: [(&str, Dialect, &str); 4] = [
-    ("codes", Dialect::Postgresql, "SELECT code FROM items"),
-    ("positions", Dialect::Postgresql, "SELECT note::pg_lsn FROM items"),
-    ("new_half", Dialect::Postgresql, "SELECT 0.5"),
-    ("old_half", Dialect::Cnosdb, "SELECT 0.5"),
+/// The name of each view, whether it is old, and its query. It has one column, `x`.
+const VIEWS: [(&str, bool, &str); 4] = [
+    ("codes", false, "SELECT code FROM items"),
+    ("positions", false, "SELECT note::pg_lsn FROM items"),
+    ("new_half", false, "SELECT 0.5"),
+    ("old_half", true, "SELECT 0.5"),
 ];
 
 pub(crate) struct Tables {
@@ -51,7 +51,6 @@ pub(crate) fn column(name: &str, column_type: ColumnType) -> OrdinaryColumn {
         missing: None,
         second_digits: None,
         collation: None,
-        is_lenient: false,
         domain: None,
     }
 }
@@ -86,13 +85,13 @@ impl Tables {
         Self { columns: [("items", items), ("air", air)].into(), state }
     }
 
-    pub(crate) fn analyze(&self, text: &str, dialect: Dialect) -> Result<Analyzed> {
+    pub(crate) fn analyze(&self, text: &str) -> Result<Analyzed> {
         let Some(Statement::Query(query)) = sql::parser::parse_one(text).unwrap() else {
             panic!("{text} is no query");
         };
         let count = (1..10).take_while(|number| text.contains(&format!("${number}"))).count();
         let untyped = vec![None; count];
-        analyzer::analyze(&query, (&self.state, self), dialect, Parameters::Types(&untyped))
+        analyzer::analyze(&query, (&self.state, self), Parameters::Types(&untyped))
     }
 }
 
@@ -100,13 +99,13 @@ impl Catalog for Tables {
     fn relation(&self, name: &[ast::Ident], reader: Option<UserId>) -> Result<Relation> {
         let name = sql::parser::fold(name.last().unwrap());
         let path = vec!["cnosdb".to_owned(), "public".to_owned(), name.clone()];
-        if let Some((_, dialect, text)) = VIEWS.into_iter().find(|view| view.0 == name) {
+        if let Some((_, is_old, text)) = VIEWS.into_iter().find(|view| view.0 == name) {
             let (query, columns) = (Fragment::sql(text).query()?, vec!["x".to_owned()]);
             return Ok(Relation::View(View {
                 path,
                 query,
                 columns,
-                dialect,
+                is_old,
                 reader,
                 routines: Vec::new(),
                 materialized: None,

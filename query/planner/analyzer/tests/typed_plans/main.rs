@@ -1,4 +1,4 @@
-//! From SQL text to a typed plan, in both dialects and without a server.
+//! From SQL text to a typed plan, without a server.
 //!
 //! A case in `cases/` is a comment, a query, a line `----` and its outcome. Empty lines separate cases.
 //! With `CNOSDB_REWRITE_PLANS=1` the test writes the outcomes instead of comparing them.
@@ -11,7 +11,7 @@ mod stored_types;
 use std::io::Write;
 use std::{env, fs};
 
-use analyzer::{Analyzed, Dialect, answer_form};
+use analyzer::Analyzed;
 use datafusion::arrow::datatypes::FieldRef;
 use typing::{SqlType, TypeModifier};
 
@@ -39,19 +39,14 @@ fn queries_have_their_recorded_plans() {
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 
-/// Returns a case with its present outcome: one for both dialects if they agree.
+/// Returns a case with its present outcome.
 fn completed(tables: &Tables, case: &str) -> String {
     let query = case.split(SEPARATOR).next().unwrap();
-    let [released, standard] = [Dialect::Cnosdb, Dialect::Postgresql].map(|dialect| {
-        match tables.analyze(query, dialect) {
-            Ok(analyzed) => written(&analyzed),
-            Err(error) => format!("error {}: {}", error.sqlstate, error.message),
-        }
-    });
-    if released == standard {
-        return format!("{query}{SEPARATOR}\n{released}");
-    }
-    format!("{query}{SEPARATOR} cnosdb\n{released}{SEPARATOR} postgresql\n{standard}")
+    let outcome = match tables.analyze(query) {
+        Ok(analyzed) => written(&analyzed),
+        Err(error) => format!("error {}: {}", error.sqlstate, error.message),
+    };
+    format!("{query}{SEPARATOR}\n{outcome}")
 }
 
 fn written(analyzed: &Analyzed) -> String {
@@ -71,7 +66,7 @@ fn written(analyzed: &Analyzed) -> String {
 
 fn column(field: &FieldRef) -> String {
     let ty = SqlType::of_field(field);
-    let name = answer_form(field).map_or_else(|| ty.name(), |sent| SqlType::of_form(sent).name());
+    let name = ty.name();
     let modifier = match ty.modifier {
         TypeModifier::None => String::new(),
         TypeModifier::Bits(length) => format!("({length})"),

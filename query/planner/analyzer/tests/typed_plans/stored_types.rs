@@ -1,8 +1,7 @@
 //! Types on their way from a column through a field and a query, and back to a column.
 
-use analyzer::Dialect;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use typing::{Detail, Reach, SqlType};
+use typing::{Detail, SqlType};
 use values::pg_type as pg;
 
 use crate::catalog::{Tables, column, mood};
@@ -35,8 +34,8 @@ fn a_field_gives_back_every_type() {
     types.push(SqlType::of(pg::TEXT).with_detail(Detail::LogPosition));
     types.push(SqlType::of(pg::INT2_ARRAY).with_detail(Detail::FromZero));
     for ty in types {
-        let back = SqlType::of_field(&ty.field("c", Dialect::Postgresql));
-        assert_eq!(back.with_reach(Reach::Nowhere), ty);
+        let back = SqlType::of_field(&ty.field("c"));
+        assert_eq!(back, ty);
     }
 }
 
@@ -46,7 +45,7 @@ fn a_query_gives_back_every_stored_type() {
     let query = "WITH w AS (SELECT c FROM t) SELECT c FROM w UNION ALL SELECT (SELECT c FROM t)";
     for column in all_columns() {
         tables.columns.insert("t", vec![column.clone()]);
-        let analyzed = tables.analyze(query, Dialect::Postgresql).unwrap();
+        let analyzed = tables.analyze(query).unwrap();
         let ty = SqlType::of_field(analyzed.columns.field(0));
         assert_eq!(ty.modifier, SqlType::of_definition(&column).modifier, "{column:?}");
         assert_eq!(ty.stored(&[mood()]), Some(column.column_type));

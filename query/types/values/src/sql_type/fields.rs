@@ -1,13 +1,12 @@
 //! A type as an Arrow field, and back.
 //!
-//! The keys of `pg_type` hold what clients are told, which depends on the dialect. The key here holds
-//! the rest. Invariant: a field of the dialect `postgresql` gives back the base, the form, the
-//! modifier, the labels and the detail of every type that is no record.
+//! The keys of `pg_type` hold what clients are told. The key here holds the rest. Invariant: a field
+//! gives back the base, the form, the modifier, the labels and the detail of every type that is no
+//! record.
 
 use datafusion::arrow::datatypes::Field;
-use model::Dialect;
 
-use super::{Detail, NUMERIC_FORM, Reach, SqlType, TypeModifier, UNKNOWN, innermost, is_vector};
+use super::{Detail, NUMERIC_FORM, SqlType, TypeModifier, UNKNOWN, innermost, is_vector};
 use crate::enums;
 use crate::export::element_of;
 use crate::pg_type::{self as pg, ArrayOids, pg_metadata, type_oid};
@@ -23,11 +22,7 @@ impl SqlType {
     }
 
     /// Returns the type of a table's column, which has the digits of its form.
-    pub fn of_column(field: &Field, dialect: Dialect) -> Self {
-        // Released versions take an array of UUIDs or documents for one of texts.
-        if dialect == Dialect::Cnosdb && field.data_type().is_nested() {
-            return Self::as_told(field);
-        }
+    pub fn of_column(field: &Field) -> Self {
         let mut ty = Self::of_field(field);
         if ty.modifier == TypeModifier::None {
             ty.modifier = ty.implied_modifier();
@@ -35,23 +30,20 @@ impl SqlType {
         ty
     }
 
-    /// Returns a field of this type. That of the dialect `cnosdb` has only what its clients are told.
-    pub fn field(&self, name: &str, dialect: Dialect) -> Field {
+    /// Returns a field of this type.
+    pub fn field(&self, name: &str) -> Field {
+        self.noted(self.told_field(name))
+    }
+
+    /// Returns a field with only what clients are told of this type.
+    pub fn told_field(&self, name: &str) -> Field {
         let (mut field, oid) = (Field::new(name, self.form.clone(), true), self.oid());
-        let is_exact = dialect == Dialect::Postgresql;
-        let is_told = is_exact
-            || self.reach != Reach::Nowhere
-            || self.base == pg::TID
-            || pg::is_always_told(self.base);
         if let Some(definition) = self.labels.as_deref() {
             field.set_metadata(enums::metadata(definition.to_owned()));
-        } else if is_told
-            && ![UNKNOWN, type_oid(&field)].contains(&oid)
-            && pg::is_held_in(oid, &self.form)
-        {
+        } else if ![UNKNOWN, type_oid(&field)].contains(&oid) && pg::is_held_in(oid, &self.form) {
             field.set_metadata(pg_metadata(oid));
         }
-        if is_exact { self.noted(field) } else { field }
+        field
     }
 
     /// Returns the OIDs of an array whose form does not tell the type of its elements.
@@ -59,13 +51,21 @@ impl SqlType {
         pg::is_array_of(&self.form, self.base).then(|| ArrayOids::of_element(self.base))?
     }
 
-    /// Returns the field of a table's column, which [`Self::of_column`] reads in either dialect.
+    /// Returns the field of a table's column, which [`Self::of_column`] reads.
     pub(crate) fn column_field(mut self, name: &str) -> Field {
         if self.modifier == self.implied_modifier() {
             self.modifier = TypeModifier::None;
         }
-        self.reach = if self.is_array() { Reach::Nowhere } else { Reach::Stored };
-        self.noted(self.field(name, Dialect::Cnosdb))
+        // Of most arrays, only the note has the type of the elements.
+        let is_told = !self.is_array()
+            || self.labels.is_some()
+            || self.base == pg::TID
+            || pg::is_always_told(self.base);
+        self.noted(if is_told {
+            self.told_field(name)
+        } else {
+            Field::new(name, self.form.clone(), true)
+        })
     }
 
     fn implied_modifier(&self) -> TypeModifier {
@@ -86,11 +86,7 @@ impl SqlType {
         let oid = type_oid(field);
         let base = element_of(oid).filter(|_| !is_vector(oid)).unwrap_or(oid);
         let detail = if base == pg::PG_LSN { Detail::LogPosition } else { Detail::None };
-        if base == plain.base {
-            plain
-        } else {
-            Self { base, reach: Reach::Stored, detail, ..plain }
-        }
+        if base == plain.base { plain } else { Self { base, detail, ..plain } }
     }
 
     fn noted(&self, mut field: Field) -> Field {

@@ -77,7 +77,7 @@ impl Buckets {
             let message = "month intervals cannot have day or time component";
             return Err(Error::new(FEATURE_NOT_SUPPORTED, message).into());
         }
-        // Released versions ignore the sign.
+        // These rules ignore the sign.
         if matches!(rules, Rules::Clocks) && (width.months < 0 || length_ns(width) < 0) {
             width = width.wrapping_neg();
         }

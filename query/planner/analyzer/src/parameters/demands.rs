@@ -1,7 +1,7 @@
-//! The signatures by which released versions describe a parameter, whatever its other places say.
+//! The signatures that give a parameter its type, whatever its other places say.
 //!
-//! Invariant: the list is closed. It only keeps released descriptions and accepted statements, and
-//! a new rule belongs to `Analyzer::infer` or to one of its callers.
+//! Invariant: the list is closed. It only keeps the descriptions that programs rely on, and a new
+//! rule belongs to `Analyzer::infer` or to one of its callers.
 
 use datafusion::sql::sqlparser::ast::BinaryOperator::{
     Divide, Minus, Modulo, Multiply, PGRegexMatch, Plus, StringConcat,
@@ -15,7 +15,23 @@ use values::pg_type::{BOOL, FLOAT8, INT4, INT8, INTERVAL, TEXT, TIMESTAMP, TIMES
 
 use super::places::Demand;
 use super::survey::Survey;
-use crate::typed::COUNTING;
+
+/// Functions that count or find places, in 32 bits.
+const COUNTING: [&str; 13] = [
+    "array_length",
+    "array_lower",
+    "array_ndims",
+    "array_upper",
+    "ascii",
+    "bit_length",
+    "cardinality",
+    "char_length",
+    "character_length",
+    "length",
+    "octet_length",
+    "strpos",
+    "num_nulls",
+];
 
 /// Functions whose first argument can only be a string.
 const OF_TEXT: [&str; 9] = [
