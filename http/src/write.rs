@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::sqlstate;
+use model::time::MICROSECOND_NS;
 use protocols::lines::{BadLine, Parsed, Precision, parse};
 use query::influxql::{Defaults, Statement};
 use query::{Session, Written};
@@ -51,7 +52,8 @@ pub(crate) async fn own(mut call: AuthenticatedRequest) -> Result<Response, Fail
 async fn write(call: &mut AuthenticatedRequest, default: Precision) -> Result<(), Failure> {
     let precision = call.parameters.precision()?.unwrap_or(default);
     let _memory = utf8::repair(call)?;
-    let (body, now) = (call.body.clone(), call.session.now_ns());
+    // Drivers read microseconds, and must find a row again by the time that they have read.
+    let (body, now) = (call.body.clone(), call.session.now_ns() / MICROSECOND_NS * MICROSECOND_NS);
     let backslashes = call.shared.backslashes;
     let parsed = tokio::task::spawn_blocking(move || {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);

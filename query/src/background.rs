@@ -9,6 +9,7 @@ use runtime::database::dropped_tenants::ForgetTask;
 use runtime::database::supervisor::{Supervisor, Task};
 use runtime::database::tenant_folders::DeleteFoldersTask;
 use statements::backups::{log_tasks, ownership};
+use statements::old_kinds::KindTask;
 use statements::outdated_indexes::RebuildTask;
 use statements::sealing::ttl::SealTask;
 use statements::unbound::BindTask;
@@ -32,6 +33,7 @@ pub async fn start_background_tasks(
         let mut all = vec![Arc::clone(&rebuild), Arc::new(ForgetTask), Arc::new(DeleteFoldersTask)];
         if !catalog.is_read_only() {
             all.push(Arc::new(BindTask));
+            all.push(Arc::new(KindTask));
         }
         all.extend(ownership::due(&node, catalog, &directory));
         // A copy of a data directory does no work of the original before the catalog knows of it.

@@ -18,7 +18,6 @@ use feeds::definition::Subscription;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::{Catalog, Schedule, ScheduleKind};
-use model::Dialect;
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
@@ -99,7 +98,6 @@ impl Task for SourceTask {
 fn task_session(runtime: &Arc<QueryRuntime>, record: &Schedule) -> Result<Arc<Session>> {
     let session = Arc::new(owner_session(runtime, &record.definition)?);
     session.set("statement_timeout", Some("0"))?;
-    session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
     Ok(session)
 }
 

@@ -339,11 +339,10 @@ impl Cluster {
     }
 }
 
-/// Dialect, memory and disk of queries.
+/// Memory and disk of queries.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Query {
-    pub(crate) dialect: model::Dialect,
     pub(crate) memory_bytes: usize,
     pub(crate) column_cache_bytes: usize,
     pub(crate) spill_bytes: u64,

@@ -122,7 +122,6 @@ impl Node {
             membership.stage_network(),
         );
         let database = database.map_err(|error| error.to_string())?;
-        database.backends().set_default_dialect(config.query.dialect);
         membership.mount_stages(&database);
         if config.postgres && database.catalog().tenants().all(|one| one.postgres.is_none()) {
             tracing::warn!(

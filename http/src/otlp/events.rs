@@ -8,6 +8,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, Int64Array, StringArray, TimestampNanosecondArray};
 use chrono::{DateTime, SecondsFormat};
 use model::schema::TIME_ZONE;
+use model::time::MICROSECOND_NS;
 use model::{RowBatch, TagSet};
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::logs::v1::{LogRecord, LogsData};
@@ -87,7 +88,8 @@ pub(super) async fn store(export: &Export<'_>) -> Result<Rejected, Failure> {
     let batch = tokio::task::block_in_place(|| {
         let columns = if export.signal == Signal::Logs {
             let request = export.decode(super::json::logs, &mut rows.memory)?;
-            log_columns(&request, export.session.now_ns(), &mut rows)?
+            let now_ns = export.session.now_ns() / MICROSECOND_NS * MICROSECOND_NS;
+            log_columns(&request, now_ns, &mut rows)?
         } else {
             span_columns(&export.decode(super::json::traces, &mut rows.memory)?, &mut rows)?
         };

@@ -19,7 +19,7 @@ use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
-use super::select::tables::key_of;
+use super::select::tables::{key_of, needs_cast_to_text};
 use super::{Defaults, invalid, policies, select};
 use statements::series::HISTORY_WINDOW;
 
@@ -238,7 +238,7 @@ impl Table {
         let places: Vec<_> = keys.iter().map(|key| place(key)).collect();
         let mut answers = Vec::new();
         for query in self.newest_rows(session, read.values().copied(), condition)? {
-            answers.push(planning::generated_query(session, &query, &[]).await?);
+            answers.push(planning::query(session, &query, &[]).await?);
         }
         let mut batches = futures::stream::iter(answers).flatten();
         while let Some(batch) = batches.next().await {
@@ -323,7 +323,7 @@ impl Table {
             _ => return,
         };
         // SQL would refuse a text that is not of a tag's declared type.
-        let tag = self.tag(&key.name).filter(|tag| tag.declared.is_none());
+        let tag = self.tag(&key.name).filter(|tag| !needs_cast_to_text(tag));
         terms.extend(tag.zip(values).map(|(tag, values)| one_of(tag, &values)));
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meta::{Outcome, Run, ScheduleKind};
-use model::Dialect;
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use runtime::database::usage::Counted;
@@ -55,8 +54,6 @@ async fn supervised(database: &Arc<QueryRuntime>, run: &Run) -> Result<()> {
     let session = Arc::new(owner_session(database, definition)?);
     let timeout = if definition.kind.runs_long() { "0" } else { RUN_TIMEOUT };
     session.set("statement_timeout", Some(timeout))?;
-    // What a stored statement means must not change with the defaults of its owner, tenant or node.
-    session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
     let text = format!("{} {}", definition.kind.name(), definition.name);
     let supervision = Supervision::begin(&session, "SCHEDULE", text)?;
     supervision.run(Some(Counted::Queries), task(&session, run)).await

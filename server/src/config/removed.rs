@@ -2,10 +2,13 @@
 //! still starts the server, which logs the upgrade step.
 
 /// Each name, with its upgrade step.
-const REMOVED: &[(&str, &str)] = &[(
-    "cluster.stale_catalog",
-    "remove it. A node that has lost its lease on the catalog refuses logins and statements",
-)];
+const REMOVED: &[(&str, &str)] = &[
+    (
+        "cluster.stale_catalog",
+        "remove it. A node that has lost its lease on the catalog refuses logins and statements",
+    ),
+    ("query.dialect", "remove it, and see CHANGELOG.md for the casts that keep the old results"),
+];
 
 /// Takes the removed settings out of a file. Returns a line for the log about each.
 pub(super) fn take_from(file: &mut toml::Table) -> Vec<String> {

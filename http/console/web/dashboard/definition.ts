@@ -13,7 +13,7 @@ export interface Variable {
 
 export type DashboardChart = Omit<SavedQuery, "range" | "variables">;
 
-// FORMAT: docs/formats/dashboards.md, v1
+// FORMAT: docs/formats/dashboards.md, v2
 export interface Definition {
   format: number;
   range: TimeRange;
@@ -22,7 +22,9 @@ export interface Definition {
   charts: DashboardChart[];
 }
 
-export const FORMAT = 1;
+export const FORMAT = 2;
+/** Its SQL has the rules of 0.5.0, until the server rewrites it. */
+const FIRST_FORMAT = 1;
 export const CHARTS_MAX = 50;
 export const VARIABLES_MAX = 10;
 export const VARIABLE_NAME = /^[a-z][a-z\d_]*$/;
@@ -63,8 +65,9 @@ function chartOf(stored: Record<string, unknown>, at: number, all: Record<string
 
 /** Throws if the console cannot show all of it, so that no change stores only a part. */
 export function definitionOf(stored: unknown): Definition {
-  const { format = FORMAT, range, refreshMs, variables, charts } = members(stored);
-  if (format !== FORMAT) throw new Error("A newer version of CnosDB has written this dashboard.");
+  const { format = FIRST_FORMAT, range, refreshMs, variables, charts } = members(stored);
+  if (format !== FORMAT && format !== FIRST_FORMAT)
+    throw new Error("A newer version of CnosDB has written this dashboard.");
   if (items(charts).length > CHARTS_MAX || items(variables).length > VARIABLES_MAX)
     throw new Error(`A dashboard has at most ${CHARTS_MAX} charts and ${VARIABLES_MAX} variables.`);
   return {

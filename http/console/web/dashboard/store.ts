@@ -5,7 +5,7 @@ import type { NamedRow } from "../api/result";
 import { changes, lastResult, readColumn, readRows, runScript } from "../api/script";
 import { newId } from "../app/storage";
 import { literal, name } from "../text/quote";
-import { type Definition, definitionOf } from "./definition";
+import { type Definition, definitionOf, FORMAT } from "./definition";
 
 export interface Address {
   database: string;
@@ -53,7 +53,7 @@ export async function loadDashboard({ database, id }: Address): Promise<Dashboar
 /** Charts do not name the dashboard's own database, so that they follow when it is renamed or restored as another. */
 function stored(definition: Partial<Definition>, own: string): string {
   const charts = definition.charts?.map((chart) => (chart.database === own ? { ...chart, database: "" } : chart));
-  return literal(JSON.stringify(definitionOf({ ...definition, charts })));
+  return literal(JSON.stringify(definitionOf({ format: FORMAT, ...definition, charts })));
 }
 
 /** The first dashboard of a database creates the table. */

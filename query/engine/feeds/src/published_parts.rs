@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, SetExpr, Value};
 use meta::{Catalog, Operation, Publication, PublishedPart};
-use model::{Dialect, TableId, TableSchema, sqlstate};
+use model::{TableId, TableSchema, sqlstate};
 use session::Session;
 use session::planning::binding::bind_names;
 use session::planning::fixed_times::fix_times;
@@ -150,7 +150,6 @@ async fn bound_filter(session: &Session, table: &TableSchema, text: &str) -> Res
     if let SetExpr::Select(select) = query.body.as_mut() {
         select.selection = Some(read_expression(text)?);
     }
-    let _dialect = session.impose(Dialect::Postgresql);
     fix_times(session, &mut query).await?;
     bind_names(session, &mut query)?;
     let filter = query.body.as_select().and_then(|select| select.selection.clone());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{DataType, Expr};
 use model::ordinary::OrdinaryColumn;
 use model::routine::{Language, Routine};
-use model::{DatabaseId, Dialect, TableId};
+use model::{DatabaseId, TableId};
 use session::Session;
 use sql::statement::Statement;
 use sql::statement::routines::read_type;
@@ -29,8 +29,6 @@ pub(crate) enum Body {
 /// A function for one set of argument types.
 pub(crate) struct CompiledRoutine {
     definition: Routine,
-    /// It decides how long names are read.
-    dialect: Dialect,
     pub argument_types: Vec<DataType>,
     pub body: Body,
 }
@@ -70,16 +68,14 @@ pub(crate) fn routine(
     routine: &Routine,
     table: Option<TableId>,
 ) -> Result<Arc<CompiledRoutine>> {
-    let dialect = session.dialect();
     let types: Vec<_> = routine.arguments.iter().map(|argument| &argument.type_name).collect();
     session.routines.compiled.get_or_compile(
         session,
-        (database, &routine.name, &types, table, dialect.name()),
-        |code: &CompiledRoutine| code.definition == *routine && code.dialect == dialect,
+        (database, &routine.name, &types, table),
+        |code: &CompiledRoutine| code.definition == *routine,
         || {
             Ok(CompiledRoutine {
                 definition: routine.clone(),
-                dialect,
                 body: Body::parse(session, routine)?,
                 argument_types: types.iter().map(|name| read_type(name)).collect::<Result<_>>()?,
             })

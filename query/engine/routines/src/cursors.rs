@@ -155,7 +155,7 @@ impl Frame<'_> {
         Ok(generated)
     }
 
-    /// Closes a cursor that an earlier call has left open. In released versions it ended with that call.
+    /// Closes a cursor that an earlier call has left open.
     fn close_left_open(&self, name: &str) {
         if self.session.kept.cursor(name).is_ok_and(|cursor| cursor.listed.text.is_empty()) {
             self.session.close_cursor(name);

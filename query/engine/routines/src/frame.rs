@@ -13,7 +13,6 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use model::Dialect;
 use model::points::array_bytes;
 use model::routine::Volatility;
 use model::sqlstate;
@@ -107,7 +106,6 @@ pub(crate) struct Frame<'a> {
 
 /// What expressions read of their session.
 struct SessionState {
-    /// That of the dialect `postgresql`.
     context: Arc<StatementContext>,
     zone: Zone,
 }
@@ -145,7 +143,6 @@ impl<'a> Frame<'a> {
     fn session_state(&self) -> Arc<SessionState> {
         let mut known = self.session_state.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(known.get_or_insert_with(|| {
-            let _imposed = self.session.impose(Dialect::Postgresql);
             Arc::new(SessionState {
                 context: self.session.statement_context(),
                 zone: self.session.zone(),
@@ -166,16 +163,6 @@ impl<'a> Frame<'a> {
         rows_max: u64,
     ) -> Result<Outcome> {
         self.forget_session_state();
-        // Values keep their exact types. Definitions are made in the session's own dialect.
-        let has_values = matches!(
-            statement,
-            Statement::Query(_)
-                | Statement::Insert(_)
-                | Statement::Update(_)
-                | Statement::Compound(_)
-                | Statement::Delete(_)
-        );
-        let _imposed = has_values.then(|| self.session.impose(Dialect::Postgresql));
         let memory = self.rows_memory.new_empty();
         let (rows, count) =
             match (self.execute)(self.session, statement, params, self.volatility).await? {
@@ -302,7 +289,6 @@ impl<'a> Frame<'a> {
         let step =
             PreparedStep::from_expression(self.session, expression, None, &self.variables).ok()?;
         let params = step.parameters(&self.variables).ok()?;
-        let _imposed = self.session.impose(Dialect::Postgresql);
         let domain = self.session.domains_of(&step.statement, &params).await.ok()?.pop()??;
         Some(domain.name())
     }
@@ -361,11 +347,8 @@ impl<'a> Frame<'a> {
         params: &[ScalarValue],
         ty: Option<&ast::DataType>,
     ) -> Result<Value> {
-        let computed = {
-            let context = Arc::clone(&self.session_state().context);
-            let _imposed = self.session.impose(Dialect::Postgresql);
-            constant_value(self.session, context, query, params)
-        };
+        let context = Arc::clone(&self.session_state().context);
+        let computed = constant_value(self.session, context, query, params);
         // Only a statement finds the domain of a NULL.
         let computed =
             computed.filter(|(_, value)| value.logical_null_count() == 0 || !self.has_domain());

@@ -449,7 +449,7 @@ impl Binding<'_> {
             }
             (Content::Record { .. }, None) => return Ok(None),
         };
-        // In released versions a cursor is no variable, so a column may have its name.
+        // A column may have the name of a cursor.
         let yields = variables.prefers_columns || value.ty.as_ref().is_some_and(is_cursor_type);
         let value = self.read(ValuePosition { variable: at, field }, value);
         let may_be_column = self.tables.contains(&true)

@@ -11,9 +11,11 @@
 //! | `text`     | CSV and JSON as a table, read by `intake`  |
 //! | `export`   | rows to files                              |
 //! | `rows`     | batches in the form that a reader asks for |
+//! | `computed_numerics` | numerics in Arrow and Parquet     |
 //!
 //! The stores themselves, and what the configuration lets in, are in the crate `objects`.
 
+pub mod computed_numerics;
 pub mod export;
 pub mod format;
 mod int96;

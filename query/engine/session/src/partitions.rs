@@ -7,7 +7,7 @@ use std::sync::Arc;
 use meta::Catalog;
 use model::partitions::Bounds;
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
-use model::{DatabaseId, Dialect, TableSchema};
+use model::{DatabaseId, TableSchema};
 use sql::partitions::{BoundedRows, named_after_only};
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -114,7 +114,7 @@ fn as_view(catalog: &Catalog, partition: &TableSchema, path: &[String]) -> Resul
         path: path.to_vec(),
         query: rows.source().clause("SELECT * FROM {0}").query()?,
         columns: rows.definition.columns.iter().map(|one| one.name.clone()).collect(),
-        dialect: Dialect::Postgresql,
+        is_old: false,
         reader: catalog.user(meta::FIRST_USER).map(|user| user.id),
         routines: Default::default(),
         materialized: None,

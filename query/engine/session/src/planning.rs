@@ -22,7 +22,6 @@ mod explained;
 pub mod files;
 pub mod fixed_times;
 pub mod hidden_counts;
-pub mod integers;
 mod locked_rows;
 pub mod measurement;
 mod on_demand;
@@ -33,6 +32,7 @@ pub mod plan_cache;
 mod relations;
 pub(crate) mod restrictions;
 pub mod stored_views;
+pub mod upgrade;
 pub mod uses;
 pub(crate) mod view_owners;
 pub mod views;
@@ -41,7 +41,7 @@ mod wire_types;
 use std::sync::Arc;
 
 use ::stored_views::ViewRows;
-use analyzer::{Analyzed, Dialect, Parameters};
+use analyzer::{Analyzed, Parameters};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -92,15 +92,6 @@ const BATCHES_AHEAD: usize = 2;
 const AHEAD_BYTES_MAX: usize = 4 << 20;
 /// An answer of no more rows needs no task of its own, which would wait behind long queries.
 const ANSWER_ROWS_FEW: usize = 8_192;
-
-/// Gives a session its own dialect back when it is dropped.
-pub struct Imposed<'a>(&'a Session);
-
-impl Drop for Imposed<'_> {
-    fn drop(&mut self) {
-        self.0.imposed_dialects.lock().pop();
-    }
-}
 
 /// A plan, and the names and types of its columns for clients.
 type Ready = (Arc<dyn ExecutionPlan>, SchemaRef);
@@ -169,17 +160,6 @@ fn is_out_of_memory(error: &DataFusionError) -> bool {
     matches!(error.find_root(), DataFusionError::ResourcesExhausted(_))
 }
 
-/// Runs a query whose rows go to the client.
-pub fn answer<'a>(
-    session: &'a Arc<Session>,
-    statement: &'a Statement,
-    params: &'a [ScalarValue],
-) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
-    Box::pin(
-        async move { Ok(integers::narrowed_rows(padded_query(session, statement, params).await?)) },
-    )
-}
-
 /// Computes a query of one value without FROM on this thread. Returns `None` if it has no direct plan
 /// yet or fails, and must run as a statement.
 pub fn constant_value(
@@ -192,16 +172,6 @@ pub fn constant_value(
     PlanLookup::in_context(session, context, query, params)?.run_scalar(session)
 }
 
-/// Runs a query that the server has written, whose reader expects the types of the dialect `cnosdb`.
-pub async fn generated_query(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<SendableRecordBatchStream> {
-    let _imposed = session.impose(Dialect::Cnosdb);
-    query(session, statement, params).await
-}
-
 /// Runs a query with parameters; what may take long on the threads of queries: one that never yields holds
 /// up other queries, but no connection, no cancel and no write.
 pub fn query<'a>(
@@ -209,11 +179,7 @@ pub fn query<'a>(
     query: &'a Statement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
-    let rows = padded_query(session, query, params).map(|rows| stored_rows(rows?)).boxed();
-    match session.dialect() {
-        Dialect::Cnosdb => rows,
-        Dialect::Postgresql => rows.map(|rows| rows.map(trimmed_rows)).boxed(),
-    }
+    answer(session, query, params).map(|rows| stored_rows(rows?).map(trimmed_rows)).boxed()
 }
 
 fn stored_rows(rows: SendableRecordBatchStream) -> Result<SendableRecordBatchStream> {
@@ -231,8 +197,8 @@ fn trimmed_rows(rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
     ))
 }
 
-/// Runs a query, and leaves computed `char` values their blanks.
-pub(crate) fn padded_query<'a>(
+/// Runs a query whose rows go to the client. Computed `char` values keep their padding.
+pub fn answer<'a>(
     session: &'a Arc<Session>,
     query: &'a Statement,
     params: &'a [ScalarValue],
@@ -588,19 +554,6 @@ impl Session {
         Ok(rows.parse().ok())
     }
 
-    /// Returns the dialect in which its queries are analyzed.
-    pub fn dialect(&self) -> Dialect {
-        let imposed = self.imposed_dialects.lock().last().copied();
-        let chosen = || self.settings.lock().dialect();
-        imposed.or_else(chosen).unwrap_or_default()
-    }
-
-    /// Analyzes queries in a dialect, whatever the setting is.
-    pub fn impose(&self, dialect: Dialect) -> Imposed<'_> {
-        self.imposed_dialects.lock().push(dialect);
-        Imposed(self)
-    }
-
     /// Plans a query to be run.
     async fn physical_plan_in(
         &self,
@@ -608,9 +561,8 @@ impl Session {
         query: &DfStatement,
         params: &[ScalarValue],
     ) -> Result<Ready> {
-        let (mut analyzed, has_policies) = self
-            .analyze_with_policies(state, query, self.dialect(), Parameters::Values(params))
-            .await?;
+        let (mut analyzed, has_policies) =
+            self.analyze_with_policies(state, query, Parameters::Values(params)).await?;
         if has_policies {
             analyzed.plan = hidden_counts::restrict_explain(state, analyzed.plan)?;
         }
@@ -634,10 +586,9 @@ impl Session {
         &self,
         state: &SessionState,
         query: &DfStatement,
-        dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<Analyzed> {
-        Ok(self.analyze_with_policies(state, query, dialect, parameters).await?.0)
+        Ok(self.analyze_with_policies(state, query, parameters).await?.0)
     }
 
     /// Also returns whether policies limit the rows that the query reads.
@@ -645,7 +596,6 @@ impl Session {
         &self,
         state: &SessionState,
         query: &DfStatement,
-        dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<(Analyzed, bool)> {
         leave_connection_thread().await;
@@ -665,7 +615,7 @@ impl Session {
         let (state, query) =
             opened.as_ref().map_or((state, query), |opened| (&opened.state, &opened.query));
         let relations = Relations::new(self, state.catalog_list().as_ref());
-        let mut analyzed = relations.analyze(state, query, dialect, parameters).await?;
+        let mut analyzed = relations.analyze(state, query, parameters).await?;
         if let Some(warning) = analyzed.warning.take() {
             // A cached plan would not warn other sessions.
             analyzed.is_specific = true;
@@ -673,8 +623,7 @@ impl Session {
         }
         // Each cast to a domain makes a plan specific.
         if analyzed.is_specific {
-            let plan =
-                self.without_repeated_checks(analyzed.plan, state, query, dialect, parameters);
+            let plan = self.without_repeated_checks(analyzed.plan, state, query, parameters);
             analyzed.plan = Box::pin(plan).await?;
         }
         Ok((analyzed, relations.has_policies.into_inner()))

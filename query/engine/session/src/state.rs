@@ -89,8 +89,6 @@ pub struct Session {
     pub sequences: Arc<SessionSequences>,
     pub routines: routines::Routines,
     pub(crate) compiled: Compiled,
-    /// What takes the place of the setting `cnosdb.dialect` for now: the last of these.
-    pub(crate) imposed_dialects: Mutex<Vec<analyzer::Dialect>>,
 }
 
 impl std::fmt::Debug for Session {
@@ -151,9 +149,13 @@ impl Session {
             contexts: context::RecentContexts::default(),
             routines: routines::Routines::default(),
             compiled: Compiled::default(),
-            imposed_dialects: Mutex::default(),
             actor,
         })
+    }
+
+    /// Returns whether it restores a dump of 0.5.0 or before.
+    pub fn restores_old_dump(&self) -> bool {
+        self.settings.lock().restores_old_dump()
     }
 
     /// Returns what stops this session's statements.

@@ -233,7 +233,6 @@ fn of_user(options: &UserOptions) -> String {
         ("replication", options.replication.is_some()),
         ("rsa_public_key", options.rsa_public_key.is_some()),
         ("login", options.login.is_some()),
-        (model::Dialect::SETTING, options.dialect.is_some()),
     ];
     let set: Vec<&str> =
         set.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect();

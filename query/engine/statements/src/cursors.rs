@@ -10,10 +10,9 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use model::Dialect;
 use model::points::batch_bytes;
 use model::sqlstate;
-use session::state::cursor::{Remaining, Scrolling};
+use session::state::cursor::Scrolling;
 use session::state::prepared::{Cursor, Validity};
 use session::{Session, planning};
 use sql::ast::parts;
@@ -79,9 +78,7 @@ async fn declare(
     let scrolling = match (scrolls, locks_rows(query)) {
         (Some(true), true) => return Err(Error::unsupported("a SCROLL cursor that locks rows")),
         (Some(true), false) => Scrolling::Always,
-        (None, false) if session.dialect() == Dialect::Postgresql && !lacks_from(query) => {
-            Scrolling::WhileSmall
-        }
+        (None, false) if !lacks_from(query) => Scrolling::WhileSmall,
         _ => Scrolling::Never,
     };
     let mut stream = planning::answer(session, query, params).await?;
@@ -124,8 +121,9 @@ fn lacks_from(query: &Statement) -> bool {
 }
 
 fn validity(session: &Session, statement: &Statement) -> Result<Validity> {
-    let may_end = session.is_in_block() && session.dialect() == Dialect::Postgresql;
-    let Some(query) = tree(statement).filter(|_| may_end) else { return Ok(Validity::Always) };
+    let Some(query) = tree(statement).filter(|_| session.is_in_block()) else {
+        return Ok(Validity::Always);
+    };
     if session.routines.calls.are_planned() {
         let (catalog, mut called) = (session.catalog(), Vec::new());
         let ControlFlow::Continue(()) = sql::visit::visit_expressions(query, |part| {
@@ -153,11 +151,6 @@ fn validity(session: &Session, statement: &Statement) -> Result<Validity> {
     Ok(Validity::UntilChangeOf(tables))
 }
 
-/// Returns whether a count of 0 means the current row. Released versions return no row for it.
-fn repeats_rows(session: &Session, cursor: &Cursor) -> bool {
-    cursor.listed.is_scrollable || session.dialect() == Dialect::Postgresql
-}
-
 async fn fetch(
     session: &Session,
     name: &str,
@@ -175,10 +168,7 @@ async fn fetch(
         let fetched = Cursor { validity: Validity::Always, ..cursor.clone() };
         session.kept.cursors.lock().insert(name.to_owned(), fetched);
     }
-    let remaining = match count {
-        FetchCount::Rows(0) if !repeats_rows(session, &cursor) => Remaining::Forward(0),
-        _ => cursor.rows.lock().await.seek(count).await?,
-    };
+    let remaining = cursor.rows.lock().await.seek(count).await?;
     let rows = stream::try_unfold((cursor.rows, remaining), |(rows, mut remaining)| async move {
         let batch = rows.lock().await.read(&mut remaining).await?;
         Ok(batch.map(|batch| (batch, (rows, remaining))))
@@ -190,7 +180,7 @@ async fn fetch(
 async fn pass(session: &Session, name: &str, count: FetchCount) -> Result<u64> {
     use FetchCount::{Backward, Relative, Rows};
     let cursor = session.kept.cursor(name)?;
-    if matches!(count, Rows(0) | Backward(0) | Relative(0)) && repeats_rows(session, &cursor) {
+    if matches!(count, Rows(0) | Backward(0) | Relative(0)) {
         return Ok(cursor.rows.lock().await.is_on_row().into());
     }
     let (mut rows, mut passed) = (fetch(session, name, count).await?, 0);

@@ -1,6 +1,7 @@
 //! Definitions: checks who asks, names what is meant, and lets the catalog decide.
 
 pub(crate) mod api_tokens;
+pub(crate) mod checked_rows;
 pub(crate) mod comments;
 mod continuous;
 mod conversions;
@@ -8,6 +9,7 @@ pub(crate) mod databases;
 pub(crate) mod dependents;
 pub(crate) mod enums;
 mod indexed_series;
+pub(crate) mod kinds;
 pub(crate) mod names;
 pub(crate) mod ordinary;
 pub(crate) mod partitions;
@@ -17,13 +19,11 @@ pub mod retention;
 pub(crate) mod series;
 pub(crate) mod tables;
 pub(crate) mod tenants;
-pub(crate) mod undecided;
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::{Command, NewUser, User, UserChange};
-use model::Dialect;
 use model::UserId;
 use sql::statement::definition::{Definition, GrantedOn, UserAction, UserOptions};
 use values::error::{Error, Result};
@@ -78,10 +78,9 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
             define_user(session, &Def::DropUser { name, if_exists }).await
         }
         Def::CreateExternal(new) => external::create_external(session, new).await,
-        Def::CreateView { name, columns, replace, dialect, owner, security, query } => {
+        Def::CreateView { name, columns, replace, mark, owner, security, query } => {
             let _owner = restore::NotedOwner::begin(session, owner.as_deref())?;
-            let _imposed = dialect.map(|dialect| session.impose(dialect));
-            views::create_view(session, (name, columns), *replace, *security, query).await
+            views::create_view(session, (name, columns), *replace, *security, query, *mark).await
         }
         Def::DropView { names, if_exists, cascade } => {
             views::drop_views(session, names, (*if_exists, *cascade)).await
@@ -191,9 +190,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
     match definition {
         Definition::CreateUser { name, if_not_exists, options } => {
             session.check(Need::Administer)?;
-            if options.dialect.is_some() {
-                return Err(dialect_in_create("USER"));
-            }
+            check_removed_setting(session, options.removed_setting.as_deref())?;
             if let Some(user) = catalog.user(name).filter(|_| *if_not_exists) {
                 restore::check_same_user(session, user, options)?;
                 return Ok(skip(session, "user", name, "already exists", "CREATE ROLE"));
@@ -216,7 +213,7 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
         Definition::AlterUser { name, action } => {
             let user = catalog.user(name).ok_or_else(|| missing("user", name));
             let own = user.as_ref().is_ok_and(|user| user.id == session.system.identity.user);
-            // Everyone may change their own password, key and dialect, and nothing else.
+            // Everyone may change their own password and key, and nothing else.
             let is_personal = matches!(action, UserAction::Set(options)
                 if options.admin.is_none()
                     && options.login.is_none()
@@ -244,10 +241,12 @@ async fn define_user(session: &Session, definition: &Definition) -> Result<Outpu
     }
 }
 
-/// Refuses the dialect among the options of CREATE USER or CREATE TENANT.
-fn dialect_in_create(kind: &str) -> Error {
-    Error::unsupported(format!("{} in CREATE {kind}", Dialect::SETTING))
-        .hint(format!("set it afterwards with ALTER {kind}"))
+/// Checks a value of `cnosdb.dialect` for a user or a tenant. It is not stored.
+fn check_removed_setting(session: &Session, value: Option<&str>) -> Result<()> {
+    if value.is_none() || session.restores_old_dump() {
+        return Ok(());
+    }
+    session.settings.lock().storable("cnosdb.dialect", value).map(drop)
 }
 
 pub(crate) async fn alter_user(
@@ -259,6 +258,7 @@ pub(crate) async fn alter_user(
     match action {
         UserAction::Rename(name) => changes.push(UserChange::Rename(name.clone())),
         UserAction::Set(options) => {
+            check_removed_setting(session, options.removed_setting.as_deref())?;
             let verifier = verifier_of(options)?;
             let key = public_key_of(options)?;
             let done = verifier.is_some() && user.must_change_password;
@@ -270,7 +270,6 @@ pub(crate) async fn alter_user(
             changes.extend(options.must_change_password.map(UserChange::MustChangePassword));
             changes.extend(options.replication.map(UserChange::Replication));
             changes.extend(options.login.map(UserChange::Login));
-            changes.extend(options.dialect.map(UserChange::Dialect));
         }
     }
     let commands = changes.into_iter();

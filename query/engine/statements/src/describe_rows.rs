@@ -3,7 +3,6 @@
 use analyzer::{Places, declared_or_demanded};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::utils::base_type;
-use session::planning::parameters::RowUse;
 use session::write::bind::describe::Description;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -23,14 +22,13 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
         let Statement::Query(tree) = query.clone() else {
             return Err(Error::internal("a query was expected"));
         };
-        let row_use = if is_returned { RowUse::Sent } else { RowUse::Stored };
         // The query may have casts of its own, or lack the first place of a parameter.
         let demands = match description.repeats_parameter {
             true => find_demands(session, &query, &description.parameters).await?,
             false => Places::find(&query).demands(),
         };
         let known = declared_or_demanded(&description.parameters, &demands);
-        let found = Box::pin(describe_query(session, tree.into_inner(), known, row_use)).await?;
+        let found = Box::pin(describe_query(session, tree.into_inner(), known)).await?;
         if session.is_postgres_mode() {
             description
                 .oids

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP EXTENSION, but for TimescaleDB's.
 //!
 //! Their functions and types are built in. The tenant's list only tells clients of an extension, and
-//! gives some released names their new meanings. Invariant: no stored definition changes its meaning.
+//! gives some built-in names their new meanings. Invariant: no stored definition changes its meaning.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::ddl::skip;
 
 /// An extension, and the one that it needs.
 const REQUIRED: [(&str, &str); 2] = [("earthdistance", "cube"), ("postgis_topology", "postgis")];
-/// The released functions to which an extension gives other results.
+/// The built-in functions to which an extension gives other results.
 const REDEFINED: &[(&str, &[&str])] = &[
     ("postgis", &["st_geomfromtext", "st_geomfromwkb"]),
     (
@@ -136,7 +136,7 @@ fn in_column(session: &Session, column: &mut NewColumn) {
     }
 }
 
-/// `GEOMETRY(shape, 0)` stays as released, because dumps write such columns so.
+/// `GEOMETRY(shape, 0)` stays the geometry of series tables, because dumps write such columns so.
 fn in_type(session: &Session, written: &mut WrittenType, meant: &mut ColumnType) {
     if is_series_geometry(&written.sql)
         && exists(session, "postgis")

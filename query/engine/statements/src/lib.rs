@@ -12,6 +12,7 @@
 //! | `outdated_indexes` | the rebuild of the indexes of an earlier version                    |
 //! | `view_stores`      | the task that stores the results of materialized views              |
 //! | `unbound`     | the task that records what older and restored definitions use            |
+//! | `old_kinds`   | the task that gives undecided tables of earlier versions their kind      |
 //! | `batches`     | rows that a front end has decoded                                        |
 //! | `received`    | rows of another server as statements; APPLY REJECTS                      |
 //! | `sealing`     | what materialized views keep of expired rows                             |
@@ -52,6 +53,7 @@ mod lock;
 mod materialized;
 pub mod moving_in;
 mod nodes;
+pub mod old_kinds;
 pub mod outdated_indexes;
 pub mod output;
 pub mod parameters;
@@ -72,12 +74,14 @@ mod show;
 pub mod snapshots;
 pub mod sources;
 pub mod supervision;
+mod table_as;
 mod table_locks;
 pub mod templates;
 mod temporary;
 pub mod timescale;
 pub mod transaction;
 pub mod unbound;
+mod upgrade;
 pub mod upload;
 pub mod view_stores;
 mod views;

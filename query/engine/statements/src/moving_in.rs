@@ -33,8 +33,7 @@ use crate::sources::run::{Advance, SourceRun};
 /// Other tasks of the thread run after each so many bytes that are parsed.
 const PIECE_BYTES: usize = 64 << 10;
 /// Values are compared as strings, so the defaults of a role must not change their spelling.
-const SETTINGS: [(&str, &str); 7] = [
-    ("cnosdb.dialect", "postgresql"),
+const SETTINGS: [(&str, &str); 6] = [
     ("timezone", "UTC"),
     ("IntervalStyle", "postgres"),
     ("bytea_output", "hex"),

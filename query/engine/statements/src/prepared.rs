@@ -53,9 +53,9 @@ async fn describe(
     if let Some(typed) = with_declared_types(session, &statement, &oids)
         && let Ok(prepared) = prepare(typed).await
     {
-        return Ok(planning::integers::described(prepared));
+        return Ok(prepared);
     }
-    Ok(planning::integers::described(prepare(statement).await?))
+    prepare(statement).await
 }
 
 /// Finds the types that PREPARE names, as a cast does.
@@ -67,7 +67,6 @@ async fn resolve_types(session: &Session, types: &[ast::DataType]) -> Result<Vec
     let Statement::Query(query) = select_values(&Vec::from_iter(types.iter().map(null))) else {
         return Err(Error::internal("a query was expected"));
     };
-    let _imposed = session.impose(model::Dialect::Postgresql);
     let columns = session.describe(&query, &[]).await?.columns;
     Ok(columns.fields().iter().map(|column| session.wire_type(column)).collect())
 }
@@ -154,11 +153,7 @@ pub(crate) async fn to_execute(
 
 /// Casts an argument to the type of its parameter, where it would be read otherwise by itself.
 fn typed(argument: &ast::Expr, oid: i32) -> ast::Expr {
-    // The dialect `cnosdb` reads a fraction as a double.
-    let numeric = || {
-        let name = sql::ast::quoted(sql::statement::ordinary::FREE_NUMERIC);
-        ast::DataType::Custom(vec![name].into(), Vec::new())
-    };
+    let numeric = || ast::DataType::Numeric(ast::ExactNumberInfo::None);
     let ty = match (oid, literal_text(argument)) {
         (pg::INTERVAL, Some(_)) => ast::DataType::Interval { fields: None, precision: None },
         (pg::NUMERIC, None) => numeric(),

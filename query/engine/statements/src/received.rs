@@ -21,12 +21,8 @@ use crate::execute::execute;
 use crate::output::Output;
 
 /// The settings of the session that runs them.
-pub const SETTINGS: [(&str, &str); 4] = [
-    ("cnosdb.dialect", "postgresql"),
-    ("timezone", "UTC"),
-    ("statement_timeout", "0"),
-    ("consistency", "quorum"),
-];
+pub const SETTINGS: [(&str, &str); 3] =
+    [("timezone", "UTC"), ("statement_timeout", "0"), ("consistency", "quorum")];
 /// The most values of an INSERT.
 pub const VALUES_MAX: usize = 4_096;
 /// Keys that differ in several columns become a chain of operators.

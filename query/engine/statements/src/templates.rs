@@ -91,8 +91,6 @@ impl Template {
         }
         let mut statement = written.clone();
         let constants = lift_constants(&mut statement)?;
-        // The dialect `cnosdb` describes some parameters beside numbers as strings.
-        let _imposed = session.impose(model::Dialect::Postgresql);
         let prepared = prepare_parsed(session, statement.clone(), &[]).await.ok()?;
         let mut oids = prepared.parameter_oids();
         let parameters =

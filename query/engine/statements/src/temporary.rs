@@ -1,12 +1,9 @@
 //! CREATE TEMP TABLE. It makes an ordinary table in `pg_temp`; no other statement needs code of its own.
 
-mod released_keys;
-
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Schema;
 use datafusion::sql::sqlparser::ast;
-use model::Dialect;
 use model::ordinary::ColumnType;
 use runtime::access::Need;
 use session::Session;
@@ -20,7 +17,7 @@ use values::error::{Error, Result};
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
 use crate::ddl::{comments, skip};
 use crate::output::Output;
-use crate::views;
+use crate::{table_as, views};
 
 pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
     session.check(Need::Use(
@@ -35,18 +32,10 @@ pub(crate) async fn create(session: &Arc<Session>, new: &NewTemporary) -> Result
 
 async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
     let (mut insert, mut output) = (None, Output::Done("CREATE TABLE"));
-    released_keys::free_name(session, &new.name[1]).await?;
     let mut original = None;
     let statements = match &new.contents {
-        TemporaryContents::Loose(.., error) if session.dialect() == Dialect::Postgresql => {
-            return Err(Error::clone(error));
-        }
-        TemporaryContents::Columns(table) | TemporaryContents::Loose(table, _) => {
-            let mut table = with_types(session, table.clone()).await?;
-            if session.dialect() == Dialect::Cnosdb {
-                released_keys::settle(session, &mut table);
-            }
-            vec![Ddl::CreateTable(table)]
+        TemporaryContents::Columns(table) => {
+            vec![Ddl::CreateTable(with_types(session, table.clone()).await?)]
         }
         TemporaryContents::Like(other) => {
             original = session.relation_named(&other.table).map(|table| (other, table));
@@ -58,12 +47,12 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
             // The new table is about to hide the one that the query may read.
             views::qualify_name(session, &mut table.query, &new.name[1])?;
             if table.with_data {
-                insert = Some(views::insert_of(&Fragment::dotted(&new.name), &table)?);
+                insert = Some(table_as::insert_of(&Fragment::dotted(&new.name), &table)?);
             }
-            let schema = views::named_columns(session, &table).await?;
-            views::refuse_composites(&schema, "a temporary table")?;
+            let schema = table_as::named_columns(session, &table).await?;
+            table_as::refuse_composites(&schema, "a temporary table")?;
             let mut made = of_columns(session, &new.name, &schema);
-            views::keep_domains(session, &table, &mut made).await?;
+            table_as::keep_domains(session, &table, &mut made).await?;
             vec![Ddl::CreateTable(made)]
         }
     };
@@ -77,28 +66,23 @@ async fn define(session: &Arc<Session>, new: &NewTemporary) -> Result<Output> {
         session.temporary.set_on_commit(table.id, new.on_commit);
     }
     let Some(insert) = insert else { return Ok(output) };
-    views::run_insert(session, &insert).await
+    table_as::run_insert(session, &insert).await
 }
 
 fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
     let enums = session.schema(&name[0]).map(|own| own.enums.clone()).unwrap_or_default();
     let columns = schema.fields().iter().map(|field| {
-        let exact = column_of_query(field, Dialect::Postgresql, &enums);
+        let exact = column_of_query(field, &enums);
         let column_type = match exact {
-            _ if views::has_summary(field) => ColumnType::Native(field.data_type().clone()),
+            _ if table_as::has_summary(field) => ColumnType::Native(field.data_type().clone()),
             // A `regclass` or the like keeps its name, and an `oid` its number.
             _ if values::named::reads_otherwise(values::pg_type::type_oid(field))
                 && values::sql_type::SqlType::of_field(field).extension_type().is_none() =>
             {
                 ColumnType::Text
             }
-            Ok(column)
-                if session.dialect() == Dialect::Postgresql
-                    && !field.data_type().is_signed_integer() =>
-            {
-                return column;
-            }
-            _ => temporary_type(field, session.dialect()),
+            Ok(column) if !field.data_type().is_signed_integer() => return column,
+            _ => temporary_type(field),
         };
         NewColumn::new(field.name().clone(), column_type)
     });
@@ -110,9 +94,8 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
     }
 }
 
-/// Gives a column the type of a cast if ordinary tables lack its type, or the dialect `cnosdb` has another.
+/// Gives a column the type of a cast if ordinary tables lack its type.
 async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> {
-    let is_released = session.dialect() == Dialect::Cnosdb;
     for column in &mut table.columns {
         let Some(own) = column.written.take() else { continue };
         let (written, is_lacking) = (&own.sql, own.refusal.is_some());
@@ -124,27 +107,18 @@ async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> 
             (named, _) if let Some(own) = named.enum_type() => {
                 !crate::ddl::enums::has_body(session, &own.name)
             }
-            (
-                ColumnType::Char(length),
-                ast::DataType::Char(Some(_)) | ast::DataType::Character(Some(_)),
-            ) if is_released => {
-                column.column_type = ColumnType::Varchar(Some(*length));
-                false
-            }
-            (ColumnType::Char(_) | ColumnType::FreeNumeric(_), _)
-            | (_, ast::DataType::Float(_)) => is_released,
-            _ => is_released && column.second_digits.take().is_some(),
+            _ => false,
         };
         if is_cast {
             let cast = views::fields_of(session, vec![written.clone()]).await?;
             if values::enums::definition_of(cast.field(0)).is_none() {
                 // A column of a table's row type would not follow ALTER TABLE.
-                if let (ast::DataType::Custom(name, _), false) = (written, is_released)
+                if let ast::DataType::Custom(name, _) = written
                     && session.relation_named(&sql::ast::parts(name)?).is_some()
                 {
                     return Err(Error::unsupported("a column of a row type").hint("use jsonb"));
                 }
-                column.column_type = temporary_type(cast.field(0), session.dialect());
+                column.column_type = temporary_type(cast.field(0));
                 if !session.is_postgres_mode() {
                     addresses_as_texts(&mut column.column_type);
                 }
@@ -154,7 +128,7 @@ async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> 
     Ok(table)
 }
 
-/// Released versions hold and send the addresses of a temporary table as texts.
+/// Outside of PostgreSQL mode, a temporary table holds and sends addresses as texts.
 fn addresses_as_texts(declared: &mut ColumnType) {
     match declared {
         ColumnType::Inet | ColumnType::Cidr => *declared = ColumnType::Text,
@@ -170,21 +144,7 @@ async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Ve
         return Ok(vec![Ddl::CreateTable(table)]);
     };
     if let Some(defined) = other.definition() {
-        if like.defaults
-            || like.key
-            || like.checks
-            || like.identity
-            || (like.generated && defined.columns.iter().any(|one| one.generated().is_some()))
-            || session.dialect() == Dialect::Postgresql
-        {
-            return like_ordinary(&session.catalog(), (other.database, defined), name, like);
-        }
-        table
-            .columns
-            .iter_mut()
-            .zip(&defined.columns)
-            .for_each(|(new, old)| new.not_null = old.not_null && !old.is_lenient);
-        return Ok(vec![Ddl::CreateTable(table)]);
+        return like_ordinary(&session.catalog(), (other.database, defined), name, like);
     }
     for (new, old) in table.columns.iter_mut().zip(&other.columns) {
         new.not_null = old.not_null;

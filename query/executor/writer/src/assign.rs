@@ -4,7 +4,7 @@
 //! and records apart. This one has the conversions of physical types and the input of each column type.
 
 mod arrays;
-pub(super) mod lenient;
+mod native;
 mod records;
 pub(super) mod series;
 pub(super) mod typed;
@@ -52,11 +52,10 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Makes the clock of a statement. In the dialect `postgresql`, `'now'` is the time of `now()`.
+    /// Makes the clock of a statement. Its `'now'` is the time of `now()`.
     pub fn new(zone: Zone, now_ns: i64) -> Self {
-        let own = zone.is_strict().then_some(now_ns / MICROSECOND_NS * MICROSECOND_NS);
-        let began_ns = zone.now_ns();
-        Self { zone: zone.with_now(began_ns.or(own)), now_ns }
+        let began_ns = zone.now_ns().unwrap_or(now_ns / MICROSECOND_NS * MICROSECOND_NS);
+        Self { zone: zone.with_now(Some(began_ns)), now_ns }
     }
 
     /// Returns `now()` in a zone, as fine as PostgreSQL's clock.
@@ -86,10 +85,7 @@ fn assign_from(
     column: &OrdinaryColumn,
     zone: &Zone,
 ) -> Result<ArrayRef> {
-    let converted = match column.is_lenient {
-        true => lenient::as_by_cast(values, from, &column.column_type, zone)?,
-        false => convert(values, from, &column.column_type, zone)?,
-    };
+    let converted = convert(values, from, &column.column_type, zone)?;
     let converted = converted.ok_or_else(|| mismatch(column, &type_name(values.data_type())))?;
     match column.second_digits {
         Some(digits) => to_second_digits(&converted, digits),
@@ -129,9 +125,10 @@ pub(super) fn assign_numbers(
     zone: &Zone,
 ) -> Result<ArrayRef> {
     let to = &column.column_type;
-    let as_text = || assign(&(Arc::new(digits.clone()) as ArrayRef), column, zone);
     match to {
-        ColumnType::Oid | ColumnType::Native(DataType::UInt64) => as_text(),
+        ColumnType::Oid | ColumnType::Native(DataType::UInt64) => {
+            assign(&(Arc::new(digits.clone()) as ArrayRef), column, zone)
+        }
         ColumnType::Native(form) if form.is_integer() => {
             assign(&cast(digits, &DataType::Float64)?, column, zone)
         }
@@ -140,15 +137,13 @@ pub(super) fn assign_numbers(
             let plain = texts(&read(digits, &ColumnType::FreeNumeric(None), zone)?, zone)?;
             assign(&(Arc::new(plain) as ArrayRef), column, zone)
         }
-        ColumnType::Numeric(None) if column.is_lenient => as_text(),
         ColumnType::I16 | ColumnType::I32 | ColumnType::I64 => rounded_integers(digits, to),
         ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_) | ColumnType::FreeNumeric(_) => {
             read(digits, to, zone)
         }
-        _ if is_text(to) && zone.is_strict() => {
+        _ if is_text(to) => {
             assign(&read(digits, &ColumnType::FreeNumeric(None), zone)?, column, zone)
         }
-        _ if is_text(to) => read(digits, to, zone),
         _ => {
             let is_whole = digits.iter().flatten().all(|digits| digits.parse::<i64>().is_ok());
             Err(mismatch(column, if is_whole { "integer" } else { "numeric" }))
@@ -243,7 +238,7 @@ fn convert(
         {
             records::of_records(values.as_struct(), from, fields, zone)
         }
-        (_, To::Native(form)) => lenient::native(values, form, zone).map(Some),
+        (_, To::Native(form)) => native::to_form(values, form, zone),
         (From::Dictionary(_, plain), _) => convert(&cast(values, plain)?, from, to, zone),
         (From::LargeUtf8 | From::Utf8View, _) => {
             convert(&cast(values, &From::Utf8)?, from, to, zone)
@@ -316,7 +311,7 @@ fn convert_physical(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<O
 
 /// Reads texts as the input function of a type does.
 fn read(texts: &StringArray, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
-    if zone.is_strict() && matches!(to, ColumnType::Uuid | ColumnType::Time) {
+    if matches!(to, ColumnType::Uuid | ColumnType::Time) {
         let oid =
             if *to == ColumnType::Uuid { values::pg_type::UUID } else { values::pg_type::TIME };
         texts.iter().flatten().try_for_each(|text| values::strict::check(text, oid))?;

@@ -12,7 +12,6 @@ use model::schema::TIME_ZONE;
 use values::column_types::arrow_type;
 use values::error::{Error, Result};
 
-use crate::assign::lenient::lenient_parameter;
 use crate::assign::{assign, assign_numbers};
 use crate::bound::BoundValue;
 use crate::{Context, TypedArray, indices};
@@ -32,11 +31,10 @@ pub(super) enum Cell<'a> {
 }
 
 impl Context<'_> {
-    /// Puts the inputs of this run into a value for a column.
+    /// Puts the inputs of this run into a value.
     pub(super) fn cell<'v>(
         &self,
         value: &'v BoundValue,
-        column: &OrdinaryColumn,
         computed: &'v [TypedArray],
         params: &'v [ScalarValue],
     ) -> Result<Cell<'v>> {
@@ -50,9 +48,7 @@ impl Context<'_> {
             BoundValue::Parameter(position) => match &params[*position] {
                 value if value.is_null() => Cell::Null,
                 ScalarValue::Utf8(Some(text)) => Cell::Text(text),
-                value => Cell::Typed(
-                    lenient_parameter(value, column).as_ref().unwrap_or(value).to_array()?,
-                ),
+                value => Cell::Typed(value.to_array()?),
             },
             BoundValue::Computed(position) => Cell::Computed(&computed[*position]),
             BoundValue::Column { .. } => {
@@ -69,7 +65,7 @@ impl Context<'_> {
         count: usize,
         params: &[ScalarValue],
     ) -> Result<ArrayRef> {
-        let single = self.column_of(&[self.cell(value, column, &[], params)?], column, None)?;
+        let single = self.column_of(&[self.cell(value, &[], params)?], column, None)?;
         if count == 1 {
             return Ok(single);
         }

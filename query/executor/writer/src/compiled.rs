@@ -11,22 +11,19 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::PhysicalExpr;
 use execution::lazy_conditions::lazy_value;
 use expressions::rules::float_matches::with_float_matches;
 use expressions::rules::simplify::simplified;
 use expressions::walk::Walk;
-use model::Dialect;
 use model::ordinary::{Index, KeySettings};
 use parking_lot::Mutex;
-use sql::dialect_marks::unmarked;
+use sql::marks::is_old;
 use table_definitions::define::RowsChange;
 use typing::{SqlType, source_type};
 use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
-use values::pg_type::BPCHAR;
 
 use crate::bound::Subplan;
 use crate::expression::ExpressionCache;
@@ -88,12 +85,9 @@ pub enum Styles {
 
 impl Styles {
     /// Returns those of a generated column, or of an index that stores none.
-    fn of_dialect(text: &str) -> Self {
-        match unmarked(text).0 {
-            // The values that 0.2.0 has stored were computed so.
-            Dialect::Cnosdb => Self::Session,
-            Dialect::Postgresql => Self::Default,
-        }
+    fn of_text(text: &str) -> Self {
+        // The stored values and keys of an old text were computed in the styles of their writer.
+        if is_old(text) { Self::Session } else { Self::Default }
     }
 }
 
@@ -131,7 +125,7 @@ impl Compiled {
 impl Context<'_> {
     /// Returns the expression of a generated column, for rows [`Self::in_zone`].
     pub(super) async fn expression(&self, table: &Table<'_>, text: &str) -> Result<Planned> {
-        self.compile(table, text, Styles::of_dialect(text)).await
+        self.compile(table, text, Styles::of_text(text)).await
     }
 
     /// Returns a key or the predicate of an index, and rows as it reads them.
@@ -141,7 +135,7 @@ impl Context<'_> {
         text: &str,
         rows: &RecordBatch,
     ) -> Result<(Arc<dyn PhysicalExpr>, RecordBatch)> {
-        let styles = match (&index.key_rules, Styles::of_dialect(text)) {
+        let styles = match (&index.key_rules, Styles::of_text(text)) {
             (None, styles) => styles,
             (Some(rules), Styles::Session) => Styles::Stored(rules.settings.clone()),
             (Some(_), _) => Styles::Stored(KeySettings::default()),
@@ -203,16 +197,7 @@ impl Context<'_> {
             table.name(),
             self.in_zone_of(&styles, &RecordBatch::new_empty(Arc::clone(&table.columns)))?,
         );
-        let mut planned = self.plan(Some(relation), expression, styles).await?;
-        // A bare column is analyzed in the dialect `cnosdb`, to which a `char(n)[]` is a `text[]`.
-        if let Some(planned) = planned.as_mut().filter(|planned| planned.ty.is_none())
-            && let Some(column) = planned.expression.downcast_ref::<Column>()
-        {
-            let ty =
-                table.columns.fields().get(column.index()).and_then(|field| source_type(field));
-            planned.ty = ty.filter(|ty| ty.base == BPCHAR && ty.is_array()).map(Arc::new);
-        }
-        planned.ok_or_else(|| {
+        self.plan(Some(relation), expression, styles).await?.ok_or_else(|| {
             Error::unsupported(
                 "a subquery, aggregate or sequence in an expression of a table's definition",
             )

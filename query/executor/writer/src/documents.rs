@@ -1,11 +1,9 @@
-//! Documents in unique and foreign keys. An index holds their text, so it would tell 1.0 from 1. The dialect
-//! `postgresql` calls these equal, and therefore takes only the shortest spelling of a number there.
+//! Documents in unique and foreign keys. An index holds their text, so it would tell 1.0 from 1,
+//! which are equal. Therefore a key takes only the shortest spelling of a number.
 
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
-use model::Dialect;
 use model::ordinary::{ColumnType, Index, IndexKey};
-use sql::dialect_marks::unmarked;
 use values::error::{Error, Result};
 use values::json::{has_trailing_zeros, parse};
 
@@ -19,7 +17,7 @@ impl Context<'_> {
         table: &Table<'_>,
         rows: &RecordBatch,
     ) -> Result<()> {
-        for key in table.definition.foreign_keys.iter().filter(|_| self.clock.zone.is_strict()) {
+        for key in &table.definition.foreign_keys {
             for id in &key.columns {
                 let at = table.position(*id)?;
                 if is_document(&table.definition.columns[at].column_type)
@@ -42,10 +40,6 @@ impl Context<'_> {
         index: &Index,
         rows: &RecordBatch,
     ) -> Result<()> {
-        let is_marked = |key: &IndexKey| matches!(key, IndexKey::Expression(text) if unmarked(text).0 == Dialect::Postgresql);
-        if !(self.clock.zone.is_strict() || index.keys.iter().any(is_marked)) {
-            return Ok(());
-        }
         let columns = &table.definition.columns;
         for (at, key) in index.keys.iter().enumerate() {
             let may_be_document = match key {

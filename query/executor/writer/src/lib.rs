@@ -90,7 +90,6 @@ use ordinary_tables::changes::Changes;
 use ordinary_tables::temporary::TemporaryRows;
 use values::error::{Error, Result};
 
-pub use assign::lenient::{counts_time, lenient_parameter};
 pub use assign::series::{in_column, series_cast};
 pub use assign::typed::TypedArray;
 pub use assign::{Clock, bare_name, first_text, is_text, texts};
@@ -124,7 +123,7 @@ pub use violations::{existing_check, existing_null, generated_always};
 /// Rows are converted and written in parts of so many, between which a statement can be cancelled.
 const PART_ROWS: usize = 8_192;
 /// For programs that take each table for a series table.
-const SERIES_HINT: &str = "this is an ordinary table, which has only the columns that were declared; for a series table, create it with PRIMARY KEY (time, …), TAGS(…) or USING series";
+const SERIES_HINT: &str = "this is an ordinary table, which has only the columns that were declared; for a series table, which has an implicit time, create it with TAGS(…) or USING series";
 
 /// What writing needs from a session, which this crate cannot name.
 pub trait Host: Send + Sync {

@@ -206,11 +206,6 @@ impl<'a> Table<'a> {
         Ok(Self::new(schema, schema.definition().ok_or_else(|| is_sequence(schema))?))
     }
 
-    /// Returns whether it takes some statements that PostgreSQL refuses.
-    pub fn is_lenient(&self) -> bool {
-        self.schema.is_series() || self.definition.is_lenient()
-    }
-
     /// Returns a column of a series table, if it takes whatever a cast takes.
     pub fn cast_column(&self, at: usize) -> Option<&'a Column> {
         let name = self.schema.is_plain_series().then(|| &self.definition.columns[at].name)?;

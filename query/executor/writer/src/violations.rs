@@ -3,7 +3,7 @@
 use datafusion::arrow::array::ArrayRef;
 use expressions::functions::record_input::domain_violation;
 use model::ordinary::{Check, ForeignKey, Index, IndexKey, OrdinaryColumn};
-use sql::dialect_marks::unmarked;
+use sql::marks::unmarked;
 use values::error::Error;
 use values::quoting;
 use values::time_zone::Zone;
@@ -79,12 +79,7 @@ pub fn existing_check(table: &Table<'_>, check: &Check) -> Error {
 }
 
 pub(super) fn duplicate(table: &Table<'_>, index: &Index, key: Shown<'_>) -> Error {
-    let columns: Vec<_> = index.leading_columns().map(|id| name_of(table, id)).collect();
-    let which = match table.definition.is_lenient() && columns.len() == index.keys.len() {
-        true => format!("on ({}) of relation \"{}\"", columns.join(", "), table.name()),
-        false => format!("\"{}\"", index.name),
-    };
-    let message = format!("duplicate key value violates unique constraint {which}");
+    let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
     let detail = format!("{} already exists.", index_key(table, index, key));
     Error::new("23505", message).detail(detail).of_constraint(table.schema, &index.name)
 }
@@ -152,7 +147,7 @@ fn name_of(table: &Table<'_>, column: model::ColumnId) -> String {
 fn index_key(table: &Table<'_>, index: &Index, key: Shown<'_>) -> String {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     key.key(index.keys.iter().map(|key| match key {
-        IndexKey::Expression(text) => unmarked(text).1.to_owned(),
+        IndexKey::Expression(text) => unmarked(text).to_owned(),
         IndexKey::Column(id, _) => match name_of(table, *id) {
             name if name.bytes().all(is_plain) => name,
             name => quoting::name(&name),

@@ -208,7 +208,7 @@ pub fn literal_text(expr: &ast::Expr) -> Option<&str> {
 }
 
 /// Makes a literal.
-pub(crate) fn text(text: &str) -> ast::Expr {
+pub fn text(text: &str) -> ast::Expr {
     ast::Expr::Value(ast::Value::SingleQuotedString(text.to_owned()).with_empty_span())
 }
 
@@ -275,4 +275,16 @@ pub fn deleted_from(delete: &ast::Delete) -> &[ast::TableWithJoins] {
     let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
         &delete.from;
     from
+}
+
+/// Returns whether a query gives all columns of a relation, whatever they are.
+pub fn selects_all(body: &ast::SetExpr) -> bool {
+    match body {
+        ast::SetExpr::Select(select) => select.projection.iter().any(|item| {
+            matches!(item, ast::SelectItem::Wildcard(_) | ast::SelectItem::QualifiedWildcard(..))
+        }),
+        ast::SetExpr::Query(query) => selects_all(&query.body),
+        ast::SetExpr::SetOperation { left, right, .. } => selects_all(left) || selects_all(right),
+        _ => false,
+    }
 }

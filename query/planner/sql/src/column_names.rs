@@ -63,7 +63,7 @@ pub fn column_name(expression: &ast::Expr) -> String {
     }
 }
 
-/// Returns the name that PostgreSQL gives a column, where released versions give another.
+/// Returns the name that PostgreSQL gives a column, where [`column_name`] gives another.
 pub fn postgresql_name(tree: &ast::Expr) -> Option<String> {
     Some(match bare(tree) {
         ast::Expr::Tuple(_) => "row".to_owned(),

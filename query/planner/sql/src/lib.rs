@@ -15,8 +15,7 @@
 //! | `assignments`  | the list of SET                                                           |
 //! | `ast`, `visit` | parts of syntax trees, and one walk over them for all visitors            |
 //! | `position`     | where in a text the name is that an error is about                        |
-//! | `early_views`  | the meaning of the views that version 0.1.0 stored                        |
-//! | `dialect_marks` | the comment by which a stored query or expression names its dialect      |
+//! | `marks`        | the comment that tells by which rules a stored text was written           |
 //! | `dump_notes`   | the comments in which `pg_dump` says what only CnosDB understands         |
 //! | `view_sources` | a stored query, with the present names of what it reads                   |
 //! | `object_names` | the functions, types and sequences that a query names                     |
@@ -40,12 +39,11 @@ pub mod ast;
 pub mod column_names;
 pub mod compound;
 pub mod dialect;
-pub mod dialect_marks;
 pub mod dump_notes;
-pub mod early_views;
 pub mod exclusion;
 pub mod fragment;
 pub mod locking;
+pub mod marks;
 pub mod normalize;
 pub mod object_names;
 pub mod only;

@@ -55,9 +55,7 @@ impl Constant {
             (Self::Text(text), DataType::Timestamp(TimeUnit::Nanosecond, Some(of))) => {
                 Some(instant(parse_zoned_timestamp(text, zone, now_ns)?, of))
             }
-            (Self::Text(text), DataType::Timestamp(TimeUnit::Microsecond, Some(_)))
-                if zone.is_strict() =>
-            {
+            (Self::Text(text), DataType::Timestamp(TimeUnit::Microsecond, Some(_))) => {
                 Moment::parse(text, data_type, zone, now_ns).ok()?.scalar(data_type).ok()
             }
             _ => None,

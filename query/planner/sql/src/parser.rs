@@ -29,6 +29,7 @@ mod ordinary;
 mod postgres;
 mod prepared;
 mod qualified;
+mod removed_setting;
 mod rewrites;
 mod roles;
 mod routines;

@@ -7,11 +7,10 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor, VisitorMut};
-use model::Dialect;
 use values::error::{Error, Result};
 
 use crate::ast::{name_of, number, parts, quoted, table, template};
-use crate::dialect_marks::{marked, unmarked};
+use crate::marks::{marked, unmarked};
 use crate::parser::fold;
 use crate::visit::visit_mut;
 use crate::written::{read, written};
@@ -39,7 +38,7 @@ pub fn query_of(schema: &str, relation: &str, condition: Expr) -> ast::Query {
 /// # Errors
 /// As [`written`].
 pub fn text_of(query: &ast::Query) -> Result<String> {
-    Ok(marked(&written(query)?, Dialect::Postgresql))
+    Ok(marked(&written(query)?))
 }
 
 /// Returns the condition in a stored text.
@@ -191,7 +190,7 @@ impl VisitorMut for Scopes<'_> {
 }
 
 fn stored_query(text: &str) -> Result<ast::Query> {
-    read(unmarked(text).1).ok_or_else(unreadable)
+    read(unmarked(text)).ok_or_else(unreadable)
 }
 
 fn unreadable() -> Error {

@@ -314,8 +314,6 @@ pub enum OnCommit {
 pub enum TemporaryContents {
     /// Columns and constraints.
     Columns(ordinary::NewTable),
-    /// The same in a form that only the dialect `cnosdb` takes, with the error of the other one.
-    Loose(ordinary::NewTable, Box<values::error::Error>),
     /// The rows of a query.
     Query(TableAs),
     /// The columns of another table.

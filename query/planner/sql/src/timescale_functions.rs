@@ -280,7 +280,7 @@ impl Declared {
         self.function == Function::RefreshView && written.map_or(place == 3, |name| name == "force")
     }
 
-    /// Returns whether released versions ignore an argument, whatever its name and value.
+    /// Returns whether an argument is ignored outside of PostgreSQL mode, whatever its name and value.
     pub fn has_ignored(&self, place: usize, written: Option<&str>) -> bool {
         let first = self.arguments.split(' ').next().unwrap_or_default();
         let is_first =

@@ -187,15 +187,6 @@ pub fn copy_from_snapshot<'a>(
 ) -> Option<BoxFuture<'a, Result<Output>>> {
     let view =
         session.transaction.lock().snapshot.clone().filter(|view| !view.is_of_transaction())?;
-    // PostgreSQL asks for the column list first, and needs an int2vector. In `cnosdb` its CASE is an array.
-    if matches!(statement, Statement::Query(query) if query.to_string().contains("ELSE gpt.attrs END"))
-    {
-        let statement = statement.clone();
-        return Some(Box::pin(async move {
-            let _dialect = session.impose(model::Dialect::Postgresql);
-            statements::execute::execute(session, &statement, &[]).await
-        }));
-    }
     let (mut statement, filter) = keys::split_filter(statement);
     if filter
         .as_ref()

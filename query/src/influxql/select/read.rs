@@ -10,6 +10,7 @@ use influxql::{
     Batch, Collector, DataType, Filter, Fold, FoldedField, Grid, Meter, Read, Shortcut, TimeRange,
     format_time,
 };
+use model::sqlstate::NUMERIC_VALUE_OUT_OF_RANGE;
 use model::time::DAY_NS;
 use session::Session;
 use values::error::{Error, Result};
@@ -34,6 +35,8 @@ pub(super) struct Reader<'a> {
     sql: Writer<'a>,
     /// The intervals by which SQL aggregates, if it does.
     grid: Option<Grid>,
+    /// Whether some of its times are downsampled, and so have no rows.
+    has_history: bool,
     shortcut: Option<Shortcut>,
     /// Reading rows fails once the statement holds more.
     bytes_max: usize,
@@ -66,7 +69,7 @@ impl<'a> Reader<'a> {
             Shortcut::LastRows => is_exact && table.has_key(),
             Shortcut::Windows { .. } => pushes_down,
         });
-        Self { session, read, sql, grid, shortcut, bytes_max: usize::MAX }
+        Self { session, read, sql, grid, has_history, shortcut, bytes_max: usize::MAX }
     }
 
     pub(super) fn at_most(self, bytes_max: usize) -> Self {
@@ -140,7 +143,25 @@ impl<'a> Reader<'a> {
     }
 
     async fn within(&self, times: TimeRange, meter: &mut Meter) -> Result<Collector> {
-        let Some(grid) = self.grid else { return self.rows(self.sql.rows(times), meter).await };
+        if let Some(grid) = self.grid {
+            let before = meter.bytes();
+            match self.aggregates(times, grid, meter).await {
+                // SQL refuses a sum of doubles that overflows, whereas InfluxQL's is infinite.
+                Err(error) if error.sqlstate == NUMERIC_VALUE_OUT_OF_RANGE && !self.has_history => {
+                    meter.release_to(before);
+                }
+                collected => return collected,
+            }
+        }
+        self.rows(self.sql.rows(times), meter).await
+    }
+
+    async fn aggregates(
+        &self,
+        times: TimeRange,
+        grid: Grid,
+        meter: &mut Meter,
+    ) -> Result<Collector> {
         let before = meter.bytes();
         'attempts: for end_times in [EndTimes::OfRows, EndTimes::OfValues] {
             meter.release_to(before);

@@ -50,7 +50,7 @@ pub(crate) struct Writer<'a> {
 
 impl Query {
     pub(crate) async fn start(&self, session: &Arc<Session>) -> Result<SendableRecordBatchStream> {
-        session::planning::generated_query(session, &self.sql.statement()?, &self.parameters).await
+        session::planning::query(session, &self.sql.statement()?, &self.parameters).await
     }
 }
 

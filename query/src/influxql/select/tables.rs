@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use influxql::{DataType, Measurement, Select, Table};
+use model::ordinary::ColumnType;
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use runtime::access::{Need, Object};
 use session::Session;
@@ -94,12 +95,15 @@ impl StoredTable {
         let found = columns
             .find(|column| column.name.starts_with(key) && key_of(&self.schema, column) == key);
         let name = Fragment::name(found.map_or(key, |column| &column.name));
-        // InfluxQL sees the texts that a column of type BIGINT, DATE or UUID is stored as.
-        match found.and_then(|column| column.declared) {
-            Some(_) => name.clause("CAST({0} AS text)"),
-            None => name,
-        }
+        if found.is_some_and(needs_cast_to_text) { name.clause("CAST({0} AS text)") } else { name }
     }
+}
+
+/// Returns whether SQL gives a column another type than `text`, although InfluxQL sees the texts
+/// that it is stored as: those of BIGINT, DATE or UUID, labels of an enum, or `char` without padding.
+pub(crate) fn needs_cast_to_text(column: &Column) -> bool {
+    let is_exact = matches!(column.exact_type, Some(ColumnType::Enum(_) | ColumnType::Char(_)));
+    column.declared.is_some() || (is_exact && column.kind == ColumnKind::Tag)
 }
 
 fn readable(

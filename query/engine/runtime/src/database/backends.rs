@@ -1,5 +1,4 @@
-//! The connections of this node by process id, the dialect that they start with, and how they are
-//! cancelled and terminated.
+//! The connections of this node by process id, and how they are cancelled and terminated.
 //!
 //! The upper bits of a process id name the node, so that it is unique in the cluster and a signal finds its way.
 
@@ -7,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
 use meta::Catalog;
-use model::Dialect;
 use model::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -113,22 +111,11 @@ pub struct Backends(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    default_dialect: Dialect,
     last_number: i32,
     by_pid: BTreeMap<i32, Weak<Backend>>,
 }
 
 impl Backends {
-    /// Returns the dialect of new sessions whose user and tenant have none.
-    pub fn default_dialect(&self) -> Dialect {
-        self.0.lock().default_dialect
-    }
-
-    /// Chooses the node's dialect. The server does so before it opens a session.
-    pub fn set_default_dialect(&self, dialect: Dialect) {
-        self.0.lock().default_dialect = dialect;
-    }
-
     /// Gives a session its process id.
     ///
     /// # Errors

@@ -178,12 +178,8 @@ pub struct PlanScope {
     /// Casts to text have it in the plan.
     pub interval_style: values::interval_style::IntervalStyle,
     pub bytea_output: values::bytes::ByteaOutput,
-    /// The name of the dialect in which it was analyzed.
-    pub dialect: &'static str,
     /// Whether rows must stay in the order of their source.
     pub keeps_order: bool,
-    /// Whether times are read strictly. The session's own dialect decides that, also in a routine.
-    pub is_strict: bool,
     /// The session, if it has temporary objects or uncommitted definitions.
     pub private_to: Option<i32>,
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster::{Ailment, KeyRange};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use meta::{Catalog, Database, MissedName, NodeReport, ReaderReport, ReaderState};
+use meta::{Catalog, Database, Formats, MissedName, NodeReport, ReaderReport, ReaderState, View};
 use model::time::{HOUR_NS, MINUTE_NS};
 use model::{DatabaseId, TableSchema, TenantId};
 use ordinary_tables::key::space_prefix;
@@ -195,7 +195,7 @@ fn of_health(runtime: &QueryRuntime) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// Lists what holds up the expiry of a database, and the replicas that it lacks.
+/// Lists what holds up the expiry of a database, the replicas that it lacks, and its old views.
 fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
     let mut all = Vec::new();
     for (table, hold) in database.expired.holds() {
@@ -221,7 +221,24 @@ fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
         );
         all.push(Problem::new("replicas", "REPLICA", State::Behind, detail));
     }
+    // They are upgraded only once no node of the older release can run.
+    if catalog.uses_formats(Formats::OWN.catalog) {
+        all.extend(old_views(catalog, database).map(|view| {
+            let detail = format!(
+                "its query, which an older release stored, could not be upgraded yet: run it to \
+                 see the error, and create it again: {}",
+                sql::marks::unmarked(&view.definition)
+            );
+            Problem::new("view", &view.name, State::Held, detail)
+        }));
+    }
     all.into_iter().map(|problem| problem.within(Some(database.id))).collect()
+}
+
+/// Returns the views and snapshots whose query has the old rules.
+fn old_views<'a>(catalog: &'a Catalog, database: &Database) -> impl Iterator<Item = &'a View> {
+    let views = catalog.views_and_snapshots(database.id).map(|view| &**view);
+    views.filter(|view| !view.external && sql::marks::is_old(&view.definition))
 }
 
 async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {

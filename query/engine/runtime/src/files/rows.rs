@@ -10,7 +10,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::ipc::writer::StreamWriter;
-use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::ParquetError;
@@ -18,6 +18,7 @@ use parquet::file::properties::WriterProperties;
 use values::error::{Error, Result};
 use values::named;
 
+use crate::files::computed_numerics::arrow_schema;
 use crate::files::rows::text::{TextRows, table};
 
 pub use text::TextStyle;
@@ -53,7 +54,7 @@ enum Writer {
         rows: usize,
         bytes: usize,
     },
-    Arrow(Box<StreamWriter<Vec<u8>>>),
+    Arrow(Box<StreamWriter<Vec<u8>>>, SchemaRef),
     Parquet(Box<ParquetRows>),
 }
 
@@ -69,18 +70,18 @@ impl RowWriter {
     /// # Errors
     /// A type that the form does not have.
     pub fn new(format: RowFormat, own: &SchemaRef) -> Result<Self> {
-        let schema = &named::readable_schema(own);
         Ok(Self(match format {
             RowFormat::Text(style) => Writer::Text(TextRows::new(style, own)),
             RowFormat::Table => {
-                let names = RecordBatch::new_empty(SchemaRef::clone(schema));
+                let names = RecordBatch::new_empty(named::readable_schema(own));
                 Writer::Table { batches: vec![names], rows: 0, bytes: 0 }
             }
             RowFormat::Arrow => {
-                let writer = StreamWriter::try_new(Vec::new(), schema);
-                Writer::Arrow(Box::new(writer.map_err(|error| failed(&error))?))
+                let schema = arrow_schema(own);
+                let writer = StreamWriter::try_new(Vec::new(), &schema);
+                Writer::Arrow(Box::new(writer.map_err(|error| failed(&error))?), schema)
             }
-            RowFormat::Parquet => Writer::Parquet(Box::new(ParquetRows::new(schema)?)),
+            RowFormat::Parquet => Writer::Parquet(Box::new(ParquetRows::new(&arrow_schema(own))?)),
         }))
     }
 
@@ -101,8 +102,8 @@ impl RowWriter {
                 batches.push(batch);
                 Ok(Vec::new())
             }
-            Writer::Arrow(writer) => {
-                writer.write(&batch).map_err(|error| failed(&error))?;
+            Writer::Arrow(writer, schema) => {
+                writer.write(&conform(&batch, schema)?).map_err(|error| failed(&error))?;
                 Ok(std::mem::take(writer.get_mut()))
             }
             Writer::Parquet(parquet) => parquet.put(&batch),
@@ -120,7 +121,7 @@ impl RowWriter {
                 let drawn = table(&batches, TABLE_BYTES_MAX).map_err(|error| failed(&error))?;
                 drawn.ok_or_else(too_large)
             }
-            Writer::Arrow(mut writer) => {
+            Writer::Arrow(mut writer, _) => {
                 writer.finish().map_err(|error| failed(&error))?;
                 Ok(std::mem::take(writer.get_mut()))
             }
@@ -129,6 +130,23 @@ impl RowWriter {
             }
         }
     }
+}
+
+/// Casts rows to the types of a schema with as many columns.
+fn conform(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch> {
+    let columns = batch.columns().iter().zip(schema.fields()).map(|(array, field)| {
+        if array.data_type() == field.data_type() {
+            return Ok(Arc::clone(array));
+        }
+        cast(array, field.data_type())
+    });
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    columns
+        .collect::<std::result::Result<Vec<ArrayRef>, _>>()
+        .and_then(|columns| {
+            RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
+        })
+        .map_err(|error| failed(&error))
 }
 
 fn too_large() -> Error {
@@ -164,20 +182,8 @@ impl ParquetRows {
     }
 
     fn put(&mut self, batch: &RecordBatch) -> Result<Vec<u8>> {
-        let columns = batch.columns().iter().zip(self.schema.fields());
-        let columns = columns.map(|(array, field)| {
-            if array.data_type() == field.data_type() {
-                return Ok(Arc::clone(array));
-            }
-            cast(array, field.data_type())
-        });
-        let columns = columns.collect::<std::result::Result<Vec<ArrayRef>, _>>();
-        let batch = RecordBatch::try_new(
-            Arc::clone(&self.schema),
-            columns.map_err(|error| failed(&error))?,
-        );
         self.writer
-            .write(&batch.map_err(|error| failed(&error))?)
+            .write(&conform(batch, &self.schema)?)
             .and_then(|()| Ok(self.writer.sync()?))
             .map_err(|error| parquet_failed(&error))?;
         // Where a piece lies in the file the writer counts by itself.

@@ -9,7 +9,7 @@ use execution::table::context::ScanObserver;
 use futures::future::BoxFuture;
 use futures::{TryStreamExt, stream};
 use meta::{Catalog, Privileges};
-use model::{Dialect, TableSchema, sqlstate};
+use model::{TableSchema, sqlstate};
 use ordinary_tables::read::Locker;
 use runtime::access::{Identity, Need, Object, check};
 use runtime::database::row_locks::LockedRows;
@@ -73,12 +73,8 @@ pub(super) fn may_hold_rows(catalog: &Catalog, who: Identity, table: &TableSchem
         .is_ok()
 }
 
-/// Refuses, in the dialect `postgresql`, a locking clause for a relation that the user may not write.
+/// Refuses a locking clause for a relation that the user may not write.
 pub(super) fn check_may_lock(session: &Session, query: &Statement) -> Result<()> {
-    // The session's own dialect counts, not the one that the body of a function imposes.
-    if session.settings.lock().dialect() != Some(Dialect::Postgresql) {
-        return Ok(());
-    }
     for name in locked_relations(query) {
         let view = session.view_named(&name).map(|view| Object::table(view.database, view.id));
         let table = || session.relation_named(&name).map(|one| Object::table(one.database, one.id));

@@ -39,7 +39,7 @@ impl ColumnDomain {
     }
 
     /// Returns whether a column or a variable that is made after this column gets the domain.
-    /// Outside of PostgreSQL mode, released programs may store values that an indirect one refuses.
+    /// Outside of PostgreSQL mode, programs may store values that an indirect one refuses.
     pub fn is_inherited(&self, session: &Session) -> bool {
         !self.is_indirect || session.is_postgres_mode()
     }
@@ -73,7 +73,7 @@ impl Session {
             };
             let types = Vec::from_iter(params.iter().map(|one| Some(one.data_type())));
             let (state, types) = (self.state()?, Parameters::TypesWithCasts(&types));
-            let plan = self.analyze(&state, query, self.dialect(), types).await?.plan;
+            let plan = self.analyze(&state, query, types).await?.plan;
             (0..plan.schema().fields().len()).map(|at| of_column(self, &plan, at)).collect()
         })
     }

@@ -14,7 +14,7 @@ use model::TableSchema;
 use model::ordinary::ColumnType;
 use model::sqlstate::STATEMENT_TOO_COMPLEX;
 use sql::ast::{bare, cast_to, literal_text, of_query, quoted, select_from_all, select_values};
-use sql::dialect_marks::{read_marked, split_dialect, written_marked};
+use sql::marks::{read_marked, split_mark, written_marked};
 use sql::statement::Statement;
 use sql::statement::ordinary::Ddl;
 use sql::statement::routines::read_type;
@@ -65,7 +65,7 @@ pub async fn fix_times_of_table(
         match stored {
             Stored::OfRow(expression) => fix(session, expression, rewritten, of_row).await?,
             Stored::Generated { column, expression } => {
-                let is_literal = literal_text(bare(split_dialect(expression).1)).is_some();
+                let is_literal = literal_text(bare(split_mark(expression).1)).is_some();
                 let ty = time_type(column)?.filter(|_| is_literal);
                 let query = |value| match &ty {
                     Some(ty) => of_row(cast_to(value, ty.clone())),
@@ -102,11 +102,11 @@ async fn fix<Node: SyntaxNode + Clone + PartialEq>(
     query: impl Fn(Node) -> Statement,
 ) -> Result<()> {
     // One state, so that `'now'` is one time.
-    let (state, dialect) = (session.state()?, session.dialect());
+    let state = session.state()?;
     for _ in 0..=REPETITIONS_MAX {
         let before = node.clone();
         let Statement::Query(statement) = query(before.clone()) else { return Ok(()) };
-        let analyzed = session.analyze(&state, &statement, dialect, Parameters::Types(&[])).await?;
+        let analyzed = session.analyze(&state, &statement, Parameters::Types(&[])).await?;
         let mut writer = Writer::new(analyzed.readings, rewritten)?;
         let ControlFlow::Continue(()) = visit_mut(node, &mut writer);
         if *node == before {

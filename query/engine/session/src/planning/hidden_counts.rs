@@ -32,7 +32,7 @@ pub fn visible_plan<'a>(
         };
         let (mut state, params) = (session.state()?, Parameters::Values(params));
         state.config_mut().set_extension(early_reads);
-        match session.analyze_with_policies(&state, query, session.dialect(), params).await? {
+        match session.analyze_with_policies(&state, query, params).await? {
             (_, true) => Ok(None),
             (analyzed, false) => Ok(Some(session.optimize(&state, analyzed).await?.0)),
         }

@@ -8,12 +8,11 @@ mod locked_table;
 
 use std::sync::Arc;
 
-use analyzer::Dialect;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use model::{TableLockMode, TableSchema, TimeRange, sqlstate};
+use model::{TableLockMode, TableSchema, TimeRange};
 use runtime::database::row_locks::LockedRows;
 use sql::ast::{of_query, select_all};
 use sql::locking::claims::{Clauses, LockingQuery, Restriction, resolve_first, skips_locked};
@@ -26,7 +25,6 @@ use self::claimer::Claimer;
 use crate::planning::checked::may_hold_rows;
 use crate::planning::{self, unclaimed_query};
 use crate::state::Session;
-use crate::state::notice::Notice;
 use crate::state::row_locks::StatementRows;
 use crate::state::table_locks::LockPurpose;
 use crate::state::transaction::checks::ReadingLeaders;
@@ -118,23 +116,9 @@ async fn claim_and_run(
         if locking.skips() && locking.keeps_ties() {
             return Err(Error::syntax("SKIP LOCKED and WITH TIES options cannot be used together"));
         }
-        let claimed = match done.iter().find(|(known, _)| *known == locking) {
-            Some((_, restriction)) => Ok(restriction.clone()),
-            None => claim(session, &locking, &mut params).await,
-        };
-        // 0.2.0 ran such subqueries. A name that is unknown here may be one of the query around it.
-        let is_optional = clauses == Clauses::SkipLocked
-            && session.dialect() == Dialect::Cnosdb
-            && locking.is_within(&statement);
-        let obstacles = ["0A000", sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_TABLE];
-        let restriction = match claimed {
-            Err(error) if is_optional && obstacles.contains(&error.sqlstate) => {
-                let message = "SKIP LOCKED skips no rows in this subquery: it must read plain rows of tables, \
-                               and no columns of the query around it";
-                session.notice(Notice::warning("01000", message));
-                Restriction::default()
-            }
-            claimed => claimed?,
+        let restriction = match done.iter().find(|(known, _)| *known == locking) {
+            Some((_, restriction)) => restriction.clone(),
+            None => claim(session, &locking, &mut params).await?,
         };
         resolve_first(&mut statement, clauses, &restriction);
         done.push((locking, restriction));

@@ -4,6 +4,9 @@ use model::ordinary::ColumnType;
 use model::{ColumnKind, TableSchema, ValueType};
 use sql::fragment::Fragment;
 
+/// The midnight of a date in UTC. A cast of SQL would give a wide timestamp, which has microseconds.
+const DAY_AS_TIME: &str = "arrow_cast({0}, 'Timestamp(Nanosecond, Some(\"+00:00\"))') AS time";
+
 /// Returns the item of FROM with these columns.
 pub fn source(database: &str, table: &TableSchema) -> Fragment {
     let name = Fragment::dotted([database, &table.name]);
@@ -13,7 +16,7 @@ pub fn source(database: &str, table: &TableSchema) -> Fragment {
     let time = table.columns.iter().find(|column| column.kind == ColumnKind::Time);
     let time = Fragment::name(table.time_name()).clause(
         match time.and_then(|time| time.exact_type.as_ref()) {
-            Some(ColumnType::Date) => "CAST({0} AS timestamp) AT TIME ZONE 'UTC' AS time",
+            Some(ColumnType::Date) => DAY_AS_TIME,
             Some(ColumnType::Timestamp) => "{0} AT TIME ZONE 'UTC' AS time",
             _ => "{0} AS time",
         },

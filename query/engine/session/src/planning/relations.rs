@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use analyzer::{
-    Analyzed, Callable, Catalog, Dialect, Parameters, PivotValues, PlannedView, Relation, Resolved,
+    Analyzed, Callable, Catalog, Parameters, PivotValues, PlannedView, Relation, Resolved,
     Restricted, TimeSteps, Usage,
 };
 use catalog::routines::Callee;
@@ -113,12 +113,11 @@ impl<'a> Relations<'a> {
         &self,
         state: &SessionState,
         query: &Statement,
-        dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<Analyzed> {
         // Each round finds one more table or the values of a PIVOT, and both have a limit.
         loop {
-            let error = match analyzer::analyze(query, (state, self), dialect, parameters) {
+            let error = match analyzer::analyze(query, (state, self), parameters) {
                 Ok(analyzed) => return Ok(analyzed),
                 Err(error) => error,
             };
@@ -338,10 +337,6 @@ impl Catalog for Relations<'_> {
 
     fn has_long_name(&self, name: &str) -> bool {
         self.session.long_names().contains(name)
-    }
-
-    fn session_dialect(&self) -> Dialect {
-        self.session.settings.lock().dialect().unwrap_or_default()
     }
 
     /// Views and defaults name their types without a database, so a name that the search path lacks means the

@@ -1,11 +1,10 @@
 //! The types that a session's client is told: `values::wire_type`, with the types of its tenant.
 //!
-//! The dialect `cnosdb` sends an enum as a text. Only PostgreSQL mode names the type of a row.
+//! Only PostgreSQL mode names the type of a row.
 
 use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
 use catalog::pg_catalog::objects::{object_id, row_type_oid};
 use datafusion::arrow::datatypes::Field;
-use model::Dialect;
 use model::user_type::UserType;
 use values::column_types::{self, composite_of};
 use values::sql_type::SqlType;
@@ -25,7 +24,7 @@ impl Session {
     /// Returns the type that the client is told for a column.
     pub fn wire_type(&self, column: &Field) -> WireType {
         let is_plain = column.metadata().is_empty() && !column.data_type().is_nested();
-        match is_plain || self.dialect() == Dialect::Cnosdb {
+        match is_plain {
             true => WireType::of_field(column),
             false => self.exact_type(column, self.is_postgres_mode()),
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meta::{Catalog, Instance, PUBLIC_ROLE, Tenant, User};
-use model::{DatabaseId, Dialect};
+use model::DatabaseId;
 use runtime::access::postgres::Actor;
 use values::error::{Error, Result};
 
@@ -66,7 +66,6 @@ impl Session {
         };
         let session = open().ok_or_else(|| Error::internal("the database was dropped"))??;
         session.set("statement_timeout", Some("0"))?;
-        session.set(Dialect::SETTING, Some(Dialect::Cnosdb.name()))?;
         Ok(Arc::new(session))
     }
 
@@ -101,13 +100,6 @@ impl Session {
             Identity { is_client: opener == Opener::Client, ..Identity::of(user.id, tenant.id) };
         let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
         let session = Self::new(Arc::clone(shared), entry)?;
-        let dialect = session
-            .is_postgres_mode()
-            .then_some(Dialect::Postgresql)
-            .or(user.dialect)
-            .or(tenant.dialect);
-        let dialect = dialect.unwrap_or_else(|| shared.backends().default_dialect());
-        session.settings.lock().set_default_dialect(dialect);
         if name != session.tenant {
             session.system.alias.get_or_init(|| name.to_owned());
         }

@@ -14,7 +14,6 @@ use datafusion::execution::TaskContext;
 use datafusion::logical_expr::ScalarUDF;
 use datafusion::prelude::SessionConfig;
 use meta::{Catalog, TenantVersion};
-use model::Dialect;
 use parking_lot::Mutex;
 use runtime::access::Identity;
 use runtime::database::plans::PlanScope;
@@ -43,7 +42,6 @@ pub struct StatementContext {
 struct BindingMode {
     identity: Identity,
     loan: Loan,
-    dialect: Dialect,
     keeps_order: bool,
     is_dump: bool,
 }
@@ -135,8 +133,8 @@ impl Session {
             let transaction = self.transaction.lock();
             (transaction.keeps_order, transaction.dump_catalog.is_some())
         };
-        let (identity, loan, dialect) = (self.identity(), self.system.loan(), self.dialect());
-        let mode = BindingMode { identity, loan, dialect, keeps_order, is_dump };
+        let (identity, loan) = (self.identity(), self.system.loan());
+        let mode = BindingMode { identity, loan, keeps_order, is_dump };
         let (catalog, mut guard) = (self.catalog(), self.contexts.0.lock());
         let ContextsOfCatalog { catalog: valid_in, contexts: recent } = &mut *guard;
         if !std::ptr::eq(valid_in.as_ptr(), Arc::as_ptr(&catalog)) {
@@ -185,8 +183,6 @@ fn plan_scope(
         date_order: zone.date_order().name(),
         interval_style: zone.interval_style(),
         bytea_output: zone.bytea_output(),
-        dialect: mode.dialect.name(),
-        is_strict: zone.is_strict(),
         keeps_order: mode.keeps_order,
         private_to: has_own_catalog.then(|| session.pid()),
     })

@@ -1,7 +1,7 @@
-//! Splits a client's text into tokens by the rules of the session's dialect.
+//! Splits a client's text into tokens, and truncates long identifiers as PostgreSQL does.
 //!
-//! The dialect `postgresql` truncates long identifiers. Objects get longer names from line protocol
-//! and from the dialect `cnosdb`, so an identifier stays whole if an object of the tenant has it.
+//! Objects may have longer names, from line protocol or from older releases, so an identifier stays
+//! whole if an object of the tenant has it.
 //! The tables that a dump creates for a view are named after it, so their prefix does not count.
 
 use std::cell::LazyCell;
@@ -9,7 +9,6 @@ use std::collections::HashSet;
 
 use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
 use meta::View;
-use model::Dialect;
 use model::TableSchema;
 use sql::parser::Grammar;
 use sql::parser::lexical::{check_numbers, shorten_identifiers};
@@ -36,9 +35,6 @@ impl Session {
     pub fn tokens(&self, text: &str) -> Result<Vec<TokenWithSpan>> {
         self.database.plans().count(runtime::database::plans::Phase::Parse);
         let mut tokens = sql::parser::tokens(text)?;
-        if self.dialect() != Dialect::Postgresql {
-            return Ok(tokens);
-        }
         check_numbers(&tokens, text)?;
         let existing = LazyCell::new(|| self.long_names());
         shorten_identifiers(&mut tokens, &mut |name| {

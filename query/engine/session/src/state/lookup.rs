@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use catalog::search_path::SearchPath;
 use datafusion::catalog::CatalogProviderList;
 use execution::table::BoundValues;
 use expressions::functions::postgres::quoted_ident;
@@ -24,10 +23,7 @@ impl Session {
 
     /// Returns the database of what has no search path, such as PromQL and SHOW TABLES.
     pub fn database_name(&self) -> String {
-        let current = match self.system.search_path() {
-            SearchPath::Single(name) => Some(name),
-            list => list.lasting().next().map(str::to_owned),
-        };
+        let current = self.system.search_path().lasting().next().map(str::to_owned);
         current.unwrap_or_else(|| self.settings.lock().first_database())
     }
 
@@ -190,23 +186,17 @@ impl Session {
     }
 
     fn schema_of_relation(&self, name: &str) -> String {
-        match self.system.search_path() {
-            SearchPath::Single(_) if self.temporary.contains(name) => TEMPORARY_SCHEMA.to_owned(),
-            SearchPath::Single(database) => database,
-            list => {
-                let mut all = list.searched().filter(|schema| self.has_relation(schema, name));
-                let found = match all.next() {
-                    Some(PG_CATALOG) if name == catalog::pg_catalog::statistics::STATEMENTS => {
-                        all.next().or(Some(PG_CATALOG))
-                    }
-                    found => found,
-                };
-                // Even the empty path searches `pg_temp`.
-                let first =
-                    || list.lasting().find(|one| *one != PG_CATALOG).unwrap_or(TEMPORARY_SCHEMA);
-                found.unwrap_or_else(first).to_owned()
+        let path = self.system.search_path();
+        let mut all = path.searched().filter(|schema| self.has_relation(schema, name));
+        let found = match all.next() {
+            Some(PG_CATALOG) if name == catalog::pg_catalog::statistics::STATEMENTS => {
+                all.next().or(Some(PG_CATALOG))
             }
-        }
+            found => found,
+        };
+        // Even the empty path searches `pg_temp`.
+        let first = || path.lasting().find(|one| *one != PG_CATALOG).unwrap_or(TEMPORARY_SCHEMA);
+        found.unwrap_or_else(first).to_owned()
     }
 
     /// Returns whether a schema has a table, a view, a sequence or an index of a name.
@@ -228,10 +218,7 @@ impl Session {
     }
 
     fn schema_of_new_objects(&self) -> Result<String> {
-        let first = match self.system.search_path() {
-            SearchPath::Single(database) => return Ok(database),
-            SearchPath::List(schemas) => schemas.into_iter().next(),
-        };
+        let first = self.system.search_path().current().map(str::to_owned);
         if first.as_deref() == Some(TEMPORARY_SCHEMA) {
             let error = Error::unsupported("a new object while search_path begins with pg_temp");
             return Err(error.hint("write TEMP, or name its schema"));

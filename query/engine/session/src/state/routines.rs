@@ -154,7 +154,6 @@ impl Session {
         let tenant = tenant.ok_or_else(|| Error::internal("a session has its tenant"))?;
         let session = Self::of_owner(&self.database, owner, tenant, &self.database_name())?;
         session.set(sql::statement::READ_ONLY_DEFAULT, Some("on"))?;
-        session.set(model::Dialect::SETTING, Some(self.dialect().name()))?;
         session.set("TimeZone", Some(&self.setting("TimeZone")?))?;
         *session.running_now.lock() = self.running_now();
         if let Some(interpreter) = self.routines.interpreter.get() {

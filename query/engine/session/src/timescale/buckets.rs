@@ -20,7 +20,7 @@ pub async fn check(session: &Session, query: &Statement) -> Result<()> {
     super::only::check_aggregate(session, query)?;
     let Statement::Query(query) = query else { return Ok(()) };
     let (state, parameters) = (session.state()?, analyzer::Parameters::Values(&[]));
-    let plan = session.analyze(&state, query, session.dialect(), parameters).await?.plan;
+    let plan = session.analyze(&state, query, parameters).await?.plan;
     let no_columns = DFSchema::empty();
     let no_rows = RecordBatch::new_empty(no_columns.as_arrow().clone().into());
     let constant = |expr: &Expr| {
@@ -51,7 +51,7 @@ pub async fn groups_by_time(session: &Session, query: &ast::Query) -> Result<boo
         return Ok(false);
     };
     let (state, parameters) = (session.state()?, analyzer::Parameters::Values(&[]));
-    let plan = session.analyze(&state, &query, session.dialect(), parameters).await?.plan;
+    let plan = session.analyze(&state, &query, parameters).await?.plan;
     let is_foreign = |part: &Expr| {
         Ok(match part {
             Expr::Column(column) => !times.contains(&column.name),

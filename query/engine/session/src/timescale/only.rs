@@ -1,5 +1,5 @@
 //! ONLY before a hypertable. In TimescaleDB it names no row, because all are in chunks. That holds
-//! in PostgreSQL mode; elsewhere ONLY is ignored, as in released versions.
+//! in PostgreSQL mode; elsewhere ONLY is ignored.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::write::first_row::has_rows;
+use crate::write::has_rows;
 
 /// Returns what a statement with ONLY before a hypertable stands for; `None` for any other.
 ///

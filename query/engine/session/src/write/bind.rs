@@ -15,7 +15,6 @@ mod constants;
 pub mod describe;
 mod inputs;
 mod insert;
-mod lenient;
 mod merge;
 mod projection;
 mod returning;
@@ -200,8 +199,7 @@ impl<'a> Binder<'a> {
                 None => None,
             };
             let target = target.with_rules(rules);
-            let cast = lenient::with_casts(table, statement);
-            match cast.as_deref().unwrap_or(statement) {
+            match statement {
                 Statement::Insert(insert) => {
                     self.bind_insert(target, insert, privileges::of_statement(statement)).await
                 }

@@ -6,6 +6,7 @@ use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use futures::TryStreamExt;
+use model::time::MICROSECOND_NS;
 use model::{TableSchema, sqlstate};
 use sql::fragment::Fragment;
 use values::error::{Error, Result};
@@ -66,6 +67,11 @@ pub(crate) async fn time_in(rows: SendableRecordBatchStream) -> Result<Option<i6
     };
     match time {
         ScalarValue::TimestampNanosecond(time, _) | ScalarValue::Int64(time) => Ok(time),
+        ScalarValue::TimestampMicrosecond(time, _) => {
+            let out_of_range =
+                || Error::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range");
+            time.map(|us| us.checked_mul(MICROSECOND_NS).ok_or_else(out_of_range)).transpose()
+        }
         _ => Err(Error::internal("a window begins at a time")),
     }
 }

@@ -9,12 +9,11 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast;
 use foldhash::HashSet;
 use model::ordinary::{Action, ForeignKey};
-use model::{ColumnId, Dialect, TableSchema, sqlstate};
+use model::{ColumnId, TableSchema, sqlstate};
 use ordinary_tables::key::key_bytes;
-use sql::dialect_marks::unmarked;
 use sql::fragment::Fragment;
+use sql::marks::read_stored;
 use sql::statement::Statement;
-use sql::written::read_expression;
 use values::error::{Error, Result};
 use writer::hypertable::{ChildAction, KEYS_AT_ONCE};
 use writer::{Table, TableDefinition, existing_check, existing_null, stale};
@@ -26,8 +25,6 @@ use crate::state::Session;
 pub struct Violation {
     /// It has no rows if the constraint holds.
     pub query: Statement,
-    /// The dialect in which it is read.
-    pub dialect: Dialect,
     /// What is reported otherwise.
     pub error: Error,
 }
@@ -50,11 +47,7 @@ pub fn violations_of(
         if old.position(column.id).is_none_or(|at| !old.columns[at].not_null) {
             let parts = [name, &Fragment::name(&column.name)];
             let query = Fragment::fill("SELECT 1 FROM {0} WHERE {1} IS NULL LIMIT 1", &parts);
-            all.push(Violation {
-                query: query.statement()?,
-                dialect: Dialect::Cnosdb,
-                error: existing_null(&new, column),
-            });
+            all.push(Violation { query: query.statement()?, error: existing_null(&new, column) });
         }
     }
     for check in
@@ -62,12 +55,11 @@ pub fn violations_of(
     {
         let mut query = name.clause("SELECT 1 FROM {0} LIMIT 1").query()?;
         if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            let condition = ast::Expr::Nested(Box::new(read_expression(&check.condition)?));
+            let condition = ast::Expr::Nested(Box::new(read_stored(&check.condition)?));
             select.selection = Some(ast::Expr::IsFalse(Box::new(condition)));
         }
         all.push(Violation {
             query: sql::ast::of_query(query),
-            dialect: unmarked(&check.condition).0,
             error: existing_check(&new, check),
         });
     }
@@ -81,7 +73,7 @@ pub fn violations_of(
         );
         let message = format!("could not create unique index \"{}\"", index.name);
         let error = Error::new(sqlstate::UNIQUE_VIOLATION, message).detail("A key is duplicated.");
-        all.push(Violation { query: query.statement()?, dialect: Dialect::Cnosdb, error });
+        all.push(Violation { query: query.statement()?, error });
     }
     Ok(all)
 }

@@ -15,9 +15,11 @@ use execution::coalesce::coalesce_batches;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use intake::cells::Cell;
+use intake::replaced::ReplacedRows;
 use model::Column;
 use model::ordinary::ColumnType;
 use model::points::array_bytes;
+use model::sqlstate::UNIQUE_VIOLATION;
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
 use sql::ast::cast_to;
@@ -61,6 +63,8 @@ struct NewRows {
     rest: Option<BoxStream<'static, datafusion::error::Result<RecordBatch>>>,
     /// What each row has taken from sequences, if RETURNING reads that.
     numbers: RowNumbers,
+    /// The keys of all rows so far, if none may replace another.
+    keys: Option<Box<ReplacedRows>>,
 }
 
 /// Runs an INSERT into a series table.
@@ -80,6 +84,12 @@ pub(super) async fn insert(
     let is_blind = action == ConflictAction::None
         && if has_rules { target.table.keyless } else { is_whole || is_unchecked };
     let mut rows = session.new_rows(bound, insert, &target, params).await?;
+    let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
+    let is_selected = !insert.source.as_deref().is_some_and(is_values);
+    if is_selected && insert.on.is_none() && target.table.is_plain_series() {
+        rows.keys = Some(Box::default());
+        rows.check_keys(&target, 0)?;
+    }
     if rows.rest.is_some() {
         if insert.returning.is_none() && is_blind && !has_rules {
             return Box::pin(load(session, target, rows)).await;
@@ -93,8 +103,7 @@ pub(super) async fn insert(
         }
     }
     let NewRows { count, points, numbers, .. } = rows;
-    let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
-    if !insert.source.as_deref().is_some_and(is_values) {
+    if is_selected {
         make_buckets(session.database(), &target, &points).await?;
     }
     let returning = insert.returning.as_deref();
@@ -181,7 +190,22 @@ async fn load(
 
 impl NewRows {
     fn all((count, points): (u64, Vec<model::Points>)) -> Self {
-        Self { count, points, rest: None, numbers: RowNumbers::default() }
+        Self { count, points, rest: None, numbers: RowNumbers::default(), keys: None }
+    }
+
+    /// Refuses the points from an index on if a row has the time and tags of an earlier one.
+    fn check_keys(&mut self, target: &Target, first: usize) -> Result<()> {
+        let Some(keys) = &mut self.keys else { return Ok(()) };
+        self.points[first..].iter().for_each(|points| keys.add(points));
+        if keys.count() == 0 {
+            return Ok(());
+        }
+        let table = &target.table;
+        let key = table.key_name.clone().unwrap_or_else(|| format!("{}_pkey", table.name));
+        let message = format!("duplicate key value violates unique constraint \"{key}\"");
+        Err(Error::new(UNIQUE_VIOLATION, message)
+            .detail("Two rows of the query have the same time and tags.")
+            .hint("name more tags, or choose among the rows with DISTINCT ON or ON CONFLICT"))
     }
 
     /// Reads on until the rows end, or take so many bytes.
@@ -192,29 +216,25 @@ impl NewRows {
                 self.rest = None;
                 break;
             };
-            let points = points_of(target, batch.columns(), batch.num_rows(), now_ns)?;
+            let points = points_of(target, batch.columns(), now_ns)?;
             bytes += points.iter().map(points_bytes).sum::<usize>();
             self.count += batch.num_rows() as u64;
+            let first = self.points.len();
             self.points.extend(points);
+            self.check_keys(target, first)?;
         }
         Ok(())
     }
 }
 
-/// Makes points of computed values. The columns that are left out on the right get their defaults.
-fn points_of(
-    target: &Target,
-    values: &[ArrayRef],
-    count: usize,
-    now_ns: i64,
-) -> Result<Vec<model::Points>> {
-    target.new_points(&stored_columns(target, values, count)?, now_ns)
+/// Makes points of computed values.
+fn points_of(target: &Target, values: &[ArrayRef], now_ns: i64) -> Result<Vec<model::Points>> {
+    target.new_points(&stored_columns(target, values)?, now_ns)
 }
 
-fn stored_columns(target: &Target, values: &[ArrayRef], count: usize) -> Result<Vec<ArrayRef>> {
-    let arrays = target.columns.iter().enumerate().map(|(at, column)| match values.get(at) {
-        Some(array) => convert(array, column, target).map_err(|error| in_column(error, column)),
-        None => target.default_values(column, count),
+fn stored_columns(target: &Target, values: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
+    let arrays = values.iter().zip(&target.columns).map(|(array, column)| {
+        convert(array, column, target).map_err(|error| in_column(error, column))
     });
     arrays.collect()
 }
@@ -232,7 +252,7 @@ async fn numbered_rows(
         let mut stream = query.open(&[], params).await?;
         check_width(stream.schema().fields().len(), target)?;
         while let Some(batch) = stream.next().await.transpose()? {
-            let part = stored_columns(target, batch.columns(), batch.num_rows())?;
+            let part = stored_columns(target, batch.columns())?;
             memory.try_grow(part.iter().map(array_bytes).sum())?;
             parts.push(part);
             numbers.extend(repeat_n(session.sequences.current(), batch.num_rows()));
@@ -242,7 +262,8 @@ async fn numbered_rows(
         |at: usize| Ok(concat(&Vec::from_iter(parts.iter().map(|part| part[at].as_ref())))?);
     let columns = (0..parts.first().map_or(0, Vec::len)).map(column).collect::<Result<Vec<_>>>()?;
     let points = target.new_points(&columns, session.now_ns())?;
-    Ok(NewRows { count: numbers.len() as u64, points, rest: None, numbers: numbers.into() })
+    let count = numbers.len() as u64;
+    Ok(NewRows { numbers: numbers.into(), ..NewRows::all((count, points)) })
 }
 
 /// Returns whether all that RETURNING asks for is inserted, so that it matters to no row whether another had its key.
@@ -313,6 +334,7 @@ impl Session {
         let literal = match source.body.as_ref() {
             ast::SetExpr::Values(values) if is_plain(source) => {
                 let rows = values.rows.iter().map(|row| row.content.as_slice());
+                rows.clone().try_for_each(|row| check_width(row.len(), target))?;
                 self.literal_rows(target, rows, params)?
             }
             _ => None,
@@ -334,7 +356,6 @@ impl Session {
     ) -> Result<Option<(u64, Vec<model::Points>)>> {
         let mut builder = RowsBuilder::new(target.clone());
         for row in rows {
-            check_width(row.len(), target)?;
             for (at, expression) in row.iter().enumerate() {
                 let Some(literal) = literal(expression, params)? else { return Ok(None) };
                 let date;
@@ -395,7 +416,7 @@ impl Session {
             None => {
                 let mut source = source.clone();
                 without_defaults(&mut source, target)?;
-                warn_of_respelled_tag(self, &source, target);
+                numbers_as_strings(&mut source, target);
                 with_types(&mut source, target);
                 let binder = Binder::new(self, params);
                 bound.series_rows.get_or_init(|| {
@@ -416,7 +437,7 @@ impl Session {
         if let Some(row) = projection.evaluate(&[], params, &clock) {
             check_width(row.len(), target)?;
             let row: Vec<_> = row.into_iter().map(|cell| cell.values).collect();
-            return Ok(NewRows::all((1, points_of(target, &row, 1, clock.now_ns)?)));
+            return Ok(NewRows::all((1, points_of(target, &row, clock.now_ns)?)));
         }
         let stream = projection.subplan.open(&[], params).await?;
         check_width(stream.schema().fields().len(), target)?;
@@ -449,21 +470,21 @@ fn without_defaults(source: &mut ast::Query, target: &Target) -> Result<()> {
     Ok(())
 }
 
-/// Warns of a number such as 007 for a tag. Among constants it keeps its digits, but here it names
-/// the series 7. Both stay, because programs have written their series so.
-fn warn_of_respelled_tag(session: &Session, source: &ast::Query, target: &Target) {
-    let ast::SetExpr::Values(values) = source.body.as_ref() else { return };
-    let cells = values.rows.iter().flat_map(|row| row.content.iter().zip(&target.columns));
-    for (value, column) in cells {
-        if column.kind == model::ColumnKind::Tag
-            && column.declared.is_none()
-            && column.exact_type.is_none()
-            && let Ok(Some(Literal::Number(digits))) = literal(value, &[])
-            && let Ok(number) = digits.parse::<i64>()
-            && number.to_string() != digits
-        {
-            let tag = &column.name;
-            return session.warn_once(format!("beside a computed value, {digits} gives the tag \"{tag}\" the value '{number}': write '{digits}' to keep its digits"));
+/// Quotes the numbers that go into columns of strings. So `007` keeps its digits, and names the same
+/// series as it does among constants.
+fn numbers_as_strings(source: &mut ast::Query, target: &Target) {
+    let ast::SetExpr::Values(values) = source.body.as_mut() else { return };
+    let takes_strings = |column: &Column| match &column.exact_type {
+        Some(exact) => writer::is_text(exact),
+        None => column.declared.is_none() && declared::field(column).data_type().is_string(),
+    };
+    for row in &mut values.rows {
+        for (value, column) in row.content.iter_mut().zip(&target.columns) {
+            if let Ok(Some(Literal::Number(digits))) = literal(value, &[])
+                && takes_strings(column)
+            {
+                *value = ast::Expr::value(ast::Value::SingleQuotedString(digits.into_owned()));
+            }
         }
     }
 }
@@ -480,7 +501,7 @@ fn with_types(source: &mut ast::Query, target: &Target) {
         let rows = values.rows.iter_mut().filter_map(|row| row.content.get_mut(at));
         let mut cells: Vec<&mut ast::Expr> = rows.collect();
         if column.exact_type.is_some() {
-            cells.iter_mut().for_each(|cell| **cell = exactly(cell, column));
+            cells.iter_mut().for_each(|cell| **cell = as_text(cell));
             continue;
         }
         for cell in &mut cells {
@@ -503,20 +524,9 @@ fn with_types(source: &mut ast::Query, target: &Target) {
     }
 }
 
-/// Returns a number for a `numeric` column as a string, because the planner would take it for a double.
-fn with_all_digits(value: &ast::Expr, column: &Column) -> ast::Expr {
-    match (&column.exact_type, literal(value, &[])) {
-        (
-            Some(ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)),
-            Ok(Some(Literal::Number(digits))),
-        ) => ast::Expr::value(ast::Value::SingleQuotedString(digits.into_owned())),
-        _ => value.clone(),
-    }
-}
-
 /// Returns a value for a column of an exact type as its text, which all rows of VALUES can share.
-fn exactly(value: &ast::Expr, column: &Column) -> ast::Expr {
-    cast_to(ast::Expr::Nested(Box::new(with_all_digits(value, column))), ast::DataType::Text)
+fn as_text(value: &ast::Expr) -> ast::Expr {
+    cast_to(ast::Expr::Nested(Box::new(value.clone())), ast::DataType::Text)
 }
 
 fn is_plain(query: &ast::Query) -> bool {
@@ -530,10 +540,9 @@ fn check_width(width: usize, target: &Target) -> Result<()> {
     if width > target.columns.len() {
         return Err(Error::syntax("INSERT has more expressions than target columns"));
     }
-    // The time comes first unless columns were named: what is left out on the right is NULL.
-    let named = target.columns.len() != target.table.columns.len();
-    if width < target.columns.len() && named {
-        return Err(Error::syntax("INSERT has more target columns than expressions"));
+    if width < target.columns.len() {
+        return Err(Error::syntax("INSERT has more target columns than expressions")
+            .hint("name the columns that get values: without a list, a series table needs all"));
     }
     Ok(())
 }

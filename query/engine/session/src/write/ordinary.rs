@@ -8,7 +8,7 @@ pub mod load;
 use std::sync::Arc;
 use std::time::Duration;
 
-use analyzer::{Analyzed, Dialect, Parameters};
+use analyzer::{Analyzed, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
 use catalog::settings::SavedSettings;
@@ -35,7 +35,7 @@ use writer::hypertable::ChildAction;
 use writer::series::{SeriesStore, check_rows};
 
 use sql::ast::{parts, quoted, select_from_all, table_as, target_name};
-use sql::dialect_marks::{read_marked, split_dialect, unmarked, with_dialect};
+use sql::marks::read_stored;
 use sql::statement::Statement;
 use values::bytes::ByteaOutput;
 use values::date_style::{DateOrder, DateStyle};
@@ -501,7 +501,7 @@ impl Host for Writing<'_> {
 
     fn bind_check(&self, table: &Table<'_>, condition: &str) -> Result<Projection> {
         let rows = (quoted(table.name()), Arc::clone(&table.columns));
-        Ok(Binder::new(self.session, &[]).bind_projection(&[rows], &[&read_marked(condition)?]))
+        Ok(Binder::new(self.session, &[]).bind_projection(&[rows], &[&read_stored(condition)?]))
     }
 
     fn may_skip_query(&self, table: &TableSchema) -> bool {
@@ -519,8 +519,6 @@ impl Host for Writing<'_> {
     ) -> BoxFuture<'a, Result<AnalyzedExpression>> {
         Box::pin(async move {
             let expression = read_table_expression(expression)?;
-            // The keys of an index and the meaning of a constraint must not depend on who writes.
-            let dialect = split_dialect(&expression).0.unwrap_or(Dialect::Cnosdb);
             let (session, mut from) = (self.session, Vec::new());
             let held = relation.as_ref().map(|(_, rows)| session.hold(rows.clone())).transpose()?;
             if let Some(((alias, _), held)) = relation.zip(held.as_ref()) {
@@ -545,7 +543,7 @@ impl Host for Writing<'_> {
                 options.insert(IntervalStyle::default());
                 options.insert(ByteaOutput::Hex);
             }
-            let analyzed = session.analyze(&state, &query, dialect, Parameters::Values(&[]));
+            let analyzed = session.analyze(&state, &query, Parameters::Values(&[]));
             let Analyzed { plan, columns, .. } = Box::pin(analyzed).await?;
             Ok(AnalyzedExpression { state, plan, columns })
         })
@@ -728,7 +726,7 @@ impl Host for Writing<'_> {
 
 fn read_table_expression(expression: TableExpression<'_>) -> Result<ast::Expr> {
     match expression {
-        TableExpression::Stored(text) => read_marked(text),
+        TableExpression::Stored(text) => read_stored(text),
         TableExpression::AsJson(text) => to_jsonb(text),
         TableExpression::Conversion(RowsChange::Keep(using), position) => {
             Ok(using[position].1.clone())
@@ -740,12 +738,12 @@ fn read_table_expression(expression: TableExpression<'_>) -> Result<ast::Expr> {
 }
 
 fn to_jsonb(stored: &str) -> Result<ast::Expr> {
-    let value = read_expression(stored)?;
+    let value = read_stored(stored)?;
     let mut call = read_expression("to_jsonb()")?;
     if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
         &mut call
     {
         list.args.push(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)));
     }
-    Ok(with_dialect(call, Some(unmarked(stored).0)))
+    Ok(call)
 }

@@ -27,14 +27,14 @@ use crate::write::ordinary::Writing;
 pub struct InZone<'a>(&'a Session, SavedSettings);
 
 impl<'a> InZone<'a> {
-    /// Sets a zone, if there is one.
+    /// Sets a zone, if there is one. `+02:00` is ahead of UTC.
     ///
     /// # Errors
     /// 22023 for an unknown zone.
     pub fn begin(session: &'a Session, zone: Option<&str>) -> Result<Self> {
         let guard = Self(session, session.settings.lock().save());
-        if zone.is_some() {
-            session.set("TimeZone", zone)?;
+        if let Some(zone) = zone {
+            session.set("TimeZone", Some(&values::time_zone::iso_zone_setting(zone)))?;
         }
         Ok(guard)
     }

@@ -89,7 +89,7 @@ impl Session {
             held.push(table);
         }
         let query = select_from_all(joined(from, ROW_NUMBER), None, items);
-        let mut stream = planning::padded_query(self, &query, params).await?;
+        let mut stream = planning::answer(self, &query, params).await?;
         let (schema, mut batches) = (stream.schema(), Vec::new());
         let memory = MemoryConsumer::new("RETURNING").register(&pool);
         while let Some(batch) = stream.next().await {

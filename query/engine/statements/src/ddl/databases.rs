@@ -122,9 +122,7 @@ async fn drop_database(
     }
     wait_for_archives(session, |one| one.id == database).await;
     Box::pin(super::partitions::alter::drop_across_schemas(session, database)).await?;
-    let is_strict =
-        spelling == DropSpelling::Cascade && session.dialect() == model::Dialect::Postgresql;
-    let mode = if is_strict { DropMode::Cascade } else { DropMode::Warn };
+    let mode = if spelling == DropSpelling::Cascade { DropMode::Cascade } else { DropMode::Warn };
     drop_objects(session, vec![Command::DropDatabase { database }], mode)
         .await
         .map(|()| Output::Done("DROP DATABASE"))

@@ -1,5 +1,5 @@
 //! What a DROP does to the definitions that use its objects: it is refused, it drops them too after
-//! CASCADE, or it warns. The dialect `cnosdb` mostly warns, because programs swap tables under views.
+//! CASCADE, or it warns, as DROP DATABASE does.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use catalog::uses;
 use futures::future::BoxFuture;
 use meta::{Catalog, Command, Dependent, Part, Used, UsesCommand};
 use model::routine::TRIGGER;
-use model::{DatabaseId, Dialect, TableSchema, sqlstate};
+use model::{DatabaseId, TableSchema, sqlstate};
 use runtime::access::Need;
 use session::Session;
 use session::planning::uses::bind;
@@ -87,7 +87,7 @@ impl Cascade {
         let (mut known, mut seen, mut done_count) = (BTreeSet::new(), BTreeSet::new(), 0);
         let mut left = Vec::new();
         while done_count < dropped.len() {
-            let (objects, is_direct) = (dropped[done_count..].to_vec(), done_count == 0);
+            let objects = dropped[done_count..].to_vec();
             done_count = dropped.len();
             for dependent in uses::dependents(&catalog, session.identity().tenant, &objects) {
                 known.insert(dependent);
@@ -97,7 +97,7 @@ impl Cascade {
                 };
                 for (part, object) in uses.objects.iter().filter(|it| objects.contains(&it.1)) {
                     let link = Link { dependent, part: part.clone(), object: *object };
-                    if !link.holds(session, mode, is_direct) {
+                    if !link.holds(session, mode) {
                         left.push(link);
                     } else if !link.goes_with(&catalog, &dropped)
                         && seen.insert((dependent, part.clone()))
@@ -127,7 +127,7 @@ impl Cascade {
         dropped.retain(|one| {
             catalog.database_of(*one).is_some_and(|it| it.id != DatabaseId::TEMPORARY)
         });
-        if session.dialect() == Dialect::Postgresql && !dropped.is_empty() {
+        if !dropped.is_empty() {
             cascade.commands.push(Command::Uses(UsesCommand::Expect(dropped, known)));
         }
         cascade.release_bodies(session, drops);
@@ -288,12 +288,11 @@ impl Link {
     }
 
     /// Returns whether the dependent prevents the drop or goes with it. Otherwise it stays, broken.
-    fn holds(&self, session: &Session, mode: DropMode, is_direct: bool) -> bool {
+    fn holds(&self, session: &Session, mode: DropMode) -> bool {
         let catalog = session.catalog();
         let table = self.object.relation().and_then(|id| catalog.table_by_id(id));
         let is_sequence = table.is_some_and(|table| table.sequence().is_some());
         let by_name = catalog.view_of(self.dependent).filter(|view| prefers_names(view));
-        let is_strict = session.dialect() == Dialect::Postgresql;
         match (self.object, table) {
             _ if mode == DropMode::Warn || matches!(self.dependent, Dependent::Schedule(_)) => {
                 false
@@ -308,9 +307,7 @@ impl Link {
                 let mut notes = by_name.iter().flat_map(|view| &view.renamed);
                 !notes.any(|note| note.new == table.name && note.old != note.new)
             }
-            (Used::Rows(_), _) => {
-                is_strict || !is_direct || (is_sequence && mode == DropMode::Cascade)
-            }
+            (Used::Rows(_), _) => true,
             (Used::Function(of, number), _)
                 if catalog.function(of, number).is_some_and(|one| one.returns == TRIGGER) =>
             {
@@ -318,7 +315,7 @@ impl Link {
             }
             (Used::Key(_) | Used::Relation(_), _) if by_name.is_some() && !is_sequence => false,
             // Dumps of earlier versions do not know of these uses, so `--clean` drops in any order.
-            _ => is_strict && !is_restoring(session),
+            _ => !is_restoring(session),
         }
     }
 }

@@ -240,9 +240,9 @@ fn check_unused(session: &Session, database: &Database, name: &str) -> Result<()
             .hint("drop that type first"));
     }
     // The temporary tables of a session borrow the enums of one database.
-    let temporary = catalog.database_by_id(model::DatabaseId::TEMPORARY).filter(|own| {
-        own.enums == database.enums && session.dialect() == model::Dialect::Postgresql
-    });
+    let temporary = catalog
+        .database_by_id(model::DatabaseId::TEMPORARY)
+        .filter(|own| own.enums == database.enums);
     let temporary = temporary.into_iter().flat_map(|own| catalog.relations(own.id));
     for table in catalog.relations(database.id).chain(temporary) {
         if let Some(column) = table.definition().and_then(|table| table.column_of_type(None, name))

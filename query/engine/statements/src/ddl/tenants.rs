@@ -11,7 +11,7 @@ use crate::backups::log::wait_for_archives;
 use crate::ddl::skip;
 use crate::ddl::submit;
 use crate::ddl::user_id;
-use crate::ddl::{dialect_in_create, missing, not_dropped};
+use crate::ddl::{check_removed_setting, missing, not_dropped};
 use crate::output::Output;
 use crate::roles::role_named;
 use runtime::access::Need;
@@ -32,9 +32,7 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
     match definition {
         Definition::CreateTenant { name, if_not_exists, options } => {
             session.check(Need::Administer)?;
-            if options.dialect.is_some() {
-                return Err(dialect_in_create("TENANT"));
-            }
+            check_removed_setting(session, options.removed_setting.as_deref())?;
             if *if_not_exists && session.catalog().tenant(name).is_some() {
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
@@ -128,11 +126,10 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         TenantAction::RemoveUser(user) => TenantChange::RemoveMember(user_id(session, user)?),
     };
     let (tenant, old_limits) = (tenant.id, tenant.limits);
-    let mut commands = vec![Command::AlterTenant { tenant, change }];
-    if let TenantAction::Set(TenantOptions { dialect: Some(dialect), .. }) = action {
-        commands.push(Command::AlterTenant { tenant, change: TenantChange::Dialect(*dialect) });
+    if let TenantAction::Set(options) = action {
+        check_removed_setting(session, options.removed_setting.as_deref())?;
     }
-    session.submit_all(commands).await?;
+    session.submit_all(vec![Command::AlterTenant { tenant, change }]).await?;
     if let TenantAction::Set(TenantOptions { limits: Some(new_limits), .. }) = action {
         warn_of_removed_limits(session, name, &old_limits, new_limits);
     }

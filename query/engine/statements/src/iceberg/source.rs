@@ -168,7 +168,7 @@ impl<'a> Source<'a> {
         query: Fragment,
         params: &[ScalarValue],
     ) -> Result<SendableRecordBatchStream> {
-        planning::generated_query(self.session, &query.statement()?, params).await
+        planning::query(self.session, &query.statement()?, params).await
     }
 
     fn names(&self) -> Fragment {
@@ -216,7 +216,6 @@ pub(super) fn table_of(catalog: &Catalog, id: TableId) -> Option<Arc<TableSchema
         missing: None,
         second_digits: None,
         collation: None,
-        is_lenient: false,
         domain: None,
     });
     let next_column = view.columns.len() as u32 + 1;

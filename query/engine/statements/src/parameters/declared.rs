@@ -29,7 +29,7 @@ use super::places::survey;
 const VOID: u32 = 2278;
 
 /// Casts the declared strings that are compared with a `citext`, so that their case counts. In
-/// other places a write reads a string as the type of its place, on which released programs rely.
+/// other places a write reads a string as the type of its place, on which programs rely.
 pub(crate) async fn cast_beside_citext(
     session: &Session,
     statement: &mut Statement,

@@ -134,9 +134,7 @@ pub fn parameter_of_text(
             number => Ok(number),
         },
         DataType::UInt64 if let Ok(number) = text.parse::<u64>() => Ok(number.into()),
-        _ if is_numeric(wanted) => {
-            first(&read_numerics(&[Some(text.to_owned())], wanted, session_zone)?)
-        }
+        _ if is_numeric(wanted) => first(&read_numerics(&[Some(text.to_owned())], wanted)?),
         DataType::Binary => bytes_of(text).map(|bytes| ScalarValue::Binary(Some(bytes))),
         _ => cast(text),
     }
@@ -174,8 +172,7 @@ pub fn parameter_of_value(
         (sent, _) if sent.is_string() || is_numeric(sent) || is_numeric(wanted) => by_text(wanted),
         _ => first(&by_arrow(value, wanted)?),
     };
-    convert(wanted)
-        .or_else(|error| if zone.is_strict() { convert(&wide_form(wanted)) } else { Err(error) })
+    convert(wanted).or_else(|_| convert(&wide_form(wanted)))
 }
 
 /// Makes an array of elements of one type, with the lengths of its dimensions.
@@ -210,7 +207,7 @@ fn read_array(
     now_ns: i64,
 ) -> Result<ScalarValue> {
     if is_numeric(wanted) {
-        return nested(&array.lengths, read_numerics(&array.elements, wanted, zone)?);
+        return nested(&array.lengths, read_numerics(&array.elements, wanted)?);
     }
     let elements = array.elements.iter().map(|text| match text {
         Some(text) => parameter_of_text(text, wanted, zone, now_ns),
@@ -230,17 +227,14 @@ fn is_numeric(form: &DataType) -> bool {
 
 /// Reads numerics in the first form that holds them all: the wanted one, a decimal of just their
 /// digits, or arbitrary precision.
-fn read_numerics(texts: &[Option<String>], wanted: &DataType, zone: &Zone) -> Result<ArrayRef> {
+fn read_numerics(texts: &[Option<String>], wanted: &DataType) -> Result<ArrayRef> {
     if !is_free(wanted) {
         texts.iter().flatten().try_for_each(|text| TextUse::Decimal.check(text))?;
     }
-    let parse = |text: &str| {
-        let meant = if zone.is_strict() { None } else { decimal_of_double(text, wanted) };
-        Numeric::parse(meant.as_deref().unwrap_or(text))
-    };
-    let exact = numerics::collect(texts.iter().map(|text| text.as_deref().map(parse).transpose()))?;
-    // In the dialect `postgresql`, a parameter without declared digits also keeps its last zeros.
-    let keeps_scale = zone.is_strict() && *wanted == NUMERIC;
+    let parse = |text: &Option<String>| text.as_deref().map(Numeric::parse).transpose();
+    let exact = numerics::collect(texts.iter().map(parse))?;
+    // A parameter without declared digits also keeps its last zeros.
+    let keeps_scale = *wanted == NUMERIC;
     if is_free(wanted) || (keeps_scale && texts.len() > 1) {
         return Ok(exact);
     }
@@ -267,26 +261,6 @@ fn read_numerics(texts: &[Option<String>], wanted: &DataType, zone: &Zone) -> Re
         }
         _ => Ok(exact),
     }
-}
-
-/// Recognizes the full expansion of the double that is nearest to a decimal of the wanted scale,
-/// and returns that decimal. asyncpg sends the float 1.1 as 1.100000000000000088817…, and programs
-/// in the dialect `cnosdb` rely on its matching 1.10.
-fn decimal_of_double(text: &str, wanted: &DataType) -> Option<String> {
-    /// No double has more decimal places.
-    const PLACES_MAX: usize = 1074;
-    /// A number with fewer places is taken as it is written.
-    const PLACES_MIN: usize = 11;
-    let DataType::Decimal128(_, scale) = *wanted else { return None };
-    let scale = usize::try_from(scale).ok()?;
-    let text = text.trim_end_matches('0');
-    if text.split_once('.')?.1.len() < PLACES_MIN {
-        return None;
-    }
-    let double: f64 = text.parse().ok()?;
-    let rounded = format!("{double:.scale$}");
-    let is_expansion = || format!("{double:.PLACES_MAX$}").trim_end_matches('0') == text;
-    (rounded.parse() == Ok(double) && is_expansion()).then_some(rounded)
 }
 
 /// Rounds numbers, of which Arrow would cut the fraction off.

@@ -12,7 +12,7 @@ use model::sqlstate::{
     DUPLICATE_OBJECT, INSUFFICIENT_PRIVILEGE, PROGRAM_LIMIT_EXCEEDED, UNDEFINED_OBJECT,
     WRONG_OBJECT_TYPE,
 };
-use model::{Dialect, TableId, UserId};
+use model::{TableId, UserId};
 use session::{Session, planning};
 use sql::parser::{Grammar, parse_by};
 use sql::policy_queries;
@@ -273,7 +273,6 @@ impl Draft<'_> {
         let (schema, name) = self.catalog.relation_name(id).ok_or_else(writer::stale)?;
         let schema = self.catalog.database_by_id(schema).ok_or_else(writer::stale)?;
         let mut query = Box::new(policy_queries::query_of(&schema.name, name, condition.clone()));
-        let _imposed = session.impose(Dialect::Postgresql);
         planning::files::refuse_in_view(&query)?;
         planning::pivots::refuse_in_view(&query)?;
         if visit_expressions(condition, stop_at_parameter).is_break() {

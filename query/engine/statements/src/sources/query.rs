@@ -18,7 +18,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, JoinOperator, SetExpr, TableFactor};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use model::{Dialect, sqlstate};
+use model::sqlstate;
 use serde::de::IgnoredAny;
 use session::state::transaction::compound::tables_read;
 use session::{Session, planning};
@@ -80,7 +80,6 @@ impl SourceQuery {
 
     /// Returns the columns of its result.
     pub async fn columns(&self, session: &Session) -> Result<SchemaRef> {
-        let _dialect = session.impose(Dialect::Postgresql);
         let input = session.hold(self.input(session, &[], &[])?.0)?;
         let described = session.describe(&self.over(&input)?, &[]).await.map_err(|error| {
             let is_aggregate =
@@ -130,7 +129,6 @@ impl SourceQuery {
         times_ns: &'a [i64],
     ) -> BoxFuture<'a, Result<Selection>> {
         let work = async move {
-            let _dialect = session.impose(Dialect::Postgresql);
             let (input, ordinals) = self.input(session, messages, times_ns)?;
             let input = session.hold(input)?;
             let query = Statement::Query(self.over(&input)?.into());

@@ -48,8 +48,7 @@ pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result
     if !session.is_postgres_mode() {
         session.check(Need::Create(database.id))?;
     }
-    let defaults = JobSettings { dialect: session.dialect(), ..default_settings(None) };
-    let mut settings = with_arguments(session, defaults, arguments)?;
+    let mut settings = with_arguments(session, default_settings(None), arguments)?;
     let start_ns = arguments.time(session, "initial_start")?.unwrap_or(session.now_ns());
     if settings.is_fixed {
         settings.initial_start_ns.get_or_insert(session.now_ns());
@@ -301,11 +300,9 @@ fn altered_row(session: &Session, found: &ListedJob) -> Row {
         ("fixed_schedule", truth(settings.is_fixed)),
         ("application_name", found.application_name()),
     ];
-    // The timestamps of the dialect `cnosdb` are finite.
-    let is_shown = |ns: &i64| session.dialect() == model::Dialect::Postgresql || is_finite(*ns);
     let optional = [
         ("config", found.config(&session.catalog())),
-        ("next_start", state.next_start_ns.filter(is_shown).map(time_text)),
+        ("next_start", state.next_start_ns.map(time_text)),
         ("check_config", settings.check.as_ref().map(|name| name.join("."))),
         ("initial_start", settings.initial_start_ns.map(time_text)),
         ("timezone", settings.zone.clone()),

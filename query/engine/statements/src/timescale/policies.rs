@@ -55,7 +55,7 @@ pub(super) async fn add(
     Box::pin(add_needless(session, declared, policy, relation, arguments)).await.map(single)
 }
 
-/// Answers as released versions do. Outside of PostgreSQL mode, only retention has policies.
+/// Answers without adding a job. Outside of PostgreSQL mode, only retention has policies.
 pub(super) fn without_job(
     session: &Session,
     declared: &Declared,

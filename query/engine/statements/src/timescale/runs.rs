@@ -12,8 +12,8 @@ use meta::{
     Command, JobInterval, JobRun, JobSettings, Schedule, ScheduleDefinition, ScheduledJob,
     ScheduledJobCommand,
 };
+use model::sqlstate;
 use model::time::{DAY_NS, SECOND_NS};
-use model::{Dialect, sqlstate};
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use runtime::database::usage::Counted;
@@ -104,7 +104,6 @@ async fn in_session(
     (run.pid, run.config) = (Some(session.pid()), job.settings.config.clone());
     let timeout_ms = length_ns(job.settings.runtime_max).unsigned_abs().div_ceil(1_000_000);
     session.set("statement_timeout", Some(&timeout_ms.min(i32::MAX as u64).to_string()))?;
-    session.set(Dialect::SETTING, Some(job.settings.dialect.name()))?;
     session.set("application_name", Some(&format!("{} [{}]", job.settings.name, job.number())))?;
     if job.relation().is_some() {
         let supervision =

@@ -275,7 +275,6 @@ mod tests {
             not_null: false,
             default: None,
             missing: None,
-            is_lenient: false,
             domain: None,
             second_digits: None,
             collation: None,

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use analyzer::{Catalog, Dialect, Parameters, Relation, TimeSteps};
+use analyzer::{Catalog, Parameters, Relation, TimeSteps};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -23,7 +23,7 @@ use model::ordinary::{IndexKey, OrdinaryTable};
 use model::user_type::UserType;
 use model::{TableId, UserId};
 use sql::ast::{quoted, select_from_all, table_as};
-use sql::dialect_marks::{read_marked, split_dialect};
+use sql::marks::read_stored;
 use sql::statement::Statement;
 use values::error::Result;
 
@@ -75,13 +75,12 @@ impl IndexExpressions {
 
 impl IndexedTable<'_> {
     fn analyze(&self, text: &str, state: &SessionState) -> Option<(Expr, DataType)> {
-        let syntax = read_marked(text).ok()?;
-        let dialect = split_dialect(&syntax).0.unwrap_or(Dialect::Cnosdb);
+        let syntax = read_stored(text).ok()?;
         let relation = table_as(vec![quoted(self.name)].into(), quoted(self.name));
         let from = vec![ast::TableWithJoins { relation, joins: Vec::new() }];
         let select = select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(syntax)]);
         let Statement::Query(query) = select else { return None };
-        let plan = analyzer::analyze(&query, (state, self), dialect, Parameters::Values(&[]));
+        let plan = analyzer::analyze(&query, (state, self), Parameters::Values(&[]));
         let options = state.config_options();
         let plan = state.analyzer().execute_and_check(plan.ok()?.plan, options, |_, _| {}).ok()?;
         let LogicalPlan::Projection(mut list) = plan else { return None };

@@ -119,7 +119,7 @@ fn converted_to(
         return Ok(new_null_array(&wanted, array.len()));
     }
     // As a number, a timestamp counts nanoseconds in either form.
-    if wanted.is_numeric() && clock.zone.is_strict() && values::moment::is_wide(array.data_type()) {
+    if wanted.is_numeric() && values::moment::is_wide(array.data_type()) {
         let form = values::moment::narrow_form(array.data_type());
         let narrow = values::moment::convert(array, &form, &clock.zone)?;
         return converted_to(&narrow, column, wanted, clock, unit_ns);

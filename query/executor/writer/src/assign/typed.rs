@@ -107,7 +107,6 @@ fn output(values: &ArrayRef, from: &SqlType, zone: &Zone) -> Result<ArrayRef> {
         return Ok(Arc::clone(values));
     }
     let width = match (from.base, from.detail, from.modifier) {
-        _ if !zone.is_strict() => None,
         (BPCHAR, Detail::Width(width), _) => Some(width),
         (BPCHAR, _, TypeModifier::Length(width)) => Some(width.unsigned_abs()),
         _ => None,

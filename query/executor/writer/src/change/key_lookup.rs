@@ -106,7 +106,7 @@ fn compared(
     use ColumnType::{I16, I32, I64, Inet, Macaddr, Text, Uuid, Varchar};
     let string = |text: &str| ScalarValue::from(text).to_array().ok();
     let assigned = |value: ArrayRef| assign(&value, column, &ctx.clock.zone).ok();
-    let value = match (&column.column_type, ctx.cell(value, column, &[], params).ok()?) {
+    let value = match (&column.column_type, ctx.cell(value, &[], params).ok()?) {
         (I16 | I32 | I64, Cell::Number(digits) | Cell::Text(digits)) => {
             assigned(ScalarValue::from(digits.parse::<i64>().ok()?).to_array().ok()?)?
         }

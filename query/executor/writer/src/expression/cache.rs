@@ -35,9 +35,6 @@ pub struct ExpressionKey {
     pub date_order: &'static str,
     pub interval_style: IntervalStyle,
     pub bytea_output: ByteaOutput,
-    pub dialect: &'static str,
-    /// It differs from `dialect` within a routine.
-    pub session_dialect: &'static str,
     /// The extensions of the tenant.
     pub extensions: Vec<String>,
 }

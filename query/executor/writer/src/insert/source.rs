@@ -67,7 +67,7 @@ impl InsertRun<'_> {
             let column = &self.table.definition.columns[*at];
             let cells = cells
                 .iter()
-                .map(|value| ctx.cell(value, column, &computed, params))
+                .map(|value| ctx.cell(value, &computed, params))
                 .collect::<Result<Vec<_>>>()?;
             let defaults_count = cells.iter().filter(|cell| matches!(cell, Cell::Default)).count();
             let defaults = match defaults_count {

@@ -170,11 +170,6 @@ impl LockingQuery {
             || named.any(|named| visit_expressions(&named.query, check).is_break())
     }
 
-    /// Returns whether it is a subquery of a statement, and not all of it.
-    pub fn is_within(&self, statement: &ast::Query) -> bool {
-        self.query != *statement
-    }
-
     /// Returns what the query selects.
     ///
     /// # Errors

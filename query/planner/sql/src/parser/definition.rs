@@ -3,17 +3,15 @@
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{Downsample, Precision, SystemRole};
-use model::Dialect;
 use model::size::parse_bytes;
-use model::sqlstate;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
 
 use crate::fragment::Fragment;
 use crate::parser::ordinary::{indexes, sequences};
 use crate::parser::{
-    Failure, Parsed, count, enums, expect, external, name, object_name, skip, tables, take,
-    take_all, temporary, tenants, word,
+    Failure, Parsed, count, enums, expect, external, name, object_name, removed_setting, skip,
+    tables, take, take_all, temporary, tenants, word,
 };
 use crate::statement::Statement;
 use crate::statement::definition::{
@@ -142,12 +140,11 @@ fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
     let mut options = UserOptions::default();
     take(p, "WITH");
     while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-        if take_dialect_setting(p) {
-            options.dialect = Some(dialect_value(p)?);
-            skip(p, &Token::Comma);
-            continue;
+        if removed_setting::take_name(p) {
+            options.removed_setting = removed_setting::value(p)?;
+        } else {
+            user_option(p, &mut options)?;
         }
-        user_option(p, &mut options)?;
         skip(p, &Token::Comma);
     }
     Ok(options)
@@ -179,54 +176,13 @@ pub(super) fn user_option(p: &mut Parser<'_>, options: &mut UserOptions) -> Pars
     Ok(())
 }
 
-/// Takes the name `cnosdb.dialect` if it is next. It may be quoted as a whole, as in PostgreSQL's dumps.
-pub(super) fn take_dialect_setting(p: &mut Parser<'_>) -> bool {
-    let is = |n: usize, wanted: &str| match &p.peek_nth_token_ref(n).token {
-        Token::Word(word) => word.value.eq_ignore_ascii_case(wanted),
-        _ => false,
-    };
-    let is_dotted = p.peek_nth_token_ref(1).token == Token::Period;
-    let token_count = if is(0, Dialect::SETTING) {
-        1
-    } else if is(0, "cnosdb") && is_dotted && is(2, "dialect") {
-        3
-    } else {
-        return false;
-    };
-    (0..token_count).for_each(|_| p.advance_token());
-    true
-}
-
-/// Reads `[= | TO] dialect | DEFAULT`; the last is `None`.
-pub(super) fn dialect_value(p: &mut Parser<'_>) -> Parsed<Option<Dialect>> {
-    if !take(p, "TO") {
-        skip(p, &Token::Eq);
-    }
-    if take(p, "DEFAULT") {
-        return Ok(None);
-    }
-    let found = p.next_token();
-    let text = match &found.token {
-        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
-        Token::Word(word) => word.value.clone(),
-        _ => return Err(p.expected::<()>("a dialect", found).into()),
-    };
-    let Some(dialect) = Dialect::named(&text) else {
-        let message = format!("invalid value for parameter \"{}\": \"{text}\"", Dialect::SETTING);
-        let hint = format!("Available values: {}", Dialect::ALL.map(Dialect::name).join(", "));
-        return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).hint(hint).into());
-    };
-    Ok(Some(dialect))
-}
-
 /// Reads the setting after RESET or UNSET of a user.
 fn reset_setting(p: &mut Parser<'_>) -> Parsed<()> {
-    if take(p, "ALL") || take_dialect_setting(p) {
+    if take(p, "ALL") || removed_setting::take_name(p) {
         return Ok(());
     }
     let what = format!("a stored default of \"{}\"", object_name(p)?.join("."));
-    let hint = format!("a user stores only {}", Dialect::SETTING);
-    Err(Error::unsupported(what).hint(hint).into())
+    Err(Error::unsupported(what).into())
 }
 
 pub(super) fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
@@ -439,7 +395,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
     let options = take(p, "WITH").then(|| super::postgres::policies::view_options(p));
     let mut security = options.transpose()?.unwrap_or_default();
     expect(p, "AS")?;
-    let dialect = crate::dialect_marks::named_ahead(p);
+    let mark = crate::marks::named_ahead(p);
     let owner = crate::dump_notes::Note::Owner.ahead(p);
     let mut query = tables::query(p)?;
     security.check = super::postgres::policies::check_option(p).or(security.check);
@@ -453,7 +409,7 @@ pub(super) fn create_view(p: &mut Parser<'_>, replace: bool) -> Parsed<Statement
             with.cte_tables[0].query = inner;
         }
     }
-    definition(Definition::CreateView { name, columns, replace, dialect, owner, security, query })
+    definition(Definition::CreateView { name, columns, replace, mark, owner, security, query })
 }
 
 pub(super) fn names(p: &mut Parser<'_>) -> Parsed<Vec<String>> {
@@ -482,7 +438,7 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
                 UserAction::Rename(self::name(p)?)
             } else if take(p, "RESET") || take(p, "UNSET") {
                 reset_setting(p)?;
-                UserAction::Set(UserOptions { dialect: Some(None), ..UserOptions::default() })
+                UserAction::Set(UserOptions::default())
             } else {
                 take(p, "SET");
                 UserAction::Set(user_options(p)?)
@@ -542,9 +498,8 @@ fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
     if take(p, "SET") {
         return Ok(TenantAction::Set(tenants::options(p)?));
     }
-    if (take(p, "UNSET") || take(p, "RESET")) && take_dialect_setting(p) {
-        let dialect = Some(None);
-        return Ok(TenantAction::Set(TenantOptions { dialect, ..TenantOptions::default() }));
+    if (take(p, "UNSET") || take(p, "RESET")) && removed_setting::take_name(p) {
+        return Ok(TenantAction::Set(TenantOptions::default()));
     }
     let found = p.peek_token();
     Err(p

@@ -1,5 +1,5 @@
-//! PostgreSQL's lexical rules that the dialect `cnosdb` lacks: an identifier has at most 63 bytes,
-//! and no letter follows a number.
+//! PostgreSQL's lexical rules that the tokenizer lacks: an identifier has at most 63 bytes, and no
+//! letter follows a number.
 
 use datafusion::sql::sqlparser::parser::ParserError;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Word};

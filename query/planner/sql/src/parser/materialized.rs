@@ -66,7 +66,7 @@ fn create(p: &mut Parser<'_>, or_replace: bool) -> Parsed<MaterializedView> {
         (None, Some(noted)) => options(&mut Parser::new(&DIALECT).try_with_sql(&noted)?, "WITH")?,
         (written, _) => written.unwrap_or_default(),
     };
-    let dialect = crate::dialect_marks::named_ahead(p);
+    let mark = crate::marks::named_ahead(p);
     let owner = Note::Owner.ahead(p);
     let query = tables::query(p)?;
     let clause = data_clause(p);
@@ -79,7 +79,7 @@ fn create(p: &mut Parser<'_>, or_replace: bool) -> Parsed<MaterializedView> {
         or_replace,
         with_data,
         options,
-        dialect,
+        mark,
         owner,
         query,
     })

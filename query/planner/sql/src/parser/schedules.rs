@@ -100,10 +100,10 @@ pub(super) fn create_alert(p: &mut Parser<'_>) -> Parsed<Statement> {
         }
     }
     expect(p, "AS")?;
-    let dialect = crate::dialect_marks::named_ahead(p);
+    let mark = crate::marks::named_ahead(p);
     let query = match take(p, "PROMQL") {
         true => AlertQuery::Promql(p.parse_literal_string()?),
-        false => AlertQuery::Sql { dialect, query: p.parse_query()? },
+        false => AlertQuery::Sql { mark, query: p.parse_query()? },
     };
     definition(Definition::CreateAlert(Box::new(NewAlert {
         name,

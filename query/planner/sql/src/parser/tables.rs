@@ -64,7 +64,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
 /// Reads what follows the columns of CREATE TABLE.
 pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<CreateTable> {
     let is_auto = word(p, 0) == "USING" && word(p, 1) == "AUTO";
-    let (kind, mut hypertable, mut retention) = (using(p)?, None, None);
+    let (mut kind, mut hypertable, mut retention) = (using(p)?, None, None);
     let mut has_stray_options = false;
     if hypertables::follow_next_word(p) && take(p, "WITH") {
         let begins_with_retention =
@@ -74,6 +74,7 @@ pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<Create
             retention = Some(options);
         } else {
             has_stray_options = is_hypertable.is_none();
+            kind = kind.or((is_hypertable == Some(false)).then_some(TableKind::Ordinary));
             hypertable = (is_hypertable == Some(true)).then_some(options);
         }
     }

@@ -3,14 +3,12 @@
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{ObjectLimits, Rate, RateGroup, Rates};
-use model::Dialect;
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use serde_json::Value;
 use values::error::{Error, Result};
 
-use crate::parser::definition::{dialect_value, take_dialect_setting};
-use crate::parser::{Parsed, name, skip, word};
+use crate::parser::{Parsed, name, removed_setting, skip, word};
 use crate::statement::definition::TenantOptions;
 
 /// The parts of a rate, in the order of [`part`].
@@ -41,10 +39,11 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
     let (mut options, has_brackets) = (TenantOptions::default(), p.consume_token(&Token::LParen));
     let mut single_limits = Vec::new();
     loop {
-        let option = if take_dialect_setting(p) { Dialect::SETTING.to_owned() } else { name(p)? };
+        let is_removed = removed_setting::take_name(p);
+        let option = if is_removed { String::new() } else { name(p)? };
         skip(p, &Token::Eq);
         match option.as_str() {
-            Dialect::SETTING => options.dialect = Some(dialect_value(p)?),
+            _ if is_removed => options.removed_setting = removed_setting::value(p)?,
             "mode" => match p.parse_literal_string()?.to_ascii_lowercase().as_str() {
                 "postgresql" => options.is_postgres_mode = true,
                 other => {

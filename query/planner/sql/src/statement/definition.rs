@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use datafusion::sql::sqlparser::ast;
 use model::time::Span;
 
+use crate::marks::Mark;
 use crate::statement::ordinary::{CreateTable, Ddl, TableAction};
 
 /// A statement that changes the catalog.
@@ -83,8 +84,8 @@ pub enum Definition {
         name: Vec<String>,
         columns: Vec<String>,
         replace: bool,
-        /// What a comment before the query names.
-        dialect: Option<model::Dialect>,
+        /// The mark before the query.
+        mark: Option<Mark>,
         /// The user that a note of a dump names.
         owner: Option<String>,
         security: meta::ViewSecurity,
@@ -320,8 +321,8 @@ pub struct TenantOptions {
     pub rates: Option<meta::Rates>,
     /// `mode = 'postgresql'`.
     pub is_postgres_mode: bool,
-    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
-    pub dialect: Option<Option<model::Dialect>>,
+    /// A value for `cnosdb.dialect`, which is checked but not stored.
+    pub removed_setting: Option<String>,
 }
 
 /// An API token to be created.
@@ -356,8 +357,8 @@ pub struct UserOptions {
     /// A public key in PEM; an empty text takes it away.
     pub rsa_public_key: Option<String>,
     pub login: Option<meta::LoginMethod>,
-    /// The default of `cnosdb.dialect`; `Some(None)` removes it.
-    pub dialect: Option<Option<model::Dialect>>,
+    /// A value for `cnosdb.dialect`, which is checked but not stored.
+    pub removed_setting: Option<String>,
 }
 
 impl std::fmt::Debug for UserOptions {
@@ -372,7 +373,7 @@ impl std::fmt::Debug for UserOptions {
             .field("must_change_password", &self.must_change_password)
             .field("rsa_public_key", &self.rsa_public_key)
             .field("login", &self.login)
-            .field("dialect", &self.dialect)
+            .field("removed_setting", &self.removed_setting)
             .finish()
     }
 }
@@ -388,8 +389,8 @@ pub enum MaterializedView {
         /// False after `WITH NO DATA`.
         with_data: bool,
         options: ViewOptions,
-        /// What a comment before the query names.
-        dialect: Option<model::Dialect>,
+        /// The mark before the query.
+        mark: Option<Mark>,
         /// The user that a note of a dump names.
         owner: Option<String>,
         query: Box<ast::Query>,
@@ -533,8 +534,8 @@ pub struct NewAlert {
 pub enum AlertQuery {
     Promql(String),
     Sql {
-        /// What a comment before the query names.
-        dialect: Option<model::Dialect>,
+        /// The mark before the query.
+        mark: Option<Mark>,
         query: Box<ast::Query>,
     },
 }

@@ -10,7 +10,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::sql::sqlparser::ast::Expr;
 use feeds::published_parts::{check_key, tested_columns};
 use meta::{Operation, Publication, PublishedPart};
-use model::{Dialect, TableSchema};
+use model::TableSchema;
 use session::Session;
 use sql::written::{read_expression, with_column_names};
 use values::error::{Error, Result};
@@ -30,7 +30,7 @@ pub(super) struct SentRows {
     pub(super) runs: Vec<(usize, Rows)>,
 }
 
-/// Tests rows as a publication does: in UTC, and in the dialect `postgresql`.
+/// Tests rows as a publication does: in UTC.
 pub(super) async fn passing(
     session: &Arc<Session>,
     table: &str,
@@ -40,7 +40,6 @@ pub(super) async fn passing(
     // A user may have overloaded one of its functions since.
     tested_columns(session, filter)?;
     session.set("timezone", Some("UTC"))?;
-    let _dialect = session.impose(Dialect::Postgresql);
     row_filter::passing(session, table, rows, filter).await
 }
 

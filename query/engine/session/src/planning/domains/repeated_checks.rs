@@ -4,7 +4,7 @@
 //! A plan does not show `d::int`, which loses the domain. So a second plan that keeps all casts
 //! decides, and the checks of the two are paired by their order.
 
-use analyzer::{Dialect, Parameters};
+use analyzer::Parameters;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
@@ -25,7 +25,6 @@ impl Session {
         plan: LogicalPlan,
         state: &SessionState,
         query: &Statement,
-        dialect: Dialect,
         parameters: Parameters<'_>,
     ) -> Result<LogicalPlan> {
         let (mut check_count, mut may_repeat) = (0, false);
@@ -47,7 +46,7 @@ impl Session {
         let relations = Relations::new(self, state.catalog_list().as_ref());
         let types = Parameters::TypesWithCasts(&types);
         // A query that needs the values of its parameters keeps all checks.
-        let Ok(with_casts) = relations.analyze(state, query, dialect, types).await else {
+        let Ok(with_casts) = relations.analyze(state, query, types).await else {
             return Ok(plan);
         };
         let mut are_repeated = Vec::new();

@@ -128,8 +128,7 @@ impl PlanLookup {
         let mut parameters = self.declare_inputs(literals)?;
         let open = (1..=self.params.len()).filter(|number| parameters[number - 1].value.is_none());
         let open: BTreeSet<usize> = open.collect();
-        let analyzed =
-            session.analyze(state, query, session.dialect(), Parameters::Inputs(&parameters));
+        let analyzed = session.analyze(state, query, Parameters::Inputs(&parameters));
         let Ok(mut analyzed) = analyzed.await else { return Some(Round::NeedsValues(open)) };
         let types = std::mem::take(&mut analyzed.parameters);
         // A parameter that was read but is not in the plan was replaced by a stand-in.

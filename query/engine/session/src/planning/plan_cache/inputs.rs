@@ -114,8 +114,7 @@ impl PlanLookup {
         let relations = Relations::new(session, state.catalog_list().as_ref());
         // Both must read `now` as the same time.
         let now_ns = zone.now_ns().unwrap_or_else(|| self.now_ns(session));
-        let mut check =
-            SlotCheck::new((state, &relations), session.dialect(), zone.with_now(Some(now_ns)));
+        let mut check = SlotCheck::new((state, &relations), zone.with_now(Some(now_ns)));
         strings.all(|(slot, text, value)| check.admits(slot, text, value))
     }
 }

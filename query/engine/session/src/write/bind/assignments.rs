@@ -8,7 +8,7 @@ use model::ordinary::ColumnDefault;
 use model::{Column, ColumnKind, ValueType};
 use sql::assignments::{is_default, pairs};
 use sql::ast::{bare, cast_to, makes_rows, parts, quoted};
-use sql::dialect_marks::read_marked;
+use sql::marks::read_marked;
 use sql::normalize::{Constant, constant};
 use sql::parser::fold;
 use sql::visit::visit_expressions;
@@ -127,10 +127,10 @@ fn advances_sequence(default: &BoundDefault) -> bool {
     }
 }
 
-/// Returns the name of a column that is assigned to. A lenient table ignores what qualifies it.
+/// Returns the name of a column that is assigned to. A series table ignores what qualifies it.
 pub(super) fn column_name(table: &Table<'_>, written: &ast::ObjectName) -> Result<String> {
     let mut parts = parts(written)?;
-    Ok(if table.is_lenient() { parts.pop().unwrap_or_default() } else { parts.join(".") })
+    Ok(if table.schema.is_series() { parts.pop().unwrap_or_default() } else { parts.join(".") })
 }
 
 /// Returns the expression that computes what a column is assigned. One that takes casts gets

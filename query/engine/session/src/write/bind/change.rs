@@ -143,15 +143,9 @@ impl Binder<'_> {
         carried_tables.iter().for_each(|other| add_names(other, &mut carried));
         let mut query = change.reading(&computed, &carried);
         if is_ordinary {
-            match computed
+            computed
                 .iter()
-                .try_for_each(|value| self.session.refuse_aggregates(*value, "UPDATE"))
-            {
-                Err(error)
-                    if error.sqlstate == model::sqlstate::WINDOWING_ERROR
-                        && table.definition.is_lenient() => {}
-                checked => checked?,
-            }
+                .try_for_each(|value| self.session.refuse_aggregates(*value, "UPDATE"))?;
             query = with_casts(query, &self.cast_types());
         }
         let bound = BoundChange {

@@ -9,13 +9,12 @@ use catalog::pg_catalog::objects::storage_id;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use expressions::registry::{self, Role, SEQUENCE_READERS};
+use model::TableId;
 use model::extension_type::ExtensionType::{Bit, VarBit};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
-use model::{Dialect, TableId};
 use sql::assignments::is_default;
 use sql::ast::{element_type, literal_text, parts};
-use sql::dialect_marks::{is_unmarked_literal, marked, unmarked};
 use sql::visit::{SyntaxNode, visit_expressions};
 use sql::written::read_expression;
 use values::column_types::arrow_type;
@@ -41,18 +40,12 @@ impl Binder<'_> {
         if let Some(text) = literal_text(expression) {
             return Ok(Some(BoundValue::Text(text.to_owned())));
         }
-        let takes_digits = !column.is_lenient || {
-            let form = arrow_type(&column.column_type);
-            form.is_numeric() || values::numeric::arrays::is_free(&form)
-        };
         Ok(match expression {
             Expr::Nested(inner) => self.bind_constant(inner, column)?,
             Expr::Value(value) => match &value.value {
                 ast::Value::Null => Some(BoundValue::Null),
                 ast::Value::Boolean(value) => Some(BoundValue::Boolean(*value)),
-                ast::Value::Number(digits, _) if takes_digits => {
-                    Some(BoundValue::Number(digits.clone()))
-                }
+                ast::Value::Number(digits, _) => Some(BoundValue::Number(digits.clone())),
                 ast::Value::Placeholder(name) => {
                     let number =
                         placeholder(name).filter(|number| *number <= self.parameter_types.len());
@@ -62,9 +55,7 @@ impl Binder<'_> {
                 }
                 _ => None,
             },
-            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } if takes_digits => match expr
-                .as_ref()
-            {
+            Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => match expr.as_ref() {
                 Expr::Value(ast::ValueWithSpan {
                     value: ast::Value::Number(digits, _), ..
                 }) => Some(BoundValue::Number(format!("-{digits}"))),
@@ -91,15 +82,9 @@ impl Binder<'_> {
         let expression = read_expression(text)?;
         Ok(match self.bind_constant(&expression, column)? {
             None | Some(BoundValue::Default | BoundValue::Parameter(_)) => {
-                // Such a default has no mark, so the tenant decides its dialect.
-                let text = match self.session.is_postgres_mode() && is_unmarked_literal(&expression)
-                {
-                    true => marked(unmarked(text).1, Dialect::Postgresql),
-                    false => text.clone(),
-                };
                 BoundDefault::Expression {
                     text: text.clone(),
-                    subplan: Arc::new(DefaultQuery { session: self.link(), text }),
+                    subplan: Arc::new(DefaultQuery { session: self.link(), text: text.clone() }),
                     sequences: self.find_sequence_use(&[&expression]),
                 }
             }

@@ -196,9 +196,7 @@ impl<'a> Describer<'a> {
                     | ast::SelectItem::ExprWithAlias { expr, .. } => Some(expr),
                     _ => None,
                 });
-                if !self.table.definition.is_lenient() {
-                    self.note(insert.targets.iter().copied().zip(items));
-                }
+                self.note(insert.targets.iter().copied().zip(items));
                 self.description.readings.extend(
                     (!mentioned(source.as_ref()).is_empty()).then(|| of_query(source.clone())),
                 );
@@ -250,7 +248,6 @@ impl<'a> Describer<'a> {
                 Some(at) => {
                     let column = &self.table.definition.columns[column];
                     self.alone.push(match &column.column_type {
-                        ColumnType::Varchar(_) if column.is_lenient => (at, &ColumnType::Text),
                         ColumnType::Native(DataType::Timestamp(_, None)) => {
                             (at, &ColumnType::Timestamp)
                         }
@@ -292,22 +289,13 @@ impl<'a> Describer<'a> {
     }
 
     fn finish(self) -> Description {
-        let is_lenient = self.table.definition.is_lenient();
         let Self { mut description, alone, .. } = self;
         let planned: BTreeSet<usize> =
             description.readings.iter().chain(&description.returned).flat_map(mentioned).collect();
         for (at, column_type) in alone {
             let known = &mut description.parameters[at];
             let is_numeric = known.as_ref() == Some(&NUMERIC);
-            let (wanted, cast) = match column_type {
-                ColumnType::Time if is_lenient => (DataType::Utf8, None),
-                ColumnType::Native(form) if is_lenient && form.is_integer() && !is_numeric => {
-                    (DataType::Utf8, None)
-                }
-                own => parameter_type(own),
-            };
-            let is_cut = matches!(column_type, ColumnType::Native(form) if form.is_integer() && *form != DataType::UInt64);
-            let takes_double = is_cut || wanted.is_temporal() || wanted == DataType::Boolean;
+            let (wanted, cast) = parameter_type(column_type);
             if known.is_some() && !is_numeric {
                 continue;
             }
@@ -315,7 +303,6 @@ impl<'a> Describer<'a> {
             *known = Some(match (is_numeric || cast == Some(pg::NUMERIC), planned.contains(&at)) {
                 (false, _) => wanted,
                 (true, true) => NUMERIC,
-                (true, false) if is_lenient && takes_double => DataType::Float64,
                 (true, false) if wanted.is_integer() => wanted,
                 // Its text has every digit.
                 (true, false) => DataType::Utf8,

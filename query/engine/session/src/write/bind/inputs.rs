@@ -5,7 +5,6 @@
 
 use std::ops::ControlFlow;
 
-use analyzer::Dialect;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, Expr, VisitorMut};
@@ -39,7 +38,7 @@ impl Parameterized {
         let mut tree = is_small(expression).then(|| expression.clone())?;
         let mut extraction = Extraction { scope, inputs: Vec::new(), input_types: Vec::new() };
         visit_mut(&mut tree, &mut extraction).continue_value()?;
-        extraction.take(&mut tree, |constant| string(constant).or_else(|| number(constant, scope)));
+        extraction.take(&mut tree, |constant| string(constant).or_else(|| integer(constant)));
         Some(Self { tree, inputs: extraction.inputs, input_types: extraction.input_types })
     }
 
@@ -53,7 +52,7 @@ impl Parameterized {
             }
             tree if self.inputs.is_empty() && self.is_arithmetic() => {
                 let state = scope.session.database().template();
-                analyzer::literal_value(tree, (state, scope), scope.dialect).map(Input::Constant)
+                analyzer::literal_value(tree, (state, scope)).map(Input::Constant)
             }
             _ => None,
         }
@@ -129,11 +128,8 @@ impl Extraction<'_> {
 
     fn take_operand(&mut self, operand: &mut Expr, op: &BinaryOperator, other: &Expr) {
         use BinaryOperator::{Minus, Multiply, Plus, StringConcat};
-        let scope = self.scope;
         match (op, self.type_of(other)) {
-            (Plus | Minus | Multiply, Some(DataType::Float64)) => {
-                self.take(operand, |constant| number(constant, scope))
-            }
+            (Plus | Minus | Multiply, Some(DataType::Float64)) => self.take(operand, integer),
             (Plus | Minus, Some(other)) if other.is_signed_integer() => self.take(operand, integer),
             (Multiply, _) if matches!(other, Expr::Interval(_)) => self.take(operand, integer),
             (StringConcat, _) if matches!(constant(other), Some(Constant::Text(_))) => {
@@ -204,19 +200,9 @@ fn integer(constant: &Constant) -> Option<ScalarValue> {
     let Constant::Number(digits) = constant else { return None };
     let number: i64 = digits.parse().ok()?;
     match i32::try_from(number) {
-        // The dialects give it different types.
+        // Its digits without the sign are a bigint.
         Ok(i32::MIN) => None,
         Ok(small) => Some(small.into()),
         Err(_) => Some(number.into()),
-    }
-}
-
-/// Reads an integer, or a fraction in the dialect that computes it as a double.
-fn number(constant: &Constant, scope: &Scope<'_>) -> Option<ScalarValue> {
-    match constant {
-        Constant::Number(digits) if digits.contains('.') && scope.dialect == Dialect::Cnosdb => {
-            digits.parse::<f64>().ok().filter(|number| number.is_normal()).map(ScalarValue::from)
-        }
-        other => integer(other),
     }
 }

@@ -232,7 +232,7 @@ impl Binder<'_> {
     ///
     /// PostgreSQL computes a single row in the order of the table, and each of several rows in the
     /// order of its list, before the other defaults. Outside of its mode, `VALUES (lastval())` keeps
-    /// reading the number from before the statement, on which released programs may rely.
+    /// reading the number from before the statement, on which programs may rely.
     fn choose_row_order(
         &self,
         insert: &Insert<'_>,

@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use analyzer::{Catalog, Dialect, Parameters, Relation, TimeSteps, cast_parameters};
+use analyzer::{Catalog, Parameters, Relation, TimeSteps, cast_parameters};
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -49,8 +49,6 @@ pub(super) struct Scope<'a> {
     pub(super) relations: Vec<NamedSchema>,
     pub(super) parameter_types: &'a [DataType],
     pub(super) zone: Zone,
-    pub(super) dialect: Dialect,
-    session_dialect: Dialect,
     is_postgres_mode: bool,
     /// The extensions of the tenant, which decide what some functions mean.
     extensions: Vec<String>,
@@ -137,7 +135,6 @@ impl Binder<'_> {
             .iter()
             .map(|(name, schema)| (name.clone(), catalog::in_zone(schema, &zone)))
             .collect();
-        let session_dialect = session.settings.lock().dialect().unwrap_or_default();
         let extensions = session
             .catalog()
             .tenant_by_id(session.identity().tenant)
@@ -147,8 +144,6 @@ impl Binder<'_> {
             relations,
             parameter_types: &self.parameter_types,
             zone,
-            dialect: session.dialect(),
-            session_dialect,
             is_postgres_mode: session.is_postgres_mode(),
             extensions: extensions.unwrap_or_default(),
         };
@@ -200,8 +195,6 @@ impl Scope<'_> {
             date_order: self.zone.date_order().name(),
             interval_style: self.zone.interval_style(),
             bytea_output: self.zone.bytea_output(),
-            dialect: self.dialect.name(),
-            session_dialect: self.session_dialect.name(),
             extensions: self.extensions.clone(),
         })
     }
@@ -220,7 +213,7 @@ impl Scope<'_> {
             return None;
         };
         let parameters = Parameters::Types(input_types);
-        let analyzed = analyzer::analyze(&query, (state, self), self.dialect, parameters).ok()?;
+        let analyzed = analyzer::analyze(&query, (state, self), parameters).ok()?;
         let [column] = &analyzed.columns.fields()[..] else { return None };
         // Only a query gives an OID its name, which a column of strings gets.
         let needs_name = reads_otherwise(pg_type::type_oid(column))
@@ -261,17 +254,13 @@ impl Catalog for Scope<'_> {
         self.is_postgres_mode
     }
 
-    /// Released writes call them in PostgreSQL mode too.
+    /// Writes may call them in PostgreSQL mode too.
     fn has_released_signatures(&self) -> bool {
         true
     }
 
     fn has_extension(&self, name: &str) -> bool {
         self.extensions.iter().any(|extension| extension == name)
-    }
-
-    fn session_dialect(&self) -> Dialect {
-        self.session_dialect
     }
 
     fn time_steps(&self, steps: TimeSteps) -> Arc<dyn TableProvider> {

@@ -47,7 +47,7 @@ impl Binder<'_> {
         others.iter().for_each(|other| add_names(other, &mut names));
         let is_padded = |at: &usize| {
             let ty = SqlType::of_field(table.columns.field(*at));
-            matches!(ty.detail, Detail::Width(_)) && self.session.zone().is_strict()
+            matches!(ty.detail, Detail::Width(_))
         };
         if !table.schema.is_series()
             && let Some(PlainColumns { positions, schema }) =
@@ -85,13 +85,7 @@ impl Binder<'_> {
             return Err(Error::internal("a query was expected"));
         };
         let types: Vec<_> = self.parameter_types.iter().cloned().map(Some).collect();
-        Box::pin(self.session.analyze(
-            state,
-            &query,
-            self.session.dialect(),
-            Parameters::Types(&types),
-        ))
-        .await
+        Box::pin(self.session.analyze(state, &query, Parameters::Types(&types))).await
     }
 
     /// Returns `None` if only a query can compute the items, or tell what is wrong with them.
@@ -174,11 +168,7 @@ impl PlainColumns {
                 {
                     return None;
                 }
-                let mut field = table.columns.field(at).clone();
-                // Released versions tell no length of a `char(n)` here.
-                if pg_type::modifier(&field).is_some() {
-                    field.set_metadata(pg_type::pg_metadata(pg_type::BPCHAR));
-                }
+                let field = table.columns.field(at);
                 fields.push(field.clone().with_name(name.as_ref().unwrap_or(field.name())));
                 positions.push(at);
             }

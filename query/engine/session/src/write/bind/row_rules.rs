@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{CheckOption, Privileges};
+use model::UserId;
 use model::sqlstate::INSUFFICIENT_PRIVILEGE;
-use model::{Dialect, UserId};
 use runtime::access::Identity;
 use runtime::access::row_security::policies_apply;
 use sql::access_marks::{AccessMark, RestrictedWrite};
 use sql::ast::quoted;
-use sql::dialect_marks::with_dialect;
 use sql::simple_view;
 use values::error::Result;
 use writer::Table;
@@ -155,9 +154,7 @@ impl<'a> RuleBinder<'a> {
     ) -> Result<Projection> {
         AccessMark::ReadBy(reader).put_all(&mut condition)?;
         let truth = sql::ast::cast_to(Expr::Nested(Box::new(condition)), ast::DataType::Boolean);
-        let dialect =
-            (self.binder.session.dialect() != Dialect::Postgresql).then_some(Dialect::Postgresql);
         let rows = (quoted(alias), Arc::clone(&self.table.columns));
-        Ok(self.binder.bind_projection(&[rows], &[&with_dialect(truth, dialect)]))
+        Ok(self.binder.bind_projection(&[rows], &[&truth]))
     }
 }

@@ -92,7 +92,7 @@ impl Binder<'_> {
     /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
     ///
     /// Outside of PostgreSQL mode, values that read or advance the sequence of a default come before
-    /// all defaults, on which released programs may rely.
+    /// all defaults, on which programs may rely.
     pub(super) fn shows_order(
         &self,
         table: &Table<'_>,
@@ -118,12 +118,11 @@ impl Binder<'_> {
         targets: InsertTargets,
         defaults: &[BoundDefault],
     ) -> InsertSource {
-        let columns: Vec<_> =
-            targets.columns.iter().map(|at| &table.definition.columns[*at]).collect();
-        let mut subplan = self.bind_inserted_query(query, &columns);
+        let mut subplan = self.source_query(of_query(Box::new(query.clone())));
         let list = query.body.as_select().map(|select| &select.projection);
         let list = list.filter(|list| list.iter().all(|item| item_value(item).is_some()));
-        let given = &targets.columns[..list.map_or(usize::MAX, Vec::len).min(columns.len())];
+        let given =
+            &targets.columns[..list.map_or(usize::MAX, Vec::len).min(targets.columns.len())];
         let omitted = defaults.iter().enumerate().filter(|(at, _)| !given.contains(at));
         let (values, omitted) =
             (self.find_sequence_use(&[query]), use_of(omitted.map(|(_, default)| default)));

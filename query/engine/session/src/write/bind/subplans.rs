@@ -16,8 +16,8 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::sqlstate::CARDINALITY_VIOLATION;
 use sql::ast::{of_query, quoted};
-use sql::dialect_marks::read_marked;
 use sql::fragment::Fragment;
+use sql::marks::read_stored;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::bound::Subplan;
@@ -184,7 +184,7 @@ impl Subplan for DefaultQuery {
             let count = Fragment::integer(inputs[0].num_rows() as u64);
             let mut query = count.clause("SELECT 1 FROM generate_series(1, {0})").query()?;
             if let ast::SetExpr::Select(select) = query.body.as_mut() {
-                select.projection = vec![SelectItem::UnnamedExpr(read_marked(&self.text)?)];
+                select.projection = vec![SelectItem::UnnamedExpr(read_stored(&self.text)?)];
             }
             self.session.query(&of_query(query), &[]).await
         })

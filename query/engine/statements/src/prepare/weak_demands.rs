@@ -2,12 +2,11 @@
 //!
 //! In `f < $1 AND coalesce($1, 0) > 0`, the analyzer infers the double of `f`, and the call demands
 //! the integer of `0`. In PostgreSQL mode the analyzer decides, unless it finds no type. Other tenants
-//! keep their released descriptions, but such a parameter also takes a fraction.
+//! describe the demanded type, but such a parameter also takes a fraction.
 
 use analyzer::{Demand, declared_or_demanded};
 use datafusion::arrow::datatypes::DataType;
 use session::Session;
-use session::planning::parameters::RowUse;
 use session::state::prepared::Prepared;
 use sql::statement::Statement;
 use values::error::Result;
@@ -25,8 +24,7 @@ pub(super) async fn prepare(
     declared: &[Option<DataType>],
     demands: &[Option<Demand>],
 ) -> Result<Prepared> {
-    let follows_postgresql =
-        session.is_postgres_mode() && session.dialect() == model::Dialect::Postgresql;
+    let follows_postgresql = session.is_postgres_mode();
     let is_open = |index: &usize| {
         let Some(demand) = demands[*index] else { return false };
         let may_lose_fraction =
@@ -45,7 +43,7 @@ pub(super) async fn prepare(
     // The first query that gives a parameter a type counts.
     for query in queries_of(session, &statement, &demanded).into_iter().rev() {
         let Statement::Query(query) = query else { continue };
-        let inferred = describe_query(session, query.into_inner(), known.clone(), RowUse::Sent);
+        let inferred = describe_query(session, query.into_inner(), known.clone());
         let Ok(inferred) = Box::pin(inferred).await else { continue };
         // A parameter without a type is described as a string.
         let overrules = |index: &&usize| match &inferred.parameters[**index] {
@@ -66,16 +64,18 @@ pub(super) async fn prepare(
             }
         }
     }
-    let released = prepare_as_demanded(session, statement.clone(), declared, demands).await;
+    let as_demanded = prepare_as_demanded(session, statement.clone(), declared, demands).await;
     if corrected == declared {
-        return released;
+        return as_demanded;
     }
-    match (prepare_as_demanded(session, statement, &corrected, demands).await, released) {
+    match (prepare_as_demanded(session, statement, &corrected, demands).await, as_demanded) {
         (Ok(corrected), _) if follows_postgresql => Ok(corrected),
-        (Ok(corrected), Ok(released)) if column_types(&corrected) == column_types(&released) => {
-            Ok(Prepared { oids: released.parameter_oids().map(Some).collect(), ..corrected })
+        (Ok(corrected), Ok(as_demanded))
+            if column_types(&corrected) == column_types(&as_demanded) =>
+        {
+            Ok(Prepared { oids: as_demanded.parameter_oids().map(Some).collect(), ..corrected })
         }
-        (_, released) => released,
+        (_, as_demanded) => as_demanded,
     }
 }
 
