@@ -16,12 +16,12 @@ def check(site):
     views_keep_their_meanings(site)
     keeps_privileges_of_tenants(site)
     grant_on_a_database_covers_later_tables(site.server.url)
-    for dialect in "cnosdb", "postgresql":
-        with site.server.connect() as db:
-            db.execute(f"SET cnosdb.dialect = {dialect}; SET search_path = terms")
-            computes_and_refuses_rows(db)
     with site.server.connect() as db:
         db.execute("SET timezone = 'UTC'; SET search_path = terms")
+        computes_and_refuses_rows(db)
+        site.wait(lambda: text_rows(db, "SELECT name, detail FROM cluster_schema.problems WHERE kind = 'view'"), [])
+        site.wait(lambda: text_rows(db, "SELECT DISTINCT definition ->> 'format' FROM cnosdb_dashboards"), [["2"]])
+        computes_and_refuses_rows(db)
         dashboard_gives_its_rows(db)
         job_and_source_give_their_values(site, db)
         alert_and_view_follow_their_table(site, db)

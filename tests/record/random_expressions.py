@@ -4,8 +4,6 @@ Each expression stands in SELECT, WHERE, GROUP BY, VALUES, UNION and a view. Nam
 SQLSTATE 0A000 is counted, and is no difference. What PostgreSQL refuses may succeed only if the released binary takes
 the expression, or the operator, function or cast that PostgreSQL names. Where both refuse with different SQLSTATEs,
 that is printed and counted, but does not fail the run: an expression can have several faults.
-
-With --as-released the judge is a released binary: what it answers keeps its answer, or now has PostgreSQL's values.
 """
 
 import argparse
@@ -13,7 +11,6 @@ import collections
 import contextlib
 import ctypes
 import dataclasses
-import itertools
 import random
 import re
 import sys
@@ -77,18 +74,6 @@ FORMS = {
     "int4[]": "ARRAY[<int4>, <int4>]; (<T> || <T>); (<T> || <int4>); array_append(<T>, <int4>); array_remove(<T>, <int4>); (<T>)[1:2]",
     "text[]": "ARRAY[<text>, <text>]; (<T> || <T>); string_to_array(<text>, ','); CAST(<int4[]> AS text[])",
 }
-# The type that 0.2.0 sends depends on the query around an expression.
-RELEASED_QUERIES = [
-    "SELECT id, {} FROM o",
-    "SELECT b.*, {} FROM o JOIN b USING (id)",
-    "SELECT * FROM (SELECT id, {} AS c FROM o) AS t",
-    "WITH t AS (SELECT id, {} AS c FROM o) SELECT DISTINCT id, coalesce(c, c) FROM t",
-    "SELECT id, {} AS c, count(*) FROM o GROUP BY 1, 2",
-    "SELECT id, max({}) FROM o GROUP BY id",
-    "SELECT id, lag({}) OVER (ORDER BY id) FROM o",
-    "SELECT (SELECT {} FROM o WHERE id = 1)",
-    "SELECT id, {0} FROM o UNION ALL SELECT id, {0} FROM o",
-]
 
 
 # PostgreSQL's refusals of types, and an expression that has only that fault.
@@ -311,18 +296,6 @@ class Comparison:
             valid = [equal for at in range(0, len(valid), PACK_SIZE) for equal in self.compare(position, valid[at : at + PACK_SIZE])]
         self.counts["equal"] = len(valid)
 
-    def run_as_released(self, expressions):
-        for expression, query in zip(expressions, itertools.cycle(RELEASED_QUERIES)):
-            steps = [query.format(expression)]
-            if (want := ask(self.released, steps)).sqlstate:
-                self.counts["refused by the release"] += 1
-            elif not (cause := report.cause(want, got := ask(self.ours, steps))):
-                self.counts["equal"] += 1
-            elif not got.sqlstate and want.rows != got.rows == ask(self.postgres, steps).rows:
-                self.counts["corrected"] += 1
-            else:
-                self.differences.add(cause, steps[0], report.show(want), report.show(got))
-
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
@@ -332,22 +305,16 @@ def main():
     parser.add_argument("--depth", type=int, default=2, help="the most operators and calls within each other")
     parser.add_argument("--only", default="", metavar="REGEX", help="compare only the expressions that match")
     parser.add_argument("--without", action="append", default=[], choices=LEAVES, metavar="TYPE", help="write no operands of this type")
-    parser.add_argument("--no-dialect", action="store_true", help="do not set cnosdb.dialect")
     parser.add_argument("--released", metavar="BINARY", help="allow what PostgreSQL refuses if this binary accepts it too")
-    parser.add_argument("--as-released", action="store_true", help="compare the default dialect with the binary of --released")
     parser.add_argument("--examples", type=int, default=3, metavar="N", help="examples to print of each group")
     parser.add_argument("--groups", type=int, metavar="N", help="print only the N largest groups")
     options = parser.parse_args()
-    if options.as_released and not options.released:
-        parser.error("--as-released needs --released")
     generator = Generator(options.seed, options.without)
     expressions = generator.expressions(options.count, options.depth)
-    settings = [] if options.no_dialect or options.as_released else ["SET cnosdb.dialect = 'postgresql'"]
     released = Server(options.released) if options.released else contextlib.nullcontext()
-    with Server(options.binary, settings) as ours, Server() as postgres, released as earlier:
+    with Server(options.binary) as ours, Server() as postgres, released as earlier:
         comparison = Comparison(ours, postgres, earlier, generator.parts, generator.eager)
-        run = comparison.run_as_released if options.as_released else comparison.run
-        run([expression for expression in expressions if re.search(options.only, expression)])
+        comparison.run([expression for expression in expressions if re.search(options.only, expression)])
     comparison.other_errors.print(1, options.groups)
     comparison.differences.print(options.examples, options.groups)
     print(*(f"{count} {name}," for name, count in sorted(comparison.counts.items())), len(comparison.differences), "different")

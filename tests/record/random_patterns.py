@@ -1,4 +1,4 @@
-"""Compares the matches and groups of random regular expressions with PostgreSQL's, in the dialect `postgresql`."""
+"""Compares the matches and groups of random regular expressions with PostgreSQL's."""
 
 import argparse
 import random
@@ -31,7 +31,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     chance, differences = random.Random(options.seed), report.Report()
-    with Server(options.binary, ["SET cnosdb.dialect = 'postgresql'"]) as ours, Server() as postgres:
+    with Server(options.binary) as ours, Server() as postgres:
         for _ in range(options.count):
             text = "".join(chance.choices("aabbc ", k=chance.randint(0, 8)))
             arguments = f"'{text}', '{pattern(chance, 1)}'"

@@ -8,7 +8,6 @@ from wire import HERE, Server
 @dataclasses.dataclass(frozen=True)
 class Record:
     name: str
-    settings: tuple[str, ...] = ()
     is_postgresql_mode: bool = False
 
     @property
@@ -25,15 +24,10 @@ class Record:
         return HERE / "answers" / f"{self.name}.intended.txt"
 
     def server(self, binary):
-        return Server(binary, self.settings, self.is_postgresql_mode)
+        return Server(binary, self.is_postgresql_mode)
 
 
-RECORDS = {
-    record.name: record
-    for record in [
-        Record("0.2.0"),
-        Record("0.4.0"),
-        Record("0.4.0-dialect", settings=("SET cnosdb.dialect = 'postgresql'",)),
-        Record("0.4.0-mode", is_postgresql_mode=True),
-    ]
-}
+# The records whose statements still get their answers.
+RECORDS = {record.name: record for record in [Record("0.4.0-dialect"), Record("0.4.0-mode", is_postgresql_mode=True)]}
+# Those of the old default rules, whose queries `old_views.py` stores as views.
+OLD_RECORDS = [Record("0.2.0"), Record("0.4.0")]

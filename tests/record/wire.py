@@ -40,6 +40,14 @@ def columns(result):
     return [[text(result.fname(at)), result.ftype(at), result.fmod(at)] for at in range(result.nfields)]
 
 
+def definitions(server):
+    """Yields the statements of tables.sql for a kind of server."""
+    for line in (HERE / "tables.sql").read_text().splitlines():
+        only = re.match(r"([a-z, ]+): ", line)
+        if not line.startswith("--") and (not only or server in only[1].split(", ")):
+            yield line[only.end() :] if only else line
+
+
 class Connection:
     def __init__(self, url):
         self.pg = pq.PGconn.connect(f"{url}?sslmode=disable".encode())
@@ -107,9 +115,9 @@ class Connection:
 class Server(contextlib.ExitStack):
     """CnosDB, or PostgreSQL if there is no binary, with the tables of tables.sql. It is replaced when it is lost."""
 
-    def __init__(self, binary=None, settings=(), is_postgresql_mode=False):
+    def __init__(self, binary=None, is_postgresql_mode=False):
         super().__init__()
-        self.binary, self.settings, self.is_postgresql_mode = binary, settings, is_postgresql_mode
+        self.binary, self.is_postgresql_mode = binary, is_postgresql_mode
 
     def __enter__(self):
         try:
@@ -128,16 +136,11 @@ class Server(contextlib.ExitStack):
             administrator.pg.finish()
         self.connection = self.connect("app" if self.is_postgresql_mode else "cnosdb")
         self.callback(self.connection.pg.finish)
-        own, other = ("cnosdb: ", "postgresql: ") if self.binary else ("postgresql: ", "cnosdb: ")
-        for line in (HERE / "tables.sql").read_text().splitlines():
-            if not line.startswith(("--", other)):
-                self.connection.require(line.removeprefix(own))
+        for statement in definitions("mode" if self.is_postgresql_mode else "cnosdb" if self.binary else "postgresql"):
+            self.connection.require(statement)
 
     def connect(self, database):
-        connection = Connection(self.url.removesuffix("cnosdb") + database)
-        for setting in self.settings:
-            connection.require(setting)
-        return connection
+        return Connection(self.url.removesuffix("cnosdb") + database)
 
     def ask(self, *arguments, **options):
         answer = self.connection.ask(*arguments, **options)

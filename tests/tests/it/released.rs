@@ -112,17 +112,13 @@ fn check_record(record: &str) {
 }
 
 #[test]
-fn recorded_statements_keep_the_answers_of_0_2_0() {
-    check_record("0.2.0");
+fn views_of_0_5_0_keep_their_answers() {
+    let archive = "record/answers/views-0.5.0.tar.xz".to_owned();
+    python("../record/old_views.py", &["check".to_owned(), text(&binary("cnosdb")), archive]);
 }
 
 #[test]
 fn recorded_statements_keep_the_answers_of_0_4_0() {
-    check_record("0.4.0");
-}
-
-#[test]
-fn recorded_statements_keep_the_answers_of_0_4_0_in_the_dialect_postgresql() {
     check_record("0.4.0-dialect");
 }
 

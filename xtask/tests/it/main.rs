@@ -49,7 +49,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("values", &["model", "heap"]),
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values"]),
-    ("typing", &["model", "values"]),
+    ("typing", &["values"]),
+    ("upgrade", &["values", "sql"]),
     ("deparser", &["values", "expressions", "sql", "typing"]),
     ("series_functions", &["model", "values", "expressions"]),
     ("window_functions", &["model", "values", "expressions"]),
@@ -77,6 +78,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "expressions",
             "sql",
             "typing",
+            "upgrade",
         ],
     ),
     (
@@ -251,6 +253,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "statements",
         &[
+            "upgrade",
             "analyzer",
             "toolkit",
             "geography",
@@ -488,7 +491,7 @@ fn only_the_analyzer_plans_queries_and_its_patterns_name_every_field() {
 #[test]
 fn the_writer_does_not_depend_on_sqlparser() {
     // DataFusion exports the parser, so the manifest cannot tell. These two functions read only strings.
-    let allowed = ["use sql::dialect_marks::unmarked;", "use sql::normalize::is_moving;"];
+    let allowed = ["use sql::marks::unmarked;", "use sql::normalize::is_moving;"];
     let files: Vec<_> = sources()
         .into_iter()
         .filter(|(path, _)| path.starts_with("query/executor/writer"))

@@ -43,7 +43,7 @@ pub struct StoredText {
     pub part: Part,
     /// How it is read.
     pub form: TextForm,
-    /// The text, with the mark of its dialect.
+    /// The text, with its mark.
     pub text: String,
 }
 

@@ -3,14 +3,13 @@
 mod dashboards;
 pub mod schedules;
 
+pub use dashboards::DASHBOARDS_TABLE;
+
 use std::sync::Arc;
 
 use catalog::uses::{self, names::renamed};
-use meta::{
-    Catalog, Command, Dependent, GrantObject, Part, Renamed, TextForm, Used, View, ViewChange,
-};
-use model::{Column, DatabaseId, Dialect, TableId, TableSchema};
-use sql::dialect_marks::unmarked;
+use meta::{Catalog, Command, Dependent, GrantObject, Part, Renamed, Used, View, ViewChange};
+use model::{Column, DatabaseId, TableId, TableSchema};
 use sql::policy_queries::{self, Renaming};
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
 use sql::view_sources::{mentions, prefers_names, reading};
@@ -82,8 +81,7 @@ impl Consequences {
         Ok(())
     }
 
-    /// Lets a `regclass` and the type of a function follow a relation. Schedules and the dialect
-    /// `cnosdb` go by its name, except for a sequence that the dialect `postgresql` renames.
+    /// Lets a `regclass` and the type of a function follow a relation. Schedules go by its name.
     fn rename_in(
         &mut self,
         session: &Session,
@@ -92,25 +90,19 @@ impl Consequences {
         to: &str,
     ) -> Result<()> {
         let (catalog, used) = (session.catalog(), Used::Relation(id));
-        let is_forced = session.dialect() == Dialect::Postgresql
-            && catalog.table_by_id(id).is_some_and(|one| one.sequence().is_some());
-        let is_schedule = matches!(dependent, Dependent::Schedule(_));
+        if matches!(dependent, Dependent::Schedule(_)) {
+            return Ok(());
+        }
         let rename = |kind, path: &[String]| {
             let is_meant = uses::resolve(&catalog, dependent, kind, path) == [used];
             is_meant.then(|| [&path[..path.len() - 1], &[to.to_owned()]].concat())
         };
-        let rewrite = uses::rewrite(&catalog, dependent, &|one| {
-            let dialect =
-                if one.form == TextForm::Type { session.dialect() } else { unmarked(&one.text).0 };
-            if !is_schedule && (is_forced || dialect == Dialect::Postgresql) {
-                return renamed(&one.form, &one.text, &rename);
-            }
-            Ok(one.text.clone())
-        })?;
+        let rewrite =
+            uses::rewrite(&catalog, dependent, &|one| renamed(&one.form, &one.text, &rename))?;
         let name = catalog.describe_part(dependent, &Part::Whole).unwrap_or_default();
         match rewrite {
             Some(rewrite) => self.commands.push(rewrite),
-            None if !is_schedule && uses::of(&catalog, dependent).has_any(&[used]) => {
+            None if uses::of(&catalog, dependent).has_any(&[used]) => {
                 self.warnings
                     .push(format!("{name} keeps the old name, and does not follow to \"{to}\""));
             }

@@ -15,26 +15,26 @@ use model::{DatabaseId, TableId, TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
-use session::planning::views::query_of;
+use session::planning::upgrade::current_query;
 use session::state::notice::Notice;
 use session::state::transaction::compound::tables_read;
 use session::timescale::drops::{downsampled_states, serves};
 use session::write::aggregates::{Aggregate, in_zone_of, warn_of_stopped_retention};
 use session::write::ordinary::atomically;
 use sql::ast::of_query;
-use sql::dialect_marks::unmarked;
 use sql::statement::definition::{MaterializedView, ViewOptions};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::restore::NotedOwner;
+use crate::ddl::restore::{NotedOwner, is_restoring};
 use crate::ddl::skip;
 use crate::moving_in::attach_history;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
 use crate::sealing::followers::Followers;
 use crate::timescale::aggregates;
+use crate::upgrade::query_of_statement;
 use crate::views::{submit_view, view_commands};
 
 const KIND: &str = "materialized view";
@@ -52,13 +52,12 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             if_not_exists,
             or_replace,
             options,
-            dialect,
+            mark,
             owner,
             query,
             ..
         } => {
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
-            let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = place(session, name)?;
             let catalog = session.catalog();
             if *if_not_exists
@@ -67,6 +66,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             {
                 return Ok(skip(session, "relation", own, "already exists", tag));
             }
+            let query = &*query_of_statement(session, (name, columns), query, *mark).await?;
             let commands = view_commands(session, (name, columns), false, query).await?;
             let old = catalog
                 .view(database, own)
@@ -162,13 +162,13 @@ pub(crate) async fn move_sets(session: &Arc<Session>, old: &TableSchema) -> Resu
 
 /// Returns the window set that would answer a view now.
 pub(crate) async fn present_set(session: &Session, view: &View) -> Result<TableSet> {
-    let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
-    set_of(session, view.database, &*query_of(&session.catalog(), view)?).await
+    let _zone = in_zone_of(session, view);
+    set_of(session, view.database, &*current_query(session, &session.catalog(), view).await?).await
 }
 
 /// Gives a view its set on the table that it reads now.
 pub(crate) async fn move_set(session: &Arc<Session>, view: &View) -> Result<()> {
-    let _imposed = (session.impose(unmarked(&view.definition).0), in_zone_of(session, view));
+    let _zone = in_zone_of(session, view);
     let set = present_set(session, view).await?;
     let materialized = Materialized { set, ..view.materialized.clone().unwrap_or_default() };
     check_age_stays(session, view, &materialized)?;
@@ -213,7 +213,10 @@ async fn create(
     options: &ViewOptions,
     query: &ast::Query,
 ) -> Result<()> {
-    let must_store = set.is_none() && aggregates::must_store(session, options, query).await?;
+    // A dumped view may store nothing.
+    let must_store = set.is_none()
+        && !(is_restoring(session) || session.restores_ddl())
+        && aggregates::must_store(session, options, query).await?;
     let (commands, materialized) = (&commands, &first_options(session, set, options)?);
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::Catalog;
+use meta::{Catalog, Formats};
 use model::{DatabaseId, TableId, TenantId, sqlstate};
 use runtime::database::QueryRuntime;
 use runtime::database::supervisor::{Attempt, Place, Task};
@@ -65,8 +65,11 @@ impl Task for RebuildTask {
             loop {
                 catalogs.mark_unchanged();
                 let catalog = runtime.catalog();
-                tenants.extend(known.tenants_changed_in(&catalog));
-                known = catalog;
+                // Nodes of the previous release might compute other entries.
+                if catalog.uses_formats(Formats::OWN.catalog) {
+                    tenants.extend(known.tenants_changed_in(&catalog));
+                    known = catalog;
+                }
                 let turn = Turn::take().await;
                 rebuild_all(runtime, &tenants, &mut failures).await;
                 drop(turn);

@@ -11,27 +11,28 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use meta::{Command, Dependent, Schedule, ScheduleDefinition, ScheduleKind, View, ViewChange};
+use model::sqlstate;
 use model::time::Span;
-use model::{Dialect, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::uses::submit_record;
 use session::state::transaction::compound::tables_read;
 use session::write::refresh::{InZone, Reader};
+use sql::marks::Mark;
 use sql::statement::definition::{MaterializedView, ViewOptions};
 use sql::statement::ordinary::{Ddl, NewTable};
-use table_definitions::define::undecided::lacks_time;
 use values::error::{Error, Result};
 use writer::Refill;
 
-pub(crate) use self::refresh::is_subscribed;
+pub(crate) use self::refresh::{is_subscribed, with_stored_types};
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::ordinary::{apply_ddl, in_transaction};
-use crate::ddl::restore::{NotedOwner, is_restoring};
+use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
 use crate::materialized;
 use crate::output::Output;
-use crate::views::{decide_tables, view_commands};
+use crate::upgrade::query_of_statement;
+use crate::views::view_commands;
 
 const CREATE: &str = "CREATE MATERIALIZED VIEW";
 
@@ -57,18 +58,18 @@ pub(crate) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             if_not_exists,
             with_data,
             options,
-            dialect,
+            mark,
             owner,
             query,
             ..
-        } if is_snapshot(session, options, dialect.is_some(), query)? => {
+        } if is_snapshot(session, options, *mark, query)? => {
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
-            let _imposed = dialect.map(|dialect| session.impose(dialect));
             let (database, own) = session.split_table(name)?;
             session.check(Need::Create(session.user_database(&database)?.id))?;
             if *if_not_exists && session.has_relation(&database, own) {
                 return Ok(skip(session, "relation", own, "already exists", CREATE));
             }
+            let query = &*query_of_statement(session, (name, columns), query, *mark).await?;
             let name = [database, own.to_owned()];
             let new = NewSnapshot { name, columns, options, query, with_data: *with_data };
             return Box::pin(new.create(session)).await;
@@ -131,23 +132,21 @@ pub fn run_scheduled<'a>(
 fn is_snapshot(
     session: &Session,
     options: &ViewOptions,
-    names_dialect: bool,
+    mark: Option<Mark>,
     query: &ast::Query,
 ) -> Result<bool> {
     if options.refresh.is_some() {
         return Ok(true);
     }
-    if session.is_postgres_mode() {
-        // Our dumps name the dialect of each view, and the refresh of each snapshot.
-        return Ok(!names_dialect
-            && !options.is_continuous
-            && options.ttl.is_none()
-            && options.late_rows.is_none()
-            && options.keep_pruned.is_none());
+    let asks_for_continuous = options.is_continuous
+        || options.ttl.is_some()
+        || options.late_rows.is_some()
+        || options.keep_pruned.is_some();
+    // Dumps of old releases name the refresh of each snapshot, and nothing for a continuous view.
+    if asks_for_continuous || mark.is_some() || session.restores_old_dump() {
+        return Ok(false);
     }
-    Ok(session.dialect() == Dialect::Postgresql
-        && !is_restoring(session)
-        && tables_read(session, query)?.iter().all(|table| !table.is_series() || lacks_time(table)))
+    Ok(session.is_postgres_mode() || tables_read(session, query)?.iter().all(|it| !it.is_series()))
 }
 
 /// Returns whether a dotted name means a snapshot.
@@ -168,11 +167,6 @@ fn find(session: &Session, name: &[String]) -> Result<Arc<View>> {
 
 impl NewSnapshot<'_> {
     async fn create(&self, session: &Arc<Session>) -> Result<Output> {
-        if session.dialect() == Dialect::Postgresql
-            && sql::early_views::selects_all(&self.query.body)
-        {
-            Box::pin(decide_tables(session, self.query)).await?;
-        }
         in_transaction(session, &self.name, || Box::pin(self.define_and_fill(session))).await
     }
 

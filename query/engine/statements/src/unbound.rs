@@ -1,17 +1,20 @@
 //! The task that records what unbound definitions use: those of earlier versions and of restores,
 //! and those whose objects were replaced. Until then, each reader resolves their names.
+//! It first has the texts of old releases rewritten, once no node of such a release is left.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Dependent};
+use meta::{Catalog, Dependent, Formats};
 use model::TenantId;
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use session::planning::uses::record;
 use values::error::{Error, Result};
+
+use crate::upgrade;
 
 /// The pause between two rounds. Each analyzes the broken views again.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
@@ -38,11 +41,20 @@ impl Task for BindTask {
         Box::pin(attempt.until_stopped(Box::pin(async move {
             let mut catalogs = attempt.runtime.meta().watch();
             let (mut known, mut tenants) = (Arc::<Catalog>::default(), BTreeSet::new());
+            let mut to_upgrade = BTreeSet::new();
             loop {
                 catalogs.mark_unchanged();
                 let catalog = attempt.runtime.catalog();
-                tenants.extend(known.tenants_changed_in(&catalog));
-                known = Arc::clone(&catalog);
+                let changed = Vec::from_iter(known.tenants_changed_in(&catalog));
+                tenants.extend(changed.iter().copied());
+                to_upgrade.extend(changed);
+                known = catalog;
+                if known.uses_formats(Formats::OWN.catalog) {
+                    for tenant in std::mem::take(&mut to_upgrade) {
+                        Box::pin(upgrade::store_all(&attempt.runtime, tenant)).await?;
+                    }
+                }
+                let catalog = attempt.runtime.catalog();
                 tenants.retain(|tenant| to_record(&catalog, *tenant).next().is_some());
                 let all: Vec<_> = tenants.iter().flat_map(|id| to_record(&catalog, *id)).collect();
                 for dependent in all {

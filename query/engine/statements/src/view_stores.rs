@@ -228,11 +228,7 @@ async fn run(
     if_busy: IfBusy,
 ) -> Result<bool> {
     let (session, view) = (Session::of_administrator(runtime, view.database)?, Arc::clone(view));
-    session.set("TimeZone", Some(zone_of(&view)))?;
-    session.set(
-        model::Dialect::SETTING,
-        Some(sql::dialect_marks::unmarked(&view.definition).0.name()),
-    )?;
+    session.set("TimeZone", Some(&values::time_zone::iso_zone_setting(zone_of(&view))))?;
     session.set(sql::statement::READ_ONLY_DEFAULT, Some("on"))?;
     let key = LockKey::Row(hash_bytes(&view_store_prefix(view.id)));
     let owner = session.actor.owner.another();

@@ -12,14 +12,14 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableFactor};
 use meta::{Catalog, View};
-use model::{Dialect, TableId, TableSchema, TenantId};
+use model::{TableId, TableSchema, TenantId};
 
 use crate::ast::{makes_rows, name_of, parts, quoted, template};
 use crate::column_names::column_name;
 use crate::locking::tree;
 use crate::parser::{fold, parse_one};
 use crate::visit::visit_expressions;
-use crate::{dialect_marks, view_sources};
+use crate::{marks, view_sources};
 use references::References;
 
 /// What the expressions of a view call its table.
@@ -126,9 +126,8 @@ struct Reduction<'a> {
 
 impl Reduction<'_> {
     fn view(&mut self, view: &View) -> Option<SimpleView> {
-        // Its expressions become part of a statement, which has one dialect.
-        let (dialect, _) = dialect_marks::unmarked(&view.definition);
-        if view.external || view.materialized.is_some() || dialect != Dialect::Postgresql {
+        // Its expressions become part of a statement, which has the present rules.
+        if view.external || view.materialized.is_some() || marks::is_old(&view.definition) {
             return None;
         }
         let query = parse_one(&view_sources::definition(self.catalog, view)).ok()??;

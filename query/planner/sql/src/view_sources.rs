@@ -1,7 +1,7 @@
 //! The query of a view, with the present names of the relations and columns that it reads.
 //!
-//! A view keeps its text, and the catalog notes what was renamed since. In the dialect `cnosdb`, whatever has taken an
-//! old name is read instead, because programs swap tables under views.
+//! A view keeps its text, and the catalog notes what was renamed since. An alert, and a view of an old release
+//! that is not upgraded yet, read whatever has taken an old name instead.
 
 pub mod later_columns;
 
@@ -11,14 +11,14 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, Tokenizer};
 use meta::{Catalog, Renamed, View};
-use model::{DatabaseId, Dialect};
+use model::DatabaseId;
 use values::error::Result;
 
 use crate::ast::quoted;
 use crate::dialect::DIALECT;
-use crate::dialect_marks;
 use crate::fragment::Fragment;
 use crate::locking::tree;
+use crate::marks;
 use crate::parser::{fold, parse_one};
 use crate::relations::{each_table, tables_of};
 use crate::written::{read_expression, written};
@@ -67,7 +67,7 @@ pub fn mentions(view: &View, name: &str) -> bool {
 
 /// Returns whether a view reads whatever has the names in its query.
 pub fn prefers_names(view: &View) -> bool {
-    dialect_marks::unmarked(&view.definition).0 == Dialect::Cnosdb
+    marks::is_old(&view.definition)
 }
 
 /// Returns the note of a relation that a view names, unless it reads what has that name now.
@@ -134,7 +134,7 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
             parts.drain(..parts.len() - 2);
         }
     });
-    Ok(Some(dialect_marks::marked(&written(&query)?, dialect_marks::unmarked(&view.definition).0)))
+    Ok(Some(marks::marked_like(&view.definition, &written(&query)?)))
 }
 
 /// Returns a subquery of a table that has its dropped columns as NULL, after the others.

@@ -68,7 +68,7 @@ pub fn bind_body(session: &Session, body: &str) -> Result<String> {
     if !has_names.get() {
         return Ok(body.to_owned());
     }
-    Ok(sql::dialect_marks::marked(&sql::written::written(&query)?, model::Dialect::Postgresql))
+    Ok(sql::marks::marked(&sql::written::written(&query)?))
 }
 
 /// Qualifies only the users' functions, domains and composite types, as [`bind_names`] does.
@@ -83,11 +83,11 @@ pub fn bind_functions(session: &Session, node: &mut impl SyntaxNode) -> Result<(
     })
 }
 
-/// Does [`bind_functions`] for a default, and in the dialect `postgresql` qualifies its sequences.
+/// Does [`bind_functions`] for a default, and qualifies its sequences.
 pub fn bind_default(session: &Session, default: &mut ast::Expr) -> Result<()> {
     bind_functions(session, default)?;
     each_name(default, &|name| {
-        if let (Name::Relation(text), model::Dialect::Postgresql) = (name, session.dialect()) {
+        if let Name::Relation(text) = name {
             bind_relation(session, text);
         }
         Ok(())

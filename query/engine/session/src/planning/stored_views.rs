@@ -177,7 +177,7 @@ impl Session {
             };
             let mut relations = Relations::new(self, state.catalog_list().as_ref());
             relations.view_rows = Some(Mutex::default());
-            relations.analyze(state, &all, self.dialect(), Parameters::Values(&[])).await?;
+            relations.analyze(state, &all, Parameters::Values(&[])).await?;
             Ok(relations.view_rows.and_then(Mutex::into_inner))
         })
     }

@@ -11,18 +11,17 @@ use meta::{
     Catalog, Command, Database, Dependent, Part, StoredText, TextForm, Used, UsesCommand,
     ViewChange,
 };
-use model::Dialect;
 use model::routine::Routine;
 use parking_lot::Mutex;
 use runtime::database::threads::leave_connection_thread;
-use sql::dialect_marks::unmarked;
+use sql::marks;
 use sql::object_names::{CallCasts, cast_arguments};
 use sql::simple_view::qualifiers::Qualifiers;
 use sql::view_sources::later_columns::{is_hidden, passes_by_name};
 use values::error::Result;
 
 use super::relations::Relations;
-use super::views::query_of;
+use super::upgrade::current_query;
 use crate::state::Session;
 
 /// What the analyzer has resolved in one text.
@@ -102,7 +101,7 @@ fn report_of(session: &Session, query: &Statement) -> Result<Report> {
     let state = Box::new(session.state()?);
     let mut relations = Relations::new(session, state.catalog_list().as_ref());
     relations.report = Some(Mutex::default());
-    analyzer::analyze(query, (&state, &relations), session.dialect(), Parameters::Types(&[]))?;
+    analyzer::analyze(query, (&state, &relations), Parameters::Types(&[]))?;
     Ok(relations.report.unwrap_or_default().into_inner())
 }
 
@@ -167,7 +166,7 @@ pub async fn submit_record(session: &Session, dependent: Dependent) -> Result<()
 }
 
 /// Writes out the implicit casts in the stored calls of a function's overloads, so that one more
-/// takes over none of them, here or where a dump is restored. The dialect `cnosdb` chooses each time.
+/// takes over none of them, here or where a dump is restored.
 pub async fn keep_overloads(session: &Session, database: &Database, name: &str) -> Result<()> {
     let (catalog, named) =
         (session.catalog(), database.routines.iter().filter(|it| it.name == name));
@@ -179,7 +178,7 @@ pub async fn keep_overloads(session: &Session, database: &Database, name: &str) 
         submit_record(session, dependent).await?;
         let mut calls = HashMap::new();
         for text in catalog.texts(dependent) {
-            if unmarked(&text.text).0 == Dialect::Postgresql
+            if !marks::is_old(&text.text)
                 && let Ok((_, report)) = analyze(session, &catalog, dependent, &text).await
             {
                 let own = report.calls.into_iter().filter(|(routine, _)| routine.name == name);
@@ -205,7 +204,7 @@ async fn analyze(
     text: &StoredText,
 ) -> Result<(Box<ast::Query>, Report)> {
     let query = match catalog.view_of(dependent) {
-        Some(view) => query_of(catalog, view)?,
+        Some(view) => current_query(session, catalog, view).await?,
         None => Box::new(names::query_of(&text.form, &text.text)?),
     };
     let statement = Statement::Statement(Box::new(ast::Statement::Query(query.clone())));
@@ -213,6 +212,6 @@ async fn analyze(
     let mut relations = Relations::new(session, state.catalog_list().as_ref());
     relations.report = Some(Mutex::default());
     leave_connection_thread().await;
-    relations.analyze(&state, &statement, unmarked(&text.text).0, Parameters::Values(&[])).await?;
+    relations.analyze(&state, &statement, Parameters::Values(&[])).await?;
     Ok((query, relations.report.unwrap_or_default().into_inner()))
 }

@@ -7,11 +7,10 @@ use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Dependent, TextForm, Used, View};
 use model::UserId;
 use model::sqlstate::INVALID_OBJECT_DEFINITION;
-use sql::early_views;
 use sql::locking::claims::skips_locked;
 use sql::relations::each_table;
 use sql::windowed::after_stored;
-use sql::{dialect_marks, view_sources};
+use sql::{marks, view_sources};
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -30,8 +29,8 @@ pub(super) fn analyzed(
     reader: Option<UserId>,
 ) -> Result<analyzer::View> {
     let mut query = query_of(catalog, view)?;
-    let (dialect, _) = dialect_marks::unmarked(&view.definition);
-    if dialect == analyzer::Dialect::Postgresql && skips_locked(&query) {
+    let is_old = marks::is_old(&view.definition);
+    if skips_locked(&query) {
         let what = format!("SKIP LOCKED in view \"{}\"", view.name);
         return Err(Error::unsupported(what).hint("write it in the query itself"));
     }
@@ -50,7 +49,7 @@ pub(super) fn analyzed(
     let (routines, materialized) =
         (routines.collect(), view.materialized.as_ref().map(|_| view.id));
     let is_barrier = catalog.view_security(view.id).is_barrier();
-    Ok(analyzer::View { path, query, columns, dialect, reader, routines, materialized, is_barrier })
+    Ok(analyzer::View { path, query, columns, is_old, reader, routines, materialized, is_barrier })
 }
 
 impl Session {
@@ -89,10 +88,5 @@ pub(super) fn is_still(session: &Session, view: &Arc<View>) -> Result<bool> {
 pub fn query_of(catalog: &Catalog, view: &View) -> Result<Box<ast::Query>> {
     let broken = |_| Error::new("XX001", format!("view \"{}\" cannot be read", view.name));
     let definition = view_sources::definition(catalog, view);
-    let mut query = Box::new(names::query_of(&TextForm::Query, &definition).map_err(broken)?);
-    // Version 0.1.0 had no materialized views.
-    if view.materialized.is_none() && view.definition.contains('$') {
-        early_views::restore_replacements(&mut query);
-    }
-    Ok(query)
+    Ok(Box::new(names::query_of(&TextForm::Query, &definition).map_err(broken)?))
 }

@@ -1,9 +1,9 @@
 //! Warns of the dashboards that have a name which a rename has taken away.
 //!
-//! Dashboards are the console's rows, which the server never changes. The warning names no title,
+//! Dashboards are the console's rows, which follow no rename. The warning names no title,
 //! because who renames a table need not be allowed to read them.
 
-// FORMAT: docs/formats/dashboards.md, v1
+// FORMAT: docs/formats/dashboards.md, v2
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use values::error::Result;
 use crate::state::Session;
 use crate::state::routines::mentions;
 
-const TABLE: &str = "cnosdb_dashboards";
+/// The table in which the console keeps the dashboards of a database.
+pub const DASHBOARDS_TABLE: &str = "cnosdb_dashboards";
 /// How many dashboards of a database are searched, and for how long.
 const DASHBOARDS_MAX: usize = 1_000;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ impl Renames {
     pub(super) async fn warnings(&self, session: &Session) -> Vec<String> {
         let (catalog, mut warnings) = (session.database().catalog(), Vec::new());
         for home in catalog.databases(session.identity().tenant) {
-            let Some(table) = catalog.relation(home.id, TABLE) else { continue };
+            let Some(table) = catalog.relation(home.id, DASHBOARDS_TABLE) else { continue };
             let read = tokio::time::timeout(READ_TIMEOUT, definitions(session, table));
             let Ok(Ok(dashboards)) = read.await else { continue };
             for (old, to) in &self.names {

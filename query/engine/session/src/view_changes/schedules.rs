@@ -15,7 +15,7 @@ use meta::{
 };
 use model::{DatabaseId, TableId};
 use serde_json::{Value, json};
-use sql::dialect_marks::{marked, unmarked};
+use sql::marks::{marked_like, unmarked};
 use sql::view_sources::{definition, reading};
 
 use super::dashboards::Renames;
@@ -31,8 +31,7 @@ const NOTES: &str = "renamed";
 pub fn renamed_query(catalog: &Catalog, alert: &ScheduleDefinition) -> Option<String> {
     let text: Value = serde_json::from_str(&alert.text).ok()?;
     let view = as_view(alert, &text).filter(|view| !view.renamed.is_empty())?;
-    let (dialect, _) = unmarked(text["condition"]["sql"].as_str()?);
-    Some(marked(&definition(catalog, &view), dialect))
+    Some(marked_like(text["condition"]["sql"].as_str()?, &definition(catalog, &view)))
 }
 
 impl Consequences {
@@ -133,14 +132,14 @@ impl Consequences {
     }
 }
 
-/// Returns the query of an alert in SQL as a view. Without the mark of its dialect, it goes by names.
+/// Returns the query of an alert in SQL as a view. Without its mark, it goes by names.
 fn as_view(schedule: &ScheduleDefinition, text: &Value) -> Option<View> {
     let query =
         text["condition"]["sql"].as_str().filter(|_| schedule.kind == ScheduleKind::Alert)?;
     Some(View {
         database: schedule.database?,
         name: schedule.name.clone(),
-        definition: unmarked(query).1.to_owned(),
+        definition: unmarked(query).to_owned(),
         renamed: serde_json::from_value(text[NOTES].clone()).unwrap_or_default(),
         ..View::default()
     })

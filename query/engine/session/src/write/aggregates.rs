@@ -246,8 +246,7 @@ impl Aggregate {
         };
         let mut state = session.state()?;
         state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
-        let analyzed =
-            session.analyze(&state, query, session.dialect(), Parameters::Values(params));
+        let analyzed = session.analyze(&state, query, Parameters::Values(params));
         let plan = Box::pin(analyzed).await?.plan;
         Box::pin(self.sealed.delete_groups(&plan, &state)).await
     }
@@ -298,11 +297,10 @@ impl Aggregate {
         let start = OrdinaryColumn {
             id: WINDOW_COLUMN,
             name: "window_start".to_owned(),
-            column_type: column_of_query(key, model::Dialect::Cnosdb, &[])?.column_type,
+            column_type: column_of_query(key, &[])?.column_type.narrow(),
             not_null: true,
             default: None,
             missing: None,
-            is_lenient: false,
             domain: None,
             second_digits: None,
             collation: None,

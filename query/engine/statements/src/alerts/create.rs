@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use alerts::{Alert, AlertOptions, Condition};
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, ScheduleDefinition, ScheduleKind};
-use model::Dialect;
 use model::sqlstate;
 use model::time::{Span, exact_span};
 use runtime::access::{Need, Object};
 use session::Session;
-use sql::dialect_marks;
+use sql::marks::{self, Mark};
 use sql::statement::definition::{AlertQuery, NewAlert};
 use sql::written::written;
 use values::error::{Error, Result};
@@ -21,6 +20,7 @@ use super::{error, receiver};
 use crate::ddl::skip;
 use crate::output::Output;
 use crate::schedules::{duration_clause, pairs_clause, put_schedule};
+use crate::upgrade;
 use crate::views::{columns_of_statement, qualify};
 
 const TAG: &str = "CREATE ALERT";
@@ -86,7 +86,7 @@ pub(crate) fn clauses(catalog: &Catalog, schedule: &ScheduleDefinition) -> Optio
             .then(|| format!("EXTERNAL URL {}", quoting::text(&options.external_url))),
         (!receivers.is_empty()).then(|| format!("NOTIFY {}", receivers.join(", "))),
         Some(match &alert.condition {
-            Condition::Sql(query) => format!("AS {query}"),
+            Condition::Sql(query) => format!("AS {}", catalog::views::shown_query(query)),
             Condition::Promql(expression) => format!("AS PROMQL {}", quoting::text(expression)),
         }),
     ];
@@ -114,9 +114,8 @@ async fn checked(session: &Session, database: &str, new: &NewAlert) -> Result<Al
             crate::promql::check(expression)?;
             (Condition::Promql(expression.clone()), None)
         }
-        AlertQuery::Sql { dialect, query } => {
-            let dialect = dialect.unwrap_or_else(|| session.dialect());
-            let (text, columns) = checked_sql(session, database, query.clone(), dialect).await?;
+        AlertQuery::Sql { mark, query } => {
+            let (text, columns) = checked_sql(session, database, query.clone(), *mark).await?;
             (Condition::Sql(text), Some(columns))
         }
     };
@@ -151,19 +150,22 @@ async fn checked_sql(
     session: &Session,
     database: &str,
     mut query: Box<ast::Query>,
-    dialect: Dialect,
+    mark: Option<Mark>,
 ) -> Result<(String, BTreeSet<String>)> {
     if qualify(session, &mut query, Some(database).filter(|own| *own != session.database_name()))? {
         return Err(Error::unsupported("an alert on a temporary table"));
     }
-    let text = dialect_marks::marked(&written(&query)?, dialect);
+    let is_old = upgrade::is_old(session, mark);
     // Functions such as promql() read the current database, which for a run is that of the alert.
     let tenant = session.tenant_name();
     let connect =
         || Session::connect(session.database(), session.user_name(), database, Some(&tenant));
     let elsewhere = (database != session.database_name()).then(connect).transpose()?.map(Box::new);
     let session = elsewhere.as_deref().unwrap_or(session);
-    let _imposed = session.impose(dialect);
+    if is_old {
+        query = upgrade::query_of_alert(session, &written(&query)?).await?;
+    }
+    let text = marks::marked(&written(&query)?);
     let schema = columns_of_statement(session, parse_query(&text)?).await?;
     Ok((text, label_columns(&schema)?.into_keys().collect()))
 }

@@ -17,7 +17,7 @@ use model::labels::VALUE;
 use model::sqlstate;
 use model::time::MILLISECOND_NS;
 use session::Session;
-use sql::dialect_marks;
+use sql::ast::of_query;
 use sql::statement::{READ_ONLY_DEFAULT, Statement};
 use tokio::time::{Instant, timeout_at};
 use values::error::{Error, Result};
@@ -143,10 +143,9 @@ pub(super) fn text_at(column: &TypedColumn, row: usize) -> Result<String> {
 }
 
 async fn add_rows(session: &Arc<Session>, stored: &str, results: &mut Results) -> Result<()> {
-    let (dialect, text) = dialect_marks::unmarked(stored);
-    let _imposed = session.impose(dialect);
     session.set(READ_ONLY_DEFAULT, Some("on"))?;
-    let mut batches = rows(session, parse_query(text)?).await?;
+    let query = crate::upgrade::query_of_alert(session, stored).await?;
+    let mut batches = rows(session, of_query(query)).await?;
     let (names, value) = (label_columns(&batches.schema())?, batches.schema().index_of(VALUE).ok());
     while let Some(batch) = batches.try_next().await? {
         let columns = typed_columns(&batch, &session.zone())?;

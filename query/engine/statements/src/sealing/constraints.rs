@@ -9,7 +9,7 @@ use catalog::uses::relations_with_needed_rows;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command};
-use model::{DatabaseId, Dialect, TableSchema, TimeRange, sqlstate};
+use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use session::state::hidden_rows::{ReadingExpired, hidden_times};
 use session::state::notice::Notice;
 use session::write::constraint_queries::{Violation, keys_query, violations_of};
@@ -165,13 +165,12 @@ async fn find_broken(
     table: &TableSchema,
     hidden: TimeRange,
 ) -> Result<Vec<Error>> {
-    let (_hidden, _imposed) = (ReadingExpired::begin(session), session.impose(Dialect::Cnosdb));
+    let _hidden = ReadingExpired::begin(session);
     let _open = session.open_as_owner(table.id);
     let (from, bounds) = rows_within(session, table, hidden)?;
     let rows = Fragment::fill("(SELECT * FROM {0}) AS {1}", &[&from, &Fragment::name(&table.name)]);
     let mut broken = Vec::new();
     for violation in violations(&rows, table)? {
-        let _imposed = session.impose(violation.dialect);
         let found = async {
             let rows = planning::query(session, &violation.query, &bounds).await?;
             Ok::<Vec<_>, Error>(rows.try_collect().await?)

@@ -7,18 +7,20 @@ use datafusion::sql::sqlparser::ast;
 use feeds::definition::Subscription;
 use meta::{Catalog, Snapshot, View, ViewChange};
 use model::ordinary::Index;
-use model::{DatabaseId, Dialect, TableSchema, sqlstate};
+use model::{DatabaseId, TableSchema, sqlstate};
 use session::Session;
-use session::planning::views::query_of;
+use session::planning::upgrade::current_query;
 use session::write::refresh::{InZone, Reader, store};
 use sql::ast::of_query;
-use sql::dialect_marks::unmarked;
+use sql::fragment::Fragment;
+use sql::marks;
 use sql::statement::ordinary::NewColumn;
 use table_definitions::define::column_of_query;
 use values::error::{Error, Result};
 use writer::Refill;
 
-use crate::views::{columns_of_statement, refuse_summaries};
+use crate::table_as::refuse_summaries;
+use crate::views::columns_of_statement;
 
 /// Refreshes a snapshot. Subscribers get only the difference, whatever was asked for.
 pub(super) async fn run(
@@ -52,8 +54,10 @@ pub(super) async fn fill(
         Some(reader) => {
             let _owner = reader.act_as_owner();
             let _zone = InZone::begin(&reader.session, old.zone.as_deref())?;
-            let _dialect = reader.session.impose(unmarked(&view.definition).0);
-            let query = query_of(&catalog, view)?;
+            let mut query = current_query(&reader.session, &catalog, view).await?;
+            if marks::is_old(&view.definition) {
+                query = with_stored_types(&reader.session, table, query).await?;
+            }
             check_types(table, &columns_of(&reader.session, view.database, &query).await?)?;
             store(session, table, how, Some((reader, &of_query(query)))).await?
         }
@@ -76,10 +80,32 @@ pub(super) async fn columns_of(
     refuse_summaries(&schema)?;
     let catalog = session.catalog();
     let enums = catalog.database_by_id(database).map_or(&[][..], |one| &one.enums);
-    schema.fields().iter().map(|field| column_of_query(field, session.dialect(), enums)).collect()
+    schema.fields().iter().map(|field| column_of_query(field, enums)).collect()
 }
 
-/// Refuses CONCURRENTLY where PostgreSQL does. Only its dialect asks for the index, which is not needed.
+/// Returns the rewritten query of an old snapshot with casts to the types of its columns. Those have
+/// no lengths, enums or precisions of times, and their numerics have fixed digits.
+pub(crate) async fn with_stored_types(
+    session: &Session,
+    table: &TableSchema,
+    query: Box<ast::Query>,
+) -> Result<Box<ast::Query>> {
+    let found = columns_of(session, table.database, &query).await?;
+    if check_types(table, &found).is_ok() {
+        return Ok(query);
+    }
+    let stored = table.ordinary().map_or(&[][..], |table| &table.columns);
+    let casts = stored.iter().map(|column| {
+        let parts = [&Fragment::name(&column.name), &Fragment::column_type(&column.column_type)];
+        Fragment::fill("CAST({0} AS {1}) AS {0}", &parts)
+    });
+    let names = Fragment::names(stored.iter().map(|column| &column.name));
+    let template = "SELECT {0} FROM (SELECT 1) AS stored ({1})";
+    let outer = Fragment::fill(template, &[&Fragment::join(", ", casts), &names]).query()?;
+    Ok(::upgrade::queries::around(outer, query))
+}
+
+/// Refuses CONCURRENTLY where PostgreSQL does, although it needs no index here.
 pub(super) fn check_concurrent(session: &Session, view: &View, with_data: bool) -> Result<()> {
     let catalog = session.catalog();
     if catalog.is_unpopulated(view.id) {
@@ -91,9 +117,7 @@ pub(super) fn check_concurrent(session: &Session, view: &View, with_data: bool) 
     }
     let is_key = |index: &Index| index.is_unique() && index.expressions().next().is_none();
     let table = catalog.table_by_id(view.id).and_then(|table| table.ordinary());
-    if session.dialect() == Dialect::Postgresql
-        && !table.is_some_and(|one| one.indexes.iter().any(is_key))
-    {
+    if !table.is_some_and(|one| one.indexes.iter().any(is_key)) {
         let message = format!("cannot refresh materialized view \"{}\" concurrently", view.name);
         return Err(Error::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .hint("create a unique index of its columns, without WHERE"));

@@ -52,7 +52,6 @@ pub(crate) async fn provide(session: &Arc<Session>, name: &[String]) -> Result<O
     let options = &ViewOptions { refresh: Some(Span::Ns(MINUTE_NS)), ..ViewOptions::default() };
     let name = [database, View::sent_name(&view.name)];
     let new = NewSnapshot { name, columns: &[], options, query: &query, with_data: true };
-    let _dialect = session.impose(sql::dialect_marks::unmarked(&view.definition).0);
     Box::pin(new.create(session)).await?;
     session.notice(Notice::plain(format!(
         "\"{}\" is sent through the snapshot \"{}\", which is refreshed every minute",

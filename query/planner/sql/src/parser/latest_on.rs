@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use values::error::{Error, Result};
 
 use crate::ast::call;
-use crate::dialect_marks::is_mark;
+use crate::marks::is_mark;
 
 /// The name that stands for the clause.
 pub(crate) const LATEST: &str = "?latest?";

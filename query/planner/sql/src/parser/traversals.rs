@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect_marks::is_mark;
+use crate::marks::is_mark;
 use crate::parser::insert::is;
 
 /// The name that stands for SEARCH DEPTH FIRST.

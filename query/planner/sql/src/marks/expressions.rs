@@ -5,50 +5,56 @@
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, FunctionArguments, Ident, UnaryOperator, Value,
 };
-use model::Dialect;
 use values::error::Result;
 
-use super::{always_marked, mark, marked, split_mark, unmarked};
+use super::{Mark, is_old, marked, split_comment};
 use crate::ast::{bare, literal_text};
 use crate::written::{read_expression, written_expression};
 
 const ALIKE_CALLS: [&str; 4] =
     ["gen_random_uuid()", "now()", "transaction_timestamp()", "uuid_generate_v4()"];
 
-/// Returns an expression that is read in a dialect, if one is given.
-pub fn with_dialect(expression: Expr, dialect: Option<Dialect>) -> Expr {
-    match dialect {
-        Some(dialect) => {
-            Expr::Prefixed { prefix: Ident::new(mark(dialect)), value: Box::new(expression) }
+/// Returns an expression with a mark, if one is given.
+pub fn with_mark(expression: Expr, mark: Option<Mark>) -> Expr {
+    match mark {
+        Some(mark) => {
+            Expr::Prefixed { prefix: Ident::new(mark.comment()), value: Box::new(expression) }
         }
         None => expression,
     }
 }
 
-/// Undoes [`with_dialect`].
-pub fn split_dialect(expression: &Expr) -> (Option<Dialect>, &Expr) {
+/// Undoes [`with_mark`].
+pub fn split_mark(expression: &Expr) -> (Option<Mark>, &Expr) {
     if let Expr::Prefixed { prefix, value } = expression
-        && let (Some(dialect), _) = split_mark(&prefix.value)
+        && let (Some(mark), _) = split_comment(&prefix.value)
     {
-        return (Some(dialect), value);
+        return (Some(mark), value);
     }
     (None, expression)
 }
 
-/// Reads an expression with the dialect that its text names, if any.
+/// Reads an expression with the mark that its text has, if any.
 ///
 /// # Errors
 /// 42601 where it is no expression.
 pub fn read_marked(text: &str) -> Result<Expr> {
-    Ok(with_dialect(read_expression(text)?, split_mark(text).0))
+    Ok(with_mark(read_expression(text)?, split_comment(text).0))
 }
 
-/// Reads a stored expression so that it keeps its dialect in any session.
+/// Reads a stored expression, which has the old rules unless it has a mark or is very simple.
 ///
 /// # Errors
 /// As [`read_marked`].
 pub fn read_stored(text: &str) -> Result<Expr> {
-    read_marked(&always_marked(text))
+    let expression = read_expression(text)?;
+    let mark = if is_old(text) && !is_alike(&expression) { Mark::Old } else { Mark::Current };
+    Ok(with_mark(expression, Some(mark)))
+}
+
+/// Returns whether a stored expression has the old rules, and they may matter.
+pub fn needs_upgrade(text: &str) -> bool {
+    is_old(text) && read_expression(text).is_ok_and(|expression| !is_alike(&expression))
 }
 
 /// Undoes [`read_marked`].
@@ -56,33 +62,18 @@ pub fn read_stored(text: &str) -> Result<Expr> {
 /// # Errors
 /// As [`written_expression`].
 pub fn written_marked(expression: &Expr) -> Result<String> {
-    let (dialect, expression) = split_dialect(expression);
-    Ok(dialect.map_or("", mark).to_owned() + &written_expression(expression)?)
+    let (mark, expression) = split_mark(expression);
+    Ok(mark.map_or("", Mark::comment).to_owned() + &written_expression(expression)?)
 }
 
-/// Returns an expression as it is stored.
+/// Returns an expression as it is stored. It has the current rules unless its mark says otherwise.
 ///
 /// # Errors
 /// As [`written_expression`].
-pub fn stored_text(expression: &Expr, dialect: Dialect) -> Result<String> {
+pub fn stored_text(expression: &Expr) -> Result<String> {
+    let (mark, expression) = split_mark(expression);
     let text = written_expression(expression)?;
-    Ok(if is_alike(expression) { text } else { marked(&text, dialect) })
-}
-
-/// Returns the mark that a listed expression needs in a dump of some dialect.
-pub fn mark_in_dump(listed: &str, dump: Dialect) -> &'static str {
-    let (own, text) = unmarked(listed);
-    // The catalog lists a literal default with a cast to its column's type, without a size.
-    let is_plain = |expression: Expr| match bare(&expression) {
-        Expr::Cast { expr, data_type, .. } => {
-            literal_text(expr).is_some() && !data_type.to_string().contains('(')
-        }
-        other => is_alike(other),
-    };
-    // A dump of `postgresql` may be restored in either dialect.
-    let is_needless =
-        own == Dialect::Cnosdb && (own == dump || read_expression(text).is_ok_and(is_plain));
-    if is_needless { "" } else { mark(own) }
+    Ok(if mark == Some(Mark::Old) || is_alike(expression) { text } else { marked(&text) })
 }
 
 /// Returns whether an expression is a literal, perhaps with a cast, that is stored without a mark.
@@ -90,7 +81,7 @@ pub fn is_unmarked_literal(expression: &Expr) -> bool {
     matches!(bare(expression), Expr::Value(_) | Expr::Cast { .. }) && is_alike(expression)
 }
 
-/// Returns whether an expression is too simple for the dialects to differ.
+/// Returns whether an expression is too simple for the old rules to matter.
 fn is_alike(expression: &Expr) -> bool {
     match bare(expression) {
         Expr::Identifier(_) => true,

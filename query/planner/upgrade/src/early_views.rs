@@ -1,66 +1,47 @@
-//! Keeps the meaning of the views that version 0.1.0 stored.
-//!
-//! Versions 0.1.0 and 0.2.0 store the same record for a plain view, so its text decides:
+//! What only versions 0.1.0 and 0.2.0 read in another way. Their views have the same stored form as
+//! later ones, so the text decides:
 //!
 //! | the text has | because | it is read with |
 //! |---|---|---|
-//! | `*` in its outermost select list | later versions store the names | the order that `*` had after `USING` |
+//! | `*` in its outermost select list | later versions store the names | the columns that `*` had |
 //! | `regexp_replace(x, '(a)', '$1')` | `$1` was a group; later versions store `('$1')` for the text | `\1` |
-//!
-//! The analyzer reads `last(x, time)` with the meaning of 0.2.0 if the view fails with the present one.
+//! | `last(x, time)`, and fails as it is | the first argument always gave the order | that order |
 
-use std::ops::ControlFlow;
+use datafusion::sql::sqlparser::ast::{self, Expr};
+use sql::ast::{call, literal_text, text};
+use sql::visit::change_expressions;
 
-use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, VisitorMut};
+use crate::tree::{fill, operands_mut};
 
-use crate::ast::{call, literal_text, text};
-use crate::visit::visit_mut;
-
-/// Returns whether a query gives all columns of a relation, whatever they are.
-pub fn selects_all(body: &ast::SetExpr) -> bool {
-    match body {
-        ast::SetExpr::Select(select) => select.projection.iter().any(|item| {
-            matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
-        }),
-        ast::SetExpr::Query(query) => selects_all(&query.body),
-        ast::SetExpr::SetOperation { left, right, .. } => selects_all(left) || selects_all(right),
-        _ => false,
-    }
-}
-
-/// Writes `$1` as `\1` in the calls of `regexp_replace` of a stored query.
+/// Writes `$1` as `\1` in the calls of `regexp_replace`.
 pub fn restore_replacements(query: &mut ast::Query) {
-    each_early_replacement(query, |replacement, translated| *replacement = text(translated));
-}
-
-/// Keeps [`restore_replacements`] from changing a query that is about to be stored.
-pub fn protect_replacements(query: &mut ast::Query) {
-    each_early_replacement(query, |replacement, _| {
-        *replacement = Expr::Nested(Box::new(replacement.clone()));
+    change_expressions(query, &mut |part| {
+        if let Expr::Function(function) = part
+            && let Some(translated) = early_replacement(function)
+        {
+            *operands_mut(part)[2] = text(&translated);
+        }
     });
 }
 
-/// Calls `change` with each literal replacement that refers to a group by `$`, and with its present spelling.
-fn each_early_replacement(query: &mut ast::Query, change: fn(&mut Expr, &str)) {
-    struct Calls(fn(&mut Expr, &str));
+/// Returns whether a query calls `first` or `last`.
+pub fn has_first_or_last(query: &ast::Query) -> bool {
+    crate::queries::calls_any(query, &["first", "last"])
+}
 
-    impl VisitorMut for Calls {
-        type Break = ();
-
-        fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-            if let Expr::Function(function) = expr
-                && let Some(translated) = early_replacement(function)
-                && let ast::FunctionArguments::List(list) = &mut function.args
-                && let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(old)) =
-                    &mut list.args[2]
-            {
-                self.0(old, &translated);
-            }
-            ControlFlow::Continue(())
-        }
-    }
-    let walked = visit_mut(query, &mut Calls(change));
-    debug_assert!(walked.is_continue(), "nothing stops the walk");
+/// Returns a call of `first` or `last` that is ordered by its first argument, given the test for
+/// its second argument; `None` for any other expression.
+pub(crate) fn ordered_by_first(node: &Expr, applies: impl FnOnce(&Expr) -> bool) -> Option<Expr> {
+    let Expr::Function(function @ ast::Function { over: None, .. }) = node else { return None };
+    let (name, arguments) = call(function)?;
+    let ("first" | "last", [key, value]) = (name.as_str(), arguments.as_slice()) else {
+        return None;
+    };
+    let (template, operands) = match &function.filter {
+        None => ("FILTER (WHERE $1 IS NOT NULL)", vec![*key, value]),
+        Some(filter) => ("FILTER (WHERE $1 IS NOT NULL AND $3)", vec![*key, value, filter]),
+    };
+    applies(value).then(|| fill(&format!("{name}_value($2 ORDER BY $1) {template}"), &operands))
 }
 
 fn early_replacement(function: &ast::Function) -> Option<String> {

@@ -1,0 +1,168 @@
+//! Stores the SQL of old releases in its rewritten form, so that readers need not rewrite it each time.
+//!
+//! The expressions of indexes and domains stay as they are: an index keeps the settings of its
+//! entries by its old mark, and `ON CONFLICT` names it by its text.
+//! Invariant: a text that cannot be rewritten is kept. `cluster_schema.problems` lists such views.
+
+mod dashboards;
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use analyzer::OldQuery;
+use catalog::uses;
+use datafusion::sql::sqlparser::ast;
+use meta::{Catalog, Command, Dependent, Part, StoredText, TextForm, View, ViewChange};
+use model::{TableSchema, TenantId};
+use runtime::database::QueryRuntime;
+use session::Session;
+use session::planning::binding::bind_names;
+use session::planning::upgrade::{query_of_view, upgraded};
+use session::view_changes::schedules::renamed_query;
+use sql::fragment::Fragment;
+use sql::marks::{self, Mark};
+use sql::written::{read_expression, written};
+use values::error::{Error, Result};
+
+/// Returns whether the query of a client's statement has the old rules, as in a dump of an old release.
+pub(crate) fn is_old(session: &Session, mark: Option<Mark>) -> bool {
+    mark.map_or_else(|| session.restores_old_dump(), |mark| mark == Mark::Old)
+}
+
+/// Returns the query of a new view with the present rules.
+pub(crate) async fn query_of_statement<'a>(
+    session: &Session,
+    (name, columns): (&[String], &[String]),
+    query: &'a ast::Query,
+    mark: Option<Mark>,
+) -> Result<Cow<'a, ast::Query>> {
+    if !is_old(session, mark) {
+        return Ok(Cow::Borrowed(query));
+    }
+    // A dump creates the table of the sealed states before their view.
+    let (database, name) = session.split_table(name)?;
+    let sealed = View { name: name.to_owned(), ..View::default() }.sealed_name();
+    let keeps_states = session.has_relation(&database, &sealed);
+    let old = OldQuery { query, columns, keeps_states };
+    Ok(Cow::Owned(*Box::pin(upgraded(session, old)).await?))
+}
+
+/// Returns the query of a stored alert with the present rules.
+pub(crate) async fn query_of_alert(session: &Session, stored: &str) -> Result<Box<ast::Query>> {
+    let query = uses::names::query_of(&TextForm::Query, stored)?;
+    if !marks::is_old(stored) {
+        return Ok(Box::new(query));
+    }
+    Box::pin(upgraded(session, OldQuery { query: &query, columns: &[], keeps_states: false })).await
+}
+
+/// Rewrites the old texts of a tenant. Lower views come first, because their ids are lower.
+pub(crate) async fn store_all(runtime: &Arc<QueryRuntime>, tenant: TenantId) -> Result<()> {
+    let catalog = runtime.catalog();
+    let has_old_text = |dependent: &Dependent| {
+        catalog.texts(*dependent).iter().any(|text| is_due(&catalog, *dependent, text))
+    };
+    let mut due: Vec<_> = catalog.definitions(tenant).filter(has_old_text).collect();
+    due.sort_unstable();
+    for dependent in due {
+        let Some(home) = catalog.home_of(dependent) else { continue };
+        let Ok(session) = Session::of_administrator(runtime, home.id) else { continue };
+        let stored = async { session.submit_all(commands_for(&session, dependent).await?).await };
+        match Box::pin(stored).await {
+            Ok(()) => {}
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => {
+                let object = catalog.describe_part(dependent, &Part::Whole);
+                let (tenant, database) = (session.tenant_name(), &home.name);
+                tracing::warn!(tenant, database, object, %error, "an old definition cannot be upgraded");
+            }
+        }
+    }
+    Box::pin(dashboards::store_all(runtime, tenant)).await
+}
+
+/// Returns whether a text has the old rules, and is to be stored with the present ones.
+fn is_due(catalog: &Catalog, dependent: Dependent, text: &StoredText) -> bool {
+    match (dependent, &text.form, &text.part) {
+        (Dependent::Relation(_) | Dependent::Schedule(_), TextForm::Query, _) => {
+            marks::is_old(&text.text)
+        }
+        (Dependent::Relation(_), TextForm::Expression, Part::Check(_) | Part::Generated(_)) => {
+            marks::needs_upgrade(&text.text)
+        }
+        // The default of a plain series table has no mark, because it had the rules of each writer.
+        (Dependent::Relation(id), TextForm::Expression, Part::Default(_)) => {
+            catalog.table_by_id(id).is_some_and(|table| table.definition().is_some())
+                && marks::needs_upgrade(&text.text)
+        }
+        _ => false,
+    }
+}
+
+async fn commands_for(session: &Session, dependent: Dependent) -> Result<Vec<Command>> {
+    let catalog = session.catalog();
+    if let Some(view) = catalog.view_of(dependent) {
+        return commands_for_view(session, &catalog, view).await;
+    }
+    let mut new = HashMap::new();
+    let mut texts = catalog.texts(dependent);
+    texts.retain(|text| is_due(&catalog, dependent, text));
+    for text in texts {
+        let rewritten = match dependent {
+            Dependent::Schedule(id) => {
+                let alert = catalog.schedule_by_id(id).map(|schedule| &schedule.definition);
+                let renamed = alert.and_then(|alert| renamed_query(&catalog, alert));
+                let query = query_of_alert(session, renamed.as_ref().unwrap_or(&text.text)).await?;
+                marks::marked(&written(&query)?)
+            }
+            Dependent::Relation(id) if let Some(table) = catalog.table_by_id(id) => {
+                expression_of(session, table, &text.text).await?
+            }
+            _ => continue,
+        };
+        new.insert(text.text, rewritten);
+    }
+    let rewrite = uses::rewrite(&catalog, dependent, &|text| {
+        let rewritten = new.get(&text.text).filter(|_| is_due(&catalog, dependent, text));
+        Ok(rewritten.unwrap_or(&text.text).clone())
+    })?;
+    Ok(Vec::from_iter(rewrite))
+}
+
+/// The new text has the present names, so the view loses its notes of renames.
+async fn commands_for_view(
+    session: &Session,
+    catalog: &Catalog,
+    view: &View,
+) -> Result<Vec<Command>> {
+    let is_sealed = catalog.sealed_of(view).is_some();
+    let mut query = query_of_view(session, catalog, view, is_sealed).await?;
+    bind_names(session, &mut query)?;
+    if let Some(table) = catalog.table_by_id(view.id) {
+        query = crate::snapshots::with_stored_types(session, table, query).await?;
+    }
+    let (definition, columns) = (marks::marked(&written(&query)?), view.columns.clone());
+    Ok(vec![
+        view.altered(ViewChange::Expect { definition: view.definition.clone(), is_sealed }),
+        view.altered(ViewChange::Replace { definition, columns }),
+    ])
+}
+
+/// Returns an expression of a table as it is stored with the present rules.
+async fn expression_of(session: &Session, table: &TableSchema, stored: &str) -> Result<String> {
+    let from = Fragment::dotted([&session.database_name(), &table.name]);
+    let mut query = from.clause("SELECT 1 FROM {0} WHERE true").query()?;
+    let condition = |query: &mut ast::Query, new| match &mut *query.body {
+        ast::SetExpr::Select(select) => std::mem::replace(&mut select.selection, new),
+        _ => None,
+    };
+    // Not in the select list, whose rules would change a literal that is assigned to a column.
+    let is_null = ast::Expr::IsNull(Box::new(read_expression(stored)?));
+    condition(&mut query, Some(is_null));
+    let old = OldQuery { query: &query, columns: &[], keeps_states: false };
+    match condition(&mut *upgraded(session, old).await?, None) {
+        Some(ast::Expr::IsNull(expression)) => marks::stored_text(&expression),
+        _ => Err(Error::internal("no rule replaces IS NULL")),
+    }
+}
