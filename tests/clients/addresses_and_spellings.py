@@ -1,4 +1,4 @@
-"""Network addresses, `bytea_output` and the spellings that applications use, beside PostgreSQL and in both dialects.
+"""Network addresses, `bytea_output` and the spellings that applications use, beside PostgreSQL.
 
 Usage: addresses_and_spellings.py BINARY
 """
@@ -54,9 +54,9 @@ def answer(db, statement, parameters=None, binary=False):
     return columns or [rows.command_status]
 
 
-def observed(db, dialect):
+def observed(db):
     for line in LINES:
-        if line and not line.startswith("--") and (dialect == "postgresql" or not line.endswith("-- postgresql")):
+        if line and not line.startswith("--"):
             yield line, answer(db, line)
             # Later runs use the cached plan.
             for binary in [False, False, True] if line.startswith("SELECT") else []:
@@ -90,33 +90,29 @@ def check_dump(source, target):
         assert copied(source, query) == copied(target, query), query
 
 
-def check(ours, theirs, dialect):
-    ours.execute(f"SET cnosdb.dialect = {dialect}")
+def check(ours, theirs):
     wrong = {}
-    for (statement, found), (_, expected) in zip(observed(ours, dialect), observed(theirs, dialect), strict=True):
+    for (statement, found), (_, expected) in zip(observed(ours), observed(theirs), strict=True):
         if found != expected:
             wrong.setdefault(statement, [pair for pair in zip(found, expected, strict=False) if pair[0] != pair[1]])
-    assert not wrong, "\n".join(f"{dialect}: {statement}\n    {pairs}" for statement, pairs in wrong.items())
+    assert not wrong, "\n".join(f"{statement}\n    {pairs}" for statement, pairs in wrong.items())
     for statement, expected in BEYOND_15.items():
         rows = ours.execute(statement).pgresult
         assert [rows.get_value(row, 0).decode() for row in range(rows.ntuples)] == expected, statement
     assert answer(ours, "SELECT " + SERIES.format("'Nowhere'")) == ["22023"]
     assert answer(ours, "UPDATE hosts SET o = 3000000000") == ["0A000"]
-    if dialect == "cnosdb":
-        assert answer(ours, "SELECT 'as released'::inet") == [(25, [b"as released"])]
     check_dump(ours, theirs)
     check_dump(theirs, ours)
 
 
 def main():
-    for dialect in "postgresql", "cnosdb":
-        with (
-            servers.postgres() as judge,
-            servers.cnosdb(sys.argv[1]) as url,
-            psycopg.connect(url, autocommit=True) as ours,
-            psycopg.connect(judge, autocommit=True) as theirs,
-        ):
-            check(ours, theirs, dialect)
+    with (
+        servers.postgres() as judge,
+        servers.cnosdb(sys.argv[1]) as url,
+        psycopg.connect(url, autocommit=True) as ours,
+        psycopg.connect(judge, autocommit=True) as theirs,
+    ):
+        check(ours, theirs)
 
 
 if __name__ == "__main__":

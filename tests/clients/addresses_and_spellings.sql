@@ -1,4 +1,4 @@
--- One statement a line, for addresses_and_spellings.py. Lines that end in "-- postgresql" run only in that dialect.
+-- One statement a line, for addresses_and_spellings.py.
 
 -- bytea_output
 CREATE TABLE blobs (k int PRIMARY KEY, b bytea, t text)
@@ -12,7 +12,7 @@ UPDATE blobs SET t = b::text WHERE k = 1 RETURNING t
 UPDATE blobs SET t = b WHERE k = 1 RETURNING t, b
 SELECT b FROM blobs WHERE k = 1
 SELECT ARRAY[b], ARRAY[b]::text, array_to_string(ARRAY[b], ','), to_json(b), format('%s', b) FROM blobs WHERE k = 1
-SELECT concat(b, k), quote_literal(b), ROW(b, k)::text, row_to_json(blobs), b::text::bytea FROM blobs WHERE k = 1 -- postgresql
+SELECT concat(b, k), quote_literal(b), ROW(b, k)::text, row_to_json(blobs), b::text::bytea FROM blobs WHERE k = 1
 COPY (SELECT * FROM blobs ORDER BY k) TO STDOUT
 COPY (SELECT * FROM blobs ORDER BY k) TO STDOUT (FORMAT csv)
 CREATE FUNCTION same(b bytea) RETURNS bytea LANGUAGE plpgsql AS 'BEGIN RETURN b; END'
@@ -24,7 +24,7 @@ SET bytea_output = octal
 -- Spellings
 INSERT INTO blobs SELECT 300 ON CONFLICT DO NOTHING
 INSERT INTO blobs SELECT 300 ON CONFLICT (k) DO UPDATE SET t = 'again' RETURNING k, t
-SELECT * FROM extract(epoch FROM interval '1 hour') -- postgresql
+SELECT * FROM extract(epoch FROM interval '1 hour')
 SELECT k, e::int FROM blobs, extract(day FROM date '2026-01-01' + k) e ORDER BY k, extract(day FROM now())
 SELECT n::int FROM blobs JOIN extract('month' FROM date '2026-02-01') AS e (n) ON n = k
 SELECT substring('abc' FROM extract(day FROM date '2026-01-02')::int), 1 IS DISTINCT FROM extract(day FROM date '2026-01-01')
@@ -63,7 +63,7 @@ INSERT INTO hosts (k, o) VALUES (10, 'x')
 INSERT INTO hosts (k, a) VALUES (10, '10.0.0.10/32') ON CONFLICT (a) DO UPDATE SET o = 13 RETURNING k, a, o, many
 CREATE INDEX ON hosts (c)
 CREATE INDEX ON hosts (host(a))
-SELECT * FROM hosts ORDER BY k -- postgresql
+SELECT * FROM hosts ORDER BY k
 SELECT a, c, m, o, many, nets, macs FROM hosts WHERE k = 1
 COPY (SELECT * FROM hosts ORDER BY k) TO STDOUT
 SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'hosts'::regclass AND attnum > 0 ORDER BY attnum
@@ -79,7 +79,7 @@ SELECT many FROM hosts ORDER BY many
 SELECT o FROM hosts WHERE o > 5 ORDER BY o
 SELECT k FROM hosts WHERE o = 7
 SELECT min(a), max(a), array_agg(a ORDER BY a), array_agg(DISTINCT c), count(DISTINCT a) FROM hosts
-SELECT min(c), max(c), max(o), min(many) FROM hosts -- postgresql
+SELECT min(c), max(c), max(o), min(many) FROM hosts
 SELECT percentile_disc(0.2) WITHIN GROUP (ORDER BY a), mode() WITHIN GROUP (ORDER BY a) FROM hosts
 SELECT lag(a) OVER (ORDER BY a), min(a) OVER (ORDER BY k), greatest(a, c), least(a, '9.255.0.0'), coalesce(c, a), nullif(a, c) FROM hosts ORDER BY k
 SELECT k FROM hosts WHERE a = '10.0.0.9/32'
@@ -109,12 +109,12 @@ SELECT abbrev(c), inet_merge(a, c), a & c, a | '0.0.0.255', a - c FROM hosts WHE
 SELECT a << c, a <<= c, c >> a, c >>= a, a && c, a << '10.0.0.0/8', a <<= '10/8'::cidr, inet '10.0.0.1' << c FROM hosts ORDER BY k
 SELECT k FROM hosts WHERE a << '10.0.0.0/8' ORDER BY k
 SELECT host('10.0.0.1/8'), '10.0.0.1'::inet << '10.0.0.0/8'::inet, macaddr '08002b-010203', host(inet_client_addr()) = 'x' AND false
-SELECT '1.2.3.4/32'::inet, cidr '128.1', '{::0:1}'::pg_catalog.inet[], inet '9.0.0.0' < inet '10.0.0.0', pg_typeof(NULL::cidr)::text -- postgresql
+SELECT '1.2.3.4/32'::inet, cidr '128.1', '{::0:1}'::pg_catalog.inet[], inet '9.0.0.0' < inet '10.0.0.0', pg_typeof(NULL::cidr)::text
 SELECT a & c FROM hosts
 SELECT a + 5000000000 FROM hosts
 SELECT set_masklen(a, 33) FROM hosts
 SELECT a::int FROM hosts
-SELECT m::inet FROM hosts -- postgresql
+SELECT m::inet FROM hosts
 
 -- Definitions
 CREATE TABLE leases (a inet PRIMARY KEY DEFAULT '10.0.0.9'::inet REFERENCES hosts (a) CHECK (a << '10.0.0.0/8' AND a > '9.0.0.0'), t text, o oid DEFAULT 0)
@@ -125,16 +125,16 @@ ALTER TABLE leases ALTER t TYPE inet USING t::inet
 ALTER TABLE leases ADD m macaddr NOT NULL DEFAULT '08002b010203'
 ALTER TABLE leases ADD n cidr GENERATED ALWAYS AS (network(set_masklen(a, 24))) STORED
 UPDATE leases SET a = a + 1 WHERE a = '10.0.0.9/32' RETURNING *
-SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'leases_a_check' -- postgresql
+SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'leases_a_check'
 CREATE VIEW locals AS SELECT a, many, network(a) FROM hosts WHERE a <<= '8.0.0.0/6'
 SELECT * FROM locals ORDER BY a
 CREATE TABLE copied AS SELECT a, c, m, many FROM hosts
 SELECT * FROM copied ORDER BY a
-CREATE TEMP TABLE staged (a inet, m macaddr, many inet[]) -- postgresql
-INSERT INTO staged SELECT a, m, many FROM hosts -- postgresql
-SELECT a::inet, m FROM staged ORDER BY 1 -- postgresql
-CREATE FUNCTION after(a inet) RETURNS inet LANGUAGE plpgsql AS 'DECLARE b inet := a + 1; BEGIN RETURN b; END' -- postgresql
-SELECT after(a), after(c) FROM hosts ORDER BY 1 -- postgresql
+CREATE TEMP TABLE staged (a inet, m macaddr, many inet[])
+INSERT INTO staged SELECT a, m, many FROM hosts
+SELECT a::inet, m FROM staged ORDER BY 1
+CREATE FUNCTION after(a inet) RETURNS inet LANGUAGE plpgsql AS 'DECLARE b inet := a + 1; BEGIN RETURN b; END'
+SELECT after(a), after(c) FROM hosts ORDER BY 1
 
 -- A hypertable, with addresses as tags and as fields
 CREATE TABLE flows (time timestamptz NOT NULL, a inet NOT NULL, c cidr, m macaddr, o oid, many inet[], PRIMARY KEY (time, a))

@@ -210,7 +210,7 @@ def test_the_last_line_of_a_row_wins_whatever_its_fields():
         lines.append(f"merged {','.join(f'{field}={number}i' for field in fields)} {time}")
     send(204, "/write", "\n".join(lines))
     expect("SELECT a, b, c FROM merged ORDER BY time", *(",".join(rows[time].get(field, "") for field in "abc") for time in sorted(rows)))
-    sql("CREATE TABLE keyless (time TIMESTAMPTZ, v FLOAT8, w FLOAT8)")
+    sql("CREATE TABLE keyless (time TIMESTAMPTZ, v FLOAT8, w FLOAT8) USING series")
     send(204, "/write", "keyless v=1\nkeyless v=2,w=0\nkeyless v=3")
     expect("SELECT v FROM keyless ORDER BY v", "1.0", "2.0", "3.0")
 
@@ -227,7 +227,7 @@ def test_many_metrics_share_their_syncs_and_a_wrong_one_costs_no_other():
     list(ThreadPoolExecutor(4).map(write, range(4)))
     assert syncs() - before < 50
     sql("DROP TABLE m7")
-    sql("CREATE TABLE m7 (value STRING)")
+    sql("CREATE TABLE m7 (value STRING) USING series")
     assert write(4, 400).headers["X-Prometheus-Remote-Write-Samples-Written"] == "199"
     expect("SELECT count(*) FROM m199", "5")
 

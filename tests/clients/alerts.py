@@ -199,7 +199,7 @@ class Single(unittest.TestCase):
 
     def test_dumps_and_backups_bring_alerts_back(self):
         odd = r'''"it's ""odd" EVERY '1h' NOTIFY ops, chat FOR '90m' DELAY '5s' LABELS ("a.""b" = 'it''s \') AS PROMQL 'up{a="''"}' '''
-        self.db.execute(f"CREATE ALERT {odd}; SET cnosdb.dialect = postgresql; CREATE ALERT hot EVERY '1s' NOTIFY chat AS {HOT}")
+        self.db.execute(f"CREATE ALERT {odd}; CREATE ALERT hot EVERY '1s' NOTIFY chat AS {HOT}")
         eventually(self.chat.events)
         dump = self.db.execute("SHOW DDL").fetchall()
         rules = [(row["schedule_name"], row["every"], row["definition"]) for row in rows(self.db, "SHOW SCHEDULES")]

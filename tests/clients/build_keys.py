@@ -37,7 +37,6 @@ JOINS = [
 class Keys(Beside):
     def setUp(self):
         super().setUp()
-        self.ours.execute("SET cnosdb.dialect = 'postgresql'")
         self.both("DROP TABLE IF EXISTS events")
         self.create("events", COLUMNS)
         self.both(ROWS)

@@ -4,7 +4,6 @@ Usage: catalog_texts.py BINARY [COUNT], where COUNT is the number of random view
 """
 
 import pathlib
-import subprocess
 import sys
 import unittest
 
@@ -60,7 +59,6 @@ class Texts(unittest.TestCase):
         cls.url = cls.enterClassContext(servers.cnosdb(sys.argv[1]))
         urls = cls.url, cls.enterClassContext(servers.postgres())
         cls.own, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in urls)
-        cls.own.execute("SET cnosdb.dialect = 'postgresql'")
         cls.in_both("SET TIME ZONE 'UTC'")
         cls.views = {}
         for number, line in enumerate(pathlib.Path(__file__).with_suffix(".sql").read_text().splitlines(), 1):
@@ -158,25 +156,10 @@ class Texts(unittest.TestCase):
             value, text = computed(f"({expression})::text")
             self.assertEqual(computed(text)[0], value, text)
 
-    def test_a_dump_in_the_dialect_postgresql_keeps_the_dialect_of_each_view(self):
-        self.own.execute("CREATE SCHEMA dumped")
-        self.own.execute("CREATE VIEW dumped.new AS SELECT 1.50 AS x")
-        with psycopg.connect(self.url, autocommit=True) as default:
-            default.execute("CREATE VIEW dumped.old AS SELECT 1.50 AS x")
-            self.assertEqual(text_of(default, "dumped.old"), " SELECT 1.50 AS x;")
-        url = f"{self.url}?options=-c%20cnosdb.dialect%3D"
-        tools = pathlib.Path(servers.postgres_binaries())
-        dump = subprocess.check_output([tools / "pg_dump", "--table=dumped.*", url + "postgresql"])
-        for dialect in "cnosdb", "postgresql":
-            self.own.execute("DROP VIEW dumped.old, dumped.new")
-            subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url + dialect], input=dump)
-            rows = answer(self.own, "SELECT old.x::text, new.x::text FROM dumped.old, dumped.new")
-            self.assertEqual(rows, [("1.5", "1.50")])
-
     def test_a_view_with_functions_of_cnosdb_is_shown_as_it_is_stored(self):
         query = """SELECT time_bucket('1 hour', seen) AS hour FROM "public"."users\""""
         self.own.execute(f"CREATE VIEW hours AS {query}")
-        self.assertEqual(text_of(self.own, "hours"), f" /* cnosdb.dialect = postgresql */ {query};")
+        self.assertEqual(text_of(self.own, "hours"), f" {query};")
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ from hypertables import SEED, Beside, outcome
 from pods import main
 
 ROUNDS = int(os.environ.get("CNOSDB_CONDITION_ROUNDS", "60"))
-DIALECTS = "cnosdb", "postgresql"
 # Days on which the clocks of a zone change: at midnight, by half an hour, or by a whole day.
 CHANGES = [
     ("UTC", "2024-02-29"),
@@ -86,25 +85,24 @@ class Conditions(Beside):
         return int(re.search(rf"{figure}=(\d+)", str(self.ours.execute(f"EXPLAIN {query}").fetchall()))[1])
 
     def test_each_spelling_of_a_range_of_time_prunes_buckets(self):
-        for dialect, zone, table in itertools.product(DIALECTS, ["UTC", "Europe/Berlin"], TABLES):
-            self.ours.execute(f"SET cnosdb.dialect = {dialect}; SET TIME ZONE '{zone}'")
+        for zone, table in itertools.product(["UTC", "Europe/Berlin"], TABLES):
+            self.ours.execute(f"SET TIME ZONE '{zone}'")
             for condition in conditions_of(table):
                 condition = condition.format(**{**constants(random.Random(1), "2024-06-15"), "op": ">=", "type": TABLES[table]})
-                with self.subTest(condition, dialect=dialect, zone=zone, table=table):
+                with self.subTest(condition, zone=zone, table=table):
                     self.assertLessEqual(self.planned(f"SELECT n FROM {table} WHERE {condition}", "buckets"), 1)
 
     def test_a_condition_on_the_time_chooses_the_rows_for_which_it_is_true(self):
         chance = random.Random(SEED)
         for _ in range(ROUNDS):
-            (zone, day), table, dialect = chance.choice(CHANGES), chance.choice(list(TABLES)), chance.choice(DIALECTS)
+            (zone, day), table = chance.choice(CHANGES), chance.choice(list(TABLES))
             self.both(f"SET TIME ZONE '{zone}'")
-            self.ours.execute(f"SET cnosdb.dialect = {dialect}")
             template, first = chance.choice(conditions_of(table)), constants(chance, day)
             # The third has a cached plan.
             for _ in range(3):
                 values = constants(chance, day) | {name: first[name] for name in ("op", "span", "unit", "zone")}
                 query = f"SELECT count(*), sum(n)::int FROM {table} WHERE {template.format(**values, type=TABLES[table])}"
-                with self.subTest(query, dialect=dialect, zone=zone):
+                with self.subTest(query, zone=zone):
                     self.both(query, with_types=False)
 
     def test_a_range_of_an_integer_tag_reads_only_its_series(self):
@@ -147,7 +145,6 @@ class Conditions(Beside):
             self.both(f"SELECT count(*) FROM floats WHERE v {one} 0 AND v {other} {zero}")
 
     def test_a_date_is_compared_with_a_constant_date(self):
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         self.assertNotIn("Filter", str(outcome(self.ours, "EXPLAIN SELECT n FROM days WHERE ts < date '2024-03-01' + interval '1 month'")))
         dates = "(VALUES (date 'infinity'), ('-infinity'), (NULL), ('2024-03-31'), ('2024-04-01'), ('300000-01-01')) AS v(d)"
         for op, time in itertools.product([*OPERATORS, "<>", "IS DISTINCT FROM"], ["2024-03-31", "2024-03-31 23:00", "infinity"]):

@@ -17,6 +17,8 @@ from servers import postgres
 
 # Words of the planner and of Arrow, which no message may show.
 INTERNAL = re.compile(rb"Internal error|Field \{|Utf8|Int64|Float64|DataFusion|Arrow|signature|__[a-z]")
+# After this, PostgreSQL makes an ordinary table for `USING series`.
+SERIES_AS_HEAP = "CREATE ACCESS METHOD series TYPE TABLE HANDLER heap_tableam_handler"
 
 
 def text(value):
@@ -168,7 +170,7 @@ def positions(dsn):
 
 def copies(dsn):
     connection = Connection(dsn)
-    connection.query("CREATE TABLE c (time timestamptz PRIMARY KEY, s text)")
+    connection.query("CREATE TABLE c (time timestamptz PRIMARY KEY, s text) USING series")
     for options, rows in [
         ("FORCE_NULL (s)", b'2024-01-01,""\n'),
         ("FORCE_NOT_NULL (s)", b"2024-01-02,\n"),
@@ -193,6 +195,7 @@ def copies(dsn):
 
 
 def compare(url, judge):
+    Connection(judge).query(SERIES_AS_HEAP)
     differences = 0
     for checks in (statements, startup, parameters, named_statements, positions, copies):
         for (what, expected), (_, found) in zip(checks(judge), checks(url), strict=True):

@@ -1,5 +1,5 @@
 -- Statements that conformance.py sends to CnosDB and to PostgreSQL 15, one a line.
-CREATE TABLE m (time timestamptz NOT NULL, host text NOT NULL, v float8, n int8 NOT NULL DEFAULT 7, ok boolean, s text, CONSTRAINT k PRIMARY KEY (time, host))
+CREATE TABLE m (time timestamptz NOT NULL, host text NOT NULL, v float8, n int8 NOT NULL DEFAULT 7, ok boolean, s text, CONSTRAINT k PRIMARY KEY (time, host)) USING series
 INSERT INTO m VALUES ('2024-01-01 00:00Z', 'a', 1.5, 1, true, '{x,y}'), ('2024-01-01 01:30:00.123456Z', 'a', 2.5, 2, false, '{}'), ('2024-01-02 13:00Z', 'b', NULL, 3, NULL, NULL)
 
 -- Parameters
@@ -164,8 +164,8 @@ SELECT host, (SELECT array_agg(n) FROM (SELECT n FROM m WHERE m.host = z.host OR
 SELECT conname FROM pg_constraint WHERE conrelid = 'm'::regclass
 INSERT INTO m (time, host) VALUES ('2024-01-01Z', 'a') ON CONFLICT ON CONSTRAINT k DO NOTHING
 INSERT INTO m (time, host) VALUES ('2024-01-01Z', 'a') ON CONFLICT ON CONSTRAINT m_pkey DO NOTHING
-CREATE TABLE other (time timestamptz CONSTRAINT k PRIMARY KEY, v float8)
-CREATE TABLE other (time timestamptz, v float8)
+CREATE TABLE other (time timestamptz CONSTRAINT k PRIMARY KEY, v float8) USING series
+CREATE TABLE other (time timestamptz, v float8) USING series
 ALTER TABLE other ADD CONSTRAINT "Other key" PRIMARY KEY (time)
 SELECT indexname FROM pg_indexes WHERE tablename = 'other'
 ALTER TABLE other DROP CONSTRAINT nope

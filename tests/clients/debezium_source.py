@@ -70,7 +70,7 @@ class Debezium(unittest.TestCase):
             events = self.events(24)
         broker = brokers.Mosquitto(self.cluster.stack, PASSWORD)
         settings = brokers.connection("bus", broker.url) + brokers.connection("old", keys_file=self.keys, **origin)
-        db = self.cluster.add(settings=settings).connect(options="-c cnosdb.dialect=postgresql")
+        db = self.cluster.add(settings=settings).connect()
         for name in "copied", "followed":
             db.execute(f"COPY INTO DATABASE {name} FROM 'old'")
         db.execute("DELETE FROM followed.t; CREATE SOURCE s FROM 'bus' INTO DATABASE followed WITH (topic = t, format = debezium, shapes = text)")

@@ -211,7 +211,7 @@ def main():
             filled = ", ".join(random_statements.rows(rows))
             for connection in (judge, ours):
                 connection.execute("SET TIME ZONE 'UTC'")
-                connection.execute(f"CREATE TABLE {table} ({COLUMNS})")
+                connection.execute(f"CREATE TABLE {table} ({COLUMNS}) USING {'heap' if connection is judge else 'series'}")
                 connection.execute(f"INSERT INTO {table} (time, k, v, n, g, s) VALUES {filled}")
         for number in range(count):
             statement = random_statements.statement()

@@ -17,9 +17,9 @@ CREATE TABLE plant."Air 1" (v DOUBLE, n BIGINT NOT NULL DEFAULT 7, big BIGINT UN
 INSERT INTO plant."Air 1" VALUES
   ('2020-01-01 00:00:00.000001Z', 'a', '', 'NaN', -9223372036854775808, 18446744073709551615, true, E'é\t\\.\n"'''),
   ('2026-01-01 00:00Z', 'a', 'x', 1e-300, 1, NULL, NULL, ''), ('2026-01-01 00:00Z', 'b', 'x', NULL, 2, 0, false, NULL);
-CREATE TABLE orders (customer TEXT, time TIMESTAMPTZ DEFAULT now());
+CREATE TABLE orders (customer TEXT, time TIMESTAMPTZ DEFAULT now()) USING series;
 INSERT INTO orders VALUES ('a', '2026-01-01 00:00Z'), ('a', '2026-01-01 00:00Z');
-CREATE TABLE nothing (v DOUBLE, CONSTRAINT own_name PRIMARY KEY (time));
+CREATE TABLE nothing (v DOUBLE, CONSTRAINT own_name PRIMARY KEY (time)) USING series;
 CREATE VIEW plant.sums (name, total) AS SELECT host, count(*) FROM plant."Air 1" GROUP BY host;
 CREATE VIEW plant.a_first AS SELECT * FROM plant.sums WHERE total > 1;
 GRANT READ ON TABLE orders TO reader;
@@ -92,7 +92,7 @@ psql(source, """INSERT INTO plant."Air 1" (time, n) VALUES (1, 3), (2, 4)""")
 psql(source, """CREATE MATERIALIZED VIEW plant.daily WITH (ttl = '10y') AS
   SELECT time_bucket('1 day', time) AS day, host, max(v) FROM plant."Air 1" GROUP BY 1, 2""")
 wanted = psql(source, CONTENTS)
-psql(source, "CREATE TABLE left_out (v DOUBLE)")
+psql(source, "CREATE TABLE left_out (v DOUBLE) USING series")
 copy = tenant("restored")
 run("pg_restore", "--exit-on-error", "-d", copy, given=run("pg_dump", "--format=custom", "--exclude-table=left_*", source))
 check(copy, wanted)
@@ -102,7 +102,7 @@ with tempfile.TemporaryDirectory() as folder:
         run("pg_restore", "--exit-on-error", "--clean", "--if-exists", "--jobs=2", "-d", url, f"{folder}/dump")
         check(url, wanted)
 # A restore does not drop what is not in the dump.
-psql(copy, "CREATE TABLE plant.newer (v DOUBLE)")
+psql(copy, "CREATE TABLE plant.newer (v DOUBLE) USING series")
 refused(copy, run("pg_dump", "--clean", "--if-exists", source), b"newer")
 psql(copy, "TABLE plant.newer")
 # pg_dump writes a view of a materialized view in two steps.

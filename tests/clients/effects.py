@@ -16,10 +16,9 @@ import unittest
 import node
 import psycopg
 import servers
+from conformance import SERIES_AS_HEAP
 from hypertables import outcome
 from pods import PodTest, main, start
-
-DIALECT = "SET cnosdb.dialect = postgresql"
 
 
 def answer(db, statement):
@@ -33,10 +32,11 @@ class BesidePostgres(PodTest):
         pods = self.pods(3)
         start(*pods)
         url, turns = self.enterContext(servers.postgres()), itertools.cycle(pods)
+        with psycopg.connect(url, autocommit=True) as judge:
+            judge.execute(SERIES_AS_HEAP)
         scripts = [path.read_text() for path in sorted(pathlib.Path(__file__).with_suffix("").glob("*.sql"))]
         for paragraph in "\n".join([*scripts, *random_moves()]).split("\n\n"):
             with next(turns).connect() as ours, psycopg.connect(url, autocommit=True) as judge:
-                ours.execute(DIALECT)
                 for line in paragraph.splitlines():
                     with self.subTest(line):
                         self.assertEqual(answer(ours, line), "0A000" if line.endswith("-- refused") else answer(judge, line))
@@ -46,10 +46,10 @@ class Dumps(unittest.TestCase):
     def test_postgresql_restores_defaults_checks_and_indexes_that_name_an_enum(self):
         tools = pathlib.Path(servers.postgres_binaries())
         with node.started(sys.argv[1]) as server, server.connect() as db, servers.postgres() as url:
-            db.execute(f"{DIALECT}; CREATE TYPE state AS ENUM ('new', 'old')")
+            db.execute("CREATE TYPE state AS ENUM ('new', 'old')")
             db.execute("CREATE TABLE jobs (id int PRIMARY KEY, s state CHECK (s <> 'old'::state), past state[] DEFAULT ARRAY['new'::state])")
             db.execute("CREATE INDEX ON jobs (id) WHERE s = 'new'::state")
-            dump = subprocess.check_output([tools / "pg_dump", f"{server.url}?options=-c%20cnosdb.dialect%3Dpostgresql"])
+            dump = subprocess.check_output([tools / "pg_dump", server.url])
             subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url], input=dump)
             with psycopg.connect(url, autocommit=True) as copy:
                 self.assertEqual(copy.execute("INSERT INTO jobs VALUES (1) RETURNING past::text").fetchone(), ("{new}",))
@@ -75,18 +75,10 @@ class Alone(unittest.TestCase):
 
     def setUp(self):
         self.db = self.enterContext(self.node.connect())
-        self.db.execute(DIALECT)
 
-    def test_the_default_dialect_searches_only_the_first_name(self):
-        self.db.execute("RESET cnosdb.dialect; CREATE DATABASE own; CREATE TABLE spared (v bigint, TAGS(k))")
-        for path in "own, public", "'own, public'", "'own', 'public'":
-            self.db.execute(f"SET search_path = {path}; DROP TABLE IF EXISTS spared")
-            self.assertEqual(self.db.execute("SHOW search_path").fetchone(), ("own",))
-        self.db.execute("TABLE public.spared")
-
-    def test_a_view_of_the_default_dialect_keeps_its_function(self):
-        self.db.execute("RESET cnosdb.dialect; CREATE FUNCTION one() RETURNS int RETURN 1; CREATE VIEW ones AS SELECT one()")
-        self.db.execute(f"{DIALECT}; SET search_path = ''")
+    def test_a_view_keeps_its_function_under_an_empty_path(self):
+        self.db.execute("CREATE FUNCTION one() RETURNS int RETURN 1; CREATE VIEW ones AS SELECT one()")
+        self.db.execute("SET search_path = ''")
         self.assertEqual(self.db.execute("TABLE public.ones").fetchall(), [(1,)])
 
     def test_the_text_of_a_view_has_its_rows_where_names_look_built_in(self):
@@ -109,7 +101,7 @@ class Alone(unittest.TestCase):
     def test_a_reset_returns_to_the_path_of_the_connection(self):
         with self.node.connect(options="-c search_path=a,b") as db:
             for reset in "RESET search_path", "RESET ALL", "DISCARD ALL":
-                for statement in DIALECT, "SET search_path = c", reset, DIALECT:
+                for statement in "SET search_path = c", reset:
                     db.execute(statement)
                 self.assertEqual(db.execute("SHOW search_path").fetchone(), ("a,b",))
 
@@ -118,7 +110,7 @@ class Alone(unittest.TestCase):
         self.db.execute("CREATE TABLE ann.pay (id int PRIMARY KEY); CREATE TABLE pay (id int PRIMARY KEY)")
         self.db.execute("CREATE VIEW paid AS SELECT * FROM ann.pay; GRANT ALL ON DATABASE public TO clerk")
         with self.node.connect(user="ann") as ann:
-            ann.execute(f'{DIALECT}; SET search_path = "$user", public')
+            ann.execute('SET search_path = "$user", public')
             statements = "TABLE pay", "INSERT INTO paid VALUES (1)", "UPDATE paid SET id = 2", "DELETE FROM paid"
             self.assertEqual([answer(ann, one) for one in statements], ["42501"] * 4)
             self.db.execute("GRANT WRITE ON TABLE ann.pay TO clerk")

@@ -98,7 +98,7 @@ class Local(unittest.TestCase):
         self.assertEqual(count(self.db, "u"), 4)
 
     def test_the_policy_of_a_series_table_spares_its_view_and_other_tables(self):
-        run(self.db, SERIES, fill(), "CREATE TABLE other AS SELECT * FROM t", VIEW, POLICY)
+        run(self.db, SERIES, fill(), "CREATE TABLE other USING series AS SELECT * FROM t", VIEW, POLICY)
         eventually(lambda: count(self.db), 5)
         self.assertEqual([count(self.db, name) for name in ("daily", "other", "timescaledb_information.jobs")], [20, 20, 1])
         run(self.db, "SELECT remove_retention_policy('t')", DROP.replace("11", "5"))
@@ -250,7 +250,7 @@ class Local(unittest.TestCase):
         self.assertEqual(count(self.db), 21)
 
     def test_a_rewrite_keeps_the_rows_that_the_ttl_hides(self):
-        run(self.db, "CREATE TABLE plain (time timestamptz, k text, v bigint)", "INSERT INTO plain SELECT time, k, v FROM t")
+        run(self.db, "CREATE TABLE plain (time timestamptz, k text, v bigint) USING series", "INSERT INTO plain SELECT time, k, v FROM t")
         run(self.db, "ALTER DATABASE d SET TTL '11d'", REWRITE, "ALTER TABLE t ALTER time TYPE timestamp")
         shift = "ALTER TABLE t ALTER time TYPE timestamp USING time - INTERVAL '{}'"
         self.assertRaises(psycopg.errors.DatetimeFieldOverflow, self.db.execute, shift.format("5 days"))
@@ -269,12 +269,12 @@ class Local(unittest.TestCase):
         self.assertEqual((count(self.db), count(self.db, "u")), (21, 20))
 
     def test_a_new_index_leaves_the_rows_that_a_longer_ttl_is_to_bring_back(self):
-        run(self.db, "CREATE TABLE u AS TABLE t", "ALTER DATABASE d SET TTL '11d'", "CREATE INDEX ON t (v)")
+        run(self.db, "CREATE TABLE u USING series AS TABLE t", "ALTER DATABASE d SET TTL '11d'", "CREATE INDEX ON t (v)")
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db, "t WHERE v = 1"), count(self.db, "u")), (20, 20))
 
     def test_a_table_that_does_not_fit_a_view_without_sealed_windows_is_restored_with_a_warning(self):
-        run(self.db, "DROP TABLE t", "CREATE TABLE t (v BIGINT, TAGS(k))", "SET cnosdb.dialect = 'cnosdb'", VIEW.replace(" AS SELECT", " WITH (ttl = 'INF') AS SELECT"))
+        run(self.db, "DROP TABLE t", "CREATE TABLE t (v BIGINT, TAGS(k))", VIEW.replace(" AS SELECT", " WITH (ttl = 'INF') AS SELECT"))
         run(self.db, "CREATE TABLE other (w BIGINT, TAGS(k))", "CREATE TABLE plain (time timestamptz, v bigint) USING heap")
         run(self.db, "BACKUP DATABASE d TO 'backups'", "ALTER TABLE t RENAME TO old")
         for name in "other", "plain":

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import psycopg
 import servers
 
-SESSION = "-c search_path=d -c cnosdb.dialect=postgresql"
+SESSION = "-c search_path=d"
 HYPERTABLE = "WITH (timescaledb.hypertable, timescaledb.partition_column = 'time')"
 #: The columns of each table, and what follows them in CnosDB.
 TABLES = {

@@ -245,7 +245,7 @@ class Parquet(Files):
         parquet.write_table(pa.table(second, pa.schema(required(id=pa.int64(), s=new, x=pa.int64()))), self.path("b.parquet"))
         for source in f"read_parquet('{self.name}')", self.external("PARQUET"):
             self.gives(f"SELECT id FROM {source} WHERE x IS NULL AND s['b'] IS NULL", "1")
-            self.gives(f"SELECT * FROM {source} ORDER BY id", ("1", "{a: 1, b: }", None), ("2", "{a: 2, b: 3}", "4"))
+            self.gives(f"SELECT * FROM {source} ORDER BY id", ("1", "(1,)", None), ("2", "(2,3)", "4"))
 
     def test_a_column_that_had_only_nulls_shows_later_values(self):
         self.save("a.parquet", {"x": [None]})

@@ -115,7 +115,7 @@ class Files(unittest.TestCase):
 
     def test_a_row_of_empty_fields_is_kept_only_by_copy_or_on_request(self):
         content = "n,note\n1,a\n,\n,b\n"
-        db.execute("CREATE TABLE timeless (time TIMESTAMPTZ DEFAULT now(), n BIGINT, note TEXT)")
+        db.execute("CREATE TABLE timeless (time TIMESTAMPTZ DEFAULT now(), n BIGINT, note TEXT) USING series")
         for options, count in [("", 2), ("auto_detect 'false'", 3)]:
             self.assertEqual(query(f"SELECT count(*) FROM {external(content, options)}"), [(count,)])
             self.assertEqual(db.execute(f"COPY INTO timeless (n, note) FROM '{save(content)}' WITH ({options})").rowcount, count)
@@ -191,14 +191,14 @@ class Files(unittest.TestCase):
     def test_names_may_have_the_signs_of_units(self):
         columns = '"wind m/s", "rain %", "°C", "µg/m³"'
         content = "time,wind m/s,rain %,°C,µg/m³\n2024-01-31,1,2,3,4\n"
-        db.execute(f"CREATE TABLE \"km/h\" ({columns.replace(',', ' BIGINT,')} BIGINT)")
+        db.execute(f"CREATE TABLE \"km/h\" ({columns.replace(',', ' BIGINT,')} BIGINT) USING series")
         db.execute(f"COPY INTO \"km/h\" FROM '{save(content)}'")
         for table in '"km/h"', external(content):
             self.assertEqual(query(f"SELECT {columns} FROM {table}"), [(1, 2, 3, 4)])
 
     def test_a_table_without_a_key_keeps_rows_of_one_time(self):
         content = at("2024-01-31", "2024-01-31")
-        db.execute(f"CREATE TABLE keyless {DECLARED}")
+        db.execute(f"CREATE TABLE keyless {DECLARED} USING series")
         db.execute(f"COPY INTO keyless FROM '{save(content)}'")
         with db.cursor().copy("COPY keyless FROM STDIN (FORMAT csv, HEADER)") as sink:
             sink.write(content)

@@ -123,7 +123,7 @@ class Adbc(FlightTest):
 
     def test_a_change_has_run_once_when_execute_returns(self):
         cursor = self.cursor()
-        cursor.executescript("CREATE TABLE log (time timestamptz, n bigint); CREATE SEQUENCE ids")
+        cursor.executescript("CREATE TABLE log (time timestamptz, n bigint) USING series; CREATE SEQUENCE ids")
         for count in range(1, 4):
             cursor.execute("INSERT INTO log VALUES ($1, $2)", [NOON, count])
             self.assertEqual(self.rows("SELECT count(*), max(n) FROM log"), [(count, count)])
@@ -297,9 +297,6 @@ class Calls(FlightTest):
         self.put("air", readings(1))
         with self.assertRaisesRegex(pa.ArrowInvalid, 'column "v".*row 2.*22P02'):
             self.put("air", readings(2.0, 2.5))
-        self.db.execute("CREATE TABLE undecided (a BIGINT)")
-        self.put("undecided", pa.table({"a": [1]}))
-        self.assertEqual(self.rows("SELECT * FROM undecided"), [(1,)])
 
     def test_an_error_reaches_a_client_that_is_still_sending(self):
         with self.refused("42P01"):

@@ -182,7 +182,7 @@ def test_a_pivot_has_nulls_where_a_field_lacks_a_value_also_after_a_filter(url, 
 
 
 def test_tables_of_sql_are_read_and_large_integers_keep_their_mean(url, _):
-    sql(url, "CREATE DATABASE typed", "CREATE TABLE typed.t (v BIGINT, TAGS(n BIGINT))", "CREATE TABLE typed.u (time TIMESTAMPTZ, v BIGINT)")
+    sql(url, "CREATE DATABASE typed", "CREATE TABLE typed.t (v BIGINT, TAGS(n BIGINT))", "CREATE TABLE typed.u (time TIMESTAMPTZ, v BIGINT) USING series")
     sql(url, f"INSERT INTO typed.t (time, n, v) VALUES (to_timestamp(1), 7, {2**62}), (to_timestamp(2), 7, {2**62})")
     sql(url, "INSERT INTO typed.u VALUES (to_timestamp(1), 1), (to_timestamp(1), 3)")
     assert column(url, f'{everything("typed")} |> filter(fn: (r) => r.n != "x") |> mean()') == [2**62, 2]

@@ -30,9 +30,6 @@ FRAMEWORKS = {
     "pandas": lambda: [pip(PSYCOPG, SQLALCHEMY, "pandas<4"), HERE / "with_pandas.py"],
     "knex": lambda: [npm("pg@8", "knex@3"), HERE / "with_knex.js"],
     "dbt": lambda: [pip(PSYCOPG, "dbt-core>=1.11,<1.12", "dbt-postgres<2"), HERE / "with_dbt.py"],
-}
-# These run in the dialect postgresql.
-IN_DIALECT = {
     "rails": lambda: apt("ruby-activerecord", "ruby-pg") or ["ruby", HERE / "with_rails.rb"],
     "laravel": lambda: apt(*LARAVEL) or ["php", HERE / "with_laravel.php"],
     "gorm": lambda: apt(*GORM) or ["go", "run", HERE / "with_gorm.go"],
@@ -43,7 +40,6 @@ IN_DIALECT = {
     "duckdb": lambda: [pip("duckdb==1.5.5", "duckdb-extension-postgres-scanner==1.5.5"), HERE / "with_duckdb.py"],
     "postgres_fdw": lambda: [pip(PSYCOPG), HERE / "with_postgres_fdw.py"],
 }
-FRAMEWORKS |= IN_DIALECT
 OWN = "relnamespace = 'public'::regnamespace"
 DEFINITIONS = f"""
 SELECT relname, relkind FROM pg_class WHERE {OWN} ORDER BY 1;
@@ -65,8 +61,8 @@ def psql(url, script):
     return run("psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-f", "-", url, given=script)
 
 
-def tenant(url, name, dialect="cnosdb"):
-    psql(url, f"CREATE TENANT {name}; ALTER TENANT {name} SET cnosdb.dialect = '{dialect}'")
+def tenant(url, name):
+    psql(url, f"CREATE TENANT {name}")
     url = url.replace("/cnosdb", f"/{name}")
     psql(url, "CREATE DATABASE IF NOT EXISTS public")
     return url
@@ -92,20 +88,19 @@ def contents(url):
 
 def check(name, ours, theirs):
     command = FRAMEWORKS[name]()
-    dialect = "postgresql" if name in IN_DIALECT else "cnosdb"
 
     def report(url):
         with tempfile.TemporaryDirectory() as folder:
             return run(*command, url, folder) + psql(url, DEFINITIONS)
 
-    source, judge = tenant(ours, name, dialect), database(theirs, name)
+    source, judge = tenant(ours, name), database(theirs, name)
     with ThreadPoolExecutor() as pool:
         same(f"the report of {name}", *pool.map(report, [source, judge]))
     dump, wanted = run("pg_dump", source), contents(source)
-    for copy in tenant(ours, f"{name}_copy", dialect), database(theirs, f"{name}_copy"):
+    for copy in tenant(ours, f"{name}_copy"), database(theirs, f"{name}_copy"):
         psql(copy, dump)
         same(f"the dump of {name} in {copy}", contents(copy), wanted)
-    moved = tenant(ours, f"{name}_moved", dialect)
+    moved = tenant(ours, f"{name}_moved")
     psql(moved, run("pg_dump", judge))
     same(f"PostgreSQL's dump of {name}", contents(moved), contents(judge))
 

@@ -1,4 +1,4 @@
-"""PostGIS, earthdistance and ltree give the recorded answers of PostGIS, in both dialects.
+"""PostGIS, earthdistance and ltree give the recorded answers of PostGIS.
 
     geography.py BINARY             compares with geography.jsonl
     geography.py BINARY URL         compares many more shapes with the PostGIS at that URL
@@ -154,17 +154,14 @@ def main(binary, judge=None):
         return
     count = LIVE_PAIRS if judge else RECORDED_PAIRS
     answers = judged(judge, count) if judge else [json.loads(line) for line in RECORD.read_text().splitlines()]
-    for dialect in "postgresql", "cnosdb":
-        with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
-            db.execute(f"SET cnosdb.dialect = {dialect}")
-            is_right = True
-            for (statement, found), expected in zip(observed(db, count), answers, strict=True):
-                if wrong := differences(found, expected):
-                    is_right = False
-                    print(f"{dialect}: {statement:.100}\n    {wrong}")
-            assert is_right
-            if dialect == "cnosdb":
-                check_dumps(binary, url, db)
+    with servers.cnosdb(binary) as url, psycopg.connect(url, autocommit=True) as db:
+        is_right = True
+        for (statement, found), expected in zip(observed(db, count), answers, strict=True):
+            if wrong := differences(found, expected):
+                is_right = False
+                print(f"{statement:.100}\n    {wrong}")
+        assert is_right
+        check_dumps(binary, url, db)
 
 
 if __name__ == "__main__":

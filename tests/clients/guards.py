@@ -23,7 +23,6 @@ from guard_kit import MIB, outcome, watched
 ROWS = "FROM generate_series(1, 8000) AS g(n)"
 WIDE = "(SELECT n, repeat('x', 1000) || n AS t FROM generate_series(1, 3000000) AS g(n)) AS wide"
 DOC = "(SELECT repeat('x', 200000) || id AS doc FROM plain WHERE id = 1) AS one"
-POSTGRESQL = "SET cnosdb.dialect = 'postgresql'"
 DEEP_PATH = (
     f"SELECT count(*) {ROWS} "
     "WHERE jsonb_path_exists((repeat('[', 100) || n || repeat(']', 100))::jsonb, 'strict $.**.**.** ? (@ == 0)')"
@@ -156,9 +155,8 @@ def doubled(first, step, count):
 LONG = [
     DEEP_PATH,
     LEVENSHTEIN,
-    [POSTGRESQL, f"SELECT max(factorial(20000 + n) % 7) {ROWS}"],
-    [POSTGRESQL, f"SELECT max(ln(n + 1e-900)) {ROWS}"],
-    [POSTGRESQL, "SELECT repeat('9', 2000000)::numeric"],
+    f"SELECT max(factorial(20000 + n) % 7) {ROWS}",
+    f"SELECT max(ln(n + 1e-900)) {ROWS}",
     "SELECT repeat('9', 2000000)::numeric",
     f"SELECT max(to_char(to_timestamp(n), repeat('b', 10000) || n)) {ROWS}",
     "SELECT jsonb_path_exists((repeat('[', 100) || repeat(']', 100))::jsonb, 'strict $" + ".**" * 8 + " ? (@ == 0)')",
@@ -360,14 +358,11 @@ def test_prepared_statements_work_when_their_trees_do_not_fit(binary):
 def test_a_misspelled_label_is_never_accepted_in_silence(binary):
     with watched(binary) as guard, guard.member() as db:
         db.execute("CREATE TYPE level AS ENUM ('low', 'high'); CREATE TABLE alarm (id int PRIMARY KEY, l level)")
-        said = []
-        db.add_notice_handler(lambda notice: said.append(notice.message_primary))
         for condition in "l IS DISTINCT FROM '{}'", "coalesce(l, 'low') <> '{}'", "l IN ('low', '{}')", "id = 1 AND l <> '{}'":
             for head in "SELECT id FROM alarm", "UPDATE alarm SET l = 'low'", "DELETE FROM alarm":
                 for label in ["high"] * 3 + ["hihg"] * 3:
-                    said.clear()
                     found = outcome(db, f"{head} WHERE {condition.format(label)}")
-                    assert (found == "22P02" or len(said) == 1) == (label == "hihg"), (head, condition, found, said)
+                    assert found == ("22P02" if label == "hihg" else "ok"), (head, condition, found)
 
 
 if __name__ == "__main__":

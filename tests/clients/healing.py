@@ -47,7 +47,7 @@ class Replacement(PodTest):
             self.assertEqual([node["node_id"] for node in pod.nodes()], sorted(one.id for one in pods))
             pods[2].stop()
             eventually(lambda: all(node["state"] != "unknown" for node in pods[0].nodes()))
-            pods[0].connect().execute("CREATE TABLE after (v BIGINT)")
+            pods[0].connect().execute("CREATE TABLE after (v BIGINT) USING series")
             if IS_WHOLE:
                 pods[2].start()
                 pods[0].wipe()
@@ -72,7 +72,7 @@ class Leaving(PodTest):
         *pods, fourth = self.pods(4)
         start(*pods, fourth)
         db, old_id = pods[0].connect(), fourth.id
-        db.execute("CREATE DATABASE wide WITH SHARD 4; CREATE TABLE wide.t (v BIGINT); INSERT INTO wide.t VALUES (now(), 1)")
+        db.execute("CREATE DATABASE wide WITH SHARD 4; CREATE TABLE wide.t (v BIGINT) USING series; INSERT INTO wide.t VALUES (now(), 1)")
         with self.writing(pods):
             fourth.connect().execute("ALTER NODE 'db-3' RETIRE")
             fourth.stop()
@@ -99,7 +99,7 @@ class Leaving(PodTest):
             pod.seeds = [first]
         start(first, data, *keepers)
         db = first.connect()
-        db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t (time, v) VALUES (0, 0)")
+        db.execute("CREATE TABLE t (v BIGINT) USING series; INSERT INTO t (time, v) VALUES (0, 0)")
         data.stop()
         for number, pod in enumerate(keepers):
             writer = pod.connect(options="-c consistency=any")
@@ -166,7 +166,7 @@ class Shrinking(PodTest):
             eventually(lambda: all(one["node_id"] not in "45" and one["state"] == "joined" for one in rows(db, "SHOW VNODES")))
             pods[0].stop()
             eventually(lambda: any(node["state"] != "unknown" for node in pods[1].nodes()))
-            db.execute("CREATE TABLE after (v BIGINT NOT NULL)")
+            db.execute("CREATE TABLE after (v BIGINT NOT NULL) USING series")
 
     def test_five_nodes_retire_down_to_one_beginning_with_the_leader(self):
         pods = self.pods(5)
@@ -180,7 +180,7 @@ class Shrinking(PodTest):
                 pod.stop()
         with self.assertRaisesRegex(psycopg.errors.ObjectInUse, "cannot retire"):
             pods[4].connect().execute("ALTER NODE 5 RETIRE")
-        pods[4].connect().execute("CREATE TABLE after (v BIGINT)")
+        pods[4].connect().execute("CREATE TABLE after (v BIGINT) USING series")
 
     def test_a_last_copy_keeps_the_old_node_listed_until_its_directory_returns(self):
         pods = self.pods(3)
@@ -209,7 +209,7 @@ class Shrinking(PodTest):
         pods = self.pods(3)
         start(*pods)
         db = pods[0].connect()
-        db.execute("CREATE DATABASE two WITH REPLICA 2; CREATE TABLE two.t (v BIGINT); SET consistency = 'all'")
+        db.execute("CREATE DATABASE two WITH REPLICA 2; CREATE TABLE two.t (v BIGINT) USING series; SET consistency = 'all'")
         db.execute("INSERT INTO two.t VALUES (now(), 7)")
         lost, left = (pod for pod in pods if pod.id in [vnode["node_id"] for vnode in rows(db, "SHOW VNODES")])
         lost.wipe()

@@ -608,7 +608,7 @@ class Writers(PodTest):
         pods = self.pods(3)
         start(*pods)
         db, acknowledged, stop = pods[0].connect(), set(), threading.Event()
-        db.execute("CREATE TABLE m (time timestamptz, dev text, n int)")
+        db.execute("CREATE TABLE m (time timestamptz, dev text, n int) USING series")
 
         def write(number):
             own, value = pods[number].connect(), number

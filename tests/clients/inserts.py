@@ -9,7 +9,7 @@ start = datetime.datetime(2026, 1, 1, tzinfo=datetime.timezone.utc)
 seconds = lambda n: start + datetime.timedelta(seconds=n)
 
 with psycopg.connect(sys.argv[1], autocommit=True) as connection, connection.cursor() as cursor:
-    cursor.execute("CREATE TABLE p (time timestamptz, host text, n bigint DEFAULT 7, s text, PRIMARY KEY (time, host))")
+    cursor.execute("CREATE TABLE p (time timestamptz, host text, n bigint DEFAULT 7, s text, PRIMARY KEY (time, host)) USING series")
     insert = "INSERT INTO p (time, host, n) VALUES (%s, %s, %s)"
 
     # All rows of a pipeline are there when it ends; of two with one key the later stays.
@@ -61,19 +61,4 @@ with psycopg.connect(sys.argv[1], autocommit=True) as connection, connection.cur
     deleted = cursor.execute("DELETE FROM p WHERE host = %s RETURNING *", ("b",))
     assert [column.name for column in deleted.description] == ["time", "host", "n", "s"]
     assert deleted.statusmessage == "DELETE 2" and len(deleted.fetchall()) == 2
-
-    # A first value that is taken for the time shifts the others, with a warning.
-    warnings = []
-    connection.add_notice_handler(lambda notice: warnings.append("one column to the left" in notice.message_primary))
-    for source, shifts in {
-        "VALUES (1541815603606036480, 7)": True,
-        "VALUES ('2026-01-06', 7)": True,
-        "SELECT now(), 7": True,
-        "VALUES (1, 7)": False,
-        "VALUES (now(), 1, 7)": False,
-        "(a, b) VALUES (1541815603606036480, 7)": False,
-    }.items():
-        warnings.clear()
-        cursor.execute(f"DROP TABLE IF EXISTS post; CREATE TABLE post (a bigint, b bigint); INSERT INTO post {source}")
-        assert sum(warnings) == shifts, source
 print("ok")

@@ -46,10 +46,6 @@ def pattern(rng):
 
 
 class Kernels(Beside):
-    def setUp(self):
-        super().setUp()
-        self.ours.execute("SET cnosdb.dialect = 'postgresql'")
-
     def same(self, query):
         for ours, expected in zip(self.ours.execute(query), self.judge.execute(query), strict=True):
             self.assertEqual(repr(ours), repr(expected), query)

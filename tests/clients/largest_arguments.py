@@ -3,7 +3,7 @@
     largest_arguments.py BINARY [long]
 
 The forms of the calls are those of tests/record/calls.txt. A registered function without one is tried with some
-usual lists of arguments. `long` adds longer values, whole batches of them, and the other dialect.
+usual lists of arguments. `long` adds longer values, and whole batches of them.
 """
 
 import pathlib
@@ -91,17 +91,15 @@ def main():
     with watched(sys.argv[1]) as guard, guard.member() as db:
         all_forms = list(forms(db))
         db.execute("SET statement_timeout = '300ms'")
-        for dialect in ["cnosdb", "postgresql"] if IS_LONG else ["cnosdb"]:
-            db.execute(f"SET cnosdb.dialect = '{dialect}'")
-            for size, rows in SIZES:
-                for name, arguments, rest in all_forms:
-                    for call in calls(name, arguments, rest, size):
-                        with guard.bounded(call):
-                            found = outcome(db, f"SELECT count(v) FROM (SELECT {call} AS v FROM generate_series(1, {rows}) AS g(n)) AS c")
-                        if found == "ok":
-                            answered.add(name)
-                        if found == "XX000" or guard.used > CPU_SECONDS:
-                            failures.append(f"{call}: {found} after {guard.used:.1f} s of CPU")
+        for size, rows in SIZES:
+            for name, arguments, rest in all_forms:
+                for call in calls(name, arguments, rest, size):
+                    with guard.bounded(call):
+                        found = outcome(db, f"SELECT count(v) FROM (SELECT {call} AS v FROM generate_series(1, {rows}) AS g(n)) AS c")
+                    if found == "ok":
+                        answered.add(name)
+                    if found == "XX000" or guard.used > CPU_SECONDS:
+                        failures.append(f"{call}: {found} after {guard.used:.1f} s of CPU")
     assert not failures, "\n".join(failures)
     assert len(answered) > 250, f"only {len(answered)} functions were reached"
     print("ok")

@@ -13,7 +13,6 @@ import psycopg
 import requests
 import servers
 from clusters import rows, until
-from effects import DIALECT
 from pods import main
 
 SETTINGS = """
@@ -64,23 +63,15 @@ class Locks(WithMember):
         self.root.execute("CREATE VIEW shown AS SELECT * FROM plain")
         self.root.execute("GRANT READ ON DATABASE public TO clerk; GRANT WRITE ON own TO clerk; SET lock_timeout = 100")
 
-    def test_the_locks_of_a_reader_hold_up_nobody(self):
-        for query in self.QUERIES:
-            with self.ann.transaction(force_rollback=True):
-                self.assertEqual(outcome(self.ann, query), [(1, 0)], query)
-                self.assertIsNone(outcome(self.root, "UPDATE plain SET v = 0 WHERE id = 1"), query)
-        with self.root.transaction():
-            self.root.execute("UPDATE plain SET v = 1 WHERE id = 1")
-            self.assertEqual(outcome(self.ann, "SELECT * FROM plain FOR UPDATE SKIP LOCKED"), [])
+    def test_the_lock_of_a_writer_holds_up_others(self):
         with self.ann.transaction():
             self.ann.execute("SELECT * FROM own WHERE id = 1 FOR UPDATE")
             self.assertEqual(outcome(self.root, "UPDATE own SET v = 0 WHERE id = 1"), "55P03")
 
-    def test_the_body_of_a_function_follows_the_dialect_of_its_session(self):
-        self.assertIsNone(outcome(self.ann, "DO $$ BEGIN PERFORM * FROM plain FOR UPDATE; END $$"))
+    def test_a_reader_cannot_lock_rows_in_the_body_of_a_function(self):
+        self.assertEqual(outcome(self.ann, "DO $$ BEGIN PERFORM * FROM plain FOR UPDATE; END $$"), "42501")
 
-    def test_the_dialect_postgresql_refuses_them(self):
-        self.ann.execute(DIALECT)
+    def test_a_reader_cannot_lock_rows(self):
         for query in (*self.QUERIES, "UPDATE own SET v = 1 WHERE id IN (SELECT id FROM plain FOR UPDATE SKIP LOCKED)"):
             self.assertEqual([outcome(self.ann, query) for _ in range(2)], ["42501"] * 2, query)
         for query in (

@@ -62,9 +62,7 @@ class Migrated(Part):
     def __init__(self, life):
         super().__init__(life, "x.t")
         self.has_w = True
-        self.run("SET cnosdb.dialect = 'cnosdb'")
-        self.run(f"CREATE MATERIALIZED VIEW x.daily AS {BY_DAY.format(f'{TOTALS}, max(w) AS top', 'x.t')}")
-        self.run("SET cnosdb.dialect = 'postgresql'")
+        self.run(f"CREATE MATERIALIZED VIEW x.daily AS {BY_DAY.format(TOTALS, 'x.t')}")
         self.run(f"CREATE TABLE x.meter ({COLUMNS}) {CHUNKS}")
         self.run("INSERT INTO x.meter (time, k, v) SELECT time, k, sum(v) OVER (ORDER BY time) FROM x.t")
         self.run(f"CREATE MATERIALIZED VIEW x.used AS {BY_DAY.format('round(consumption(time, v)::numeric, 3) AS gain', 'x.meter')}")
@@ -104,9 +102,7 @@ class Migrated(Part):
         self.run("DROP ALERT x.high")
 
     def toggle_column(self):
-        self.run("SET cnosdb.dialect = 'cnosdb'")
         self.run(f"ALTER TABLE x.t {'DROP w' if self.has_w else 'ADD w int'}")
-        self.run("SET cnosdb.dialect = 'postgresql'")
         self.has_w = not self.has_w
 
     def create_table(self):

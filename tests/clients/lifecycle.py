@@ -195,7 +195,7 @@ def test_alone_without_a_status_port_clients_wait_for_the_start(stack: contextli
 def test_alone_a_stop_ends_idle_sessions_and_waits_for_transactions(stack):
     node = Server(stack, "[shutdown]\nseconds = 600").start().ready()
     idle, busy, stuck = node.connect(), node.connect(), node.connect()
-    idle.execute("CREATE TABLE air (t DOUBLE)")
+    idle.execute("CREATE TABLE air (t DOUBLE) USING series")
     busy.execute("BEGIN; INSERT INTO air VALUES (now(), 1)")
     stuck.execute("BEGIN; INSERT INTO air VALUES (now(), 2)")
     node.process.terminate()
@@ -320,7 +320,7 @@ def test_alone_a_scheduled_backup_has_metrics(stack):
 
 def test_majority_a_node_that_has_lost_it_is_live_and_not_ready(stack):
     first, second, data_only = three_nodes(stack, last_roles="meta,data")
-    first.connect().execute("CREATE DATABASE d WITH REPLICA 3; CREATE TABLE d.t (v BIGINT)")
+    first.connect().execute("CREATE DATABASE d WITH REPLICA 3; CREATE TABLE d.t (v BIGINT) USING series")
     first.connect().execute("INSERT INTO d.t VALUES (now(), 1)")
     metrics = data_only.metrics()
     assert metrics["ready"] == 1 and 0 < metrics["disk_free_bytes"] <= metrics["disk_size_bytes"]

@@ -175,7 +175,7 @@ with tempfile.NamedTemporaryFile("w") as settings:
     print(f"[files]\nurls = ['s3://bucket/']\nendpoints = ['{ENDPOINT}']", file=settings, flush=True)
     os.environ["CNOSDB_CONFIG"] = settings.name
     with servers.cnosdb(BINARY) as url, psycopg.connect(url, autocommit=True) as db:
-        db.execute("CREATE TABLE notes (n BIGINT, note STRING)")
+        db.execute("CREATE TABLE notes (n BIGINT, note STRING) USING series")
         export("notes.csv")
         if not unittest.main(argv=sys.argv[:1] + sys.argv[3:], exit=False).result.wasSuccessful():
             sys.exit(1)

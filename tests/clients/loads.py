@@ -243,7 +243,7 @@ class Columns(Case):
             self.assertEqual(rows(), [("01-31 06:00", None, None)])
 
     def test_folders_fill_a_field_or_a_column_with_a_default_only_if_it_is_listed(self):
-        db.execute("CREATE TABLE sited (time TIMESTAMPTZ, meter TEXT DEFAULT 'main', kwh DOUBLE, PRIMARY KEY (time, meter))")
+        db.execute("CREATE TABLE sited (time TIMESTAMPTZ, meter TEXT DEFAULT 'main', kwh DOUBLE, PRIMARY KEY (time, meter)) USING series")
         content = "time\n2024-01-31 06:00\n"
         self.assertEqual(load({"meter=x/kwh=v2/0": content}, table="sited"), [("01-31 06:00", "main", None)])
         self.told('"meter=" are ignored, unless')
@@ -487,7 +487,7 @@ class Spark(unittest.TestCase):
 
 
 db.execute("CREATE TABLE t (kwh DOUBLE, note STRING, TAGS(meter))")
-db.execute("CREATE TABLE keyless (time TIMESTAMPTZ, meter TEXT, kwh DOUBLE)")
+db.execute("CREATE TABLE keyless (time TIMESTAMPTZ, meter TEXT, kwh DOUBLE) USING series")
 db.execute("CREATE TABLE ordinary (id SERIAL PRIMARY KEY, time TIMESTAMPTZ, meter TEXT, kwh DOUBLE PRECISION)")
 if not unittest.main(argv=sys.argv[:1] + sys.argv[3:], exit=False).result.wasSuccessful():
     sys.exit(1)

@@ -128,7 +128,7 @@ class MoveTest(unittest.TestCase):
         self.new, self.url = self.connect(self.nodes[-1]), f"postgres://reader@{self.address}/{self.name}"
 
     def connect(self, node):
-        db = node.connect(options=f"-c search_path={self.name} -c cnosdb.dialect=postgresql", prepare_threshold=None)
+        db = node.connect(options=f"-c search_path={self.name}", prepare_threshold=None)
         db.add_notice_handler(lambda notice: self.notices.append(notice.message_primary))
         return db
 
@@ -657,7 +657,7 @@ class FromMariadb(unittest.TestCase):
         keys.write_text(f'password = "{PASSWORD}"')
         url = f"mysql://reader@127.0.0.1:{old.port}/shop"
         settings = f"[files]\nurls = ['mysql://127.0.0.1:{old.port}']\n[connections.old]\nurl = '{url}'\nkeys_file = '{keys}'\nca_file = '{authority.file}'"
-        db, notices = cluster.add(settings=settings).connect(options="-c search_path=shop -c cnosdb.dialect=postgresql"), []
+        db, notices = cluster.add(settings=settings).connect(options="-c search_path=shop"), []
         db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         for source, said in (f"'{url}?sslmode=disable' {LOGIN}", "Access denied"), (f"'{url}?sslmode=verify-full' {LOGIN}", "certificate"), ("'old'", "as_text"):
             with self.assertRaisesRegex(psycopg.Error, said):

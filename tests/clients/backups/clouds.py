@@ -261,7 +261,7 @@ with tempfile.TemporaryDirectory() as home:
     with Cluster(sys.argv[1], 1, settings) as cluster, cluster.connect() as db:
         db.execute(f"SHOW BACKUPS FROM {s3('none')}")
         assert Mock.requests[0].url.netloc == ADDRESS, "the server must use the proxy before anything is tried without keys"
-        db.execute("CREATE DATABASE d; CREATE TABLE d.m (n BIGINT); CREATE TABLE loaded (time TIMESTAMPTZ, n BIGINT)")
+        db.execute("CREATE DATABASE d; CREATE TABLE d.m (n BIGINT) USING series; CREATE TABLE loaded (time TIMESTAMPTZ, n BIGINT) USING series")
         db.execute("INSERT INTO d.m (time, n) VALUES ('2026-01-01', 1), ('2026-01-02', 2), ('2026-01-03', 3)")
         if not unittest.main(argv=sys.argv[:1] + sys.argv[2:], exit=False).result.wasSuccessful():
             sys.exit(1)

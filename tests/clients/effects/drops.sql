@@ -4,7 +4,7 @@ CREATE TEMP TABLE moods (m mood)
 DROP TYPE mood
 DROP TABLE moods; DROP TYPE mood
 CREATE TABLE parts (id int PRIMARY KEY, a int, b int, c int)
-CREATE TABLE air (time timestamptz, site text, a float8, b float8, PRIMARY KEY (time, site))
+CREATE TABLE air (time timestamptz, site text, a float8, b float8, PRIMARY KEY (time, site)) USING series
 CREATE VIEW low AS SELECT id AS b FROM parts WHERE a > 0; CREATE VIEW high AS SELECT * FROM low; CREATE VIEW warm AS SELECT a FROM air
 
 SET search_path = busy

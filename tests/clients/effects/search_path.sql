@@ -1,7 +1,7 @@
 CREATE SCHEMA north; CREATE SCHEMA "South"; CREATE SCHEMA common
 SET search_path = missing, common
 CREATE TABLE plans (id serial PRIMARY KEY, name text); CREATE INDEX plans_name ON plans (name)
-CREATE TABLE meters (time timestamptz, site text, v float8, PRIMARY KEY (time, site))
+CREATE TABLE meters (time timestamptz, site text, v float8, PRIMARY KEY (time, site)) USING series
 CREATE TYPE size AS ENUM ('s', 'l'); CREATE SEQUENCE tickets; CREATE VIEW names AS SELECT name FROM plans
 CREATE FUNCTION origin() RETURNS text LANGUAGE sql AS $$ SELECT 'common' $$
 CREATE FUNCTION twice(int) RETURNS int LANGUAGE sql AS 'SELECT $1 * 2'

@@ -14,7 +14,7 @@ UPDATE jobs SET rank = 1 WHERE id IN (SELECT id FROM jobs WHERE pg_try_advisory_
 SELECT objid::int FROM pg_locks WHERE locktype = 'advisory' ORDER BY 1
 
 CREATE FUNCTION backlog() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM jobs'
-CREATE TABLE backlogs (time timestamptz, n bigint DEFAULT backlog()) -- refused
+CREATE TABLE backlogs (time timestamptz, n bigint DEFAULT backlog()) USING series -- refused
 BEGIN; DECLARE c CURSOR FOR SELECT backlog() FROM generate_series(1, 2); DELETE FROM done
 FETCH c
 DELETE FROM jobs

@@ -23,7 +23,7 @@ UPDATE leases SET day = '01/02/2026'
 SET datestyle = 'ISO, DMY'
 UPDATE leases SET day = '01/02/2026'
 CREATE SEQUENCE batches
-CREATE TABLE batch_log (time timestamptz NOT NULL, batch text DEFAULT 'B' || nextval('batches')) -- refused
+CREATE TABLE batch_log (time timestamptz NOT NULL, batch text DEFAULT 'B' || nextval('batches')) USING series -- refused
 DROP TABLE codes, leases
 DROP SEQUENCE batches
 CREATE TABLE offers (n int, price numeric)

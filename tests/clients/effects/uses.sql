@@ -18,7 +18,7 @@ ALTER TABLE t DROP CONSTRAINT t_pkey
 SELECT refclassid::regclass::text, refobjsubid FROM pg_depend d JOIN pg_rewrite r ON r.oid = objid AND classid = 'pg_rewrite'::regclass WHERE ev_class = 'grouped'::regclass AND refobjid <> ev_class ORDER BY 1, 2
 ALTER TABLE t DROP CONSTRAINT t_pkey CASCADE
 SELECT viewname FROM pg_views WHERE schemaname = 'u1' ORDER BY 1
-CREATE TABLE air (time timestamptz, site text, v float8, PRIMARY KEY (time, site)); CREATE VIEW one AS SELECT 1 AS n
+CREATE TABLE air (time timestamptz, site text, v float8, PRIMARY KEY (time, site)) USING series; CREATE VIEW one AS SELECT 1 AS n
 CREATE VIEW named AS SELECT 'd'::regclass::text AS a, 'air'::regclass::text AS b, (regclass 'one')::text AS c
 CREATE FUNCTION rows_of() RETURNS SETOF d LANGUAGE sql AS $$SELECT 7, 'y'$$
 ALTER TABLE d RENAME TO "D.2"; ALTER TABLE air RENAME TO wind; ALTER VIEW one RENAME TO two
@@ -67,7 +67,7 @@ INSERT INTO public.coded VALUES (1) RETURNING *, to_regclass('public.outside')
 CREATE SCHEMA here; CREATE SCHEMA there; SET search_path = here; CREATE TYPE size AS ENUM ('s', 'l'); CREATE SEQUENCE n
 CREATE TABLE tree (id serial PRIMARY KEY, up int REFERENCES tree, name text UNIQUE CHECK (name::size <= 'l'), k int GENERATED ALWAYS AS IDENTITY)
 INSERT INTO tree (name) VALUES ('s'); ALTER TABLE tree ADD late int DEFAULT 5; COMMENT ON TABLE tree IS 'kept'
-CREATE TABLE air (time timestamptz, site text, v float8, PRIMARY KEY (time, site)); INSERT INTO air VALUES ('2026-01-01', 'a', 1)
+CREATE TABLE air (time timestamptz, site text, v float8, PRIMARY KEY (time, site)) USING series; INSERT INTO air VALUES ('2026-01-01', 'a', 1)
 CREATE FUNCTION g(bigint) RETURNS int RETURN 1; CREATE FUNCTION there.g(int) RETURNS int RETURN 2
 CREATE VIEW low AS SELECT here.tree.name, v, g(id), 'l'::size::text AS size FROM tree, air; CREATE VIEW top AS SELECT *, nextval('n') FROM low
 TABLE top

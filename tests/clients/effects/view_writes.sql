@@ -47,7 +47,7 @@ ROLLBACK
 
 SET search_path = shop
 SELECT * FROM goods ORDER BY id
-CREATE TABLE heat (time timestamptz, site text, v float8, PRIMARY KEY (time, site)); CREATE VIEW home AS SELECT time AS at, site, v AS degrees FROM heat WHERE site = 'a'
+CREATE TABLE heat (time timestamptz, site text, v float8, PRIMARY KEY (time, site)) USING series; CREATE VIEW home AS SELECT time AS at, site, v AS degrees FROM heat WHERE site = 'a'
 INSERT INTO home VALUES ('2026-01-01Z', 'a', 1), ('2026-01-01Z', 'b', 2) RETURNING degrees
 UPDATE home SET degrees = degrees + 5 RETURNING degrees
 DELETE FROM home WHERE at > '2025-01-01Z'
