@@ -5,7 +5,6 @@
 Each form is tried within the limits and far beyond. `long` adds sizes up to each limit.
 """
 
-import itertools
 import sys
 
 import requests
@@ -150,57 +149,52 @@ def check_sql(guard):
     forms += [frame.replace("{}", form) for frame, values in VALUES.items() for form in values]
     with guard.member() as db:
         db.execute("SET statement_timeout = '1s'" if IS_LONG else "SET statement_timeout = '100ms'")
-        for dialect in ["cnosdb", "postgresql"] if IS_LONG else ["cnosdb"]:
-            db.execute(f"SET cnosdb.dialect = '{dialect}'")
-            for form in forms:
-                for count, text in texts(form):
-                    with guard.bounded((form[:80], count), CPU_SECONDS):
-                        assert outcome(db, text) != "XX000", (form[:80], count)
+        for form in forms:
+            for count, text in texts(form):
+                with guard.bounded((form[:80], count), CPU_SECONDS):
+                    assert outcome(db, text) != "XX000", (form[:80], count)
 
 
 def check_cases_and_casts(guard):
     """Each form has the same value with 2 levels as with 24, in one expression and in as many subqueries."""
     with guard.member() as db:
-        for dialect, form in itertools.product(["cnosdb", "postgresql"], CASES):
-            db.execute(f"SET cnosdb.dialect = '{dialect}'")
+        for form in CASES:
             whole = f"SELECT id, {form} AS x FROM plain p"
             steps = f"«SELECT id, v, {repeated(form.replace('»v«', 'x'), 1)} AS x FROM (»SELECT id, v, v AS x FROM plain«) p»"
             queries = [repeated(whole, 2), repeated(whole, 24), repeated(steps, 24)]
-            with guard.bounded((dialect, form), CPU_SECONDS):
+            with guard.bounded(form, CPU_SECONDS):
                 wanted, *found = (db.execute(f"SELECT id, x FROM ({query}) q WHERE x >= 0 ORDER BY id").fetchall() for query in queries)
-            assert wanted and found == [wanted] * 2, (dialect, form, found)
+            assert wanted and found == [wanted] * 2, (form, found)
 
 
 def check_coalesce(guard):
     """As a CASE, each level has its first argument twice. Later arguments are computed only where they are needed."""
     with guard.member() as db:
-        for dialect in "cnosdb", "postgresql":
-            db.execute(f"SET cnosdb.dialect = '{dialect}'; SET statement_timeout = 0")
-            with guard.bounded(dialect, CPU_SECONDS):
-                plain = repeated("«coalesce(»coalesce(nullif(v, 2), 1 / (v - 1))« + 1, 0)»", 11)
-                assert db.execute(f"SELECT {plain} FROM plain WHERE id < 4 ORDER BY id").fetchall() == [(12,), (12,), (14,)]
-            db.execute("SET statement_timeout = '200ms'")
-            for name in "coalesce", "nvl":
-                with guard.bounded((dialect, name), CPU_SECONDS):
-                    assert outcome(db, repeated(f"SELECT «{name}(»v« + 1, 1 / id)» FROM plain", 12)) in ("ok", "57014")
+        db.execute("SET statement_timeout = 0")
+        plain = repeated("«coalesce(»coalesce(nullif(v, 2), 1 / (v - 1))« + 1, 0)»", 11)
+        with guard.bounded(plain, CPU_SECONDS):
+            assert db.execute(f"SELECT {plain} FROM plain WHERE id < 4 ORDER BY id").fetchall() == [(12,), (12,), (14,)]
+        db.execute("SET statement_timeout = '200ms'")
+        for name in "coalesce", "nvl":
+            with guard.bounded(name, CPU_SECONDS):
+                assert outcome(db, repeated(f"SELECT «{name}(»v« + 1, 1 / id)» FROM plain", 12)) in ("ok", "57014")
 
 
 def check_deep_keys(guard):
     """A key of GROUP BY is found within any other form."""
     keys = ["«nullif(greatest(»v«, 9), 0)»", "«concat(»v > 9«, 'x')»", "«coalesce(»v / 10« + 1, 0)»", "«(»v > 9«) IN (true, NULL)»"]
     with guard.member() as db:
-        for dialect, form in itertools.product(["cnosdb", "postgresql"], keys):
-            db.execute(f"SET cnosdb.dialect = '{dialect}'")
+        for form in keys:
             key = repeated(form, 9)
             query = f"SELECT count(*), ({key})::text, nullif({key}, NULL) FROM plain GROUP BY {key} HAVING (({key}) IN (NULL)) IS NULL"
-            assert sorted(row[0] for row in db.execute(query)) == [1, 9], (dialect, form)
+            assert sorted(row[0] for row in db.execute(query)) == [1, 9], form
 
 
 def check_texts_that_double(guard):
     row = "(SELECT repeat(chr(34) || chr(39), v) AS x FROM plain WHERE id = 1) AS one"
     with guard.member() as db:
         # The long run ends at the limit of memory.
-        db.execute(f"SET cnosdb.dialect = 'postgresql'; SET statement_timeout = {0 if IS_LONG else 400}")
+        db.execute(f"SET statement_timeout = {0 if IS_LONG else 400}")
         for form in ESCAPES:
             with guard.bounded(form, CPU_SECONDS):
                 found = outcome(db, f"SELECT length({repeated(form, 34)}) FROM {row}")

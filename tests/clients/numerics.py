@@ -1,4 +1,4 @@
-"""Under the dialect `postgresql`, numerics have PostgreSQL's digits, and enums their own OIDs.
+"""Numerics have PostgreSQL's digits, and enums their own OIDs.
 
     numerics.py CNOSDB_BINARY [CLASS]…
 """
@@ -12,8 +12,6 @@ from decimal import Decimal
 import psycopg
 import servers
 from pods import PodTest, eventually, main, start
-
-DIALECT = "SET cnosdb.dialect = 'postgresql'"
 
 
 def answer(db, statement, parameters=None, binary=False):
@@ -37,7 +35,6 @@ class BesidePostgres(unittest.TestCase):
         cls.url = cls.enterClassContext(servers.cnosdb(sys.argv[1]))
         urls = cls.url, cls.enterClassContext(servers.postgres())
         cls.db, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in urls)
-        cls.db.execute(DIALECT)
         for db in cls.db, cls.judge:
             db.execute("SET TIME ZONE 'UTC'")
 
@@ -133,7 +130,7 @@ class BesidePostgres(unittest.TestCase):
 
     def test_stored_texts_do_not_outlive_their_rows_as_doubles_do(self):
         with psycopg.connect(self.url, autocommit=True) as db:
-            db.execute(f"{DIALECT}; CREATE DATABASE aged WITH TTL '30d' DOWNSAMPLE '1h:1y'")
+            db.execute("CREATE DATABASE aged WITH TTL '30d' DOWNSAMPLE '1h:1y'")
             db.execute("USE aged")
             db.execute("CREATE TABLE t (at timestamptz NOT NULL, v numeric, f float8) WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day')")
             db.execute("INSERT INTO t SELECT date_trunc('day', now()) - g * interval '1 minute', 0.5, 0.5 FROM generate_series(1, 2880) g")
@@ -151,7 +148,7 @@ class BesidePostgres(unittest.TestCase):
                 self.compare(f"UPDATE sent SET x = x + {slot} WHERE id = 1 RETURNING x", value)
                 self.compare(f"SELECT {slot} * 2, ARRAY[x] FROM sent WHERE x = {slot} OR id = {slot}", value * 3, True)
 
-    def test_the_default_dialect_computes_with_a_wide_column_exactly(self):
+    def test_a_wide_column_is_computed_with_exactly(self):
         with psycopg.connect(self.url, autocommit=True) as db:
             for statement in (
                 "CREATE TABLE wide (id int PRIMARY KEY, x decimal(65, 30))",
@@ -162,7 +159,7 @@ class BesidePostgres(unittest.TestCase):
             ):
                 self.assertEqual(answer(db, statement), answer(self.judge, statement), statement)
 
-    def test_a_dumped_column_keeps_its_digits_in_the_default_dialect(self):
+    def test_a_dumped_column_keeps_its_digits(self):
         self.db.execute("CREATE TABLE dumped (id int PRIMARY KEY, x numeric)")
         definition = self.db.execute("SHOW CREATE TABLE dumped").fetchone()[-1]
         with psycopg.connect(self.url, autocommit=True) as db:
@@ -170,20 +167,16 @@ class BesidePostgres(unittest.TestCase):
             db.execute(definition)
             self.assertEqual(db.execute("INSERT INTO dumped VALUES (1, 1.50) RETURNING x::text").fetchall(), [("1.50",)])
 
-    def test_a_query_whose_numeric_becomes_a_double_of_a_series_table_warns(self):
-        with psycopg.connect(self.url, autocommit=True) as db:
-            notices = []
-            db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-            db.execute("CREATE TABLE lossy AS SELECT now() AS time, 1::numeric(20, 2) AS long, 1::numeric(8, 2) AS short")
-            self.assertEqual([notice.split('"')[1] for notice in notices if "DOUBLE" in notice], ["long"])
+    def test_a_series_table_keeps_the_numerics_of_its_query(self):
+        values = "123456789012345678.01::numeric(20, 2) AS long, 1::numeric(8, 2) AS short, 1 / 3.0 AS free"
+        self.db.execute(f"CREATE TABLE kept USING series AS SELECT now() AS time, {values}")
+        self.assertEqual(answer(self.db, "SELECT long, short, free FROM kept"), answer(self.judge, f"SELECT {values}"))
 
     def test_an_enum_is_sent_under_its_oid(self):
         self.db.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE moods (id serial PRIMARY KEY, m mood)")
         (oid,) = self.db.execute("SELECT oid FROM pg_type WHERE typname = 'mood'").fetchone()
         self.assertEqual(answer(self.db, "INSERT INTO moods (m) VALUES (%s) RETURNING m", ["sad"])[0], [oid])
         self.assertEqual(answer(self.db, "SELECT max(m), max(m)::text FROM moods")[0], [oid, 25])
-        with psycopg.connect(self.url, autocommit=True) as db:
-            self.assertEqual(answer(db, "SELECT m FROM moods")[0], [25])
 
     def test_a_timeout_ends_pg_sleep(self):
         with psycopg.connect(self.url, autocommit=True) as db:
@@ -197,7 +190,6 @@ class ThreeNodes(PodTest):
         pods = self.pods(3)
         start(*pods)
         db = pods[0].connect()
-        db.execute(DIALECT)
         eventually(lambda: answer(db, "CREATE TABLE t (k numeric PRIMARY KEY)") is None)
         db.execute("INSERT INTO t VALUES (1.50), (1e-40)")
         pods[0].stop()

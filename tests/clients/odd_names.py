@@ -81,7 +81,7 @@ class Round:
             copy.write_row(("2024-01-03", "c", 3))
         run("BEGIN; UPDATE {t} SET {f} = {f} + 1 WHERE {x} = {val_} AND {g} = 'c'; COMMIT")
         run("DELETE FROM {t} WHERE {f} = 4 RETURNING {g}", [("c",)])
-        run("CREATE TABLE {k} AS SELECT time, {g}, {f} FROM {t}")
+        run("CREATE TABLE {k} USING series AS SELECT time, {g}, {f} FROM {t}")
         run("ALTER TABLE {k} ADD PRIMARY KEY (time, {g})")
         run("ALTER TABLE {k} RENAME COLUMN {f} TO {c}")
         run("CREATE VIEW {v} AS SELECT *, {val_} AS {c} FROM {t} AS {w} JOIN (SELECT {g} FROM {k}) AS {k} USING ({g})")

@@ -9,7 +9,7 @@ import sys
 from frameworks import contents, psql, run, same, tenant
 from servers import postgres
 
-# `Device` and `site` refer to each other. `event` would be a series table by its columns alone.
+# `Device` and `site` refer to each other.
 SOURCE = r"""
 CREATE TABLE site (id serial PRIMARY KEY, code varchar(8) NOT NULL UNIQUE, kind text DEFAULT 'it''s', main bigint);
 CREATE TABLE "Device" (

@@ -344,11 +344,13 @@ def values_of_all_types_arrive_by_parameters_and_copy(one, other):
 
 
 @scenario
-def a_numeric_without_a_precision_refuses_digits_that_it_cannot_keep(one, other):
-    one.execute("CREATE TABLE everything (exact numeric(30, 15), loose numeric) USING heap; INSERT INTO everything VALUES (1e-15, 0)")
-    for statement in ("UPDATE everything SET loose = 1e-15", "ALTER TABLE everything ALTER exact TYPE numeric"):
-        with fails("22003"):
-            one.execute(statement)
+def a_numeric_of_an_old_release_refuses_digits_that_it_cannot_keep(one, other):
+    fixed = "/* cnosdb.dialect = cnosdb */ numeric"
+    one.execute(f"CREATE TABLE everything (exact numeric(30, 15), loose {fixed}) USING heap; INSERT INTO everything VALUES (1e-15, 0)")
+    with fails("22003"):
+        one.execute("UPDATE everything SET loose = 1e-15")
+    one.execute("ALTER TABLE everything ALTER exact TYPE numeric, ALTER loose TYPE numeric; UPDATE everything SET loose = exact")
+    assert rows(other, "SELECT * FROM everything") == [(decimal.Decimal("1e-15"),) * 2]
 
 
 @scenario
@@ -369,7 +371,7 @@ def copy_stores_all_rows_or_none(one, other):
 def an_insert_with_a_time_is_told_how_to_get_a_series_table(one, _other):
     hint = (
         "this is an ordinary table, which has only the columns that were declared; for a series table, "
-        "create it with PRIMARY KEY (time, …), TAGS(…) or USING series"
+        "which has an implicit time, create it with TAGS(…) or USING series"
     )
     with fails("42703", message_hint=hint):
         one.execute("INSERT INTO counter (time, id, n) VALUES (now(), 3, 0)")
@@ -383,7 +385,7 @@ for run in SCENARIOS:
             """CREATE DATABASE IF NOT EXISTS plain; DROP TABLE IF EXISTS follower, child, counter, readings, everything;
             CREATE TABLE counter (id int PRIMARY KEY, n int NOT NULL); INSERT INTO counter VALUES (1, 0), (2, 0);
             CREATE TABLE child (id serial PRIMARY KEY, parent int REFERENCES counter);
-            CREATE TABLE readings (time timestamptz, n bigint)"""
+            CREATE TABLE readings (time timestamptz, n bigint) USING series"""
         )
         # An unknown name makes the other node fetch the newest catalog.
         with fails("42P01"):

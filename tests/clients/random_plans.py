@@ -18,7 +18,7 @@ from random_shapes import answer, is_cheap, is_out_of_memory, sessions
 from shapes import KINDS, Shapes
 
 #: Integers have the most forms.
-CASES = [*random_shapes.CASES, *[("postgresql", "int"), ("cnosdb", "int")] * 2]
+CASES = [*random_shapes.CASES, *[("series", "int"), ("hyper", "int")] * 2]
 #: Each value occurs several times in each column, and in no order.
 MIXED = [(2, 3), (3, 0), (0, None), (3, 2), (None, 1), (1, 2), (2, 0), (0, 1), (1, 3), (None, None), (2, 2), (0, 0)]
 #: What maps several values to one, so that a condition on its result tells little about its argument.
@@ -140,7 +140,7 @@ class Plans(Shapes):
 
 
 class Servers:
-    """The sessions of each dialect and type: ours, ours without the optimizer if it has that setting, and PostgreSQL's."""
+    """The sessions of each storage and type: ours, ours without the optimizer if it has that setting, and PostgreSQL's."""
 
     def __init__(self, sessions_of):
         self.sessions_of, self.known = sessions_of, {}

@@ -1,6 +1,6 @@
 """Random nested queries (`shapes.py`) give PostgreSQL's rows: this looks for rules of the optimizer that change an answer.
 
-The seed of a query also chooses its type and its dialect. A refusal with 0A000 is only counted.
+The seed of a query also chooses its type and the kind of its series. A refusal with 0A000 is only counted.
 So is one with 53200, if `--pool` makes the memory of queries small.
 """
 
@@ -16,8 +16,8 @@ import servers
 from clusters import Cluster
 from shapes import KINDS, Shapes
 
-#: The dialect `cnosdb` is documented to differ in NaN and in the digits of a numeric.
-CASES = [("postgresql", name) for name in KINDS] + [("cnosdb", name) for name in ("int", "text", "date", "timestamptz")]
+STORAGES = {"series": "USING series", "hyper": "WITH (tsdb.hypertable)"}
+CASES = [("series", name) for name in KINDS] + [("hyper", name) for name in ("int", "text", "date", "timestamptz")]
 #: Queries of larger tables are left out if PostgreSQL estimates more.
 COST_MAX = 5_000
 
@@ -46,23 +46,23 @@ def is_cheap(judge, query):
 
 @contextlib.contextmanager
 def sessions(binary, nodes, rows, pool_mib=0):
-    """Yields a function that returns our session and PostgreSQL's for a dialect and a type."""
+    """Yields a function that returns our session and PostgreSQL's for a storage and a type."""
     with Cluster(binary) as cluster, servers.postgres() as judge_url:
         writer, *_ = started = [cluster.add(settings=f"[query]\nmemory_bytes = {pool_mib << 20}\n") for _ in range(nodes)]
         known = {}
 
-        def of(dialect, name):
-            schema = f"{dialect}_{name}"
+        def of(storage, name):
+            schema = f"{storage}_{name}"
             if schema not in known:
                 both = f"-c search_path={schema} -c timezone=UTC"
                 judge = psycopg.connect(judge_url, autocommit=True, options=f"{both} -c statement_timeout=10s")
-                options = f"{both} -c cnosdb.dialect={dialect} -c min_remote_stage_rows=1"
+                options = f"{both} -c min_remote_stage_rows=1"
                 own = writer.connect(options=options)
                 judge.execute(f"CREATE SCHEMA {schema}")
                 own.execute(f"CREATE DATABASE {schema} WITH SHARD {nodes}")
-                for statement in KINDS[name].tables(rows):
-                    own.execute(statement)
-                    judge.execute(statement)
+                for db, clause in (own, STORAGES[storage]), (judge, ""):
+                    for statement in KINDS[name].tables(rows, clause):
+                        db.execute(statement)
                 if rows:
                     own.execute(f"COMPACT DATABASE {schema}")
                     judge.execute("ANALYZE keyed, loose, indexed, nothing, points")
@@ -73,9 +73,9 @@ def sessions(binary, nodes, rows, pool_mib=0):
 
 
 def case_of(seed, shift=0):
-    dialect, name = CASES[seed % len(CASES)]
+    storage, name = CASES[seed % len(CASES)]
     shapes = Shapes(seed, KINDS[name], shift)
-    return dialect, name, shapes.query([], 1 if seed % 3 else 2) if seed % 7 else shapes.change()
+    return storage, name, shapes.query([], 1 if seed % 3 else 2) if seed % 7 else shapes.change()
 
 
 def main():
@@ -90,8 +90,8 @@ def main():
     options, outcomes = parser.parse_args(), collections.Counter()
     with sessions(options.binary, options.nodes, options.rows, options.pool) as sessions_of:
         for seed, shift in itertools.product(range(options.seed, options.seed + options.count), range(options.rounds)):
-            dialect, name, query = case_of(seed, shift)
-            own, judge = sessions_of(dialect, name)
+            storage, name, query = case_of(seed, shift)
+            own, judge = sessions_of(storage, name)
             if options.rows and not is_cheap(judge, query):
                 outcomes["costly"] += 1
             elif isinstance(wanted := answer(judge, query), str):

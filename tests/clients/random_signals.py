@@ -3,7 +3,7 @@
     random_signals.py CNOSDB_BINARY [--nodes=3] [--seeds N [--record]]
 
 With `--seeds` it asks the judges of signal_judges.py, which need pandas. Otherwise it takes their recorded answers.
-Six seeds cover three kinds of tables in both dialects. Every third query runs as a view.
+Six seeds cover three kinds of tables twice. Every third query runs as a view.
 """
 
 import argparse
@@ -32,7 +32,6 @@ def is_same(found, wanted):
 
 
 def check(db, seed, rows, cases):
-    db.execute(f"SET cnosdb.dialect = {['cnosdb', 'postgresql'][seed % 2]}")
     db.execute(KINDS[seed % 3])
     with db.cursor().copy("COPY t (time, device, state, x, y) FROM STDIN") as copy:
         for row in rows:

@@ -222,7 +222,6 @@ class Story(random.Random):
         self.run("USE d; SET min_remote_stage_rows = 1")
         definition, self.series = KINDS[kind]
         self.run(f"CREATE TABLE t {definition}")
-        self.run(f"SET cnosdb.dialect = {self.choice(['cnosdb', 'postgresql'])}")
         self.run("CREATE TABLE machines (id text PRIMARY KEY, hall text)")
         self.run("INSERT INTO machines VALUES " + ", ".join(f"('{dev}', '{site.upper()}')" for dev, site in SITES.items()))
         starts = [self.quarter() for _ in range(12)]

@@ -60,10 +60,6 @@ def random_join(rng, points):
 
 
 class Ranges(Beside):
-    def setUp(self):
-        super().setUp()
-        self.ours.execute("SET cnosdb.dialect = 'postgresql'")
-
     def searched(self, query):
         self.both(query)
         self.assertRegex(plan(self.ours, query), SEARCHES, query)
@@ -121,8 +117,6 @@ class Nodes(PodTest):
         pods = self.pods(3)
         start(*pods)
         fast, plain = (self.enterContext(psycopg.connect(pod.url, autocommit=True)) for pod in pods[:2])
-        for db in fast, plain:
-            db.execute("SET cnosdb.dialect = 'postgresql'")
         plain.execute("SET cnosdb.optimizer = off")
         fast.execute("CREATE DATABASE spread WITH SHARD 3 REPLICA 1")
         options = "tsdb.hypertable, tsdb.partition_column = 'ts', tsdb.segmentby = 'k'"

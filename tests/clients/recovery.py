@@ -50,7 +50,7 @@ CHANGES = [
     "ALTER TABLE d.m ADD COLUMN w BIGINT DEFAULT 7",
     "UPDATE d.site SET name = 'c' WHERE id = 1; DELETE FROM d.site WHERE id = 2; INSERT INTO d.site (name) VALUES ('d')",
     "CREATE INDEX ON d.site (name, id)",
-    "CREATE TABLE d.events (time TIMESTAMP, what TEXT); INSERT INTO d.events VALUES ('1970-01-01', 'x'), ('1970-01-01', 'x')",
+    "CREATE TABLE d.events (time TIMESTAMP, what TEXT) USING series; INSERT INTO d.events VALUES ('1970-01-01', 'x'), ('1970-01-01', 'x')",
     "CREATE TABLE d.h (ts TIMESTAMPTZ NOT NULL, device INT, v INT); INSERT INTO d.h VALUES ('1970-01-01Z', 1, 1)",
     "SELECT create_hypertable('d.h', 'ts', migrate_data => true)",
     "ALTER TABLE d.h ALTER COLUMN v TYPE BIGINT",

@@ -25,7 +25,7 @@ def leaders(db):
 def lead_of_new_table(pods):
     """Creates the table t with one row. Returns the node that leads it, and then the others."""
     db = pods[0].connect()
-    db.execute("CREATE TABLE t (v BIGINT); INSERT INTO t VALUES (now(), 0)")
+    db.execute("CREATE TABLE t (v BIGINT) USING series; INSERT INTO t VALUES (now(), 0)")
     eventually(lambda: rows(db, "SHOW REPLICAS")[0]["location"].split(",")[0].endswith("*"))
     (vnode,) = leaders(db)
     return sorted(pods, key=lambda pod: pod.id != vnode["node_id"])
@@ -114,7 +114,7 @@ class Distance(PodTest):
         start(*pods)
         db, times = paris.connect(), []
         db.execute("CREATE PLACEMENT POLICY home WITH rule dc_aware leader 'paris'")
-        db.execute("CREATE DATABASE d WITH PLACEMENT_POLICY home; CREATE TABLE d.t (v BIGINT); INSERT INTO d.t VALUES (now(), 0)")
+        db.execute("CREATE DATABASE d WITH PLACEMENT_POLICY home; CREATE TABLE d.t (v BIGINT) USING series; INSERT INTO d.t VALUES (now(), 0)")
         eventually(lambda: [vnode["node_id"] for vnode in leaders(db)] == [paris.id])
         (before,), end = leaders(db), time.monotonic() + 10
         while (begun := time.monotonic()) < end:

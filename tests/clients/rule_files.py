@@ -214,10 +214,9 @@ class Single(unittest.TestCase):
         self.load("groups: []", "--by-path", "--prune", file="./a/alerts.yml")
         self.assertEqual([name.split("#")[0] for name in self.schedules()], ["Down@b:alerts.yml"])
 
-    def test_long_names_stay_apart_in_the_dialect_of_postgresql(self):
+    def test_long_names_stay_apart(self):
         rules = [{"record": "long:" * 20 + end, "expr": "1", "labels": {"k": k}} for end in "ab" for k in "12"]
         printed = self.load_rules(rules, "--print")
-        self.db.execute("SET cnosdb.dialect = postgresql")
         self.db.execute(printed)
         names = self.schedules()
         self.assertNotIn("Dropped", self.load_rules(rules, "--prune"))

@@ -152,14 +152,6 @@ class Rewrites(Beside):
             self.assertEqual(outcome(self.ours, "INSERT INTO tagged (ts, host, v) VALUES ('2026-01-01', 'a', 5)"), expected)
         self.assertEqual(self.ours.execute("SELECT host, v, n FROM tagged").fetchall(), [("a", 5, None)])
 
-    def test_the_first_row_of_a_copy_decides_the_kind_of_its_table(self):
-        for at, (options, text, width) in enumerate([("", "1\t2\n", 2), ("CSV HEADER", "a,b\n1,2", 2), ("", "2026-01-01\t1\t2\n", 3)]):
-            self.ours.execute(f"CREATE TABLE bare{at} (a int, b int)")
-            with self.ours.cursor().copy(f"COPY bare{at} FROM STDIN {options}") as copy:
-                copy.write(text)
-            (row,) = self.enterContext(self.node.connect()).execute(f"SELECT * FROM bare{at}")
-            self.assertEqual((len(row), row[-2:]), (width, (1, 2)))
-
     def test_a_constraint_that_is_not_valid_holds_only_for_new_rows(self):
         self.both("CREATE TABLE owners (id int PRIMARY KEY)", "INSERT INTO owners VALUES (1)", "CREATE TABLE lax (ts timestamptz NOT NULL, n int)")
         self.create("lax_series", "ts timestamptz, n int")
@@ -276,7 +268,7 @@ class Writers(PodTest):
         eventually(lambda: not copies(self.nodes[0]))
 
     def test_a_series_table_gets_a_default_and_a_key_without_a_lost_write(self):
-        self.db.execute("CREATE TABLE s (time timestamptz, id bigint, n text)")
+        self.db.execute("CREATE TABLE s (time timestamptz, id bigint, n text) USING series")
         self.db.execute("INSERT INTO s SELECT to_timestamp(g), g % 9 + 1, '1' FROM generate_series(1, 5000) g")
         with self.changing("s", "time", is_keyed_series=True) as go_on:
             for change in "ADD r float8 NOT NULL DEFAULT random()", "ADD PRIMARY KEY (time, id)":

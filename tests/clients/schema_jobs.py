@@ -19,7 +19,7 @@ KINDS = {
     "hyper": ("(time timestamptz, n int) WITH (tsdb.hypertable)", "ALTER n TYPE text", "ALTER n TYPE text USING " + SLOW.format("n")),
     "plain": ("(time timestamptz, n int PRIMARY KEY) USING heap", "ALTER n TYPE text", "ALTER n TYPE text USING " + SLOW.format("n")),
     "series": ("(n BIGINT, TAGS(k))", "ALTER n TYPE text, ADD CHECK (n <> '')", "ALTER n TYPE text USING " + SLOW.format("n")),
-    "keyless": ("(time timestamptz, n bigint, v float8)", "ADD PRIMARY KEY (time, n)", None),
+    "keyless": ("(time timestamptz, n bigint, v float8) USING series", "ADD PRIMARY KEY (time, n)", None),
 }
 
 

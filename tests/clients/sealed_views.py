@@ -26,11 +26,11 @@ MEDIAN = "percentile_cont(0.5) WITHIN GROUP (ORDER BY v) AS middle, count(DISTIN
 # Each chunk ends within a window, and each window has two times of a series.
 SHIFTED = "time_bucket('4 days', time, timestamptz '2000-01-01 18:00Z')"
 SPREAD = f"SELECT {SHIFTED}, stddev(v) FROM t WHERE w > 0 GROUP BY 1"
-# Only the views of this dialect read whichever table has a name.
-BY_NAME = "SET cnosdb.dialect = 'cnosdb'"
 KEYLESS = "DROP TABLE t", f"CREATE TABLE t ({COLUMNS}) {CHUNKS}", fill(value="n")
 BACKUP = "BACKUP DATABASE d TO 'backups'"
-SWAP = "RESTORE TABLE d.t AS d.u FROM 'backups'", "ALTER TABLE t RENAME TO old", "ALTER TABLE u RENAME TO t", "DROP TABLE old"
+RESTORE = "RESTORE TABLE d.t AS d.u FROM 'backups'"
+SET_ASIDE, DROP_OLD = "ALTER TABLE t RENAME TO old", "DROP TABLE old"
+SWAP = RESTORE, SET_ASIDE, "ALTER TABLE u RENAME TO t"
 # It is dumped between the states and the rows, and fills the pipe.
 PADDING = "CREATE TABLE padding AS SELECT repeat('x', 2000000)"
 MERGING = [
@@ -69,6 +69,13 @@ class Case(unittest.TestCase):
         verb = "CREATE OR REPLACE" if name in self.queries else "CREATE"
         run(self.db, f"{verb} MATERIALIZED VIEW {name} WITH ({options}) AS {query}")
         self.queries[name] = query.replace(" t ", " public.whole AS t ")
+
+    def swap(self, *steps):
+        """Gives the name `t` to another table, and moves the views to that."""
+        run(self.db, *steps)
+        for name, query in self.queries.items():
+            run(self.db, f"CREATE OR REPLACE MATERIALIZED VIEW {name} AS {query.replace(' public.whole AS t ', ' t ')}")
+        run(self.db, DROP_OLD)
 
     def rows(self, query):
         return self.db.execute(query, prepare=False).fetchall()
@@ -319,7 +326,6 @@ class Local(Case):
         self.assertEqual(count(self.db), 20)
 
     def test_sealed_windows_follow_wider_types_and_refuse_a_narrower_one(self):
-        run(self.db, "SET cnosdb.dialect = 'postgresql'")
         self.create("daily", DAILY.replace(" FROM", ", avg(v), sum(v) FROM"))
         for form, value in ("bigint", 5_000_000_000), ("float8", 123456789.125):
             run(self.db, DROP)
@@ -416,55 +422,58 @@ class Local(Case):
         run(self.db, "ALTER DATABASE d SET TTL 'INF'", "DELETE FROM t WHERE v >= 15", "ALTER DATABASE d SET TTL '5d'")
 
     def test_the_sealed_rows_of_a_restored_table_without_a_key_count_once(self):
-        run(self.db, *KEYLESS, BY_NAME, BACKUP)
+        run(self.db, *KEYLESS, BACKUP)
         self.create("daily", DAILY)
         self.create("medians", f"SELECT {SHIFTED} AS day, {MEDIAN} FROM t GROUP BY 1")
-        for steps in SWAP, (SWAP[1], SWAP[3], "RESTORE TABLE d.t FROM 'backups'"):
-            run(self.db, DROP, *steps)
+        for steps in SWAP, (SET_ASIDE, "RESTORE TABLE d.t FROM 'backups'"):
+            self.swap(DROP, *steps)
             self.assertEqual(count(self.db), 20)
             self.assert_whole()
         run(self.db, DROP)
         self.assert_whole()
         self.assertEqual(self.rejects("daily"), [])
 
-    def test_a_table_is_restored_together_with_the_changes_of_its_views_or_not_at_all(self):
-        run(self.db, *KEYLESS, BY_NAME, f"CREATE TABLE plain ({COLUMNS}) USING heap", BACKUP)
+    def test_a_view_moves_to_another_table_together_with_its_states_or_not_at_all(self):
+        run(self.db, *KEYLESS, BACKUP)
         self.create("daily", DAILY)
-        run(self.db, DROP, SWAP[1], SWAP[3])
-        self.assert_fails("55000", "RESTORE TABLE d.plain AS d.t FROM 'backups'")
+        run(self.db, DROP, SET_ASIDE, f"CREATE TABLE t ({COLUMNS}) USING heap")
+        move = f"CREATE OR REPLACE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS {DAILY}"
+        self.assert_fails("0A000", move)
         # No state can be written beside a check.
-        run(self.db, "ALTER TABLE _sealed_daily ADD CONSTRAINT c CHECK (id IS NOT NULL)")
-        self.assert_fails("55000", "RESTORE TABLE d.t FROM 'backups'")
-        self.assert_fails("42P01", "TABLE t")
-        eventually(lambda: self.rows("SHOW JOBS"), [])
-        run(self.db, "ALTER TABLE _sealed_daily DROP CONSTRAINT c", "RESTORE TABLE d.t FROM 'backups'")
+        run(self.db, "DROP TABLE t", "RESTORE TABLE d.t FROM 'backups'", "ALTER TABLE _sealed_daily ADD CONSTRAINT c CHECK (id IS NOT NULL)")
+        self.assert_fails("55000", move)
+        self.assert_fails("2BP01", DROP_OLD)
+        self.swap("ALTER TABLE _sealed_daily DROP CONSTRAINT c")
         self.assert_whole()
 
+    def test_the_sealed_rows_of_a_restored_table_count_once_above_a_plain_view(self):
+        below = "CREATE OR REPLACE VIEW below AS SELECT time, v FROM t"
+        run(self.db, *KEYLESS, BACKUP, below, f"CREATE MATERIALIZED VIEW daily AS {DAILY.replace(' t ', ' below ')}")
+        before = self.rows("TABLE daily ORDER BY 1")
+        self.swap(DROP, *SWAP, below)
+        self.assertEqual(self.rows("TABLE daily ORDER BY 1"), before)
+
     def test_the_late_rows_of_a_restored_table_without_a_key_go_on_counting(self):
-        run(self.db, *KEYLESS, BY_NAME)
+        run(self.db, *KEYLESS)
         self.create("daily", DAILY)
         run(self.db, DROP)
         self.write(fill(days="20, 21"))
-        run(self.db, BACKUP, *SWAP)
+        self.swap(BACKUP, *SWAP)
         self.assert_whole()
 
     def test_views_keep_their_windows_past_the_ttl_over_a_restored_table(self):
-        run(self.db, BY_NAME)
         self.create("daily", DAILY, "ttl = '10y'")
         self.create("spread", SPREAD, "ttl = '10y'")
-        run(self.db, "ALTER DATABASE d SET TTL '31d'", BACKUP, *SWAP)
+        self.swap("ALTER DATABASE d SET TTL '31d'", BACKUP, *SWAP)
         self.assert_whole()
         run(self.db, "ALTER DATABASE d SET TTL '1d'", "COMPACT DATABASE d")
         self.assert_whole()
 
     def test_no_table_takes_the_place_of_one_with_the_downsampled_windows_of_a_view(self):
-        run(self.db, *KEYLESS, BY_NAME)
+        run(self.db, *KEYLESS)
         self.create("daily", DAILY, "ttl = '10y'")
-        run(self.db, "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", BACKUP, *SWAP[:2])
-        self.assert_fails("0A000", SWAP[2])
-        self.assert_fails("0A000", "RESTORE TABLE d.t FROM 'backups'")
-        eventually(lambda: self.rows("SHOW JOBS"), [])
-        run(self.db, "ALTER TABLE old RENAME TO t")
+        run(self.db, "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", BACKUP, *SWAP)
+        self.assert_fails("0A000", f"CREATE OR REPLACE MATERIALIZED VIEW daily AS {DAILY}")
         self.assert_whole()
 
     def test_a_table_with_sealed_rows_does_not_become_ordinary(self):
@@ -517,18 +526,20 @@ class Standby(Case):
 class ThreeNodes(Local):
     node_count = 3
 
-    def test_each_kind_of_state_merges_in_both_dialects(self):
-        for dialect, key, days in ("cnosdb", "b", "13, 29, 4"), ("postgresql", "c", "15, 31, 4"):
-            run(self.db, f"SET cnosdb.dialect = '{dialect}'", "TRUNCATE t, public.whole")
+    def test_each_kind_of_state_merges_by_the_current_rules_and_by_the_old_ones(self):
+        for mark, key, days in ("/* cnosdb.dialect = cnosdb */", "b", "13, 29, 4"), ("", "c", "15, 31, 4"):
+            run(self.db, "TRUNCATE t, public.whole")
             self.write(fill(value="n"))
-            self.create("windows", f"SELECT {SHIFTED} AS day, {MERGING_LIST} FROM t GROUP BY 1")
-            self.create("total", f"SELECT {MERGING_LIST} FROM t WHERE w = 1")
+            for name, query in ("windows", f"{SHIFTED} AS day, {MERGING_LIST} FROM t GROUP BY 1"), ("total", f"{MERGING_LIST} FROM t WHERE w = 1"):
+                self.create(name, f"{mark} SELECT {query}")
+                run(self.db, f"CREATE VIEW {name}_whole AS {self.queries[name]}")
+                self.queries[name] = f"TABLE {name}_whole"
             before = self.rows(old := "SELECT * FROM windows ORDER BY day LIMIT 5")
             run(self.db, DROP)
             self.assertEqual(self.rows(old), before)
             self.write(fill(key, days, "n % 7"))
             self.assert_whole()
-            run(self.db, "DROP MATERIALIZED VIEW windows, total")
+            run(self.db, "DROP MATERIALIZED VIEW windows, total", "DROP VIEW windows_whole, total_whole")
 
     def test_a_value_that_exceeds_a_row_is_sealed_in_parts(self):
         noise = "SELECT string_agg(md5(n::text), '' ORDER BY n) AS text FROM generate_series(1, 300000) g(n)"

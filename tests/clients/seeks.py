@@ -138,7 +138,6 @@ class OneNode(Beside):
     def test_each_spelling_reads_few_rows_and_gives_the_answers_of_postgres(self):
         rng = random.Random(SEED)
         for kind in list(KINDS) * ROUNDS:
-            self.ours.execute(f"SET cnosdb.dialect = {rng.choice(['cnosdb', 'postgresql'])}")
             readings = Readings(self, self.ours, self.judge, rng)
             readings.create(kind, rng.choice(list(KEYS)), rng.choice(list(TIMES)))
             for template in ENDS + (PROBES[:1] if kind == "indexed" else PROBES):

@@ -10,7 +10,7 @@ import random
 
 import psycopg
 import servers
-from hypertables import SEED, Beside, outcome
+from hypertables import SEED, Beside
 from pods import PodTest, main, start
 
 ROUNDS = int(os.environ.get("CNOSDB_OPERATOR_ROUNDS", "25"))
@@ -72,8 +72,13 @@ def compare_by_series(test, table, tags):
 
 
 class Operators(Beside):
+    def create_series(self, table, columns):
+        self.ours.execute(f"CREATE TABLE {table} ({columns}) USING series")
+        self.judge.execute(f"CREATE TABLE {table} ({columns})")
+
     def fill(self, table, rows, disk="i % 2"):
-        self.both(f"CREATE TABLE {table} ({COLUMNS})", ROWS.format(table, disk, 1, rows))
+        self.create_series(table, COLUMNS)
+        self.both(ROWS.format(table, disk, 1, rows))
 
     def test_random_windows_are_those_of_postgresql(self):
         self.fill("small", 17_000)
@@ -90,8 +95,7 @@ class Operators(Beside):
             self.both(checksums([f"{call} OVER (PARTITION BY host ORDER BY time {frame})" for call in ("count(*)", "first_value(id)", "avg(n)")], "days"))
         for call, order, bound in [("rank", "n DESC", "= 1"), ("row_number", "s, id", "< 40"), ("dense_rank", "v", "<= 2"), ("row_number", "time DESC", "= 2")]:
             self.both(f"SELECT id, r FROM (SELECT id, {call}() OVER (PARTITION BY host ORDER BY {order}) AS r FROM days) t WHERE r {bound} ORDER BY id")
-        overflowing = "SELECT sum(9223372036854775807 - id) OVER (ORDER BY time ROWS 1 PRECEDING) FROM days"
-        self.assertEqual(outcome(self.ours, overflowing), "22003")
+        self.both("SELECT sum(9223372036854775807 - id) OVER (ORDER BY time ROWS 1 PRECEDING) FROM days ORDER BY time LIMIT 9")
 
     def test_every_function_has_the_right_frame_when_clocks_change(self):
         self.both("CREATE TABLE hours AS SELECT to_timestamp(day + i * 1300) AS t, i, i % 2 AS part FROM generate_series(1, 300) i, (VALUES (1774560000), (1792700000)) d (day)")
@@ -105,7 +109,7 @@ class Operators(Beside):
         self.both("CREATE TABLE events (id bigint PRIMARY KEY, n bigint, s text)", "CREATE TABLE hosts (host text, id bigint PRIMARY KEY, n bigint)")
         self.both("INSERT INTO events SELECT g, nullif(g * 7 % 101, 3), 'h' || g % 2 FROM generate_series(1, 1200) g")
         self.both("INSERT INTO hosts SELECT 'h' || g % 2, g, g % 60 FROM generate_series(1, 96) g")
-        self.both("CREATE TABLE many (time timestamptz, host text, id bigint, PRIMARY KEY (time, host))")
+        self.create_series("many", "time timestamptz, host text, id bigint, PRIMARY KEY (time, host)")
         self.both("INSERT INTO many SELECT to_timestamp(1774600000 + g), 'h' || g % 3, nullif(g, 7) FROM generate_series(1, 1500) g")
         crowded = "SELECT a.id, b.id, e.s FROM many a JOIN many b ON a.host = b.host JOIN events e ON e.id = a.id AND e.n = b.id WHERE e.id > 9 ORDER BY 1"
         self.both(*[crowded] * 3)
@@ -153,8 +157,8 @@ class Nodes(PodTest):
         writer, self.ours = (self.enterContext(psycopg.connect(pod.url, autocommit=True)) for pod in pods[:2])
         writer.execute("CREATE DATABASE spread WITH SHARD 3 REPLICA 1")
         self.judge.execute("CREATE SCHEMA spread")
-        for db in writer, self.judge:
-            db.execute(f"CREATE TABLE spread.m ({COLUMNS})")
+        for db, storage in (writer, "USING series"), (self.judge, ""):
+            db.execute(f"CREATE TABLE spread.m ({COLUMNS}) {storage}")
             db.execute(ROWS.format("spread.m", "i % 2", 1, SPLIT))
         for tags in "host", "host, disk":
             compare_by_series(self, "spread.m", tags)

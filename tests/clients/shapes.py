@@ -9,7 +9,7 @@ import random
 
 @dataclasses.dataclass(frozen=True)
 class Kind:
-    """A type of the columns. `values` stand for 0 to 3; `series` are the columns of a series table that is read."""
+    """A type of the columns. `values` stand for 0 to 3; `series` are the columns of the table with series."""
 
     name: str
     values: tuple
@@ -26,8 +26,8 @@ class Kind:
     def rows(self, pairs):
         return "VALUES " + ", ".join(f"({self.constant(a)}, {self.constant(b)})" for a, b in pairs)
 
-    def tables(self, further_rows=0):
-        """Yields the statements that make and fill the tables."""
+    def tables(self, further_rows=0, storage=""):
+        """Yields the statements that make and fill the tables. `storage` names the kind of the one with series."""
         name, number = self.name, self.of_number.format
         yield f"CREATE TABLE keyed (a {name} PRIMARY KEY, b {name} UNIQUE) USING heap"
         yield f"INSERT INTO keyed {self.rows([(0, None), (1, 2), (2, 1), (3, None)])}"
@@ -41,7 +41,7 @@ class Kind:
         yield "CREATE INDEX ON indexed (b)"
         yield "INSERT INTO indexed SELECT b, a FROM loose"
         yield f"CREATE TABLE nothing (a {name} NOT NULL, b {name}) USING heap"
-        yield f"CREATE TABLE points (time timestamptz, {self.series.format(name)})"
+        yield f"CREATE TABLE points (time timestamptz, {self.series.format(name)}) {storage}"
         for day, a, b in ("2024-01-01", 1, 1), ("2024-01-02", 1, 3), ("2024-01-03", 2, None), ("2025-01-01", 0, 2):
             yield f"INSERT INTO points (time, a, b) VALUES ('{day}Z', {self.constant(a)}, {self.constant(b)})"
         time = "'2024-01-01Z'::timestamptz + g * interval '1 hour' + interval '1 second'"

@@ -139,7 +139,7 @@ class Formulas(Beside):
         for table, definition in kinds.items():
             db.execute(f"CREATE TABLE {table} {definition}")
         for number in range(50 * ROUNDS):
-            db.execute(f"SET cnosdb.dialect = {rng.choice(['cnosdb', 'postgresql'])}; SET TIME ZONE '{rng.choice(['UTC', 'Asia/Tokyo'])}'")
+            db.execute(f"SET TIME ZONE '{rng.choice(['UTC', 'Asia/Tokyo'])}'")
             table, column, is_new = rng.choice(list(kinds)), rng.choice("nbxssd"), rng.random() < 0.5
             value, by_update = filled(rng, rng.choice(VALUES if is_new else OVER_ROWS), CONSTANTS), table == "plain" and rng.random() < 0.5
             params, results = [rng.choice(PARAMETERS) for _ in range(value.count("%s"))], []
@@ -165,16 +165,15 @@ class Formulas(Beside):
             for table, db in sessions.items():
                 db.execute(f"DROP TABLE IF EXISTS {table}; CREATE TABLE {table} ({columns}) {storage}")
             for number in range(15 * ROUNDS):
-                dialect, day, results = rng.choice(["cnosdb", "postgresql"]), f"'2026-01-01 00:{number // 15 % 60}:00Z'", []
+                day, results = f"'2026-01-01 00:{number // 15 % 60}:00Z'", []
                 rows = ", ".join(filled(rng, f"({day}, {{k}}, {{n}}, {{b}}, {{x}})", values) for _ in range(rng.randint(1, 2)))
                 change = ", ".join(f"@ = {rng.choice(terms)}".replace("@", column) for column in rng.sample("nbxy", 2))
                 rest = f"AS r (time, k, n, b, x) VALUES {rows} ON CONFLICT (time, k) DO UPDATE SET {change}"
                 params = [rng.choice(PARAMETERS) for _ in range(change.count("%s"))]
                 for table, db in sessions.items():
-                    db.execute(f"SET cnosdb.dialect = {dialect}")
                     stored = f"SELECT k, n, b, x, y FROM {table} WHERE time = {day}"
                     results.append((outcome(db, f"INSERT INTO {table} {rest}", params), sorted(map(repr, self.ours.execute(stored)))))
-                self.assertEqual(*results, (storage, dialect, rest, params))
+                self.assertEqual(*results, (storage, rest, params))
 
     def test_single_writes_run_no_query_and_read_the_clock_anew(self):
         db = self.ours
@@ -276,7 +275,6 @@ class Reads(Beside):
         values = "g, nullif(g % 5, 3), CASE WHEN g % 7 > 0 THEN (ARRAY[g, NULL, 2])[1:g % 4] END, jsonb_build_object('k', jsonb_build_array(g, 'x'))"
         self.both("CREATE TABLE nested (id int PRIMARY KEY, n int, a int[], j jsonb)", f"INSERT INTO nested SELECT {values} FROM generate_series(1, 40) g")
         calls = "generate_series(1, n)", "unnest(a)", "unnest(a, ARRAY[n])", "jsonb_array_elements(j -> 'k')", "jsonb_each_text(j)", "generate_subscripts(a, 1)"
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         for call in calls:
             for join in f", {call} f", f"LEFT JOIN {call} WITH ORDINALITY f ON ordinality < n":
                 query = f"SELECT id, a, f.* FROM nested {join}"
@@ -312,16 +310,14 @@ class Reads(Beside):
         for k in range(12):
             integers = [rng.choice(["NULL", limit - 3, 2 - limit, 7, -9] if k % 4 > 1 else ["NULL", k, -5]) for limit in limits.values()]
             self.both(f"INSERT INTO terms VALUES ({k % 4}, {', '.join(map(str, integers))}, {rng.uniform(-1, 1) * 10**k:.3f})")
-        for number in range(10 * ROUNDS):
-            dialect, x = ("cnosdb", "postgresql")[number % 2], rng.choice("sib")
+        for _ in range(10 * ROUNDS):
+            x = rng.choice("sib")
             terms = [rng.choice(["{} + {}", "{} - {}", "{1} - {0}", "{} * {}"]).format(x, f"({c})::smallint") for c in rng.sample(range(-3, 4), 4)]
             sums = f"SELECT count(*), sum({'), sum('.join(terms)}) FROM terms WHERE k = {rng.randrange(5)}"
             quotient = f"{rng.choice('ddi')} / {rng.choice(['0.23', '-7.0', '1e9', '0.0'])}"
             extremes = f"SELECT k, min({quotient})::text, max({quotient})::text, max(d) FROM terms GROUP BY {rng.choice(['k', 'ROLLUP (k)'])} ORDER BY 1"
-            for db in self.ours, plain:
-                db.execute(f"SET cnosdb.dialect = {dialect}")
             for query in sums, extremes:
-                self.assertEqual(outcome(self.ours, query), outcome(plain if dialect == "cnosdb" else self.judge, query), query)
+                self.assertEqual([outcome(db, query) for db in (self.ours, plain)], [outcome(self.judge, query)] * 2, query)
         self.assertIn("linear_sum", self.explained("SELECT sum(s + 1), sum(s + 2), sum(3 - s), sum(s * 4) FROM terms"))
         self.assertIn("aggr=[min(terms.d)", self.explained("SELECT max(d / -0.5) FROM terms"))
 

@@ -14,7 +14,7 @@ import node
 import psycopg
 import servers
 from clusters import rows
-from effects import DIALECT, answer
+from effects import answer
 from feed_kit import contents, eventually, main
 from hypertables import notices_of
 from log_kit import LogTest, archive, one
@@ -48,7 +48,7 @@ class Alone(unittest.TestCase):
             self.db.execute(statement)
 
     def test_readers_see_whole_results_beside_competing_refreshes(self):
-        self.run_all(TABLE, SNAPSHOT("s", "SELECT n FROM t, generate_series(1, 5)"))
+        self.run_all(TABLE, SNAPSHOT("s", "SELECT id, g, n FROM t, generate_series(1, 5) g"), "CREATE UNIQUE INDEX ON s (id, g)")
 
         def refresh(how):
             with self.node.connect() as db:
@@ -90,15 +90,15 @@ class Alone(unittest.TestCase):
         self.assertEqual(answer(self.db, f"{refresh} own.s"), "42501")
         self.run_all("GRANT READ ON TABLE t TO clerk", f"{refresh} own.s")
         self.assertEqual((one(ann, "TABLE own.s"), answer(self.db, f"DELETE FROM t; {refresh} own.s")), (3, "25001"))
-        self.run_all("CREATE MATERIALIZED VIEW own.c AS TABLE t", "ALTER MATERIALIZED VIEW own.c ADD PRIMARY KEY (id)")
+        self.run_all("CREATE MATERIALIZED VIEW own.c WITH (tsdb.continuous) AS TABLE t", "ALTER MATERIALIZED VIEW own.c ADD PRIMARY KEY (id)")
         self.assertEqual([ann.execute("SELECT n FROM own._sent_c").rowcount for _ in range(3)], [3] * 3)
         self.run_all("REVOKE READ ON TABLE t FROM clerk")
         self.assertEqual(answer(ann, "SELECT n FROM own._sent_c"), "42501")
 
     def test_dumps_restore_it_here_and_in_postgresql(self):
-        self.run_all(DIALECT, "CREATE SCHEMA d; SET search_path = d", TABLE, "CREATE MATERIALIZED VIEW s (a) WITH (refresh = '1h') AS TABLE t")
+        self.run_all("CREATE SCHEMA d; SET search_path = d", TABLE, "CREATE MATERIALIZED VIEW s (a) WITH (refresh = '1h') AS TABLE t")
         self.run_all("CREATE UNIQUE INDEX ON s (a); CREATE MATERIALIZED VIEW r AS SELECT count(*) FROM s")
-        url, judge = f"{self.node.url}?options=-c%20cnosdb.dialect%3Dpostgresql", self.enterContext(servers.postgres())
+        url, judge = self.node.url, self.enterContext(servers.postgres())
         dump = subprocess.check_output([TOOLS / "pg_dump", "-O", "-n", "d", url], text=True)
         own = "".join(f"{line};\n" for (line,) in self.db.execute("SHOW DDL") if not line.startswith("\\"))
         own += "INSERT INTO d.t VALUES (1, 1), (2, 1); REFRESH MATERIALIZED VIEW d.s; REFRESH MATERIALIZED VIEW d.r"
@@ -107,7 +107,7 @@ class Alone(unittest.TestCase):
         shown = "DELETE FROM d.t; SELECT * FROM d.s, d.r ORDER BY 1;\n\\d d.s"
         psql(judge, dump)
         theirs = subprocess.check_output([TOOLS / "pg_dump", "-O", "-n", "d", judge], text=True)
-        for restore in lambda: psql(url, dump), lambda: psql(self.node.url, own), lambda: subprocess.check_output(cli):
+        for restore in lambda: psql(url, dump), lambda: psql(url, own), lambda: subprocess.check_output(cli):
             self.run_all("DROP SCHEMA d CASCADE")
             restore()
             self.assertEqual((psql(url, shown), len(rows(self.db, "SHOW SCHEDULES"))), (psql(judge, shown), 1))
@@ -117,7 +117,7 @@ class Alone(unittest.TestCase):
         self.assertEqual(one(self.db, "TABLE d.r"), 2)
 
     def test_a_snapshot_neither_holds_chunks_back_nor_loses_rows_with_them(self):
-        self.run_all(DAILY, SNAPSHOT("s", "TABLE h WITH NO DATA"), "CREATE MATERIALIZED VIEW above AS SELECT count(*) FROM s")
+        self.run_all(DAILY, SNAPSHOT("s", "TABLE h WITH NO DATA"), "CREATE MATERIALIZED VIEW above WITH (tsdb.continuous) AS SELECT count(*) FROM s")
         self.run_all("REFRESH MATERIALIZED VIEW s", DROP_CHUNKS)
         self.assertEqual((one(self.db, "SELECT count(*) FROM h"), one(self.db, "TABLE above")), (2, 3))
         self.assertEqual(self.db.execute("SELECT view_name FROM timescaledb_information.continuous_aggregates").fetchall(), [("daily",)])
@@ -218,7 +218,7 @@ class ToPostgres(Publisher):
 
     def test_the_first_copy_of_a_view_has_the_columns_and_types_that_are_sent(self):
         view = "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT time_bucket('1 day', at) AS day, sum(v::bigint){} FROM h GROUP BY 1"
-        self.db.execute(f"SET cnosdb.dialect = postgresql; {DAILY}; {view.format('')}")
+        self.db.execute(f"{DAILY}; {view.format('')}")
         self.db.execute("CREATE PUBLICATION early FOR TABLE totals")
         self.db.execute(view.format(", min(v)"))
         self.pg.execute("CREATE TABLE totals (day timestamptz, sum numeric, min int)")

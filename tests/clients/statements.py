@@ -123,7 +123,6 @@ class BesidePostgres(Beside):
         )
 
     def test_stored_chars_keep_their_blanks_through_any_query(self):
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         self.create("padded_series", "id int, c char(3), d char(5), ts timestamptz DEFAULT '2026-01-01'")
         self.both("CREATE TABLE padded (id int, c char(3), d char(5)) USING heap", "CREATE TEMP TABLE padded_own (LIKE padded)")
         for name in "padded", "padded_own", "padded_series":
@@ -137,7 +136,6 @@ class BesidePostgres(Beside):
             )
 
     def test_a_temporary_table_follows_the_type_that_another_session_renames(self):
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         self.both("CREATE TYPE mood AS ENUM ('z', 'a')", "CREATE TEMP TABLE felt (m mood DEFAULT 'a'::mood)")
         with self.node.connect() as ours, psycopg.connect(self.judge_url, autocommit=True) as judge:
             for other in ours, judge:
@@ -298,8 +296,8 @@ class Writers(PodTest):
         mover.execute("USE moved; CREATE TABLE gate (passed text) USING heap")
         writer.execute("USE moved")
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            for name, columns in ("keyed", "v bigint, TAGS(k)"), ("keyless", "time timestamptz, k text, v bigint"):
-                mover.execute(f"CREATE TABLE {name} ({columns}); CREATE TABLE {name}_old ({columns}); CREATE VIEW {name}_all AS SELECT * FROM {name}")
+            for name, columns in ("keyed", "(v bigint, TAGS(k))"), ("keyless", "(time timestamptz, k text, v bigint) USING series"):
+                mover.execute(f"CREATE TABLE {name} {columns}; CREATE TABLE {name}_old {columns}; CREATE VIEW {name}_all AS SELECT * FROM {name}")
                 insert = f"INSERT INTO {name} SELECT to_timestamp(%s), g::text, g FROM generate_series(1, 6) g"
                 mover.execute(insert, (1_700_000_000,))
                 writer.execute("SELECT pg_advisory_lock(1)")

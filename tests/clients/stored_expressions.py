@@ -1,4 +1,4 @@
-"""Defaults, checks, indexes and generated columns keep the dialect in which they were defined.
+"""Defaults, checks, indexes and generated columns compute as in PostgreSQL, and those of old releases as they did.
 
 stored_expressions.py CNOSDB_BINARY [CLASS]…
 """
@@ -14,7 +14,7 @@ import node
 import psycopg
 import requests
 import servers
-from effects import DIALECT, answer
+from effects import answer
 from pods import PodTest, main, start
 
 FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "dialects"
@@ -36,13 +36,14 @@ OF_INSTANTS = {
     "date": ["(greatest(a, b) AT TIME ZONE 'UTC')::date"],
     "timestamptz": ["nullif(a, b)", "coalesce(gone, '2100-01-01 00:00+00')", "to_timestamp(n / 2.0)", "ts AT TIME ZONE 'Europe/Berlin'"],
 }
-# `to_hex` of a negative integer has 8 digits in `postgresql`, and 16 in `cnosdb`.
-DIGITS = {"postgresql": 8, "cnosdb": 16}
+# The mark of an expression in an old dump, and the digits that `to_hex` of a negative integer has by its rules.
+MARKS = {"current": "", "old": "/* cnosdb.dialect = cnosdb */"}
+DIGITS = {"current": 8, "old": 16}
 
 
 def define_keys(db):
     """Makes the database of the fixture, with a unique index for each expression."""
-    db.execute(f"{DIALECT}; CREATE DATABASE marks")
+    db.execute("CREATE DATABASE marks")
     db.execute(f"CREATE TABLE marks.t ({COLUMNS}) USING heap; INSERT INTO marks.t VALUES ({ROW})")
     for key in keys():
         db.execute(f"CREATE UNIQUE INDEX ON marks.t (({key}))")
@@ -53,12 +54,11 @@ def keys():
 
 
 class BesidePostgres(PodTest):
-    def test_a_writer_of_the_other_dialect_on_another_node_stores_the_values_of_postgresql(self):
+    def test_a_writer_on_another_node_stores_the_values_of_postgresql(self):
         pods = self.pods(3)
         start(*pods)
         judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
         definer, writer = (self.enterContext(pod.connect()) for pod in pods[:2])
-        definer.execute(DIALECT)
         generated = [f'"{one}" {kind} GENERATED ALWAYS AS ({one}) STORED' for kind, all in EXPRESSIONS.items() for one in all]
         create = f"CREATE TABLE t ({COLUMNS}, {', '.join(generated)}, third numeric DEFAULT 1 / 3.0, CHECK (c = v))"
         for db, statement in [
@@ -76,13 +76,13 @@ class BesidePostgres(PodTest):
         judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
         # New York changes its clocks between `a` and `b`.
         insert = "INSERT INTO t VALUES ('2026-03-01 01:00Z', '2026-03-10 23:30Z', NULL, 1772323201, '2026-03-08 02:30')"
-        for dialect, (kind, expressions) in itertools.product(DIGITS, OF_INSTANTS.items()):
-            db = self.enterContext(server.connect(options=f"-c cnosdb.dialect={dialect}"))
+        db = self.enterContext(server.connect())
+        for mark, (kind, expressions) in itertools.product(MARKS.values(), OF_INSTANTS.items()):
             for one in expressions:
-                columns = f"a timestamptz, b timestamptz, gone timestamptz, n bigint, ts timestamp, g {kind} GENERATED ALWAYS AS ({one}) STORED"
-                with self.subTest(one, dialect=dialect):
+                columns = f"a timestamptz, b timestamptz, gone timestamptz, n bigint, ts timestamp, g {kind} GENERATED ALWAYS AS ({mark} {one}) STORED"
+                with self.subTest(one, mark=mark):
                     for each in db, judge:
-                        each.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t (({one}))")
+                        each.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t ({mark} ({one}))")
                         each.execute(f"SET timezone = 'America/New_York'; {insert}; SET timezone = 'Asia/Tokyo'")
                     for statement in "SELECT g FROM t", insert, "UPDATE t SET n = n RETURNING g", "DELETE FROM t", insert:
                         self.assertEqual(answer(db, statement), answer(judge, statement), statement)
@@ -93,64 +93,60 @@ class BesidePostgres(PodTest):
         targets = [f"(({key}))" for key in ["coalesce(r, 0)", "coalesce(p, -1)", "(n + 1) * 1.5", "p * f", "floor(n / 10)", "to_timestamp(n)"]]
         targets += [f"(n) WHERE {condition}" for condition in ["n BETWEEN 1 AND 4", "v LIKE 'a%' AND t.p > 0", "v NOT IN ('x', 'y')"]]
         create = f"DROP TABLE IF EXISTS t; CREATE TABLE t ({COLUMNS}) USING heap; INSERT INTO t VALUES ({ROW})"
-        for dialect, target in itertools.product(DIGITS, targets):
-            with self.subTest(target, dialect=dialect), server.connect(options=f"-c cnosdb.dialect={dialect}") as db:
+        for target in targets:
+            with self.subTest(target), server.connect() as db:
                 judge.execute(f"{create}; CREATE UNIQUE INDEX dumped ON t {target}")
                 db.execute(create)
                 db.execute(judge.execute("SELECT pg_get_indexdef('dumped'::regclass)").fetchone()[0])
                 self.assertEqual(db.execute(f"INSERT INTO t VALUES ({ROW}) ON CONFLICT {target} DO NOTHING", prepare=True).rowcount, 0)
 
 
-class BothDialects(unittest.TestCase):
+class OldAndCurrent(unittest.TestCase):
     def setUp(self):
         self.node = self.enterContext(node.started(sys.argv[1], STORE))
-        self.sessions = {dialect: self.enterContext(self.node.connect(options=f"-c cnosdb.dialect={dialect}")) for dialect in DIGITS}
-        self.db = self.sessions["cnosdb"]
+        self.db = self.enterContext(self.node.connect())
         self.db.execute("CREATE DATABASE d")
-        for dialect, db in self.sessions.items():
-            own = f"length(to_hex(n)) = {DIGITS[dialect]}"
-            db.execute(
-                f"CREATE TABLE d.{dialect} (n int CHECK ({own}), given int DEFAULT length(to_hex((-1)::int)),"
-                " computed int GENERATED ALWAYS AS (length(to_hex(n))) STORED)"
+        for rules, mark in MARKS.items():
+            own = f"length(to_hex(n)) = {DIGITS[rules]}"
+            self.db.execute(
+                f"CREATE TABLE d.{rules} (n int CHECK ({mark} {own}), given int DEFAULT {mark} length(to_hex((-1)::int)),"
+                f" computed int GENERATED ALWAYS AS ({mark} length(to_hex(n))) STORED)"
             )
-            db.execute(f"CREATE UNIQUE INDEX ON d.{dialect} ((CASE WHEN {own} THEN 0 END)) WHERE {own}")
+            self.db.execute(f"CREATE UNIQUE INDEX ON d.{rules} ({mark} (CASE WHEN {own} THEN 0 END)) WHERE {mark} {own}")
 
     def test_a_generated_literal_that_each_writer_would_read_anew_is_refused(self):
         for kind, literal in {"timestamptz": "2026-01-01", "date": "today", "time": "now"}.items():
             with self.assertRaises(psycopg.errors.InvalidObjectDefinition):
-                self.db.execute(f"ALTER TABLE d.cnosdb ADD g {kind} GENERATED ALWAYS AS ('{literal}') STORED")
+                self.db.execute(f"ALTER TABLE d.old ADD g {kind} GENERATED ALWAYS AS ({MARKS['old']} '{literal}') STORED")
 
     def check(self, name="d.{}"):
-        for dialect, digits in DIGITS.items():
-            table = name.format(dialect)
-            for db in self.sessions.values():
-                self.assertEqual(db.execute(f"INSERT INTO {table} VALUES (-1) RETURNING *").fetchone(), (-1, digits, digits))
-                self.assertEqual([answer(db, f"INSERT INTO {table} VALUES ({n})") for n in (-2, 1)], ["23505", "23514"])
-                db.execute(f"DELETE FROM {table}")
+        for rules, digits in DIGITS.items():
+            table = name.format(rules)
+            self.assertEqual(self.db.execute(f"INSERT INTO {table} VALUES (-1) RETURNING *").fetchone(), (-1, digits, digits))
+            self.assertEqual([answer(self.db, f"INSERT INTO {table} VALUES ({n})") for n in (-2, 1)], ["23505", "23514"])
+            self.db.execute(f"DELETE FROM {table}")
 
-    def test_copies_renames_and_new_types_keep_the_dialect(self):
-        for dialect, other in zip(DIGITS, reversed(self.sessions.values()), strict=True):
-            other.execute(f"CREATE TABLE d.like_{dialect} (LIKE d.{dialect} INCLUDING ALL)")
-            other.execute(f"ALTER TABLE d.{dialect} RENAME n TO m; ALTER TABLE d.{dialect} ALTER given TYPE bigint")
+    def test_copies_renames_and_new_types_keep_the_meaning(self):
+        for rules in MARKS:
+            self.db.execute(f"CREATE TABLE d.like_{rules} (LIKE d.{rules} INCLUDING ALL)")
+            self.db.execute(f"ALTER TABLE d.{rules} RENAME n TO m; ALTER TABLE d.{rules} ALTER given TYPE bigint")
         self.check()
         self.check("d.like_{}")
 
-    def test_backups_and_dumps_keep_the_dialect(self):
+    def test_backups_and_dumps_keep_the_meaning(self):
         self.db.execute("BACKUP DATABASE d TO 'kept'")
         self.db.execute("RESTORE DATABASE d AS copy FROM 'kept'")
         self.check("copy.{}")
         tools = pathlib.Path(servers.postgres_binaries())
-        url = f"{self.node.url}?options=-c%20cnosdb.dialect%3D"
-        dumps = [(one, subprocess.check_output([tools / "pg_dump", "--table=d.*", url + one])) for one in DIGITS]
+        dumped = subprocess.check_output([tools / "pg_dump", "--table=d.*", self.node.url])
         own = requests.get(f"{self.node.http}/api/v1/dump/sql/ddl", auth=("root", "")).content
-        dumps.append(("cnosdb", b"\n".join(line for line in own.splitlines() if b'"d".' in line)))
-        for dialect, dump in dumps:
-            self.db.execute("DROP TABLE d.cnosdb, d.postgresql")
-            subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", url + dialect], input=dump)
+        for dump in dumped, b"\n".join(line for line in own.splitlines() if b'"d".' in line):
+            self.db.execute("DROP TABLE d.old, d.current")
+            subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", self.node.url], input=dump)
             self.check()
 
     def test_keys_do_not_depend_on_the_settings_of_the_writer(self):
-        definer = self.sessions["postgresql"]
+        definer = self.enterContext(self.node.connect())
         definer.execute("CREATE TABLE k (i interval, t text, j jsonb) USING heap")
         self.db.execute("SET intervalstyle = iso_8601; SET datestyle = 'ISO, DMY'")
         for column, key, value in ("i", "to_jsonb(i)", "1 day"), ("t", "t::date", "01/02/2026"):
@@ -161,32 +157,32 @@ class BothDialects(unittest.TestCase):
         self.assertEqual(answer(self.db, "INSERT INTO k (j) VALUES ('[1.0]')"), "0A000")
 
     def test_literals_and_calls_without_arguments_keep_their_digits(self):
-        self.sessions["postgresql"].execute(
+        self.db.execute(
             "CREATE FUNCTION third() RETURNS numeric RETURN 1 / 3.0;"
             "CREATE TABLE k (a int GENERATED ALWAYS AS (2.5) STORED, b numeric DEFAULT +1.50, c numeric DEFAULT third())"
         )
         row = self.db.execute("INSERT INTO k DEFAULT VALUES RETURNING a, b::text, c::text").fetchone()
         self.assertEqual(row, (3, "1.50", "0." + "3" * 20))
 
-    def test_the_catalog_shows_no_marks(self):
+    def test_the_catalog_shows_no_marks_on_current_texts(self):
+        self.db.execute("DROP TABLE d.old")
         texts = (
             "SELECT pg_get_constraintdef(oid) FROM pg_constraint UNION ALL SELECT indexdef FROM pg_indexes"
             " UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef UNION ALL SELECT pg_get_expr(indexprs, indrelid) FROM pg_index"
         )
-        for db in self.sessions.values():
-            self.assertEqual(["/*" in text for (text,) in db.execute(texts) if "to_hex" in str(text)], [False] * 10)
-        self.assertNotIn("/*", str(self.db.execute("DESCRIBE TABLE d.postgresql").fetchall()))
+        self.assertEqual(["/*" in text for (text,) in self.db.execute(texts) if "to_hex" in str(text)], [False] * 5)
+        self.assertNotIn("/*", str(self.db.execute("DESCRIBE TABLE d.current").fetchall()))
 
-    def test_a_hypertable_keeps_the_dialect_of_its_checks_and_defaults(self):
-        definer = self.sessions["postgresql"]
-        definer.execute("CREATE TABLE h (time timestamptz NOT NULL, n int, given text DEFAULT 1.50 * 2) WITH (tsdb.hypertable)")
-        self.db.execute("INSERT INTO h VALUES ('2026-01-01', 3, 'old')")
-        definer.execute("ALTER TABLE h ADD CHECK (n * 0.1 = 0.3)")
-        self.db.execute("UPDATE h SET given = DEFAULT")
-        self.db.execute("INSERT INTO h VALUES ('2026-01-02', 3)")
-        self.db.execute("INSERT INTO h VALUES (now(), 1 + 2, DEFAULT)")
-        self.assertEqual(answer(self.db, "UPDATE h SET n = 4"), "23514")
-        self.assertEqual(self.db.execute("SELECT given FROM h").fetchall(), [("3.00",)] * 3)
+    def test_a_hypertable_keeps_the_meaning_of_its_checks_and_defaults(self):
+        for (table, mark), (operator, given) in zip(MARKS.items(), [("=", "3.00"), (">", "3")], strict=True):
+            self.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, n int, given text DEFAULT {mark} 1.50 * 2) WITH (tsdb.hypertable)")
+            self.db.execute(f"INSERT INTO {table} VALUES ('2026-01-01', 3, 'first')")
+            self.db.execute(f"ALTER TABLE {table} ADD CHECK ({mark} n * 0.1 {operator} 0.3)")
+            self.db.execute(f"UPDATE {table} SET given = DEFAULT")
+            self.db.execute(f"INSERT INTO {table} VALUES ('2026-01-02', 3)")
+            self.db.execute(f"INSERT INTO {table} VALUES (now(), 1 + 2, DEFAULT)")
+            self.assertEqual(answer(self.db, f"UPDATE {table} SET n = 2"), "23514")
+            self.assertEqual(self.db.execute(f"SELECT given FROM {table}").fetchall(), [(given,)] * 3)
 
 
 class Fixture(unittest.TestCase):

@@ -68,7 +68,7 @@ with Cluster(sys.argv[1]) as cluster:
         write_instance(node, of_instance)
     else:
         an_instance_keeps_its_superuser_and_dimensions(node, of_instance)
-    db = node.connect(options="-c cnosdb.dialect=postgresql")
+    db = node.connect()
     if "--write" in sys.argv:
         write(db, store)
     shutil.copytree(FIXTURE, store, dirs_exist_ok=True)

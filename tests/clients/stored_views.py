@@ -19,7 +19,6 @@ LATE = "INSERT INTO t VALUES ('2025-10-25 03:30Z', 9, 100)"
 class Stores(Beside):
     def setUp(self):
         super().setUp()
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         self.both("DROP TABLE IF EXISTS t, d CASCADE")
         self.create("t", "ts timestamptz, k int, x int", segment_by="k")
         self.both(ROWS, "CREATE TABLE d (id int PRIMARY KEY, site text, seen int)")

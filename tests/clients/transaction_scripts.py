@@ -13,8 +13,8 @@ import psycopg
 sys.dont_write_bytecode = True
 from differential import postgres
 
-TABLES = """CREATE TABLE keyed (time timestamptz, k text, n bigint, s text, PRIMARY KEY (time, k));
-    CREATE TABLE keyless (time timestamptz, k text, n bigint, s text);
+TABLES = """CREATE TABLE keyed (time timestamptz, k text, n bigint, s text, PRIMARY KEY (time, k)) USING series;
+    CREATE TABLE keyless (time timestamptz, k text, n bigint, s text) USING series;
     CREATE TABLE plain (who int, k text, n int CHECK (n < 12), PRIMARY KEY (who, k));
     CREATE TABLE child (who int, k text, n int, UNIQUE (who, n),
         FOREIGN KEY (who, k) REFERENCES plain ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED);
@@ -106,7 +106,7 @@ class Script:
 
     def define(self):
         table = f"own{self.who}"
-        create = f"CREATE TABLE IF NOT EXISTS {table} (time timestamptz, k text, n bigint, s text)"
+        create = f"CREATE TABLE IF NOT EXISTS {table} (time timestamptz, k text, n bigint, s text) USING series"
         return self.one(
             create,
             f"DROP TABLE IF EXISTS {table}; {create}",
@@ -128,6 +128,10 @@ class Script:
         return self.write() if draw < 68 else self.read() if draw < 95 else self.define()
 
 
+def in_postgres(statement):
+    return statement.replace(" USING series", "")
+
+
 def answer(connection, statement):
     try:
         cursor = connection.execute(statement)
@@ -144,16 +148,16 @@ def main(url, seed, count):
         theirs[0].execute(f"CREATE SCHEMA scripts{seed}")
         for who in range(2):
             theirs[who].execute("SET lock_timeout = '10ms'")
-            for connection in (ours[who], theirs[who]):
-                connection.execute(f"SET search_path = scripts{seed}")
-                for table in ("TEMP TABLE scratch", f"TABLE own{who}"):
-                    connection.execute(f"CREATE {table} (time timestamptz, k text, n bigint, s text)")
+            columns = "(time timestamptz, k text, n bigint, s text)"
+            tables = f"SET search_path = scripts{seed}; CREATE TEMP TABLE scratch {columns}; CREATE TABLE own{who} {columns} USING series"
+            ours[who].execute(tables)
+            theirs[who].execute(in_postgres(tables))
         ours[0].execute(TABLES)
-        theirs[0].execute(TABLES)
+        theirs[0].execute(in_postgres(TABLES))
         scripts, turns, history = [Script(seed, 0), Script(seed, 1)], random.Random(-seed), []
 
         def step(who, statement):
-            expected = answer(theirs[who], statement)
+            expected = answer(theirs[who], in_postgres(statement))
             if expected[0] == "55P03":
                 statement, expected = FAILING, ("22012", expected[1])
             history.append(f"{who}: {statement}")

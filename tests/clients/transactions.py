@@ -79,7 +79,7 @@ def a_statement_runs_again_with_its_own_settings_and_temporary_rows(one, other):
 @scenario
 def a_statement_that_fails_when_it_runs_again_fails_the_commit(one, other):
     one.execute(MANY)
-    one.execute("BEGIN; INSERT INTO log VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k <> 'b'")
+    one.execute("BEGIN; INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1); UPDATE t SET n = 100 / n WHERE k <> 'b'")
     other.execute(INSERT, ("a", 0))
     with fails("22012"):
         one.execute("COMMIT")
@@ -102,7 +102,7 @@ def set_not_null_waits_for_a_copy_and_sees_its_rows(one, other):
 
 @scenario
 def a_value_that_the_client_has_seen_is_not_revised(one, other):
-    for n, seen in enumerate([" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log SELECT time, n FROM t"], 2):
+    for n, seen in enumerate([" RETURNING n", "; SELECT n FROM t", "; INSERT INTO log (time, n) SELECT time, n FROM t"], 2):
         one.execute("BEGIN; UPDATE t SET n = n + 100 WHERE k = 'a'" + seen)
         other.execute(INSERT, ("a", n))
         conflicts(one)
@@ -141,23 +141,23 @@ def updates_of_old_rows_do_not_run_again_because_new_rows_arrive(one, other):
 def a_random_value_is_stored_as_it_was_returned(one, other):
     one.execute("BEGIN")
     returned = value(one, "UPDATE t SET s = random()::text WHERE k = 'a' RETURNING s")
-    other.execute("INSERT INTO log VALUES ('2026-01-01Z', 1)")
+    other.execute("INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1)")
     one.execute("COMMIT")
     assert value(other, "SELECT s FROM t WHERE k = 'a'") == returned
 
 
 @scenario
 def a_row_without_a_key_survives_a_change_of_its_time(one, other):
-    one.execute("INSERT INTO log VALUES ('2026-01-01Z', 1)")
+    one.execute("INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1)")
     one.execute("BEGIN; UPDATE log SET n = 10 WHERE n = 1")
-    other.execute("INSERT INTO log VALUES ('2026-01-01Z', 2)")
+    other.execute("INSERT INTO log (time, n) VALUES ('2026-01-01Z', 2)")
     one.execute("COMMIT")
     assert sorted(one.execute("SELECT n FROM log")) == [(2,), (10,)]
 
 
 @scenario
 def for_update_protects_all_columns_of_its_rows_and_no_other_rows(one, other):
-    locking = "BEGIN; SELECT k AS name FROM t ORDER BY name LIMIT 1 FOR UPDATE; INSERT INTO log VALUES ('2026-01-01Z', 1)"
+    locking = "BEGIN; SELECT k AS name FROM t ORDER BY name LIMIT 1 FOR UPDATE; INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1)"
     one.execute(locking)
     other.execute("UPDATE t SET n = 9 WHERE k = 'b'")
     one.execute("COMMIT")
@@ -270,7 +270,7 @@ def changes_of_a_table_wait_for_each_other_and_a_name_is_taken_once(one, other):
         ("ALTER TABLE t ADD COLUMN c bigint", "ALTER TABLE t ADD COLUMN d text"),
         ("ALTER TABLE t ALTER n SET NOT NULL", "UPDATE t SET n = NULL"),
         ("INSERT INTO log (time) VALUES ('2026-01-01Z')", "ALTER TABLE log ALTER n SET NOT NULL"),
-        ("INSERT INTO log VALUES ('2026-01-01Z', 1)", "DROP TABLE log"),
+        ("INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1)", "DROP TABLE log"),
     ):
         one.execute("BEGIN; " + own)
         with fails("55P03"):
@@ -332,7 +332,7 @@ def an_idle_transaction_is_ended_and_leaves_nothing(one, other):
 
 @scenario
 def execute_answers_with_the_tag_of_its_statement(one, other):
-    one.execute("PREPARE p AS INSERT INTO log VALUES ('2026-01-01Z', 1) RETURNING n")
+    one.execute("PREPARE p AS INSERT INTO log (time, n) VALUES ('2026-01-01Z', 1) RETURNING n")
     assert one.execute("EXECUTE p").statusmessage == "INSERT 0 1"
 
 
@@ -353,7 +353,7 @@ for run in SCENARIOS:
     with connect() as one, connect(sys.argv[-1]) as other:
         one.execute(
             """CREATE DATABASE IF NOT EXISTS tx WITH SHARD 2; DROP TABLE IF EXISTS t, log;
-            CREATE TABLE t (n bigint, s text, TAGS(k)); CREATE TABLE log (time timestamptz, n bigint, s text);
+            CREATE TABLE t (n bigint, s text, TAGS(k)); CREATE TABLE log (time timestamptz, n bigint, s text) USING series;
             INSERT INTO t (time, k, n) VALUES ('2026-01-01Z', 'a', 1), ('2026-01-01Z', 'b', 2)"""
         )
         # An unknown name makes the other node fetch the newest catalog.

@@ -148,7 +148,6 @@ def main():
         with psycopg.connect(judge, autocommit=True) as db:
             expected = observed(db)
         with psycopg.connect(url, autocommit=True) as db:
-            db.execute("SET cnosdb.dialect = postgresql")
             found = observed(db)
     wrong = [
         f"{' '.join(route.split())[:70]}, column {at}: {ours}, not {theirs}"

@@ -129,7 +129,6 @@ class OneNode(Comparison):
         self.start()
         for number in range(3 * ROUNDS):
             key, time = list(KEYS)[number % len(KEYS)], list(TIMES)[number % len(TIMES)]
-            self.ours.execute(f"SET cnosdb.dialect = {self.rng.choice(['cnosdb', 'postgresql'])}")
             insert = self.create_typed(key, time)
             self.both(insert.format(35_000))
             self.ours.execute("COMPACT DATABASE public")
@@ -202,7 +201,6 @@ class OneNode(Comparison):
         os.sched_setaffinity(0, sorted(cores)[:2])
         self.addCleanup(os.sched_setaffinity, 0, cores)
         self.start(f"[storage]\ndecoded_cache_bytes = {12 << 20}")
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         for _ in range(ROUNDS):
             self.create("long", "ts timestamptz NOT NULL, id int, v smallint, s text", "")
             values = f"to_timestamp(g / {self.rng.choice([3, 5, 700])}), g, nullif(g % 65536 - 32768, 7), (ARRAY['', 'a', ' '])[g % 4]"
@@ -216,7 +214,6 @@ class OneNode(Comparison):
 
     def test_integers_and_times_are_read_alike_in_usual_and_other_spellings(self):
         self.start()
-        self.ours.execute("SET cnosdb.dialect = postgresql")
         self.both("CREATE TABLE spelt (n smallint, d date, t timestamp)")
         times = ["2024-02-29", "2023-02-29", "1500-01-01", "1969-12-31 23:59:59.25", "2024-01-01 24:00:00", "2024-01-01 10:61:00", "2024-01-01 01:02:03.000456"]
         for column, texts in ("n", ["-32768", "32768", "+7", " 8 ", "", "-"]), ("d", times), ("t", times):

@@ -15,13 +15,13 @@ import unittest
 import node
 import psycopg
 import servers
-from effects import DIALECT, answer
+from effects import answer
 from pods import eventually, main
 
 STORE = "[stores.kept]\nurl = 'FOLDER/kept'"
 KINDS = {
-    "keyed": "(time timestamptz, k text, v bigint, PRIMARY KEY (time, k))",
-    "keyless": "(time timestamptz, k text, v bigint)",
+    "keyed": "(time timestamptz, k text, v bigint, PRIMARY KEY (time, k)) USING series",
+    "keyless": "(time timestamptz, k text, v bigint) USING series",
     "hyper": "(time timestamptz NOT NULL, k text, v bigint, id serial) WITH (tsdb.hypertable)",
     "heap": "(time timestamptz, k text, v bigint, id serial PRIMARY KEY) USING heap",
 }
@@ -38,7 +38,6 @@ class Uses(unittest.TestCase):
     def connect(self):
         self.db, self.notices = self.enterContext(self.node.connect()), []
         self.db.add_notice_handler(lambda notice: self.notices.append(notice.message_primary))
-        self.db.execute(DIALECT)
 
     def restart(self):
         self.node.stop()
@@ -131,20 +130,18 @@ class Uses(unittest.TestCase):
         ]:
             self.assertRaisesRegex(psycopg.errors.ObjectInUse, name, self.db.execute, f"ALTER {statement}")
 
-    def test_the_default_dialect_warns_and_its_views_take_the_next_table_of_the_name(self):
-        self.db.execute(f"RESET cnosdb.dialect; {GROUPED}; CREATE TABLE m (v bigint, TAGS(k)); CREATE VIEW w AS SELECT * FROM m")
+    def test_an_alert_gets_a_warning_where_a_view_refuses_a_drop(self):
+        self.db.execute("CREATE TABLE m (v bigint, TAGS(k)); CREATE VIEW w AS SELECT * FROM m")
         self.db.execute("CREATE ALERT high EVERY '1y' AS SELECT v AS value FROM m")
+        self.db.execute("ALTER TABLE m ADD x bigint; ALTER TABLE m DROP x")
+        self.assertEqual(answer(self.db, "DROP TABLE m"), "2BP01")
         self.notices.clear()
-        for statement in "ALTER TABLE m ADD x bigint", "ALTER TABLE m DROP x", "ALTER TABLE a.t DROP CONSTRAINT t_pkey", "DROP TABLE m CASCADE":
-            self.db.execute(statement)
-        self.assertEqual([text.split(" depends")[0] for text in self.notices if " depends" in text], ["view v", "view w", "alert high"])
-        self.node.post(204, "/write?db=public", "m,k=x v=1i")
-        self.assertEqual(self.column("SELECT v FROM w"), [1])
-        self.assertEqual(answer(self.db, f"{DIALECT}; DROP TABLE m"), "2BP01")
+        self.db.execute("DROP TABLE m CASCADE")
+        self.assertEqual([text.split(" depends")[0] for text in self.notices if " depends" in text], ["alert high"])
+        self.assertEqual(answer(self.db, "TABLE w"), "42P01")
 
     def test_of_a_change_and_a_new_use_the_later_commit_fails(self):
         other = self.enterContext(self.node.connect())
-        other.execute(DIALECT)
         for first, second in itertools.permutations(["DROP VIEW low", "CREATE VIEW high AS TABLE low"]):
             self.db.execute("DROP VIEW IF EXISTS low CASCADE; CREATE VIEW low AS SELECT 1")
             self.db.execute(f"BEGIN; {first}")
@@ -160,7 +157,7 @@ class Uses(unittest.TestCase):
             self.assertEqual(answer(self.db, "COMMIT"), "40001")
 
     def test_a_name_that_would_mean_another_object_is_refused(self):
-        self.db.execute("RESET cnosdb.dialect; CREATE TABLE a.m (v bigint, TAGS(k)); CREATE VIEW w AS TABLE a.m")
+        self.db.execute("CREATE TABLE a.m (v bigint, TAGS(k)); CREATE VIEW w AS TABLE a.m")
         self.db.execute("ALTER TABLE a.m RENAME TO old; CREATE TABLE b.m (v bigint, TAGS(k))")
         self.db.execute("CREATE TYPE a.e AS ENUM ('x'); CREATE TYPE b.f AS ENUM ('y'); CREATE FUNCTION a.g(x a.e) RETURNS int RETURN 1")
         for statement in "ALTER TABLE a.old SET SCHEMA b", "ALTER TYPE a.e RENAME TO f":
@@ -186,7 +183,7 @@ class Uses(unittest.TestCase):
         self.db.execute("CREATE OR REPLACE VIEW a.first AS TABLE b.later; ALTER TABLE a.t ADD s text DEFAULT b.f(nextval('b.n'))")
         self.db.execute("CREATE FUNCTION b.f(int) RETURNS text RETURN 'new'")
         tools = pathlib.Path(servers.postgres_binaries())
-        dump = subprocess.check_output([tools / "pg_dump", f"{self.node.url}?options=-c%20cnosdb.dialect%3Dpostgresql"], text=True)
+        dump = subprocess.check_output([tools / "pg_dump", self.node.url], text=True)
         for script in dump, ";\n".join(line for line in self.column("SHOW DDL") if not line.startswith("\\")):
             self.db.execute("DROP SCHEMA a CASCADE")
             self.db.execute("DROP SCHEMA b CASCADE")

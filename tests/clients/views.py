@@ -27,9 +27,8 @@ class Renames(unittest.TestCase):
     def rows(self, query):
         return self.db.execute(query).fetchall()
 
-    def test_a_view_of_the_dialect_postgresql_answers_as_there(self):
+    def test_a_view_answers_as_in_postgresql(self):
         judge = self.enterContext(psycopg.connect(self.enterContext(servers.postgres()), autocommit=True))
-        self.db.execute("SET cnosdb.dialect = 'postgresql'")
         for statement in (
             "CREATE TABLE t (id int PRIMARY KEY, a int, b text); INSERT INTO t VALUES (1, 10, 'x'), (2, 20, 'y')",
             "CREATE TABLE u (id int PRIMARY KEY, c int); INSERT INTO u VALUES (1, 7)",
@@ -52,7 +51,7 @@ class Renames(unittest.TestCase):
             for step in f"ALTER TABLE u {change}", *(f"SELECT * FROM later{at} ORDER BY 1" for at in range(len(queries))):
                 self.assertEqual(outcome(self.db, step), outcome(judge, step), (change, step))
 
-    def test_a_view_reads_the_table_that_takes_its_old_name(self):
+    def test_a_view_reads_the_table_that_takes_its_old_name_only_once_it_is_replaced(self):
         self.db.execute("CREATE TABLE m (n BIGINT, TAGS(host)); INSERT INTO m VALUES (1, 'a', 1); CREATE VIEW v AS SELECT host, n FROM m")
         self.db.execute("CREATE TABLE new (n BIGINT, TAGS(host)); INSERT INTO new VALUES (1, 'b', 2)")
         notices = notices_of(self.db)
@@ -60,12 +59,9 @@ class Renames(unittest.TestCase):
         self.db.execute("ALTER TABLE old RENAME COLUMN n TO count")
         self.assertEqual((self.rows("TABLE v"), notices), ([("a", 1)], []))
         self.db.execute("ALTER TABLE new RENAME TO m")
-        self.assertEqual((self.rows("TABLE v"), notices), ([("b", 2)], ['view "v" now reads "m" instead of "old"']))
-
-    def test_a_renamed_table_can_be_dropped_and_made_anew_under_a_view(self):
-        self.db.execute("CREATE TABLE t (id int PRIMARY KEY); CREATE VIEW v AS SELECT id FROM t")
-        self.db.execute("ALTER TABLE t RENAME TO old; DROP TABLE old; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-        self.assertEqual(self.rows("TABLE v"), [(1,)])
+        self.assertEqual((self.rows("TABLE v"), outcome(self.db, "DROP TABLE old")), ([("a", 1)], "2BP01"))
+        self.db.execute("CREATE OR REPLACE VIEW v AS SELECT host, n FROM m; DROP TABLE old")
+        self.assertEqual((self.rows("TABLE v"), notices), ([("b", 2)], []))
 
     def test_a_dump_has_the_present_names(self):
         self.db.execute("CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 2); CREATE VIEW v AS SELECT a FROM t")

@@ -14,11 +14,12 @@ from hypertables import Beside
 from pods import PodTest, eventually, main, start
 from psycopg.types.enum import EnumInfo, register_enum
 
-DIALECT = "SET cnosdb.dialect = 'postgresql'"
+# The type of a column that 0.5.0 made, as its dumps name it.
+NARROW = "/* cnosdb.dialect = cnosdb */ timestamptz"
 COLUMNS = "id int PRIMARY KEY, ends timestamptz UNIQUE, wall timestamp(3), day date, marks timestamp[]"
 TIMES = ["-infinity", "0044-03-15 12:00 BC", "0001-01-01", "2024-07-01 10:00:00.123456", "9999-12-31", "infinity"]
 ROWS = ", ".join(f"({at}, '{time}', '{time}', '{time}', '{{{time}}}')" for at, time in enumerate(TIMES))
-# A backup of the database `wide`, which STORED made in the dialect postgresql.
+# A backup of the database `wide`, which STORED made.
 FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "wide"
 STORED = [
     "CREATE TYPE mood AS ENUM ('sad', 'glad')",
@@ -36,10 +37,6 @@ def sent(db, statement, params=None, binary=False):
 
 
 class Drivers(Beside):
-    def setUp(self):
-        super().setUp()
-        self.ours.execute(DIALECT)
-
     def alike(self, statement, params=None):
         for binary in False, True:
             self.assertEqual(sent(self.ours, statement, params, binary), sent(self.judge, statement, params, binary), statement)
@@ -70,17 +67,14 @@ class Drivers(Beside):
                 rows.write(data)
             self.alike("SELECT * FROM copied ORDER BY id")
 
-    def test_the_default_dialect_reads_and_writes_wide_columns(self):
+    def test_wide_columns_are_computed_with(self):
         self.fill("shared")
-        self.ours.execute("RESET cnosdb.dialect")
         self.both("INSERT INTO shared VALUES (9, '3000-01-01', 'infinity'::timestamp)")
         self.alike("SELECT *, ends + interval '1 day', day - 1, isfinite(ends), ends::date, date_trunc('month', wall) FROM shared ORDER BY id")
         self.alike("SELECT id FROM shared WHERE ends > now() AND ends < 'infinity'::timestamptz ORDER BY id")
 
     def test_a_narrow_column_becomes_wide_and_keeps_its_keys(self):
-        self.ours.execute("RESET cnosdb.dialect")
-        self.both("CREATE TABLE older (ends timestamptz PRIMARY KEY, n int) USING heap", "INSERT INTO older VALUES ('1960-01-01 00:00:00.5')", "SELECT * FROM older")
-        self.ours.execute(DIALECT)
+        self.both(f"CREATE TABLE older (ends {NARROW} PRIMARY KEY, n int) USING heap", "INSERT INTO older VALUES ('1960-01-01 00:00:00.5')", "SELECT * FROM older")
         self.assertEqual(node.refusal(self.ours, "INSERT INTO older VALUES ('infinity')"), "22008")
         self.both(
             "CREATE TABLE newer (id int PRIMARY KEY, ends timestamptz REFERENCES older ON DELETE CASCADE)",
@@ -125,16 +119,13 @@ class Drivers(Beside):
             self.assertEqual(node.refusal(self.ours, f"INSERT INTO keyed ({column}) VALUES ('{value}')"), "0A000")
         self.assertEqual(node.refusal(self.ours, "CREATE UNIQUE INDEX ON keyed ((doc -> 'b'))"), "0A000")
 
-    def test_arrays_have_their_own_types_only_in_the_dialect_postgresql(self):
+    def test_arrays_have_their_own_types(self):
         self.alike("SELECT '{{int},{float8}}'::regtype[], ARRAY['pg_class'::regclass, NULL], '{pg_catalog}'::regnamespace[], ARRAY['(1,2)'::tid], '(1,2)'::tid")
         self.both("CREATE TABLE listed (id int PRIMARY KEY, a uuid[], b jsonb[], c json[], d varchar[], e time[])")
         insert = "INSERT INTO listed VALUES (%s, %s, '{1.0,NULL}', '{[]}', '{}', '{10:00}') ON CONFLICT (id) DO UPDATE SET a = excluded.a RETURNING *"
         statements = [(insert, (1, "{" + "a" * 32 + "}")), ("SELECT * FROM listed WHERE id = %s", (1,))]
         for statement in statements:
             self.alike(*statement)
-        self.ours.execute("RESET cnosdb.dialect")
-        for statement in statements:
-            self.assertEqual([column.type_display for column in self.ours.execute(*statement).description[1:]], ["text[]"] * 5)
 
     def test_a_driver_finds_the_array_of_an_enum_and_sends_it_in_each_format(self):
         self.both("CREATE TYPE duty AS ENUM ('watch', 'repair')", "CREATE TABLE workers (duties duty[])")
@@ -146,7 +137,9 @@ class Drivers(Beside):
                 self.assertEqual(self.ours.execute(statement, (duties,), binary=binary).fetchone(), (duties,))
 
     def test_a_float_parameter_rounds_to_even_in_a_bigint(self):
-        self.both("CREATE TABLE counted (id serial PRIMARY KEY, n bigint)", "CREATE TABLE measured (time timestamptz, n bigint, PRIMARY KEY (time))")
+        self.both("CREATE TABLE counted (id serial PRIMARY KEY, n bigint)")
+        for db, storage in (self.ours, "USING series"), (self.judge, ""):
+            db.execute(f"CREATE TABLE measured (time timestamptz, n bigint, PRIMARY KEY (time)) {storage}")
         for mark in "%t", "%b":
             for number in 2.5, 3.5, -0.5:
                 self.alike(f"INSERT INTO counted (n) VALUES ({mark}) RETURNING n", (number,))
@@ -157,7 +150,7 @@ class Nodes(PodTest):
     def test_stored_cells_and_keys_of_wide_values_open(self):
         with node.started(sys.argv[1], "[stores.old]\nurl = 'FOLDER/old'") as server, server.connect() as db:
             shutil.copytree(FIXTURE, server.folder / "old", dirs_exist_ok=True)
-            for statement in DIALECT, "RESTORE DATABASE wide FROM 'old'", *STORED:
+            for statement in "RESTORE DATABASE wide FROM 'old'", *STORED:
                 db.execute(statement)
             rows = "SELECT t::text FROM {}.t ORDER BY ends LIMIT 9"
             self.assertEqual(sent(db, rows.format("wide")), sent(db, rows.format("public")))
@@ -167,7 +160,7 @@ class Nodes(PodTest):
 
     def test_a_backup_and_a_dump_keep_far_times(self):
         with node.started(sys.argv[1], "[stores.kept]\nurl = 'FOLDER/kept'") as server, server.connect() as db:
-            for statement in DIALECT, "CREATE DATABASE d", f"CREATE TABLE d.t ({COLUMNS})", f"INSERT INTO d.t VALUES {ROWS}", "RESET cnosdb.dialect":
+            for statement in "CREATE DATABASE d", f"CREATE TABLE d.t ({COLUMNS})", f"INSERT INTO d.t VALUES {ROWS}":
                 db.execute(statement)
             rows = sent(db, "SELECT * FROM d.t ORDER BY id")
             for statement in "BACKUP DATABASE d TO 'kept'", "DROP DATABASE d", "RESTORE DATABASE d FROM 'kept'":
@@ -183,7 +176,7 @@ class Nodes(PodTest):
         nodes = self.pods(3)
         start(*nodes)
         db = nodes[0].connect()
-        for statement in DIALECT, f"CREATE TABLE t ({COLUMNS})", "CREATE DATABASE s WITH SHARD 6", "CREATE TABLE s.m (n bigint, TAGS(k))":
+        for statement in f"CREATE TABLE t ({COLUMNS})", "CREATE DATABASE s WITH SHARD 6", "CREATE TABLE s.m (n bigint, TAGS(k))":
             db.execute(statement)
         db.execute("INSERT INTO s.m (time, k, n) SELECT to_timestamp(g), g::text, g % 2 FROM generate_series(1, 12) g")
         nodes[1].connect().execute(f"INSERT INTO t VALUES {ROWS}")
@@ -192,7 +185,6 @@ class Nodes(PodTest):
         nodes[2].start()
         eventually(lambda: nodes[2].connect().execute("SELECT count(*) FROM t, s.m"))
         other = nodes[2].connect()
-        other.execute(DIALECT)
         self.assertEqual(sent(other, "SELECT * FROM t ORDER BY ends"), sent(db, "SELECT * FROM t ORDER BY id"))
         found = other.execute("SELECT max(time + interval '1000 years')::text, count(DISTINCT (n, n # 1)) FROM s.m WHERE time < 'infinity'")
         self.assertEqual(found.fetchall(), [("2970-01-01 00:00:12+00", 2)])
