@@ -33,6 +33,7 @@ use crate::moving_in::attach_history;
 use crate::output::Output;
 use crate::sealing::constraints::check_hidden_rows;
 use crate::sealing::followers::Followers;
+use crate::sealing::swaps::{left_tables, move_view};
 use crate::timescale::aggregates;
 use crate::upgrade::query_of_statement;
 use crate::views::{submit_view, view_commands};
@@ -318,6 +319,7 @@ async fn replace(
         return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message)
             .hint("add new columns at the end"));
     }
+    let left = &left_tables(session, old, &commands);
     commands[0] = old.altered(ViewChange::Replace { definition, columns });
     let (commands, materialized) =
         (&commands, &Materialized { set, ..changed_options(session, old, options)? });
@@ -331,6 +333,7 @@ async fn replace(
             session
                 .submit_all(vec![old.altered(ViewChange::Expect { definition, is_sealed })])
                 .await?;
+            Box::pin(move_view(session, old, left)).await?;
             let followers = Followers::of(session, old.id).await?;
             submit(session, (old.database, &old.name), commands.clone(), materialized.clone())
                 .await?;

@@ -24,6 +24,7 @@ use crate::ddl::ordinary::in_transaction;
 use crate::ddl::skip;
 use crate::output::Output;
 use crate::sealing::followers::Followers;
+use crate::sealing::swaps::{left_tables, move_view};
 use crate::{prepare, upgrade};
 use runtime::access::Need;
 use session::Session;
@@ -60,11 +61,14 @@ pub(crate) async fn create_view(
     let options = crate::postgres::options_of_view(session, &commands, security)?;
     commands.extend(options);
     let commands = &commands;
-    match session.view_named(name).filter(|old| replace && Followers::exist(session, old.id)) {
+    let old = session.view_named(name).filter(|_| replace);
+    let left = &old.as_ref().map(|old| left_tables(session, old, commands)).unwrap_or_default();
+    match old.filter(|old| !left.is_empty() || Followers::exist(session, old.id)) {
         None => submit_view(session, commands.clone()).await?,
         Some(old) => {
             let work = || -> BoxFuture<'_, _> {
                 Box::pin(async {
+                    Box::pin(move_view(session, &old, left)).await?;
                     let followers = Followers::of(session, old.id).await?;
                     submit_view(session, commands.clone()).await?;
                     followers.follow(session).await

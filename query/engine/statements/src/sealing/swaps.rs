@@ -1,4 +1,5 @@
-//! Keeps the expired windows of materialized views when a table takes the name of their source.
+//! Keeps the expired windows of materialized views that move to the table which has taken the name of their source.
+//! A view moves when it is replaced; one that is not upgraded yet, as soon as the name is taken.
 //!
 //! Invariant: they keep what the former table hid, and count no sealed row again.
 
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use backup::Restore;
 use catalog::uses::read_through;
 use futures::future::BoxFuture;
-use meta::View;
+use meta::{Command, Renamed, View, ViewChange};
 use model::{DatabaseId, TableSchema, sqlstate};
 use session::Session;
 use session::state::hidden_rows::hidden_times;
@@ -17,7 +18,7 @@ use session::timescale::drops::{has_downsampled_windows, outliving_states, serve
 use session::write::aggregates::{Aggregate, views_over};
 use session::write::ordinary::atomically;
 use sql::relations::tables_of;
-use sql::view_sources::{followed, prefers_names};
+use sql::view_sources::{self, followed, prefers_names};
 use stored_views::sealed::DoubtfulRows;
 use table_definitions::define::Step;
 use values::error::{Error, Result};
@@ -136,6 +137,52 @@ impl Reader {
     }
 }
 
+/// Returns the notes of the renamed tables of a view whose old names, and so other tables, a replacement reads instead.
+pub(crate) fn left_tables(session: &Session, view: &View, replacement: &[Command]) -> Vec<Renamed> {
+    let Some(Command::CreateView { definition, .. }) = replacement.first() else {
+        return Vec::new();
+    };
+    let read = tables_of(definition);
+    let is_left = |note: &&Renamed| {
+        let [old, new] = [&note.old, &note.new].map(|name| vec![note.database.clone(), name.clone()]);
+        read.contains(&old) && !read.contains(&new) && session.relation_named(&old).is_some()
+    };
+    view.renamed.iter().filter(is_left).cloned().collect()
+}
+
+/// Lets the present query of a view read the tables that have the old names of the `left` ones.
+pub(crate) async fn move_view(session: &Arc<Session>, view: &View, left: &[Renamed]) -> Result<()> {
+    let catalog = session.catalog();
+    let Some(view) = catalog.view_by_id(view.id).filter(|_| !left.is_empty()) else {
+        return Ok(());
+    };
+    let (mut moved, mut readers) = (View::clone(view), Vec::new());
+    for note in moved.renamed.iter_mut().filter(|note| left.contains(note)) {
+        let database = session.schema(&note.database)?.id;
+        let former = catalog.relation(database, &note.new).cloned();
+        readers.extend(materialized_from(session, view).into_iter().map(|view| Reader {
+            view,
+            database,
+            name: note.old.clone(),
+            former: former.clone(),
+        }));
+        note.new = note.old.clone();
+    }
+    let swap = Swap::prepare(session, &readers).await?;
+    let definition = view_sources::definition(&catalog, &moved).into_owned();
+    let change = ViewChange::Replace { definition, columns: view.columns.clone() };
+    session.submit_all(vec![view.altered(change)]).await?;
+    swap.follow(session).await
+}
+
+/// Returns a view if it is materialized, and otherwise the materialized ones that read it.
+fn materialized_from(session: &Session, view: &Arc<View>) -> Vec<Arc<View>> {
+    match view.materialized {
+        Some(_) => vec![Arc::clone(view)],
+        None => views_over(session, view.id),
+    }
+}
+
 /// Moves the set of a view to the table that has taken a name. If that does not fit, a view without
 /// sealed windows has nothing to lose, and gets a warning as long as PostgreSQL mode is off.
 async fn offer_set(session: &Arc<Session>, view: &View, name: &str) -> Result<()> {
@@ -175,11 +222,7 @@ fn readers_of(session: &Session, database: DatabaseId, name: &str) -> Vec<Reader
     for naming in catalog.views_of_tenant(database.tenant).filter(has_name) {
         let former = followed(&catalog, naming, (&database.name, name))
             .and_then(|note| catalog.relation(database.id, &note.new));
-        let views = match naming.materialized {
-            Some(_) => vec![Arc::clone(naming)],
-            None => views_over(session, naming.id),
-        };
-        for view in views {
+        for view in materialized_from(session, naming) {
             let (database, name) = (database.id, name.to_owned());
             all.insert(view.id, Reader { view, database, name, former: former.cloned() });
         }
