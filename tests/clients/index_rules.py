@@ -20,6 +20,9 @@ from pods import main
 FIXTURES = pathlib.Path(__file__).parent / "fixtures"
 STORE = "[stores.kept]\nurl = 'FOLDER/kept'"
 OTHER_SETTINGS = "SET TIME ZONE 'Asia/Tokyo'; SET DateStyle = 'ISO, DMY'; SET IntervalStyle = iso_8601"
+# How dumps write an index that a release before 0.6.0 made under those settings.
+OLD = "/* cnosdb.dialect = cnosdb */"
+KEPT_SETTINGS = "WITH (cnosdb.time_zone = 'Asia/Tokyo', cnosdb.date_order = 'DMY', cnosdb.interval_style = 'iso_8601')"
 # The type of a column, a key, and a value whose key follows a setting.
 KEYS = [
     ("text", "c::date", "01/02/2026"),
@@ -51,8 +54,10 @@ class Settings(unittest.TestCase):
 
     def test_writers_with_other_settings_meet_the_same_keys(self):
         for definer, writer in (self.usual, self.other), (self.other, self.usual):
-            for kind, key, value in KEYS:
-                definer.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (c {kind}) USING heap; CREATE UNIQUE INDEX ON t (({key}))")
+            indexes = [(kind, f"({OLD} ({key})) {KEPT_SETTINGS}", value) for kind, key, value in KEYS]
+            indexes += [(kind, f"(({key}))", value) for kind, key, value in KEYS if "ZONE" not in key]
+            for kind, key, value in indexes:
+                definer.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (c {kind}) USING heap; CREATE UNIQUE INDEX ON t {key}")
                 insert = f"INSERT INTO t VALUES ('{value}')"
                 definer.execute(insert)
                 self.assertEqual(outcome(writer, insert), "23505", key)
@@ -61,7 +66,8 @@ class Settings(unittest.TestCase):
         self.assertEqual(outcome(self.other, "SHOW timezone"), [("Asia/Tokyo",)])
 
     def test_copies_and_dumps_keep_the_settings(self):
-        self.other.execute("CREATE TABLE t (c text) USING heap; CREATE UNIQUE INDEX i ON t ((c::date)) WHERE c::date > '1/1/2000'")
+        self.usual.execute("CREATE TABLE t (c text) USING heap")
+        self.usual.execute(f"CREATE UNIQUE INDEX i ON t ({OLD} (c::date)) {KEPT_SETTINGS} WHERE {OLD} c::date > '1/1/2000'")
         tools = pathlib.Path(servers.postgres_binaries())
         dump = subprocess.check_output([tools / "pg_dump", "--table=t", self.node.url])
         own = ";".join(line for (line,) in self.usual.execute("SHOW CREATE TABLE t"))
@@ -76,11 +82,16 @@ class Settings(unittest.TestCase):
             self.usual.execute("DELETE FROM t; INSERT INTO t VALUES ('01/02/2026')")
             self.assertEqual(outcome(self.usual, "INSERT INTO t VALUES ('2026-02-01')"), "23505")
 
+    def test_a_new_index_is_shown_without_the_old_mark(self):
+        self.usual.execute("CREATE TABLE t (c text) USING heap; CREATE INDEX ON t (lower(c), (c || 'x')) WHERE c::date > '2000-01-01'")
+        self.assertNotIn(OLD, str(outcome(self.usual, "SHOW CREATE TABLE t")))
+
     def test_bad_settings_and_names_are_refused(self):
         self.usual.execute("CREATE TABLE t (c text) USING heap; CREATE TABLE m (v DOUBLE, TAGS(k))")
         for statement, wanted in {
             "CREATE INDEX ON t ((c::date)) WITH (cnosdb.time_zone = 'Mars')": "22023",
             "CREATE INDEX ON t ((c::date)) WITH (cnosdb.other = 'x')": "0A000",
+            "CREATE INDEX ON t ((c AT TIME ZONE 'UTC'))": "42P17",
             "REINDEX INDEX nothing": "42704",
             "REINDEX INDEX t": "42809",
             "REINDEX DATABASE public": "0A000",

@@ -53,7 +53,7 @@ impl Writer<'_> {
         match key {
             IndexKey::Column(id, _) => self.columns([*id]),
             IndexKey::Expression(stored) => keeping_mark(stored, |text| {
-                let written = self.expression(text);
+                let written = expression::respelled(self, text).unwrap_or_else(|| text.to_owned());
                 Some(if expression::is_call(text) { written } else { format!("({written})") })
             }),
         }
