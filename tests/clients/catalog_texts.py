@@ -9,6 +9,7 @@ import unittest
 
 import psycopg
 import servers
+from conformance import SERIES_AS_HEAP
 from shapes import KINDS, Shapes
 
 STYLES = ["false", "true", "60", "-1"]
@@ -59,6 +60,7 @@ class Texts(unittest.TestCase):
         cls.url = cls.enterClassContext(servers.cnosdb(sys.argv[1]))
         urls = cls.url, cls.enterClassContext(servers.postgres())
         cls.own, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in urls)
+        cls.judge.execute(SERIES_AS_HEAP)
         cls.in_both("SET TIME ZONE 'UTC'")
         cls.views = {}
         for number, line in enumerate(pathlib.Path(__file__).with_suffix(".sql").read_text().splitlines(), 1):
@@ -96,7 +98,7 @@ class Texts(unittest.TestCase):
                 self.check_meaning(view, sorted(self.own.execute(f"SELECT * FROM {view}"), key=str))
 
     def test_random_views_keep_their_meaning_in_the_spelling_of_postgresql(self):
-        for statement in KINDS["int"].tables():
+        for statement in KINDS["int"].tables(storage="USING series"):
             # The integers of a series table are bigints.
             self.in_both(statement.replace(" int,", " bigint,") if "TABLE points" in statement else statement)
         count, compared = int(sys.argv[2]) if sys.argv[2:] else 5, 0

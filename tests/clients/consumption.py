@@ -49,11 +49,13 @@ class Consumption(unittest.TestCase):
             db.execute(f"CREATE TABLE {table} (time timestamptz, {tags}, kwh float8, PRIMARY KEY (time, dev, site)) "
                        "WITH (tsdb.hypertable, tsdb.chunk_interval = '1 day')")
         db.execute(f"INSERT INTO t {ROWS}")
-        db.execute("CREATE MATERIALIZED VIEW v AS SELECT time_bucket('1 day', time), consumption(time, kwh) FROM t GROUP BY 1")
+        view = "MATERIALIZED VIEW v AS SELECT time_bucket('1 day', time), consumption(time, kwh) FROM t GROUP BY 1"
+        db.execute(f"CREATE {view}")
         db.execute("SELECT drop_chunks('t', older_than => timestamptz '2020-01-02')")
         self.assertEqual([(48,)], db.execute("SELECT sum(consumption) FROM v").fetchall())
         with self.assertRaisesRegex(psycopg.Error, r"series by \(dev, site\)"):
             db.execute("ALTER TABLE t RENAME TO old; ALTER TABLE other RENAME TO t")
+            db.execute(f"CREATE OR REPLACE {view}")
             db.execute("SELECT * FROM v")
 
     def test_a_spanned_window_is_still_a_gap_for_other_columns_in_postgresql_mode(self):

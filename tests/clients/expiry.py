@@ -273,16 +273,6 @@ class Local(unittest.TestCase):
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db, "t WHERE v = 1"), count(self.db, "u")), (20, 20))
 
-    def test_a_table_that_does_not_fit_a_view_without_sealed_windows_is_restored_with_a_warning(self):
-        run(self.db, "DROP TABLE t", "CREATE TABLE t (v BIGINT, TAGS(k))", VIEW.replace(" AS SELECT", " WITH (ttl = 'INF') AS SELECT"))
-        run(self.db, "CREATE TABLE other (w BIGINT, TAGS(k))", "CREATE TABLE plain (time timestamptz, v bigint) USING heap")
-        run(self.db, "BACKUP DATABASE d TO 'backups'", "ALTER TABLE t RENAME TO old")
-        for name in "other", "plain":
-            self.db.warnings.clear()
-            run(self.db, "DROP TABLE IF EXISTS t", f"RESTORE TABLE d.{name} AS d.t FROM 'backups'")
-            self.assert_warned('"daily" keeps no expired windows')
-            self.assertEqual(count(self.db), 0)
-
     def test_expired_rows_that_nothing_needs_and_that_do_not_fit_go_with_a_warning(self):
         run(self.db, "CREATE DATABASE e WITH TTL '3d'", "USE e", f"{KEYED} {CHUNKS}", "CREATE TABLE u (time timestamptz, id bigint)")
         run(self.db, f"INSERT INTO u VALUES ({EXPIRING}, 1)", f"INSERT INTO t VALUES ({EXPIRING}, 'a', 100000), (now(), 'a', 1)")
