@@ -39,7 +39,7 @@ pub struct Hypertable {
     pub definition: OrdinaryTable,
     /// The column of the definition that is the time of a row.
     pub time: ColumnId,
-    /// Whether it became one for the sake of a type or a constraint, so that `create_hypertable` may follow.
+    /// Whether no statement has asked for a hypertable, so that `create_hypertable` may follow.
     pub is_implied: bool,
     /// How its rows are stored.
     pub layout: Layout,

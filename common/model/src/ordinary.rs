@@ -25,8 +25,7 @@ pub enum Relation {
     Table(OrdinaryTable),
     /// A sequence.
     Sequence(Sequence),
-    /// A series table with the columns that were declared. Without a key, it may still become this
-    /// ordinary table.
+    /// A series table of 0.5.0 or earlier, with the columns that were declared. A task gives it a kind.
     Undecided(OrdinaryTable),
     /// A hypertable.
     Hypertable(Hypertable),
@@ -100,9 +99,6 @@ pub struct OrdinaryColumn {
     /// The `p` of `timestamp(p)` and `time(p)`: values are rounded to so many digits of a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_digits: Option<u8>,
-    /// Whether it keeps nanoseconds and takes whatever a cast takes, as temporary tables of the dialect `cnosdb` do.
-    #[serde(skip)]
-    pub is_lenient: bool,
     /// The domain that it was declared with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Box<UserType>>,
@@ -274,7 +270,7 @@ impl KeyRules {
     /// The last version of the catalog that corrected the result of a function or a cast. A release that
     /// corrects one sets this to its own version, and so has all older indexes of expressions rebuilt.
     /// That rebuild must then wait until all nodes compute the new results.
-    pub const VERSION: u32 = 6;
+    pub const VERSION: u32 = 8;
 }
 
 /// The settings of a session that can change the value of an expression.
@@ -450,11 +446,6 @@ impl OrdinaryTable {
     /// Returns the position of a column.
     pub fn position(&self, id: ColumnId) -> Option<usize> {
         self.columns.iter().position(|column| column.id == id)
-    }
-
-    /// Returns whether it is a temporary table of the dialect `cnosdb`, which takes what those of 0.2.0 took.
-    pub fn is_lenient(&self) -> bool {
-        self.columns.first().is_some_and(|column| column.is_lenient)
     }
 
     /// Returns the primary key.

@@ -314,13 +314,7 @@ impl TableSchema {
         }
     }
 
-    /// Returns the ordinary table that it may still become, if it is undecided.
-    pub fn undecided(&self) -> Option<&OrdinaryTable> {
-        let declared = self.declared().filter(|_| self.rules.is_empty());
-        declared.filter(|table| self.keyless || table.column("time").is_none())
-    }
-
-    /// Returns the columns of a series table with the types that CREATE TABLE declared, if they are known.
+    /// Returns the columns that CREATE TABLE declared, if it is [undecided](Relation::Undecided).
     pub fn declared(&self) -> Option<&OrdinaryTable> {
         match self.relation.as_deref()? {
             Relation::Undecided(table) => Some(table),
@@ -451,7 +445,6 @@ impl Column {
             missing: None,
             second_digits: None,
             collation: None,
-            is_lenient: false,
             domain: None,
         }
     }

@@ -160,7 +160,6 @@ fn ordinary_column(id: ColumnId, column: &NewColumn) -> Option<OrdinaryColumn> {
         not_null,
         default,
         missing: None,
-        is_lenient: false,
         domain: None,
         second_digits: None,
         collation: None,
@@ -305,7 +304,7 @@ mod tests {
         let add = |name, kind| alter(10, AlterTable::Add(field(name, kind)));
         let all = vec![series("s"), marked, add("n", ColumnKind::Field(ValueType::I64))];
         let catalog = catalog().with(&Command::All(all)).unwrap();
-        let undecided = catalog.table(DATABASE, "s").unwrap().undecided().unwrap();
+        let undecided = catalog.table(DATABASE, "s").unwrap().declared().unwrap();
         assert_eq!(undecided.column("n").unwrap().1.column_type, ColumnType::I64);
         let tagged = catalog.with(&add("host", ColumnKind::Tag)).unwrap();
         assert!(tagged.table(DATABASE, "s").unwrap().relation.is_none());

@@ -22,7 +22,7 @@ pub struct View {
     pub tables: Vec<Arc<TableSchema>>,
 }
 
-/// A session in the receiving database, in PostgreSQL's dialect and in UTC.
+/// A session in the receiving database, in UTC.
 pub trait Target: Send + Sync {
     /// Opens another such session.
     fn another(&self) -> Result<Arc<dyn Target>>;

@@ -22,6 +22,8 @@
 //! | `watched_times` | times of a table at which others must not write before the commit         |
 //! | `state_rows` | downsampled windows that are added to a table                                |
 //! | `late_rows`  | new rows that such a view leaves out                                         |
+//! | `emptiness`  | whether a table has rows                                                     |
+//! | `implied_time` | the hint for a time that only a hypertable refuses                         |
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
@@ -40,11 +42,12 @@ pub mod constraint_queries;
 pub mod copy;
 pub mod defaults;
 mod dispatch;
+mod emptiness;
 pub mod expired;
 pub mod fill;
-pub mod first_row;
 mod grouped;
 pub mod hypertable;
+pub mod implied_time;
 pub mod import;
 pub mod insert;
 mod late_rows;
@@ -62,3 +65,4 @@ pub mod statement_now;
 pub mod watched_times;
 
 pub use dispatch::{bind_statement, run, table_of};
+pub use emptiness::has_rows;

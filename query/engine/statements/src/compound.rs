@@ -15,7 +15,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use model::points::array_bytes;
 use model::{DatabaseId, TableSchema};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::state::prepared::Prepared;
 use session::state::transaction::compound::Compound;
 use session::write::bind::describe::describe_merge;
@@ -28,10 +28,8 @@ use sql::ast::parts;
 use sql::compound::shared_columns::spell_shared_columns;
 use sql::compound::{Part, Parts, is_change, tag, target, targets};
 use sql::statement::Statement;
-use table_definitions::define::undecided::{decision, lacks_time};
 use values::error::{Error, Result};
 
-use crate::ddl::undecided::decide;
 use crate::output::{self, Output};
 use crate::parameters::places;
 use crate::prepare::prepare_statement;
@@ -132,14 +130,6 @@ async fn merge(
     statement: &ast::Merge,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
-    let (name, table) = merge_target(session, query)?;
-    if lacks_time(&table) {
-        session.check(Need::Hold(
-            Object::table(table.database, table.id),
-            session::write::privileges::of_merge(statement)?,
-        ))?;
-        Box::pin(decide(session, &name, &table)).await?;
-    }
     let bound = bind_merge(session, query, statement, params).await?;
     ordinary::merge(session, &bound, params).await
 }
@@ -151,7 +141,7 @@ pub(crate) async fn bind_merge(
     statement: &ast::Merge,
     params: &[ScalarValue],
 ) -> Result<BoundStatement> {
-    let (table, mut statement) = (merge_target(session, query)?.1, Box::new(statement.clone()));
+    let (table, mut statement) = (merge_target(session, query)?, Box::new(statement.clone()));
     spell_shared_columns(&mut statement, |name| {
         table.column(name).is_some()
             || table.definition().is_some_and(|own| own.column(name).is_some())
@@ -159,23 +149,12 @@ pub(crate) async fn bind_merge(
     bind::bind_merge(session, table, &statement, params).await
 }
 
-/// Lets the session see an undecided table as a MERGE would make it, until the result is dropped.
-pub(crate) fn preview_merge_target<'a>(
-    session: &'a Session,
-    query: &ast::Query,
-) -> Result<Option<impl Send + use<'a>>> {
-    let (_, table) = merge_target(session, query)?;
-    let step = decision(&table).filter(|_| lacks_time(&table));
-    step.map(|step| session.preview(step.commands)).transpose()
-}
-
-fn merge_target(session: &Session, query: &ast::Query) -> Result<(Vec<String>, Arc<TableSchema>)> {
+fn merge_target(session: &Session, query: &ast::Query) -> Result<Arc<TableSchema>> {
     let name = parts(target(query).ok_or_else(|| Error::syntax("MERGE changes a table"))?)?;
-    let table = match session.relation_named(&name) {
-        Some(table) => table,
-        None => session.user_table(&name)?.1,
-    };
-    Ok((name, table))
+    match session.relation_named(&name) {
+        Some(table) => Ok(table),
+        None => Ok(session.user_table(&name)?.1),
+    }
 }
 
 /// Returns the queries in which the expressions of all parts are analyzed.
@@ -189,7 +168,7 @@ pub(crate) fn queries_of(
         Ok(match all.part(at)? {
             Part::Statement(statement) => places::queries_of(session, &statement, known),
             Part::Merge(statement) => {
-                let (_, table) = merge_target(session, query)?;
+                let table = merge_target(session, query)?;
                 describe_merge(&table, &statement, known, session.is_postgres_mode())?
                     .into_queries()
             }
@@ -216,9 +195,8 @@ pub(crate) fn prepare<'a>(
                     Box::pin(prepare_statement(session, statement, &known)).await?
                 }
                 Part::Merge(statement) => {
-                    let _preview = preview_merge_target(session, &query)?;
                     let description = describe_merge(
-                        &merge_target(session, &query)?.1,
+                        &*merge_target(session, &query)?,
                         &statement,
                         &known,
                         is_postgres_mode,

@@ -1,7 +1,5 @@
 //! COPY, both ways: its options, and what is copied.
 
-mod first_row;
-
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
@@ -95,14 +93,8 @@ pub(crate) async fn copy(
     let target = target.with_defaults(defaults)?;
     let mut decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
     decoder.read_binary_with(target.columns.iter().map(writer::series_binary_reader).collect());
-    let is_undecided =
-        names.is_empty() && table_definitions::define::undecided::lacks_time(&target.table);
-    if !is_undecided {
-        check_unfiltered(copy)?;
-    }
-    let undecided = is_undecided.then(|| (Vec::new(), first_row::redirect(session, copy, &target)));
+    check_unfiltered(copy)?;
     let mut rows = SeriesCopy::new(Arc::clone(session), target, decoder);
-    rows.undecided = undecided;
     if session.setting("cnosdb.skip_expired")? == "on" {
         rows.skip_expired();
     }

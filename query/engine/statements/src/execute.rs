@@ -15,7 +15,6 @@ use values::error::Result;
 
 use crate::backups;
 use crate::ddl::ordinary::truncate_tables;
-use crate::ddl::undecided;
 use crate::functions;
 use crate::lease::confirm_catalog_for;
 use crate::output::Output;
@@ -25,6 +24,7 @@ use crate::parameters::zones::in_session_zone;
 use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
 use crate::sealing::pruning::prune;
 use crate::supervision::Supervision;
+use crate::table_as::create_table_as;
 use crate::{audit, downsampled};
 use crate::{
     channels, copy, copy_into, cursors, ddl, explain, lock, nodes, output, prepared, running, show,
@@ -38,6 +38,7 @@ use session::Session;
 use session::planning;
 use session::state::notice::Notice;
 use session::write;
+use session::write::implied_time::ImpliedTime;
 
 /// The tag of TRUNCATE.
 const TRUNCATE: &str = "TRUNCATE TABLE";
@@ -264,22 +265,21 @@ pub(crate) async fn run(
     let permit = write::privileges::permit(session, written, statement)?;
     transaction::check_read_only(session, statement)?;
     cursors::note_write(session, statement);
-    let listed = match statement {
-        Statement::Insert(insert) if insert.columns.is_empty() => {
-            Box::pin(write::first_row::with_column_list(session, insert, params)).await?
-        }
-        _ => None,
-    };
-    let statement = listed.as_ref().unwrap_or(statement);
-    if let Some((name, _)) = undecided::undecided_target(session, statement) {
-        return undecided::write_undecided(session, &name, statement, params).await;
-    }
     run_by_kind(session, statement, params).await.map_err(|mut error| {
         if let Some(details) = error.details.as_mut().filter(|_| permit.hides_rows) {
             details.text = None;
         }
-        error
+        ImpliedTime::explain(implied_time(session, statement).as_ref(), error)
     })
+}
+
+/// Returns the time of the implied hypertable that a statement writes.
+fn implied_time(session: &Session, statement: &Statement) -> Option<ImpliedTime> {
+    let name = match statement {
+        Statement::Compound(query) => sql::compound::targets(query).next()?,
+        other => sql::ast::target_name(other)?,
+    };
+    ImpliedTime::of(&*session.relation_named(&sql::ast::parts(name).ok()?)?)
 }
 
 /// Whether an owner's statement works on all rows, although row-level security is forced.
@@ -321,7 +321,7 @@ async fn run_by_kind(
             Box::pin(truncate_tables(session, truncate)).await.and(Ok(Output::Done(TRUNCATE)))
         }
         Statement::CreateTemporary(new) => Box::pin(temporary::create(session, new)).await,
-        Statement::CreateTableAs(table) => Box::pin(views::create_table_as(session, table)).await,
+        Statement::CreateTableAs(table) => Box::pin(create_table_as(session, table)).await,
         Statement::Timescale(statement) => Box::pin(timescale::run(session, *statement)).await,
         Statement::Routine(statement) => functions::run(session, statement, params).await,
         Statement::Backup(statement) => backups::run(session, statement).await,

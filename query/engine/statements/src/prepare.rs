@@ -1,6 +1,6 @@
 //! Finds out the parameters and columns of a statement before it runs.
 
-mod released_types;
+mod weak_demands;
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use values::numeric::arrays::{free_form, is_free};
 use values::types::NUMERIC;
 
 use crate::backups;
-use crate::ddl::{api_tokens, undecided};
+use crate::ddl::api_tokens;
 use crate::describe_rows::complete;
 use crate::lease::confirm_catalog_for;
 use crate::parameters::declared::{cast_beside_citext, remove_void_arguments, with_declared_types};
@@ -32,8 +32,8 @@ use crate::{copy_into, explain, show};
 use runtime::database::plans::Description;
 use runtime::database::threads::{caught, run_inline_first};
 use session::Session;
-use session::planning::parameters::RowUse;
-use session::planning::{integers, plan_cache};
+use session::planning::parameters::with_free_numerics;
+use session::planning::plan_cache;
 use session::state::prepared::Prepared;
 use session::state::recent_statements::{Lookup, TEXT_BYTES_MAX};
 use session::write::bind::describe::describe;
@@ -143,7 +143,7 @@ async fn prepare_text(
     {
         prepared
     } else {
-        // Released versions take a value of such a type wherever a text is wanted.
+        // A value of such a type is also taken wherever a string is wanted.
         match prepare(statement.clone()).await {
             Err(error) if error.names_unknown() && session.database().meta().refresh().await => {
                 prepare(statement).await
@@ -151,7 +151,7 @@ async fn prepare_text(
             other => other,
         }?
     };
-    Ok(integers::described(prepared))
+    Ok(prepared)
 }
 
 /// Does [`prepare_statement`], and tells a client also the demanded types that no physical type shows.
@@ -211,8 +211,7 @@ async fn prepare_statement_with(
         let declare = Statement::Declare(name.clone(), *options, query, Arc::clone(text));
         return Ok(Prepared { statement: Some(Arc::new(declare)), columns: None, ..prepared });
     }
-    let _preview = undecided::preview_decision(session, &statement)?;
-    Box::pin(released_types::prepare(session, statement, declared, demands)).await
+    Box::pin(weak_demands::prepare(session, statement, declared, demands)).await
 }
 
 /// Describes a statement whose undeclared parameters get the types that their places demand.
@@ -225,7 +224,7 @@ async fn prepare_as_demanded(
     let known = declared_or_demanded(declared, demands);
     match statement {
         Statement::Query(query) => {
-            Box::pin(describe_query(session, query.into_inner(), known, RowUse::Sent)).await
+            Box::pin(describe_query(session, query.into_inner(), known)).await
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             let table = write::table_of(session, &statement)?;
@@ -265,9 +264,8 @@ pub(crate) async fn describe_query(
     session: &Session,
     query: DfStatement,
     declared: Vec<Option<DataType>>,
-    row_use: RowUse,
 ) -> Result<Prepared> {
-    let declared = &session.with_numerics(&query, declared, row_use).await;
+    let declared = &with_free_numerics(declared);
     let query = sql::tree::Tree::from(with_types(query, &without_decimals(declared)));
     let describe = session.describe(&query, declared);
     let Description { parameters, oids, columns } =
@@ -352,9 +350,7 @@ async fn insert_parameters(
         let query = ast::Statement::Query(source.clone());
         let query = DfStatement::Statement(Box::new(query));
         let declared = declared_or_demanded(declared, demands);
-        return Ok(Box::pin(describe_query(session, query, declared, RowUse::Stored))
-            .await?
-            .parameters);
+        return Ok(Box::pin(describe_query(session, query, declared)).await?.parameters);
     }
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
 }

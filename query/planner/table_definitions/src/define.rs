@@ -6,6 +6,8 @@
 //! | `tables`      | CREATE TABLE, DROP TABLE, TRUNCATE                          |
 //! | `hypertables` | hypertables, their settings and their layout                |
 //! | `storage`     | which kind of table CREATE TABLE makes                      |
+//! | `implied`     | hypertables that no statement has asked for                 |
+//! | `old_dumps`   | the kinds of table in dumps that name none                  |
 //! | `series`      | ALTER TABLE of plain series tables                          |
 //! | `series_columns` | their types and tags                                     |
 //! | `declared_series` | the option `series`, which names a device               |
@@ -20,7 +22,6 @@
 //! | `conversions` | which types can be assigned and compared; types of a query  |
 //! | `names`       | the names that PostgreSQL gives to unnamed objects          |
 //! | `snapshots`   | which statements may change a snapshot                      |
-//! | `undecided`   | which statements make an undecided table ordinary           |
 //!
 //! Invariant: a statement also redefines what it starts to depend on, so concurrent DDL cannot leave a dangling id.
 
@@ -32,9 +33,11 @@ mod draft;
 mod exclusions;
 mod expressions;
 mod hypertables;
+pub mod implied;
 mod key_rules;
 mod like;
 mod names;
+pub mod old_dumps;
 mod sequences;
 mod series;
 mod series_columns;
@@ -43,7 +46,6 @@ pub mod storage;
 mod tables;
 mod times;
 mod triggers;
-pub mod undecided;
 mod user_types;
 
 use std::sync::Arc;
@@ -53,7 +55,8 @@ use datafusion::sql::sqlparser::ast;
 use meta::{AlterTable, Catalog, Command};
 use model::ordinary::Relation;
 use model::{ColumnId, DatabaseId, TableId, TableSchema};
-use sql::statement::ordinary::{ColumnAction, Ddl, ObjectKind, TableAction};
+use sql::marks::Mark;
+use sql::statement::ordinary::{ColumnAction, Ddl, HypertableOptions, ObjectKind, TableAction};
 use values::error::{Error, Result};
 
 pub use conversions::{column_of_query, keeps_fields, temporary_type};
@@ -77,8 +80,8 @@ pub struct Scope<'a> {
     pub catalog: &'a Catalog,
     /// Has the functions.
     pub state: &'a SessionState,
-    /// Decides what a `numeric` without digits is.
-    pub dialect: model::Dialect,
+    /// The rules of an expression or a `numeric` without a mark. They are old in an old dump.
+    pub unmarked: Mark,
     /// The settings of the session, which a new index keeps.
     pub settings: &'a model::ordinary::KeySettings,
     /// The length of chunks that the session has set for new hypertables.
@@ -173,6 +176,17 @@ pub fn follow_reservation(commands: &mut [Command], id: TableId, next_space: u32
 /// # Errors
 /// What PostgreSQL says of the statement without looking at rows.
 pub fn plan(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
+    match (plan_as_written(scope, ddl, first_id), ddl) {
+        (Err(error), Ddl::CreateHypertable(table, options))
+            if *options == HypertableOptions::implied() && implied::may_suit_ordinary(&error) =>
+        {
+            plan_as_written(scope, &Ddl::CreateTable(table.clone()), first_id)
+        }
+        (planned, _) => planned,
+    }
+}
+
+fn plan_as_written(scope: &Scope<'_>, ddl: &Ddl, first_id: TableId) -> Result<Plan> {
     let mut draft = Draft::new(scope, first_id);
     match ddl {
         Ddl::CreateTable(table) => draft.create_table(table).map(drop)?,

@@ -8,7 +8,7 @@ use values::error::Result;
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::write::first_row::has_rows;
+use crate::write::has_rows;
 
 /// Compacts the files of a table that has got an indexed field, or says when that happens. `old` is the table before.
 ///

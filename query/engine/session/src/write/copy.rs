@@ -22,6 +22,7 @@ use values::time_zone::Zone;
 use crate::state::Session;
 use crate::state::notice::Remarks;
 use crate::state::table_locks::StatementLocks;
+use crate::write::implied_time::ImpliedTime;
 use crate::write::new_buckets::make_buckets;
 use crate::write::ordinary::check_points;
 use crate::write::ordinary::load::OrdinaryCopy;
@@ -32,9 +33,6 @@ use runtime::database::running::{CopyProgress, Running};
 const COMMIT_BYTES: usize = 4 << 20;
 /// The same within the hour that clocks repeat, whose rows are told apart only within one batch.
 const REPEATED_HOUR_BYTES: usize = 32 << 20;
-
-/// So many bytes are held back to find the first row.
-const FIRST_BYTES: usize = 1 << 20;
 
 /// The format of a COPY.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,14 +85,8 @@ pub trait FileReceiver: Send + Sync {
     fn finish(self: Box<Self>) -> BoxFuture<'static, Result<u64>>;
 }
 
-/// Looks at the first bytes of a COPY, and may return another one that takes them.
-pub type Redirect =
-    Box<dyn for<'a> FnOnce(&'a [u8]) -> BoxFuture<'a, Result<Option<CopyIn>>> + Send + Sync>;
-
 /// Rows on their way into a series table.
 pub struct SeriesCopy {
-    /// Set while the first bytes are held back, which decide the kind of the table.
-    pub undecided: Option<(Vec<u8>, Redirect)>,
     session: Arc<Session>,
     decoder: Decoder,
     /// `None` for a file, whose statement reports on all its files.
@@ -168,28 +160,14 @@ impl CopyIn {
     }
 
     fn take<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
-        if let Destination::Series(copy) = &mut self.0
-            && let Some((first, _)) = &mut copy.undecided
-        {
-            first.extend_from_slice(bytes);
-            let is_due = first.len() >= FIRST_BYTES;
-            return Box::pin(async move { if is_due { self.decide().await } else { Ok(()) } });
-        }
         match &mut self.0 {
             Destination::Series(copy) => copy.push(bytes),
-            Destination::Ordinary(copy) => Box::pin(copy.push(bytes)),
+            Destination::Ordinary(copy) => Box::pin(async move {
+                let pushed = copy.push(bytes).await;
+                pushed.map_err(|error| ImpliedTime::explain(implied_time(copy).as_ref(), error))
+            }),
             Destination::File(file, _) => file.push(bytes),
         }
-    }
-
-    async fn decide(&mut self) -> Result<()> {
-        let Destination::Series(copy) = &mut self.0 else { return Ok(()) };
-        let Some((first, redirect)) = copy.undecided.take() else { return Ok(()) };
-        if let Some(mut other) = redirect(&first).await? {
-            copy.running.take().into_iter().for_each(|running| other.keep_running(running));
-            self.0 = other.0;
-        }
-        self.take(&first).await
     }
 
     /// Ends the rows: all are stored when this returns. Returns their number.
@@ -206,17 +184,20 @@ impl CopyIn {
         })
     }
 
-    fn end(mut self) -> BoxFuture<'static, Result<u64>> {
+    fn end(self) -> BoxFuture<'static, Result<u64>> {
         match self.0 {
-            Destination::Series(ref copy) if copy.undecided.is_some() => Box::pin(async move {
-                self.decide().await?;
-                self.end().await
-            }),
             Destination::Series(copy) => copy.finish(),
-            Destination::Ordinary(copy) => Box::pin(copy.finish()),
+            Destination::Ordinary(mut copy) => Box::pin(async move {
+                let time = implied_time(&mut copy);
+                copy.finish().await.map_err(|error| ImpliedTime::explain(time.as_ref(), error))
+            }),
             Destination::File(file, _) => file.finish(),
         }
     }
+}
+
+fn implied_time(copy: &mut OrdinaryCopy) -> Option<ImpliedTime> {
+    ImpliedTime::of(copy.rows.load().table())
 }
 
 fn as_piece<'a, T: 'a>(
@@ -239,7 +220,6 @@ impl SeriesCopy {
         Self {
             session,
             decoder,
-            undecided: None,
             remarks: None,
             builder: RowsBuilder::new(target),
             replaced: Arc::default(),

@@ -29,7 +29,6 @@ use model::ordinary::{ColumnType, Relation};
 use model::{ColumnId, TableId, TableLockMode, TableSchema, TimeRange};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
-use table_definitions::define::undecided;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 use writer::hypertable::while_copied;
@@ -139,8 +138,7 @@ impl Rewrite<'_> {
             true => Some(self.new.rules.clone()).filter(|it| !it.is_empty()).map(AlterTable::Rules),
             false => self.new.relation.clone().map(AlterTable::Define),
         };
-        let altered = change.map(|change| Command::AlterTable { table: id, change });
-        altered.into_iter().chain(undecided::marking(self.new)).collect()
+        Vec::from_iter(change.map(|change| Command::AlterTable { table: id, change }))
     }
 
     /// Adds rows of [`Self::selection`] to the copy, in the open transaction. Returns their number.

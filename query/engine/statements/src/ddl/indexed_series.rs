@@ -1,4 +1,4 @@
-//! In PostgreSQL mode, takes the series of a hypertable from an index on `(device, time)`.
+//! Takes the series of a hypertable from an index on `(device, time)`.
 //!
 //! Only the layout changes: `segmentby` stays unset. Invariant: this causes no copy of visible
 //! rows, because a copy ends the transactions of their writers.
@@ -11,9 +11,9 @@ use model::hypertable::{Hypertable, Layout};
 use model::ordinary::{ColumnDefault, ColumnType, Index, OrdinaryColumn, Relation};
 use model::series_key::TAG_VALUE_BYTES_MAX;
 use session::Session;
-use session::planning::generated_query;
+use session::planning;
 use session::write::aggregates::views_over;
-use session::write::first_row::has_rows;
+use session::write::has_rows;
 use sql::fragment::Fragment;
 use sql::statement::ordinary::Ddl;
 use table_definitions::define::Step;
@@ -34,7 +34,7 @@ pub(super) async fn choose(session: &Arc<Session>, ddl: &Ddl, step: &mut Step) -
         Ddl::CreateIndex(index) => !index.is_concurrent,
         _ => old.ordinary().is_some(),
     };
-    let table = new.hypertable().filter(|_| applies && session.is_postgres_mode());
+    let table = new.hypertable().filter(|_| applies);
     let Some((table, column)) = table.and_then(|table| Some((table, candidate(table)?))) else {
         return Ok(());
     };
@@ -106,6 +106,6 @@ async fn rows_fit(
 }
 
 async fn is_empty(session: &Arc<Session>, query: Fragment) -> Result<bool> {
-    let rows = generated_query(session, &query.statement()?, &[]).await?;
+    let rows = planning::query(session, &query.statement()?, &[]).await?;
     Ok(rows.try_all(|batch| std::future::ready(batch.num_rows() == 0)).await?)
 }

@@ -9,19 +9,18 @@ use execution::storage_error::storage_error;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use meta::Privileges;
-use model::ordinary::ColumnType;
 use model::{DatabaseId, TableId};
 use sql::ast::parts;
+use sql::marks::Mark;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::ordinary::{Ddl, NewIndex, ObjectKind, TableAction};
 use sql::statement::routines::TriggerAction;
-use table_definitions::define::{Plan, Scope, Step, UNRESERVED, plan, undecided};
+use table_definitions::define::{Plan, Scope, Step, UNRESERVED, plan};
 use values::error::{Error, Result};
 
 use crate::ddl::dependents::{Cascade, DropMode};
-use crate::ddl::tables;
-use crate::ddl::undecided::{decide, imply_hypertable, settle_kind};
+use crate::ddl::{kinds, tables};
 use crate::output::Output;
 use crate::sealing::followers::Followers;
 use crate::sealing::swaps::Swap;
@@ -57,18 +56,8 @@ pub(crate) async fn in_transaction<'a, T: Send + 'a>(
 pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result<Output> {
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
-            if let Some((name, with_time)) = undecided::table_decided_by(ddl)
-                && let Some(table) = session.relation_named(name)
-                && (undecided::lacks_time(&table) || (with_time && table.undecided().is_some()))
-            {
-                session.check(Need::Define(Object::table(table.database, table.id)))?;
-                decide(session, name, &table).await?;
-            }
-            if let Ddl::AlterTable { name, action } = ddl {
-                settle_kind(session, name, std::slice::from_ref(action)).await?;
-            }
             if let Ddl::CreateIndex(index) = ddl
-                && !takes_index(session, index).await?
+                && !takes_index(session, index)?
             {
                 return Ok(());
             }
@@ -94,14 +83,11 @@ pub(super) async fn define_ordinary(session: &Arc<Session>, ddl: &Ddl) -> Result
 
 /// Returns whether an index is to be created. One that would change nothing and has no place in the
 /// catalog is left out, with a notice.
-async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
+fn takes_index(session: &Session, index: &NewIndex) -> Result<bool> {
     let is_view = session.view_named(&index.table).is_some_and(|view| view.materialized.is_some());
     let series = session.relation_named(&index.table).filter(|one| one.is_plain_series());
     if let Some(table) = &series {
         session.check(Need::Define(Object::table(table.database, table.id)))?;
-        if imply_hypertable(session, &index.table, table).await? {
-            return Ok(true);
-        }
         for (key, _) in &index.keys {
             if let ast::Expr::Identifier(name) = key
                 && table.column(&fold(name)).is_none()
@@ -127,29 +113,6 @@ async fn takes_index(session: &Arc<Session>, index: &NewIndex) -> Result<bool> {
         "no index is created: \"{name}\" finds its rows by time and tags"
     )));
     Ok(false)
-}
-
-/// Tells of `create_hypertable` where a new ordinary table looks like a series of measurements.
-pub(super) fn suggest_hypertable(session: &Session, ddl: &Ddl) {
-    let Ddl::CreateTable(table) = ddl else { return };
-    let keys: Vec<_> = table.constraints.iter().filter_map(|one| one.rule.key()).collect();
-    let named = table.columns.iter().find(|column| column.name == "time" && keys.is_empty());
-    if named.is_some_and(|time| matches!(time.column_type, ColumnType::Text | ColumnType::F64)) {
-        session.notice(Notice::plain(
-            "the table is ordinary, because its column \"time\" is not a timestamp; in pandas, convert it with to_datetime",
-        ));
-    }
-    let time = table.columns.iter().find(|column| {
-        matches!(column.column_type.narrow(), ColumnType::Timestamp | ColumnType::TimestampTz)
-            && column.name != "time"
-            && keys.iter().all(|key| key.contains(&column.name))
-    });
-    if let (Some(time), Some(name)) = (time, table.name.last()) {
-        session.notice(Notice::plain(format!(
-            "\"{name}\" is an ordinary table; create_hypertable makes it a series table with the time \"{}\"",
-            time.name
-        )));
-    }
 }
 
 /// Runs a DROP TABLE that names an ordinary table or a hypertable.
@@ -245,8 +208,7 @@ pub(crate) fn apply_ddl_needing<'a>(
                 "RESTART IDENTITY of temporary tables and others at once",
             ));
         }
-        let catalog = session.catalog();
-        let mut planned = plan_ddl(session, &catalog, ddl, need, UNRESERVED)?;
+        let (catalog, mut planned) = first_plan(session, ddl, need).await?;
         let later_locks = Box::pin(lock_steps(session, ddl, &planned.steps)).await?;
         let mut first = UNRESERVED;
         if planned.ids_count > 0 {
@@ -291,6 +253,26 @@ pub(crate) fn apply_ddl_needing<'a>(
         planned.notices.into_iter().for_each(|text| session.notice(Notice::plain(text)));
         fire_for_truncate(session, &triggered, false).await
     })
+}
+
+/// Plans a statement without ids, and returns the catalog that the plan is for.
+async fn first_plan(
+    session: &Arc<Session>,
+    ddl: &Ddl,
+    need: fn(Object) -> Need,
+) -> Result<(Arc<meta::Catalog>, Plan)> {
+    let attempt = || {
+        let catalog = session.catalog();
+        plan_ddl(session, &catalog, ddl, need, UNRESERVED).map(|planned| (catalog, planned))
+    };
+    let refusal = match attempt() {
+        Ok(planned) => return Ok(planned),
+        Err(refusal) => refusal,
+    };
+    if !Box::pin(kinds::give_way(session, ddl, &refusal)).await? {
+        return Err(refusal);
+    }
+    attempt().map_err(|_| refusal)
 }
 
 /// Returns the definition that CREATE TABLE would store, after all its checks.
@@ -389,7 +371,7 @@ fn plan_ddl(
         &Scope {
             catalog,
             state,
-            dialect: session.dialect(),
+            unmarked: if session.restores_old_dump() { Mark::Old } else { Mark::Current },
             settings: &settings,
             default_chunk_ns,
             is_restoring: super::restore::is_restoring(session),
@@ -414,7 +396,8 @@ async fn bound_ddl(session: &Session, ddl: &Ddl, planned: &Plan) -> Result<Optio
         .iter()
         .filter_map(|step| step.new.as_ref())
         .rfind(|table| Some(&table.name) == ddl.first_name().last());
-    let Some(table) = table.filter(|_| session.dialect() == model::Dialect::Postgresql) else {
+    // The expressions of an old dump are stored as they come.
+    let Some(table) = table.filter(|_| !session.restores_old_dump()) else {
         return Ok(None);
     };
     planning::binding::check_enums(session, ddl, table.database)?;
@@ -433,7 +416,6 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
     }
     let _preview = session.preview(planned.commands()).map_err(as_conflict)?;
     for probe in &planned.probes {
-        let _imposed = session.impose(probe.dialect);
         let columns = Box::pin(views::columns_of_statement(session, probe.query.clone())).await?;
         probe.accept(&columns)?;
         if probe.is_run {
@@ -443,7 +425,7 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn apply_step(
+pub(crate) async fn apply_step(
     session: &Arc<Session>,
     mut step: Step,
     restarts: &[(TableId, i64)],

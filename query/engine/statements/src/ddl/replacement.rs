@@ -1,4 +1,4 @@
-//! Replaces a table by a new series table with its rows, its name, its OID, its grants, its sequences, its comments and
+//! Replaces a table by a new one with its rows, its name, its OID, its grants, its sequences, its comments and
 //! the foreign keys that refer to it.
 //!
 //! A job copies the rows beside their writers where it can; otherwise the open transaction holds them.
@@ -20,7 +20,7 @@ use session::state::hidden_rows::{ReadingExpired, hidden_times};
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
 use session::timescale::drops::outliving_states;
-use session::write::first_row::has_rows;
+use session::write::has_rows;
 use session::write::ordinary::{check_deferred, copy_rows, redefine};
 use session::write::rewrite::Rewrite;
 use session::write::state_rows;
@@ -28,8 +28,9 @@ use sql::fragment::Fragment;
 use table_definitions::define::{RowsChange, Step};
 use values::error::{Error, Result};
 
+use super::checked_rows::checked_rows;
 use super::comments;
-use super::undecided::checked_rows;
+use super::ordinary::apply_step;
 
 /// The hint for a row that breaks a new definition, and that its user may not see.
 pub(super) const EXPIRED_ROWS_COUNT: &str =
@@ -37,7 +38,7 @@ pub(super) const EXPIRED_ROWS_COUNT: &str =
 
 /// Returns whether a table may have more than a copy of its rows would: window sets, or times past the TTL that are
 /// downsampled or wait for it.
-pub(super) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
+pub(crate) fn outlives_rows(session: &Session, table: &TableSchema) -> bool {
     let (catalog, now) = (session.catalog(), session.database().cluster().old_by_ns());
     let first_kept = catalog.database_by_id(table.database).and_then(|one| one.first_kept(now));
     let has_expired = |max: i64| {
@@ -98,6 +99,29 @@ pub(super) async fn replace(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Res
     Box::pin(crate::materialized::move_sets(session, old)).await
 }
 
+/// Replaces an empty hypertable by an ordinary table, in the open transaction. The caller has locked
+/// it, and has made sure that it is empty.
+pub(super) async fn replace_empty(
+    session: &Arc<Session>,
+    old: &TableSchema,
+    new: &TableSchema,
+) -> Result<()> {
+    let relation = new.relation.clone().ok_or_else(|| Error::internal("a table was planned"))?;
+    // COMMIT would not find the table that these checks are for.
+    Box::pin(check_deferred(session)).await?;
+    let id = session.reserve_ids(1).await?;
+    let copy = TableSchema { id, version: 1, ..new.clone() };
+    let mut commands = put_aside(old, &format!("__replaced_{id}"));
+    let (database, name) = (new.database, new.name.clone());
+    commands.push(Command::CreateRelation { id, database, name, relation });
+    let rows = Some(RowsChange::Keep(Vec::new()));
+    apply_step(session, Step { old: None, new: Some(copy.clone()), rows, commands }, &[]).await?;
+    session
+        .submit_all([with_owner(session, old, id), swap(old, &copy, Vec::new())].concat())
+        .await?;
+    Box::pin(children::follow(session, Rewrite { old, new, using: &[] }, id)).await
+}
+
 /// Returns the commands that drop a table or a sequence, and make its copy the same object to clients.
 /// The commands of `completion` give the copy the name and the definition of `new`.
 pub(super) fn swap(old: &TableSchema, new: &TableSchema, completion: Vec<Command>) -> Vec<Command> {
@@ -115,10 +139,7 @@ pub(super) fn swap(old: &TableSchema, new: &TableSchema, completion: Vec<Command
 }
 
 /// Returns why the rows that the TTL hides in a table may not expire ahead of their buckets.
-pub(super) async fn need_of_hidden_rows(
-    session: &Session,
-    table: &TableSchema,
-) -> Result<Option<String>> {
+async fn need_of_hidden_rows(session: &Session, table: &TableSchema) -> Result<Option<String>> {
     let (catalog, now_ns) = (session.database().catalog(), session.database().old_by_ns());
     let Some(database) = catalog.database_by_id(table.database) else { return Ok(None) };
     let own = session.catalog().database_by_id(table.database).cloned();

@@ -31,8 +31,8 @@ use table_definitions::define::indexed_tag;
 use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
 use values::error::{Error, Result};
 
+use super::checked_rows::{checked_rows, count_checked};
 use super::replacement::{self, EXPIRED_ROWS_COUNT, name_of, outlives_rows};
-use super::undecided::{checked_rows, count_checked, refuse_nanoseconds};
 use crate::{expiry, materialized};
 
 /// The most rows that are updated with the default of a new column.
@@ -214,10 +214,7 @@ async fn alter_in_place(
             change::backfill(session, &update.statement()?).await?;
         }
     }
-    // As for the writers, whose checks must not depend on who they are.
-    let _imposed = session.impose(model::Dialect::Cnosdb);
     for violation in violations {
-        let _imposed = session.impose(violation.dialect);
         if count_checked(session, new, &violation.query).await? > 0 {
             return Err(explained(violation.error));
         }
@@ -243,11 +240,22 @@ async fn replace(
         return Box::pin(replacement::replace(session, Rewrite { old, new, using })).await;
     }
     if old.is_plain_series() {
-        refuse_nanoseconds(session, old, &name_of(session, old)?, "a hypertable").await?;
+        refuse_nanoseconds(session, old).await?;
     }
     Box::pin(replacement::replace(session, Rewrite { old, new, using })).await?;
     tell_layout(session, new);
     Ok(())
+}
+
+/// Refuses to make a hypertable of a series table whose times it would round.
+async fn refuse_nanoseconds(session: &Arc<Session>, table: &TableSchema) -> Result<()> {
+    const FINER: &str = "SELECT 1 FROM {0} WHERE time <> date_trunc('microseconds', time) LIMIT 1";
+    let finer = name_of(session, table)?.clause(FINER).statement()?;
+    if count_checked(session, table, &finer).await? == 0 {
+        return Ok(());
+    }
+    let what = format!("a hypertable for \"{}\", which has nanoseconds,", table.name);
+    Err(Error::unsupported(what).hint("keep the series table, with time in its key"))
 }
 
 fn check_integer_time(

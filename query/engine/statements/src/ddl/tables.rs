@@ -8,20 +8,21 @@ use futures::future::BoxFuture;
 use meta::{AlterTable, Command, View, ViewChange};
 use model::ColumnKind;
 use sql::statement::definition::TableLike;
-use sql::statement::ordinary::{CreateTable, Ddl, TableAction};
-use table_definitions::define::storage::{self, KindRule, NewSeries, Storage};
+use sql::statement::ordinary::{CreateTable, Ddl, HypertableOptions, TableAction};
+use table_definitions::define::implied::NULLABLE_TIME;
+use table_definitions::define::old_dumps::as_dumped;
+use table_definitions::define::storage::{self, NewSeries, PlainTable, Storage};
 use table_definitions::define::{
-    alterations, bare_additions, key_name, like_ordinary, like_series, undecided,
+    alterations, bare_additions, key_name, like_ordinary, like_series,
 };
 use values::error::{Error, Result};
 
 use crate::ddl::comments;
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::ordinary::{apply_ddl, define_ordinary, in_transaction, suggest_hypertable};
-use crate::ddl::restore::is_restoring;
+use crate::ddl::kinds::{plain_table, tell_of_ordinary};
+use crate::ddl::ordinary::{apply_ddl, define_ordinary, in_transaction};
 use crate::ddl::series::check_columns;
 use crate::ddl::skip;
-use crate::ddl::undecided::settle_kind;
 use crate::external;
 use crate::output::Output;
 use crate::table_locks::lock_exclusively;
@@ -38,19 +39,18 @@ const ALTER: &str = "ALTER TABLE";
 
 /// Makes a table of the kind that its definition asks for.
 pub(super) async fn create_table(session: &Arc<Session>, create: &CreateTable) -> Result<Output> {
-    let rule = if session.is_postgres_mode() {
-        KindRule::Ordinary
-    } else if is_restoring(session) {
-        KindRule::OfDump
-    } else {
-        KindRule::ByColumns
-    };
-    match storage::choose(&crate::extensions::in_table(session, create), rule)? {
+    let mut create = crate::extensions::in_table(session, create);
+    if session.restores_old_dump() && !session.is_postgres_mode() {
+        create = as_dumped(create);
+    }
+    match storage::choose(&create, plain_table(session))? {
         Storage::Defined(ddl) => {
-            let output = define_ordinary(session, &ddl).await?;
+            let find = || session.relation_named(&create.table.name);
             // A statement that names the kind needs no advice. The server's own statements do so.
-            if create.kind.is_none() && !session.is_postgres_mode() {
-                suggest_hypertable(session, &ddl);
+            let needs_advice = create.kind.is_none() && find().is_none();
+            let output = define_ordinary(session, &ddl).await?;
+            if let Some(table) = find().filter(|_| needs_advice) {
+                tell_of_ordinary(session, &table);
             }
             Ok(output)
         }
@@ -101,13 +101,7 @@ async fn series_commands(
     }
     check_columns(session, database, &new.columns).await?;
     let (name, columns) = (table.to_owned(), new.columns.iter().cloned().map(Into::into).collect());
-    let mut commands = vec![Command::CreateTable { database, name, columns, keyless, key_name }];
-    if let Some(declared) = &new.declared {
-        let (name, table) =
-            (table.to_owned(), Box::new(undecided::definition(declared, session.dialect())?));
-        commands.push(Command::MarkUndecided { database, name, table });
-    }
-    Ok(commands)
+    Ok(vec![Command::CreateTable { database, name, columns, keyless, key_name }])
 }
 
 /// Makes a table with the columns of another.
@@ -131,8 +125,20 @@ pub(super) async fn create_table_like(
     }
     let table = &table;
     if let Some(defined) = table.definition() {
-        let statements =
-            &like_ordinary(&session.catalog(), (table.database, defined), name.0, like)?;
+        let mut statements =
+            like_ordinary(&session.catalog(), (table.database, defined), name.0, like)?;
+        if let Some(hypertable) = table.hypertable().filter(|own| own.is_implied)
+            && table.time_name() == "time"
+            && plain_table(session) == PlainTable::HypertableIfTimed
+            && let Some(first) = statements.first_mut()
+            && let Ddl::CreateTable(mut new) = first.clone()
+        {
+            for time in new.columns.iter_mut().filter(|column| column.name == "time") {
+                time.not_null = !hypertable.options.contains_key(NULLABLE_TIME);
+            }
+            *first = Ddl::CreateHypertable(new, HypertableOptions::implied());
+        }
+        let statements = &statements;
         let work = || -> BoxFuture<'_, _> {
             Box::pin(async move {
                 for statement in statements {
@@ -242,7 +248,6 @@ pub(super) async fn alter_table(
     }
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async {
-            settle_kind(session, name, actions).await?;
             let table = find()?;
             for ddl in alterations(&table, name, actions)? {
                 let warnings = super::conversions::warnings(session, &ddl);

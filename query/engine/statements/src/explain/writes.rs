@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use values::error::{Error, Result};
 use writer::Explanation;
 
-use crate::ddl::undecided::preview_decision;
 use crate::output::Output;
 use crate::prepare::prepare_statement;
 use crate::{compound, execute, views};
@@ -107,7 +106,6 @@ async fn explain_parts(
     for position in parts.order()? {
         match parts.part(position)? {
             Part::Merge(merge) => {
-                let _preview = compound::preview_merge_target(session, query)?;
                 let bound = Box::pin(compound::bind_merge(session, query, &merge, params)).await?;
                 nodes.push(PlanNode::new(
                     &bound,
@@ -149,7 +147,6 @@ async fn explain_statement(
     let of_table = views::write_of_table(session, written)?;
     let statement = of_table.as_ref().unwrap_or(written);
     let permit = write::privileges::permit(session, written, statement)?;
-    let _preview = preview_decision(session, statement)?;
     let bound = write::bind_statement(session, statement, params).await?;
     // A plan may show keys that it has read.
     let source = bound.source.as_ref().filter(|_| !permit.hides_rows);

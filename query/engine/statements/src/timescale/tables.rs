@@ -11,7 +11,7 @@ use session::Session;
 use session::state::notice::Notice;
 use session::timescale::arguments::Arguments;
 use session::timescale::chunks::{Selection, integer_now};
-use session::write::first_row::has_rows;
+use session::write::has_rows;
 use sql::statement::ordinary::{Ddl, HypertableOptions, TableAction};
 use sql::statement::postgres::PostgresStatement;
 use sql::timescale_functions::{Declared, Function};
@@ -57,7 +57,7 @@ pub(super) async fn create_hypertable(
         Box::pin(async move {
             let table = arguments.table(session)?;
             session.check(Need::Define(Object::table(table.database, table.id)))?;
-            // CREATE TABLE or CREATE INDEX may have made it one, for the sake of a type or a constraint.
+            // CREATE TABLE may have made it one without being asked to.
             let is_implied = table.hypertable().is_some_and(|table| table.is_implied);
             if table.hypertable().is_some() && !is_implied {
                 if !arguments.is_set("if_not_exists") {
@@ -68,7 +68,7 @@ pub(super) async fn create_hypertable(
                 return Ok(skip(session, "table", &table.name, "is already a hypertable", ""))
                     .map(|_| false);
             }
-            if !arguments.is_set("migrate_data") && has_rows(session, name).await? {
+            if !is_implied && !arguments.is_set("migrate_data") && has_rows(session, name).await? {
                 let error = Error::new(
                     sqlstate::FEATURE_NOT_SUPPORTED,
                     format!("table \"{}\" is not empty", table.name),

@@ -13,7 +13,7 @@ use model::Codec;
 use model::ordinary::{Action, Timing};
 use values::error::Error;
 
-use crate::dialect_marks::{named_ahead, named_behind_next, with_dialect, written_marked};
+use crate::marks::{named_ahead, named_behind_next, with_mark, written_marked};
 use crate::parser::definition::{cascade, if_exists, if_not_exists, names};
 use crate::parser::hypertables::{self, Verb};
 use crate::parser::{
@@ -44,9 +44,7 @@ pub(super) fn elements(p: &mut Parser<'_>, name: Vec<String>) -> Parsed<NewTable
         } else if let Some(constraint) = table_constraint(p)? {
             constraints.push(constraint);
         } else {
-            let spelling =
-                if word(p, 0) == "EXCLUDE" { Spelling::Postgresql } else { Spelling::Neutral };
-            columns.push(column(crate::parser::name(p)?, p, &mut constraints, spelling)?);
+            columns.push(column(crate::parser::name(p)?, p, &mut constraints, Spelling::Neutral)?);
         }
         if !p.consume_token(&Token::Comma) {
             p.expect_token(&Token::RParen)?;
@@ -111,7 +109,6 @@ fn key(
     if nulls_are_equal && matches!(rule, Rule::PrimaryKey(_)) {
         return Err(Error::syntax("a primary key cannot have NULLS NOT DISTINCT").into());
     }
-    let end = p.index();
     let included = indexes::included(p)?;
     indexes::storage_options(p)?;
     if timing(p)? != Timing::NotDeferrable {
@@ -121,15 +118,14 @@ fn key(
     if take_all(p, &["NOT", "VALID"]) {
         return Err(refused("NOT VALID for a key", "leave it out: existing rows are checked"));
     }
-    let (is_of_column, has_options) = (column.is_some(), p.index() > end);
     let bare = Constraint::new(name, rule);
-    Ok(Constraint { included, nulls_are_equal, is_of_column, has_options, ..bare })
+    Ok(Constraint { included, nulls_are_equal, is_of_column: column.is_some(), ..bare })
 }
 
-/// Reads an expression that a comment may give a dialect.
+/// Reads an expression with its mark.
 fn marked_expression(p: &mut Parser<'_>) -> Parsed<Box<ast::Expr>> {
-    let dialect = named_ahead(p);
-    Ok(Box::new(with_dialect(p.parse_expr()?, dialect)))
+    let mark = named_ahead(p);
+    Ok(Box::new(with_mark(p.parse_expr()?, mark)))
 }
 
 fn check(p: &mut Parser<'_>) -> Parsed<Rule> {
@@ -218,10 +214,10 @@ pub(super) fn column(
     column: String,
     p: &mut Parser<'_>,
     constraints: &mut Vec<Constraint>,
-    mut spelling: Spelling,
+    spelling: Spelling,
 ) -> Parsed<NewColumn> {
     let (type_schema, second_digits) = (types::schema(p), types::second_digits(p));
-    let type_dialect = named_ahead(p);
+    let type_mark = named_ahead(p);
     let (serial, (column_type, written)) = (types::serial(p), types::any_type(p)?);
     let (is_serial, mut own_codec, mut own_collation) = (serial.is_some(), None, None);
     let mut defaults = Vec::from_iter(is_serial.then_some(Some(NewDefault::Serial)));
@@ -233,8 +229,8 @@ pub(super) fn column(
         } else if word(p, 0) == "DEFAULT" {
             defaults.push(default_value(p)?.map(NewDefault::Expression));
         } else if is_at_parenthesis(p, 3) && take_all(p, &["GENERATED", "ALWAYS", "AS"]) {
-            let dialect = named_behind_next(p);
-            let expression = with_dialect(p.parse_expr()?, dialect);
+            let mark = named_behind_next(p);
+            let expression = with_mark(p.parse_expr()?, mark);
             defaults.push(Some(NewDefault::Generated(Box::new(expression))));
             expect(p, "STORED")?;
         } else if take(p, "GENERATED") {
@@ -253,9 +249,6 @@ pub(super) fn column(
             break;
         }
     }
-    if own_collation.is_some() && spelling == Spelling::Neutral {
-        spelling = Spelling::Postgresql;
-    }
     let twice = |what: &str| Error::syntax(format!("{what} for column \"{column}\""));
     let not_null = nullable.contains(&false);
     if not_null && nullable.contains(&true) {
@@ -271,7 +264,7 @@ pub(super) fn column(
         spelling: if own_codec.is_some() { Spelling::Field } else { spelling },
         codec: own_codec.unwrap_or_default(),
         type_schema,
-        type_dialect,
+        type_mark,
         second_digits,
         collation: own_collation,
         not_null,
@@ -320,11 +313,11 @@ fn null(p: &mut Parser<'_>) -> Option<bool> {
 
 /// Reads `DEFAULT expression`; `None` where it is NULL.
 fn default_value(p: &mut Parser<'_>) -> Parsed<Option<String>> {
-    let (found, dialect) = (p.peek_token(), named_behind_next(p));
+    let (found, mark) = (p.peek_token(), named_behind_next(p));
     // The parser's own way: it leaves NOT NULL behind the expression.
     match p.parse_optional_column_option()? {
         Some(ast::ColumnOption::Default(value)) => {
-            let text = written_marked(&with_dialect(value, dialect))?;
+            let text = written_marked(&with_mark(value, mark))?;
             Ok((!text.eq_ignore_ascii_case("null")).then_some(text))
         }
         _ => Err(p.expected::<()>("DEFAULT", found).into()),

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast;
 use model::ordinary::{Action, ColumnType, KeyOrder, Timing};
 use values::quoting::{self, dotted};
 
+use crate::marks::Mark;
 use crate::statement::routines::TriggerAction;
 
 /// A statement about ordinary tables, indexes or sequences.
@@ -86,7 +87,7 @@ pub enum TableKind {
 pub struct CreateTable {
     pub table: NewTable,
     pub kind: Option<TableKind>,
-    /// Whether `USING auto` leaves the kind to the columns even in a restore.
+    /// Whether it says `USING auto`, as old dumps do for some series tables.
     pub is_auto: bool,
     /// `WITH (tsdb.hypertable, …)`.
     pub hypertable: Option<HypertableOptions>,
@@ -113,8 +114,8 @@ pub struct NewColumn {
     pub column_type: ColumnType,
     /// The schema that is written before the type.
     pub type_schema: Option<String>,
-    /// The dialect that a comment before the type names.
-    pub type_dialect: Option<model::Dialect>,
+    /// The mark before the type.
+    pub type_mark: Option<Mark>,
     pub second_digits: Option<u8>,
     pub collation: Option<String>,
     pub not_null: bool,
@@ -127,7 +128,7 @@ pub struct NewColumn {
     pub codec: model::Codec,
 }
 
-/// A type as it is written. Series tables and temporary ones have their own meanings for it.
+/// A type as it is written. Series tables have their own meanings for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrittenType {
     pub sql: ast::DataType,
@@ -143,8 +144,6 @@ pub enum Spelling {
     Tag,
     /// `ADD FIELD` or `CODEC(…)`.
     Field,
-    /// `COLLATE`, or the bare name `exclude`.
-    Postgresql,
 }
 
 /// `ALTER COLUMN … TYPE`.
@@ -186,8 +185,6 @@ pub struct Constraint {
     pub is_unvalidated: bool,
     /// Whether a key stands in the definition of a column.
     pub is_of_column: bool,
-    /// Whether a primary key has more than its columns, such as INCLUDE or WITH.
-    pub has_options: bool,
 }
 
 /// What a constraint demands.
@@ -427,7 +424,7 @@ impl NewColumn {
             name,
             column_type,
             type_schema: None,
-            type_dialect: None,
+            type_mark: None,
             second_digits: None,
             collation: None,
             not_null: false,
@@ -448,7 +445,7 @@ impl NewColumn {
     pub fn refusal(&self) -> Option<values::error::Error> {
         match self.spelling {
             Spelling::Tag | Spelling::Field => Some(only_of_series(&self.name)),
-            Spelling::Neutral | Spelling::Postgresql => self.written.as_ref()?.refusal.clone(),
+            Spelling::Neutral => self.written.as_ref()?.refusal.clone(),
         }
     }
 }
@@ -463,7 +460,6 @@ impl Constraint {
             nulls_are_equal: false,
             is_unvalidated: false,
             is_of_column: false,
-            has_options: false,
         }
     }
 }
@@ -603,15 +599,15 @@ pub fn enum_of_other_schema(name: &str) -> values::error::Error {
 }
 
 impl HypertableOptions {
-    /// Returns those of a table with `time` that needs a definition for a type or a constraint.
+    /// Returns those of a table that is a hypertable only because it has a timestamp `time`.
     pub fn implied() -> Self {
         Self { time: Some("time".to_owned()), is_implied: true, ..Self::default() }
     }
 }
 
-/// The name of the type that is a `numeric` of any digits in both dialects.
+/// The name of the type that is a `numeric` of any digits, whatever its mark is.
 pub const FREE_NUMERIC: &str = "cnosdb_numeric";
-/// Names the wide form of `timestamp` in both dialects.
+/// Names the wide form of `timestamp`, whatever its mark is.
 pub const WIDE_TIMESTAMP: &str = "cnosdb_timestamp";
-/// Names the wide form of `timestamptz` in both dialects.
+/// Names the wide form of `timestamptz`, whatever its mark is.
 pub const WIDE_TIMESTAMPTZ: &str = "cnosdb_timestamptz";

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use datafusion::sql::sqlparser::ast::Expr;
 use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, OrdinaryColumn};
 use model::{ColumnId, DatabaseId, TableId};
-use sql::dialect_marks::{always_marked, read_marked, read_stored, unmarked};
+use sql::marks::{Mark, always_marked, read_marked, read_stored, unmarked};
 use sql::statement::ordinary::{
     ColumnAction, NewColumn, NewDefault, ObjectKind, SequenceOptions, TypeChange, only_of_series,
 };
@@ -30,12 +30,11 @@ impl Draft<'_> {
             check_new_name(&table, &new.name)?;
             let mut column = bare_column(ColumnId(table.definition.next_column), new);
             if !self.with_user_type(&table, &mut column, new.type_schema.as_ref())? {
-                column.column_type = self.in_table(id, &new.column_type, new.type_dialect)?;
+                column.column_type = self.in_table(id, &new.column_type, new.type_mark)?;
                 column.second_digits = new.second_digits;
             }
             column.collation = kept_collation(&column, new.collation.as_deref());
             let is_temporary = table.database == DatabaseId::TEMPORARY;
-            column.is_lenient = is_temporary && self.scope.dialect == model::Dialect::Cnosdb;
             if matches!(new.column_type, ColumnType::Native(_)) && !is_temporary {
                 return Err(sql::statement::ordinary::unknown_type(new.column_type.sql()));
             }
@@ -78,17 +77,19 @@ impl Draft<'_> {
         self.save(table)
     }
 
-    /// Does [`in_dialect`] for a column of a table. The timestamps of a hypertable are narrow.
+    /// Does [`stored_type`] for a column of a table.
     fn in_table(
         &self,
         id: TableId,
         written: &ColumnType,
-        marked: Option<model::Dialect>,
+        mark: Option<Mark>,
     ) -> Result<ColumnType> {
         let database = self.scope.catalog.database_by_id(self.get(id)?.database);
         let written =
             &super::conversions::built_in(written, database.map_or(&[], |own| &own.enums));
-        let meant = in_dialect(written, marked.unwrap_or(self.scope.dialect));
+        // An old dump marks no timestamp, and the wide form holds all values of the narrow one.
+        let is_numeric = *written.element() == ColumnType::Numeric(None);
+        let meant = stored_type(written, mark.or(is_numeric.then_some(self.scope.unmarked)));
         Ok(if self.get(id)?.hypertable().is_some() { self.field_type(id, &meant)? } else { meant })
     }
 
@@ -105,7 +106,7 @@ impl Draft<'_> {
                 && self.find(ObjectKind::Sequence, &name)?.database != table.database
             {
                 // A shared sequence cannot know of this table. Each call checks the privilege.
-                return Ok(ColumnDefault::Expression(unmarked(text).1.to_owned()));
+                return Ok(ColumnDefault::Expression(unmarked(text).to_owned()));
             }
             let sequence = self.sequence_for(table, &name)?;
             if !is_assignable(&ColumnType::I64, &column.column_type) {
@@ -163,6 +164,7 @@ impl Draft<'_> {
                 return Err(error("55000", "is not a stored generated column"));
             }
             (ColumnAction::NotNull(not_null), _) => {
+                self.forget_nullable_time(id, column.id)?;
                 column.not_null = *not_null || column.domain_value().is_some_and(|own| own.not_null)
             }
             (ColumnAction::AddIdentity { is_always, options }, _) => {
@@ -236,16 +238,13 @@ impl Draft<'_> {
         }
         table.definition.columns[at] = column;
         self.recheck_expressions(&table, &old.name)?;
-        // An expression may compute something else in another type, in `postgresql` even of text.
-        let readers = expressions_of(&mut table)
-            .into_iter()
-            .filter(|(text, _)| names_column(text, &old.name));
-        let dialects: Vec<_> = readers.map(|(text, _)| unmarked(text).0).collect();
-        let widens = is_wider(&old.column_type, to) && dialects.is_empty();
+        // An expression may compute something else in another type, even of text.
+        let is_read =
+            expressions_of(&mut table).into_iter().any(|(text, _)| names_column(text, &old.name));
+        let widens = is_wider(&old.column_type, to) && !is_read;
         let stays = !rounds
             && keeps_values(&old.column_type, to)
-            && (discriminant(&old.column_type) == discriminant(to)
-                || !dialects.contains(&model::Dialect::Postgresql));
+            && (discriminant(&old.column_type) == discriminant(to) || !is_read);
         self.save(table)?;
         self.check_key_types(id)?;
         match using {
@@ -268,8 +267,7 @@ impl Draft<'_> {
             let message = format!("column \"{name}\" cannot be cast automatically to type {to}");
             return Err(Error::new("42804", message).hint(format!("add USING {name}::{to}")));
         }
-        let using = using.map(|using| super::conversions::keeping_digits(using, to));
-        using.map(|using| self.expression(table, &using, Place::Using)).transpose()
+        using.map(|using| self.expression(table, using, Place::Using)).transpose()
     }
 
     /// Checks the expressions that name a column whose type has changed.
@@ -353,15 +351,15 @@ impl Draft<'_> {
     }
 }
 
-/// Returns the type that a written one means: under `postgresql`, `numeric` keeps every digit.
-/// Timestamps are wide there.
-pub(super) fn in_dialect(written: &ColumnType, dialect: model::Dialect) -> ColumnType {
-    let widens = dialect == model::Dialect::Postgresql;
+/// Returns the type that a written one means: `numeric` keeps every digit, and timestamps are wide.
+/// The old mark asks for the fixed and narrow forms instead.
+pub(super) fn stored_type(written: &ColumnType, mark: Option<Mark>) -> ColumnType {
     match written {
-        ColumnType::Timestamp if widens => ColumnType::WideTimestamp,
-        ColumnType::TimestampTz if widens => ColumnType::WideTimestampTz,
-        ColumnType::Numeric(None) if widens => ColumnType::FreeNumeric(None),
-        ColumnType::Array(element) => ColumnType::Array(Box::new(in_dialect(element, dialect))),
+        _ if mark == Some(Mark::Old) => written.clone(),
+        ColumnType::Timestamp => ColumnType::WideTimestamp,
+        ColumnType::TimestampTz => ColumnType::WideTimestampTz,
+        ColumnType::Numeric(None) => ColumnType::FreeNumeric(None),
+        ColumnType::Array(element) => ColumnType::Array(Box::new(stored_type(element, mark))),
         other => other.clone(),
     }
 }
@@ -373,7 +371,7 @@ fn kept_collation(column: &OrdinaryColumn, written: Option<&str>) -> Option<Stri
 }
 
 /// Returns a column without its default.
-pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
+fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
     let (name, column_type) = (new.name.clone(), new.column_type.clone());
     OrdinaryColumn {
         id,
@@ -382,7 +380,6 @@ pub(super) fn bare_column(id: ColumnId, new: &NewColumn) -> OrdinaryColumn {
         not_null: new.not_null,
         default: None,
         missing: None,
-        is_lenient: false,
         domain: None,
         second_digits: None,
         collation: None,

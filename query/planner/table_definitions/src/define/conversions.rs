@@ -1,12 +1,9 @@
 //! Which types can be assigned to or compared with which, and the column types that hold the result of a query.
 
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
-use datafusion::sql::sqlparser::ast;
-use model::Dialect;
 use model::extension_type::ExtensionType;
 use model::ordinary::ColumnType;
 use model::user_type::UserType;
-use sql::statement::ordinary::FREE_NUMERIC;
 use sql::statement::ordinary::NewColumn;
 use typing::{CastContext, find_cast};
 use values::column_types::arrow_type;
@@ -18,11 +15,11 @@ use values::sql_type::{SqlType, TypeModifier};
 ///
 /// # Errors
 /// 0A000 for a type that no column can have.
-pub fn column_of_query(field: &Field, dialect: Dialect, enums: &[UserType]) -> Result<NewColumn> {
+pub fn column_of_query(field: &Field, enums: &[UserType]) -> Result<NewColumn> {
     let ty = SqlType::of_field(field);
     if ty.dimensions() > 1 && !ty.has_vectors() {
         let flat = field.clone().with_data_type(ty.element().array().form);
-        let column = column_of_query(&flat, dialect, enums)?;
+        let column = column_of_query(&flat, enums)?;
         let column_type = column.column_type.clone().with_dimensions(ty.dimensions() - 1);
         return Ok(NewColumn { column_type, ..column });
     }
@@ -34,7 +31,7 @@ pub fn column_of_query(field: &Field, dialect: Dialect, enums: &[UserType]) -> R
                 .hint("create the table first and insert the rows, or select the fields")
         })?;
         column.column_type = ColumnType::Enum(element).with_dimensions(ty.dimensions());
-    } else if dialect == Dialect::Postgresql && !ty.element().is_object() {
+    } else if !ty.element().is_object() {
         column.column_type = ty.stored(enums).unwrap_or(column.column_type);
         if let TypeModifier::SecondDigits(digits) = ty.modifier {
             column.second_digits = digits.try_into().ok();
@@ -43,10 +40,9 @@ pub fn column_of_query(field: &Field, dialect: Dialect, enums: &[UserType]) -> R
     Ok(column)
 }
 
-/// Returns the type in which a temporary table holds a column of a query. Under `cnosdb` it is the
-/// very form of the values.
-pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
-    let (form, is_postgresql) = (field.data_type(), dialect == Dialect::Postgresql);
+/// Returns the type in which a temporary table holds a column of a query.
+pub fn temporary_type(field: &Field) -> ColumnType {
+    let form = field.data_type();
     match (type_of(field), form) {
         (_, DataType::Null) => ColumnType::Text,
         // The arrays within them may differ in length.
@@ -55,17 +51,15 @@ pub fn temporary_type(field: &Field, dialect: Dialect) -> ColumnType {
         }
         (Ok(own), _) if own.is_address() || own.extension_type().is_some() => own,
         (_, DataType::Int32) => ColumnType::I32,
-        (_, DataType::Utf8) if !is_postgresql => ColumnType::Text,
-        (Ok(usual), DataType::Timestamp(TimeUnit::Nanosecond, _)) => usual,
         (_, DataType::Timestamp(TimeUnit::Microsecond, None)) => ColumnType::WideTimestamp,
         (_, DataType::Timestamp(TimeUnit::Microsecond, Some(_))) => ColumnType::WideTimestampTz,
-        (Ok(usual), _) if is_postgresql || arrow_type(&usual) == *form => usual,
+        (Ok(usual), _) => usual,
         _ => ColumnType::Native(form.clone()),
     }
 }
 
-/// Returns the type of a column for what the dialect `cnosdb` tells of a field: the digits are those
-/// of its form, and arrays and enums hold plain texts.
+/// Returns the type of a column for the form of a field: the digits are those of that form, and
+/// arrays and enums hold plain strings.
 pub(super) fn type_of(field: &Field) -> Result<ColumnType> {
     let form = field.data_type();
     let exact = SqlType::of_field(field);
@@ -112,7 +106,7 @@ pub(super) fn is_assignable(from: &ColumnType, to: &ColumnType) -> bool {
         (Native(_), _) | (_, Native(_)) => true,
         (Enum(from), Enum(to)) => (&from.database, &from.name) == (&to.database, &to.name),
         (Enum(_), _) | (_, Enum(_)) => is_text(to),
-        // Released versions assign among all types of one extension.
+        // All types of one extension can be assigned to each other.
         (Extension(from), Extension(to))
             if !from.is_built_in() && from.extension() == to.extension() =>
         {
@@ -168,31 +162,4 @@ pub(super) fn have_same_keys(one: &ColumnType, other: &ColumnType) -> bool {
                 || (is_text(one) && is_text(other))
         }
     }
-}
-
-/// Returns USING with casts to `numeric` that keep every digit, if its column does, in the dialect `cnosdb` too.
-pub(super) fn keeping_digits(using: &ast::Expr, to: &ColumnType) -> ast::Expr {
-    struct FreeCasts;
-    impl ast::VisitorMut for FreeCasts {
-        type Break = ();
-
-        fn post_visit_expr(&mut self, part: &mut ast::Expr) -> std::ops::ControlFlow<()> {
-            use ast::DataType::{Custom, Decimal, Numeric};
-            if let ast::Expr::Cast { data_type, .. } = part
-                && matches!(
-                    data_type,
-                    Numeric(ast::ExactNumberInfo::None) | Decimal(ast::ExactNumberInfo::None)
-                )
-            {
-                *data_type = Custom(vec![ast::Ident::new(FREE_NUMERIC)].into(), Vec::new());
-            }
-            std::ops::ControlFlow::Continue(())
-        }
-    }
-    let mut using = using.clone();
-    if matches!(to, ColumnType::FreeNumeric(_)) {
-        let walked = sql::visit::visit_mut(&mut using, &mut FreeCasts);
-        debug_assert!(walked.is_continue(), "nothing stops the walk");
-    }
-    using
 }

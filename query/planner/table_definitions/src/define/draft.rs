@@ -227,7 +227,7 @@ impl<'a> Draft<'a> {
         table.definition.resolve_types(None, enums).map_err(|name| {
             let mut all = database.iter().flat_map(|own| self.scope.catalog.databases(own.tenant));
             let is_elsewhere = all.any(|other| other.enums.iter().any(|one| one.name == name));
-            if is_elsewhere && self.scope.dialect == model::Dialect::Postgresql {
+            if is_elsewhere {
                 return enum_of_other_schema(&name);
             }
             if name == "xml" {
@@ -341,9 +341,6 @@ impl<'a> Draft<'a> {
                 }
                 new.version += changes.len() as u32;
                 commands.extend(changes.into_iter().map(alter));
-                if new.relation != old.relation {
-                    commands.extend(super::undecided::marking(new));
-                }
             }
             (None, Some(new)) => {
                 commands.extend(new.relation.clone().map(|relation| {

@@ -6,12 +6,11 @@ use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::logical_expr::Volatility;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
-use model::Dialect;
 use model::extension_type::ExtensionType;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use sql::ast::literal_text;
 use sql::ast::{cast_to, quoted, select_from_all};
-use sql::dialect_marks::{read_marked, split_dialect, stored_text, written_marked};
+use sql::marks::{Mark, read_marked, split_mark, stored_text, with_mark, written_marked};
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::statement::routines::read_type;
@@ -52,8 +51,8 @@ pub struct Probe {
     pub query: Statement,
     /// Whether it is run too, not only planned: it is a constant, which may be invalid.
     pub is_run: bool,
-    /// The dialect in which it is read.
-    pub dialect: Dialect,
+    /// The rules of its expression.
+    mark: Mark,
     place: Place,
 }
 
@@ -83,7 +82,7 @@ impl Probe {
         }
         if let Place::PartOf(_) = self.place {
             let form = match column.data_type() {
-                DataType::List(item) if self.dialect == Dialect::Postgresql => item.data_type(),
+                DataType::List(item) if self.mark == Mark::Current => item.data_type(),
                 other => other,
             };
             let is_instant = matches!(form, DataType::Timestamp(_, Some(_)));
@@ -173,7 +172,7 @@ impl Draft<'_> {
         expression: &Expr,
         place: Place,
     ) -> Result<String> {
-        let dialect = split_dialect(expression).0.unwrap_or(self.scope.dialect);
+        let mark = split_mark(expression).0.unwrap_or(self.scope.unmarked);
         let mut expression = unnested(expression).clone();
         change_expressions(&mut expression, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part
@@ -192,9 +191,9 @@ impl Draft<'_> {
         });
         checked.break_value().map_or(Ok(()), Err)?;
         if place.is_stored() {
-            self.check_times(table, (&expression, dialect), &place)?;
+            self.check_times(table, (&expression, mark), &place)?;
             for (both, search) in searches {
-                self.probe(table, (&both, dialect), (Place::Search(place.name(), search), false))?;
+                self.probe(table, (&both, mark), (Place::Search(place.name(), search), false))?;
             }
         }
         let is_run = match place {
@@ -202,14 +201,14 @@ impl Draft<'_> {
             Place::Generated(_) => literal_text(&expression).is_some(),
             _ => false,
         };
-        self.probe(table, (&expression, dialect), (place, is_run))
+        self.probe(table, (&expression, mark), (place, is_run))
     }
 
     /// Refuses a stored value that depends on the clock or the zone, or leaves probes that will.
     fn check_times(
         &mut self,
         table: &Table,
-        (expression, dialect): (&Expr, Dialect),
+        (expression, mark): (&Expr, Mark),
         place: &Place,
     ) -> Result<()> {
         use ColumnType::{Date, Time, Timestamp, TimestampTz};
@@ -224,9 +223,9 @@ impl Draft<'_> {
                 return Err(Error::unsupported("a quoted array of times as a generated value")
                     .hint("make it the column's default, with ISO dates and offsets"));
             }
-            // In `postgresql` the session writes such a literal out before it is stored.
+            // Under the current rules, the session writes such a literal out before it is stored.
             let is_read_by_writers = match own {
-                Date | Timestamp | TimestampTz => dialect == Dialect::Cnosdb,
+                Date | Timestamp | TimestampTz => mark == Mark::Old,
                 _ => own == Time,
             };
             if is_read_by_writers && literal_text(expression).is_some() {
@@ -236,16 +235,16 @@ impl Draft<'_> {
         let instants = Instants { table };
         let parts =
             instants.doubtful_parts(if keeps_instant { &value } else { expression }, keeps_instant);
-        // 0.2.0 takes an index of a date or a text AT TIME ZONE.
-        let is_released = dialect == Dialect::Cnosdb && !matches!(place, Place::Generated(_));
+        // The old rules take an index of a date or a text AT TIME ZONE.
+        let is_old_index = mark == Mark::Old && !matches!(place, Place::Generated(_));
         let needs_zone = |part| {
-            column_named(part).is_some() || (!is_released && instants.converts_local_time(part))
+            column_named(part).is_some() || (!is_old_index && instants.converts_local_time(part))
         };
         if parts.iter().any(needs_zone) || depends_on_clock(table, &value) {
             return Err(depends_on_session(place));
         }
         for part in &parts {
-            self.probe(table, (part, dialect), (Place::PartOf(place.name()), false))?;
+            self.probe(table, (part, mark), (Place::PartOf(place.name()), false))?;
         }
         Ok(())
     }
@@ -254,10 +253,11 @@ impl Draft<'_> {
     fn probe(
         &mut self,
         table: &Table,
-        (expression, dialect): (&Expr, Dialect),
+        (expression, mark): (&Expr, Mark),
         (place, is_run): (Place, bool),
     ) -> Result<String> {
-        let text = stored_text(expression, dialect)?;
+        let old_mark = (mark == Mark::Old).then_some(mark);
+        let text = stored_text(&with_mark(expression.clone(), old_mark))?;
         let database = self.scope.catalog.database_by_id(table.database);
         let database = database.map_or("", |database| &database.name);
         let (from, value) = match &place {
@@ -280,9 +280,12 @@ impl Draft<'_> {
         let query = select_from_all(
             from,
             None,
-            items.into_iter().map(ast::SelectItem::UnnamedExpr).collect(),
+            items
+                .into_iter()
+                .map(|item| ast::SelectItem::UnnamedExpr(with_mark(item, old_mark)))
+                .collect(),
         );
-        self.plan.probes.push(Probe { query, is_run, dialect, place });
+        self.plan.probes.push(Probe { query, is_run, mark, place });
         Ok(text)
     }
 
@@ -422,9 +425,9 @@ pub(super) fn arguments(function: &ast::Function) -> Option<Vec<&Expr>> {
     each.collect()
 }
 
-/// Returns an expression without its dialect and its outer parentheses.
+/// Returns an expression without its mark and its outer parentheses.
 pub(super) fn unnested(expression: &Expr) -> &Expr {
-    sql::ast::bare(split_dialect(expression).1)
+    sql::ast::bare(split_mark(expression).1)
 }
 
 /// Returns the column that an expression is.

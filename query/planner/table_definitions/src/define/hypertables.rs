@@ -10,6 +10,7 @@ use values::error::{Error, Result};
 
 use super::declared_series::{check_series_stay, series_ids};
 use super::draft::{Draft, Table};
+use super::implied::{NULLABLE_TIME, free_time};
 use crate::listed_options::{
     COMPRESS, DIMENSIONS, ORDER_BY, check_dimensions_stay, check_order, check_resets,
     follow_columns,
@@ -48,8 +49,7 @@ impl Draft<'_> {
         (self.scope.allow)(found.database, None)?;
         (self.scope.allow)(found.database, Some(found.id))?;
         if found.definition().is_none() {
-            let declared = found.declared().filter(|table| table.column("time").is_some());
-            let mut declared = declared.cloned().map_or_else(|| definition_of(&found), Ok)?;
+            let mut declared = definition_of(&found)?;
             declared.checks.clone_from(&found.rules.checks);
             // `convert` chooses the time.
             let mut hypertable = Hypertable::new(declared, ColumnId::TIME);
@@ -62,14 +62,22 @@ impl Draft<'_> {
         self.convert(found.id, options)
     }
 
-    /// Returns the type that a field of a hypertable has for that of an ordinary column. Only in
-    /// PostgreSQL mode a timestamp stays wide, and not in the history of a view.
+    /// Returns the type that a field of a hypertable has for that of an ordinary column. Timestamps
+    /// are narrow in arrays, and in the history of a view.
     pub(super) fn field_type(&self, id: TableId, written: &ColumnType) -> Result<ColumnType> {
-        let table = self.get(id)?;
-        let stays_wide = self.is_postgres_mode(table.database)
-            && !table.name.starts_with(model::hypertable::HISTORY_PREFIX)
-            && !matches!(written, ColumnType::Array(_));
-        Ok(if stays_wide { written.clone() } else { written.narrow() })
+        let is_narrow = self.get(id)?.name.starts_with(model::hypertable::HISTORY_PREFIX)
+            || matches!(written, ColumnType::Array(_));
+        Ok(if is_narrow { written.narrow() } else { written.clone() })
+    }
+
+    /// Notes that a statement has declared whether a column takes NULL, in case that is the time.
+    pub(super) fn forget_nullable_time(&mut self, id: TableId, column: ColumnId) -> Result<()> {
+        if let Some(Relation::Hypertable(table)) = self.touch(id)?.relation.as_deref_mut()
+            && table.time == column
+        {
+            table.options.remove(NULLABLE_TIME);
+        }
+        Ok(())
     }
 
     pub(super) fn is_postgres_mode(&self, database: DatabaseId) -> bool {
@@ -79,19 +87,32 @@ impl Draft<'_> {
 
     fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
         let mut table = self.table(id)?;
+        let at = time_column(&table, options.time.as_deref())?;
+        let time = table.definition.columns[at].id;
+        let known = self.get(id)?.hypertable().cloned();
+        let mut known = known.unwrap_or_else(|| Hypertable::new(Default::default(), time));
+        let moves_time = known.is_implied && known.time != time;
+        if moves_time {
+            let old_time = known.time;
+            free_time(&mut known, old_time);
+            table.definition = known.definition.clone();
+        }
         for column in &mut table.definition.columns {
             column.column_type = self.field_type(id, &column.column_type)?;
         }
-        let at = time_column(&table, options.time.as_deref())?;
-        table.definition.columns[at].column_type =
-            table.definition.columns[at].column_type.narrow();
-        table.definition.columns[at].not_null = true;
-        let time = table.definition.columns[at].id;
-        let known = self.get(id)?.hypertable().cloned();
-        let known = known.unwrap_or_else(|| Hypertable::new(Default::default(), time));
+        let column = &mut table.definition.columns[at];
+        if options.is_implied && !column.not_null {
+            known.options.insert(NULLABLE_TIME.to_owned(), "true".to_owned());
+        } else {
+            known.options.remove(NULLABLE_TIME);
+        }
+        (column.column_type, column.not_null) = (column.column_type.narrow(), true);
         let (definition, is_implied) = (table.definition, options.is_implied);
         let had_integer_time = known.has_integer_time();
         let mut hypertable = Hypertable { definition, time, is_implied, ..known };
+        if moves_time {
+            hypertable.layout = chosen_layout(&hypertable);
+        }
         if hypertable.has_integer_time() != had_integer_time {
             hypertable.chunk_ns = hypertable.default_chunk();
         }
@@ -201,16 +222,7 @@ impl Draft<'_> {
         };
         let table = self.table(id)?;
         check_definition(&table, &hypertable)?;
-        // Released versions have no table without a field, and their nodes may hold its rows.
         let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
-        let has_field = |one: &Hypertable| one.definition.columns.len() > 1;
-        if !has_field(&hypertable)
-            && old.is_none_or(has_field)
-            && !self.is_postgres_mode(table.database)
-        {
-            let message = format!("hypertable \"{}\" needs a column beside its time", table.name);
-            return Err(Error::new(sqlstate::INVALID_TABLE_DEFINITION, message));
-        }
         self.check_references(&table, &hypertable)?;
         check_series_stay(&table.name, &hypertable, old)?;
         super::user_types::check_series_fields(&table)?;

@@ -2,9 +2,8 @@
 //!
 //! Invariant: the rules of an index change only together with its space, so all its entries follow them.
 
-use model::Dialect;
 use model::ordinary::{ColumnType, Index, KeyRules, KeySettings};
-use sql::dialect_marks::unmarked;
+use sql::marks::{is_old, unmarked};
 use sql::statement::ordinary::{ObjectKind, ReindexCause};
 use values::error::Result;
 
@@ -73,11 +72,11 @@ impl Draft<'_> {
     }
 }
 
-/// Returns whether settings may change the value of an expression. An index that is misjudged here
-/// stays consistent: it only has the default settings.
+/// Returns whether settings may change the value of an expression, as only the old rules allow. An
+/// index that is misjudged here stays consistent: it only has the default settings.
 fn may_follow_settings(table: &Table, stored: &str) -> bool {
     use ColumnType::{Array, Date, Interval, Time, Timestamp, TimestampTz};
-    let (dialect, text) = unmarked(stored);
+    let text = unmarked(stored);
     let is_temporal = |name: &String| {
         table.definition.column(name).is_some_and(|(_, column)| {
             let element = match column.column_type.narrow() {
@@ -88,7 +87,7 @@ fn may_follow_settings(table: &Table, stored: &str) -> bool {
         })
     };
     let lower = text.to_ascii_lowercase();
-    dialect == Dialect::Cnosdb
+    is_old(stored)
         && (WORDS_OF_TIMES.iter().any(|word| lower.contains(word))
             || columns_named(text).iter().any(is_temporal))
 }

@@ -2,10 +2,12 @@
 
 use datafusion::sql::sqlparser::ast::Expr;
 use meta::Catalog;
-use model::ordinary::{Check, ColumnDefault, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable};
+use model::ordinary::{
+    Check, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
+};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
 use sql::ast::quoted;
-use sql::dialect_marks::{always_marked, read_stored};
+use sql::marks::{Mark, always_marked, read_stored};
 use sql::statement::definition::TableLike;
 use sql::statement::ordinary::{
     Constraint, Ddl, Exclusion, NewColumn, NewDefault, NewIndex, NewTable, Rule, SequenceOptions,
@@ -33,6 +35,8 @@ pub fn like_ordinary(
         collation: column.collation.clone(),
         not_null: column.not_null,
         type_schema: type_schema(catalog, home, column),
+        type_mark: (*column.column_type.element() == ColumnType::Numeric(None))
+            .then_some(Mark::Old),
         default: column.own_default().and_then(|own| default(catalog, own, like)),
         ..NewColumn::new(column.name.clone(), column.declared_type())
     };
@@ -93,7 +97,7 @@ pub fn like_ordinary(
 }
 
 /// Returns the schema of a column's type, so that a copy gets no other type of that name. Outside of
-/// PostgreSQL mode, a copy takes the enums of its own database, as in 0.3.0.
+/// PostgreSQL mode, a copy takes the enums of its own database.
 fn type_schema(catalog: &Catalog, home: DatabaseId, column: &OrdinaryColumn) -> Option<String> {
     let own = column.user_types().next().filter(|own| own.database.is_none())?;
     let home = catalog.database_by_id(home).filter(|_| home != DatabaseId::TEMPORARY)?;

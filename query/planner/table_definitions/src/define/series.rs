@@ -4,11 +4,11 @@
 
 use datafusion::sql::sqlparser::ast::{DataType, Expr};
 use meta::{AlterTable, Catalog, Command};
-use model::ordinary::{ColumnType, Relation};
+use model::ordinary::ColumnType;
 use model::sqlstate::{DUPLICATE_OBJECT, DUPLICATE_TABLE, INVALID_TABLE_DEFINITION};
 use model::{Column, ColumnId, ColumnKind, DatabaseId, TableSchema};
 use sql::ast::{cast_to, quoted};
-use sql::dialect_marks::read_marked;
+use sql::marks::read_marked;
 use sql::statement::ordinary::{
     ColumnAction, Constraint, NewColumn, Rule, Spelling, TableAction, TypeChange,
 };
@@ -21,7 +21,6 @@ use super::expressions::{names_column, renamed};
 use super::series_columns::{
     apply_key, fit_codec, not_of_series, second_key, series_column, widening,
 };
-use super::undecided::{kind_after, lacks_time};
 use super::{RowsChange, adds_bare_column, alter_definition};
 
 /// New columns of a series table. They have no ids yet.
@@ -36,8 +35,7 @@ pub struct Additions {
 /// # Errors
 /// A column that series tables cannot have.
 pub fn bare_additions(table: &TableSchema, actions: &[TableAction]) -> Result<Option<Additions>> {
-    let stays_series = table.is_plain_series() && kind_after(table, actions).is_none();
-    (stays_series && actions.iter().all(adds_bare_column))
+    (table.is_plain_series() && actions.iter().all(adds_bare_column))
         .then(|| additions(table, actions))
         .transpose()
 }
@@ -198,7 +196,7 @@ impl Draft<'_> {
         }
         let name = key_name(self.scope.catalog, old.database, &old.name, name)?;
         let new = self.touch(old.id)?;
-        (new.keyless, new.key_name) = (false, name);
+        (new.keyless, new.key_name, new.relation) = (false, name, None);
         apply_key(&mut new.columns, key)?;
         new.columns.iter_mut().for_each(fit_codec);
         if !key.iter().any(|name| name == "time") {
@@ -236,17 +234,10 @@ impl Draft<'_> {
         let to = column.as_defined().column_type;
         let using = self.conversion(&table, defined, &to, change.using.as_deref())?;
         let new = self.touch(old.id)?;
-        if let Some(Relation::Undecided(declared)) = new.relation.as_deref_mut()
-            && let Some(own) = declared.columns.iter_mut().find(|own| own.name == name)
-        {
-            own.column_type =
-                if change.written.refusal.is_some() { to.clone() } else { asked.column_type };
-        }
         if using.is_none() && column == *before {
             return Ok(());
         }
-        new.relation.take_if(|_| shape.is_some() || lacks_time(old));
-        new.columns[at] = column;
+        (new.columns[at], new.relation) = (column, None);
         let value =
             using.map_or_else(|| Ok(Expr::Identifier(quoted(&name))), |text| read_marked(&text))?;
         // A series table would spell numbers and times as Arrow does.

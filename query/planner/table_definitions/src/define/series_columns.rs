@@ -1,11 +1,11 @@
 //! What the columns and the key of a statement mean in a series table, whose types are wider.
 
 use datafusion::sql::sqlparser::ast::{DataType, ExactNumberInfo};
+use model::ordinary::ColumnType;
 use model::sqlstate::{DATATYPE_MISMATCH, INVALID_TABLE_DEFINITION, UNDEFINED_COLUMN};
 use model::{Codec, Column, ColumnId, ColumnKind, DeclaredType, Shape, ValueType};
-use sql::statement::ordinary::{
-    Constraint, NewColumn, NewDefault, Rule, Spelling, is_series_geometry,
-};
+use sql::marks::Mark;
+use sql::statement::ordinary::{NewColumn, NewDefault, Spelling, is_series_geometry};
 use values::error::{Error, Result};
 use values::types::no_tag_type;
 
@@ -58,8 +58,9 @@ pub(super) fn series_column(new: &NewColumn) -> Result<Column> {
             return Err(Error::unsupported(format!("type {other}")).hint(hint));
         }
         _ => {
-            column.kind = ColumnKind::Field(new.column_type.stored());
-            column.exact_type = Some(new.column_type.clone());
+            let exact = exact_type(&new.column_type, new.type_mark);
+            column.kind = ColumnKind::Field(exact.stored());
+            column.exact_type = Some(exact);
         }
     }
     if new.spelling == Spelling::Tag { into_tag(column) } else { Ok(column) }
@@ -72,22 +73,12 @@ pub(super) fn widening(new: &NewColumn) -> Option<String> {
         .then(|| format!("column \"{}\" is held as {}", new.name, own.sql()))
 }
 
-/// Returns whether a column has a word or a type that asks for a series table.
-pub(super) fn asks_for_series(new: &NewColumn) -> bool {
-    let is_own =
-        |sql: &DataType| is_series_geometry(sql) || matches!(sql, DataType::BigIntUnsigned(_));
-    matches!(new.spelling, Spelling::Tag | Spelling::Field)
-        || new.written.as_ref().is_some_and(|written| is_own(&written.sql))
-}
-
-/// Returns whether a column has one of the types that line protocol writes.
-pub(super) fn is_plain(column: &Column) -> bool {
-    column.declared.is_none() && column.exact_type.is_none()
-}
-
-/// Returns whether a constraint is a primary key without options.
-pub(super) fn is_plain_key(constraint: &Constraint) -> bool {
-    matches!(constraint.rule, Rule::PrimaryKey(_)) && !constraint.has_options
+/// Returns the type of a field that keeps PostgreSQL's type. Its timestamps are narrow, as `time` is.
+fn exact_type(written: &ColumnType, mark: Option<Mark>) -> ColumnType {
+    match written.element() {
+        ColumnType::Numeric(None) => super::columns::stored_type(written, mark),
+        _ => written.clone(),
+    }
 }
 
 /// Makes tags of the columns that a primary key names besides `time`.
@@ -121,7 +112,9 @@ pub(super) fn fit_codec(column: &mut Column) {
 
 /// Returns the error of what only hypertables and ordinary tables have.
 pub(super) fn not_of_series(what: impl std::fmt::Display) -> Error {
-    Error::unsupported(format!("{what} in a series table")).hint("make it a hypertable")
+    Error::unsupported(format!("{what} in a series table")).hint(
+        "write a hypertable, with a column time and without TAGS, CODEC or USING series; or call create_hypertable",
+    )
 }
 
 pub(super) fn second_key(table: &str) -> Error {

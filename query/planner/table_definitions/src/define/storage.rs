@@ -1,4 +1,13 @@
-//! Chooses the kind of table that CREATE TABLE makes, by the rules of docs/design/data-model.md.
+//! Chooses the kind of table that CREATE TABLE makes, by the rule of docs/design/table-kinds.md.
+//!
+//! The first row that applies decides.
+//!
+//! | the statement has                                           | it makes          |
+//! |-------------------------------------------------------------|-------------------|
+//! | `USING heap`, `USING series` or `tsdb.hypertable`           | what it says      |
+//! | `TAGS` or `CODEC`                                           | a series table    |
+//! | a timestamp column `time`, and no unique key that omits it  | a hypertable      |
+//! | anything else                                               | an ordinary table |
 
 use model::ordinary::ColumnType;
 use model::{Column, ColumnKind};
@@ -8,10 +17,7 @@ use sql::statement::ordinary::{
 };
 use values::error::{Error, Result};
 
-use super::series_columns::{
-    apply_key, asks_for_series, is_plain, is_plain_key, not_of_series, second_key, series_column,
-    widening,
-};
+use super::series_columns::{apply_key, not_of_series, second_key, series_column, widening};
 
 /// What makes a new table.
 #[derive(Debug)]
@@ -28,20 +34,17 @@ pub struct NewSeries {
     pub columns: Vec<Column>,
     pub keyless: bool,
     pub key_name: Option<String>,
-    /// The columns that it has if it becomes an ordinary table or a hypertable.
-    pub declared: Option<NewTable>,
     /// What gives it its checks and its retention.
     pub actions: Vec<TableAction>,
     pub notices: Vec<String>,
 }
 
-/// How the kind of a table is chosen if its definition does not say it.
+/// What a table is whose definition neither names a kind nor has tags or codecs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KindRule {
-    ByColumns,
-    /// The same, but a dump lists `time` for each series table.
-    OfDump,
-    /// As in PostgreSQL mode.
+pub enum PlainTable {
+    /// A hypertable if its columns and keys allow that.
+    HypertableIfTimed,
+    /// As in PostgreSQL mode, and after `SET default_table_access_method = heap`.
     Ordinary,
 }
 
@@ -49,56 +52,56 @@ pub enum KindRule {
 ///
 /// # Errors
 /// Columns, constraints or options that the chosen kind of table cannot have.
-pub fn choose(create: &CreateTable, rule: KindRule) -> Result<Storage> {
+pub fn choose(create: &CreateTable, plain: PlainTable) -> Result<Storage> {
     let table = &create.table;
-    let hypertable = |options| Ok(Storage::Defined(Ddl::CreateHypertable(table.clone(), options)));
-    let ordinary = || match create.retention {
-        Some(_) => Err(super::not_hypertable(&table.name.join("."))),
-        None => Ok(Storage::Defined(Ddl::CreateTable(table.clone()))),
-    };
-    if let Some(options) = &create.hypertable {
-        return hypertable(options.clone());
-    }
-    // Released versions ignore them.
-    if create.has_stray_options && rule == KindRule::Ordinary {
+    if create.has_stray_options {
         let message = "the options of a hypertable need the option tsdb.hypertable";
         return Err(Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message));
     }
-    let series = series_of(create);
-    match create.kind {
-        Some(TableKind::Ordinary) => return ordinary(),
-        Some(TableKind::Series) => return series.map(Storage::Series),
-        None if table.columns.iter().any(asks_for_series) => return series.map(Storage::Series),
-        None => {}
+    let has_own_words = table.columns.iter().any(|column| column.spelling != Spelling::Neutral);
+    let is_series = create.kind.map_or(has_own_words, |kind| kind == TableKind::Series);
+    if is_series && create.hypertable.is_none() {
+        return series_of(create).map(Storage::Series);
     }
-    if let Some(refusal) = table.columns.iter().find_map(NewColumn::refusal) {
-        return series.map(Storage::Series).map_err(|_| refusal);
-    }
-    if rule == KindRule::Ordinary || table.columns.is_empty() {
-        return ordinary();
-    }
-    let is_neutral = table.constraints.iter().all(is_plain_key)
-        && table.columns.iter().all(|column| column.spelling == Spelling::Neutral);
-    let has_only = |fits: fn(&Column) -> bool| {
-        is_neutral && series.as_ref().is_ok_and(|series| series.columns.iter().all(fits))
+    table.columns.iter().try_for_each(refuse_series_type)?;
+    let is_implied =
+        create.kind.is_none() && plain == PlainTable::HypertableIfTimed && is_timed(table);
+    let options = match (&create.hypertable, &create.retention) {
+        (Some(options), _) => options.clone(),
+        (None, retention) if is_implied => {
+            let HypertableOptions { time, is_implied, .. } = HypertableOptions::implied();
+            HypertableOptions { time, is_implied, ..retention.clone().unwrap_or_default() }
+        }
+        (None, Some(_)) => {
+            return Err(super::not_hypertable(&table.name.join("."))
+                .hint("write TAGS(…), USING series or the option tsdb.hypertable"));
+        }
+        (None, None) => return Ok(Storage::Defined(Ddl::CreateTable(table.clone()))),
     };
-    let kind = kind_of(table, has_only(is_plain));
-    let is_dumped_heap =
-        rule == KindRule::OfDump && !create.is_auto && table.name.len() > 1 && !has_time(table);
-    if kind.map_or(is_dumped_heap, |kind| kind == TableKind::Ordinary) {
-        return ordinary();
+    Ok(Storage::Defined(Ddl::CreateHypertable(table.clone(), options)))
+}
+
+/// Returns whether a table has a timestamp `time`, and no unique key that omits it.
+fn is_timed(table: &NewTable) -> bool {
+    let is_time = |column: &NewColumn| {
+        column.name == "time"
+            && matches!(
+                column.column_type.narrow(),
+                ColumnType::Timestamp | ColumnType::TimestampTz
+            )
+    };
+    let mut keys = table.constraints.iter().filter_map(|one| one.rule.key());
+    table.columns.iter().any(is_time) && keys.all(|key| key.iter().any(|name| name == "time"))
+}
+
+/// Refuses a type that only series tables have.
+fn refuse_series_type(column: &NewColumn) -> Result<()> {
+    match column.refusal() {
+        Some(refusal) if column.spelling == Spelling::Neutral && series_column(column).is_ok() => {
+            Err(refusal.hint("only series tables have this type: add TAGS(…) or USING series"))
+        }
+        _ => Ok(()),
     }
-    if has_time(table) && !has_only(|column| column.exact_type.is_none()) {
-        let HypertableOptions { time, is_implied, .. } = HypertableOptions::implied();
-        return hypertable(HypertableOptions {
-            time,
-            is_implied,
-            ..create.retention.clone().unwrap_or_default()
-        });
-    }
-    // A table with a key is decided, but `create_hypertable` needs the types that were declared.
-    let declared = (kind.is_none() || has_time(table)).then(|| table.clone());
-    Ok(Storage::Series(NewSeries { declared, ..series.map_err(suggest_ordinary)? }))
 }
 
 fn series_of(create: &CreateTable) -> Result<NewSeries> {
@@ -123,7 +126,11 @@ fn series_of(create: &CreateTable) -> Result<NewSeries> {
                 apply_key(&mut columns, names)?;
                 key = Some(constraint);
             }
-            Rule::Exclusion(_) => return Err(not_of_series("EXCLUDE").hint("add USING heap")),
+            Rule::Exclusion(_) => {
+                return Err(
+                    not_of_series("EXCLUDE").hint("write an ordinary table, with USING heap")
+                );
+            }
             Rule::Unique(_) | Rule::ForeignKey(_) => {
                 return Err(not_of_series("UNIQUE or REFERENCES"));
             }
@@ -143,40 +150,79 @@ fn series_of(create: &CreateTable) -> Result<NewSeries> {
     }
     let (keyless, key_name) =
         (has_time && !has_tags && key.is_none(), key.and_then(|key| key.name.clone()));
-    Ok(NewSeries { columns, keyless, key_name, declared: None, actions, notices })
+    Ok(NewSeries { columns, keyless, key_name, actions, notices })
 }
 
-fn has_time(table: &NewTable) -> bool {
-    table.columns.iter().any(|column| {
-        column.name == "time"
-            && matches!(column.column_type, ColumnType::Timestamp | ColumnType::TimestampTz)
-    })
-}
+#[cfg(test)]
+mod tests {
+    use sql::fragment::Fragment;
+    use sql::statement::{Definition, Statement};
 
-/// Returns the kind of a table that is valid as an ordinary one; `None` if it is undecided.
-fn kind_of(table: &NewTable, is_valid_series: bool) -> Option<TableKind> {
-    use ColumnType::{Timestamp, TimestampTz};
-    // `create_hypertable` may follow.
-    if table.columns.iter().any(|column| column.name == "time" && column.column_type.is_integer()) {
-        return Some(TableKind::Ordinary);
-    }
-    let mut keys = table.constraints.iter().filter_map(|one| one.rule.key()).peekable();
-    if keys.peek().is_some() {
-        let all_have_time = keys.all(|key| key.iter().any(|column| column == "time"));
-        return Some(if all_have_time { TableKind::Series } else { TableKind::Ordinary });
-    }
-    let is_bare = |column: &NewColumn| column.default.is_none() && !column.not_null;
-    match table.columns.iter().find(|column| column.name == "time").map(|time| &time.column_type) {
-        // A dump adds the key later, and it may lack `time`.
-        Some(Timestamp | TimestampTz) => None,
-        Some(_) => Some(TableKind::Ordinary),
-        None if is_valid_series && table.columns.iter().all(is_bare) => None,
-        None => Some(TableKind::Ordinary),
-    }
-}
+    use super::*;
+    use crate::define::old_dumps::as_dumped;
 
-fn suggest_ordinary(error: Error) -> Error {
-    const HINT: &str = "add USING heap after the columns for an ordinary table";
-    let hint = error.hint.as_ref().map_or(HINT.to_owned(), |hint| format!("{hint}; or {HINT}"));
-    error.hint(hint)
+    fn parsed(sql: &'static str) -> CreateTable {
+        let statement = Fragment::sql(sql).clause("CREATE TABLE {0}").statement().unwrap();
+        let Statement::Definition(definition) = statement else { panic!("{sql}") };
+        let Definition::CreateTable(create) = *definition else { panic!("{sql}") };
+        *create
+    }
+
+    fn kind(create: &CreateTable, plain: PlainTable) -> String {
+        match choose(create, plain) {
+            Ok(Storage::Series(new)) if new.keyless => "keyless".to_owned(),
+            Ok(Storage::Series(_)) => "series".to_owned(),
+            Ok(Storage::Defined(Ddl::CreateHypertable(..))) => "hypertable".to_owned(),
+            Ok(Storage::Defined(_)) => "ordinary".to_owned(),
+            Err(error) => error.hint.unwrap_or_default(),
+        }
+    }
+
+    #[test]
+    fn the_first_row_that_applies_decides() {
+        let cases = [
+            ("t (time timestamptz, v int) USING heap", "ordinary", "ordinary"),
+            ("t (time timestamptz, v int) USING series", "keyless", "keyless"),
+            ("t (v int) USING series", "series", "series"),
+            ("t (at timestamptz, v int) WITH (tsdb.hypertable)", "hypertable", "hypertable"),
+            ("t (v DOUBLE, TAGS(host))", "series", "series"),
+            ("t (v DOUBLE CODEC(gorilla))", "series", "series"),
+            ("t (time timestamp, v DOUBLE, s STRING)", "hypertable", "ordinary"),
+            ("t (time timestamptz, id int, PRIMARY KEY (id, time))", "hypertable", "ordinary"),
+            ("t (time timestamptz, id int UNIQUE)", "ordinary", "ordinary"),
+            ("t (time bigint, v int)", "ordinary", "ordinary"),
+            ("t (v DOUBLE, s STRING)", "ordinary", "ordinary"),
+        ];
+        for (sql, by_default, with_heap) in cases {
+            assert_eq!(kind(&parsed(sql), PlainTable::HypertableIfTimed), by_default, "{sql}");
+            assert_eq!(kind(&parsed(sql), PlainTable::Ordinary), with_heap, "{sql}");
+        }
+    }
+
+    #[test]
+    fn the_hint_for_a_type_of_series_tables_names_their_kind() {
+        for sql in ["t (v BIGINT UNSIGNED)", "t (time timestamptz, at GEOMETRY(POINT, 0))"] {
+            assert!(kind(&parsed(sql), PlainTable::HypertableIfTimed).contains("USING series"));
+        }
+    }
+
+    #[test]
+    fn an_old_dump_gives_the_kinds_that_were_dumped() {
+        let cases = [
+            ("IF NOT EXISTS d.t (a BIGINT, b STRING)", "series"),
+            ("IF NOT EXISTS d.t (time TIMESTAMP, n BIGINT)", "keyless"),
+            ("IF NOT EXISTS d.t (a bigint) USING heap", "ordinary"),
+            ("d.t (a bigint, b text) USING auto", "series"),
+            ("d.t (a bigint, b text)", "ordinary"),
+            ("d.t (time timestamp with time zone NOT NULL, k text)", "keyless"),
+            ("d.t (time timestamp with time zone, k text) WITH (fillfactor = 100)", "ordinary"),
+        ];
+        for (sql, wanted) in cases {
+            assert_eq!(
+                kind(&as_dumped(parsed(sql)), PlainTable::HypertableIfTimed),
+                wanted,
+                "{sql}"
+            );
+        }
+    }
 }

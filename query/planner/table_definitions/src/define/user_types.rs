@@ -45,8 +45,7 @@ impl Draft<'_> {
         let dimensions = column.column_type.dimensions();
         let Some((value, _)) = found.domain() else {
             let own = ColumnType::Enum(Box::new(found));
-            column.column_type =
-                super::columns::in_dialect(&own.with_dimensions(dimensions), self.scope.dialect);
+            column.column_type = own.with_dimensions(dimensions);
             return Ok(true);
         };
         if dimensions > 0 {

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use sql::dialect_marks::split_dialect;
+use sql::marks::split_mark;
 use sql::parser::fold;
 use table_definitions::define::keeps_fields;
 
@@ -32,7 +32,7 @@ impl Rewrite<'_> {
 /// Returns whether an expression surely has the value of a column with so many decimal places.
 pub fn is_identity(value: &Expr, column: &str, scale: Option<u32>) -> bool {
     use BinaryOperator::{Minus, Multiply, Plus};
-    match split_dialect(value).1 {
+    match split_mark(value).1 {
         Expr::Identifier(name) => fold(name) == column,
         Expr::Nested(inner) => is_identity(inner, column, scale),
         Expr::Cast { expr, data_type, .. } => {

@@ -23,7 +23,7 @@ use sql::statement::ordinary::Ddl;
 use values::error::{Error, Result};
 
 use super::{apply_directly, current, definition, make_hypertable, path, redefine, rules};
-use crate::ddl::undecided::{checked_rows, count_checked};
+use crate::ddl::checked_rows::{checked_rows, count_checked};
 use crate::expiry::drop_partition;
 use crate::snapshots::is_subscribed;
 use crate::table_locks::lock_whole;

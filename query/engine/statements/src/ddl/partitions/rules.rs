@@ -9,7 +9,7 @@ use model::partitions::Strategy;
 use model::{TableSchema, sqlstate};
 use runtime::access::{Need, Object};
 use session::Session;
-use sql::dialect_marks::unmarked;
+use sql::marks::unmarked;
 use sql::statement::partitions::NewParent;
 use values::error::{Error, Result};
 use writer::partition_rules::{check_storage, own_rules};
@@ -98,7 +98,7 @@ fn draws_numbers(default: &ColumnDefault) -> bool {
 
 fn expression(default: &ColumnDefault) -> Option<&str> {
     match default {
-        ColumnDefault::Expression(text) | ColumnDefault::Generated(text) => Some(unmarked(text).1),
+        ColumnDefault::Expression(text) | ColumnDefault::Generated(text) => Some(unmarked(text)),
         ColumnDefault::Serial(_) | ColumnDefault::Identity { .. } => None,
     }
 }

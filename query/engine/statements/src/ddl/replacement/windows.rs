@@ -14,7 +14,7 @@ use meta::{Command, ExpiryCommand, States};
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::{TableId, sqlstate};
 use session::Session;
-use session::planning::generated_query;
+use session::planning;
 use session::state::notice::Notice;
 use session::timescale::drops::downsampled_states;
 use session::write::rewrite::Rewrite;
@@ -109,7 +109,7 @@ async fn check_digits(session: &Arc<Session>, rewrite: Rewrite<'_>) -> Result<()
         let beyond = "SELECT 1 FROM {0} GROUP BY time_bucket('1 day', {1}) HAVING max({2}) >= $1 OR min({2}) <= $2";
         let (query, limits) =
             (Fragment::fill(beyond, &parts).statement()?, [limit, -limit].map(ScalarValue::from));
-        let days: Vec<_> = generated_query(session, &query, &limits).await?.try_collect().await?;
+        let days: Vec<_> = planning::query(session, &query, &limits).await?.try_collect().await?;
         if days.iter().any(|batch| batch.num_rows() > 0) {
             let message = format!(
                 "a row or a downsampled window of \"{}\" is too large for {}",

@@ -11,7 +11,7 @@ use values::interval_style::IntervalStyle;
 use values::time_zone::Zone;
 
 use super::{collation, is_at_parenthesis, refused, storage};
-use crate::dialect_marks::{named_ahead, with_dialect};
+use crate::marks::{named_ahead, with_mark};
 use crate::parser::definition::{if_exists, if_not_exists, names, ordinary};
 use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
 use crate::statement::Statement;
@@ -161,11 +161,11 @@ fn method(p: &mut Parser<'_>, is_unique: bool) -> Parsed<Option<String>> {
 /// Reads a key with its operator class and its order.
 fn key(p: &mut Parser<'_>) -> Parsed<(ast::Expr, Option<String>, KeyOrder)> {
     let key = if is_at_parenthesis(p, 0) || is_at_parenthesis(p, 1) {
-        let dialect = named_ahead(p);
-        with_dialect(p.parse_prefix()?, dialect)
+        let mark = named_ahead(p);
+        with_mark(p.parse_prefix()?, mark)
     } else if p.peek_nth_token_ref(1).token == Token::Period && is_at_parenthesis(p, 3) {
-        let (dialect, function) = (named_ahead(p), p.parse_object_name(false)?);
-        with_dialect(p.parse_function(function)?, dialect)
+        let (mark, function) = (named_ahead(p), p.parse_object_name(false)?);
+        with_mark(p.parse_function(function)?, mark)
     } else {
         ast::Expr::Identifier(p.parse_identifier()?)
     };
