@@ -82,7 +82,7 @@ def main() -> None:
     with Cluster(options.binary) as cluster:
         nodes = [cluster.add() for _ in range(options.nodes)]
         db = nodes[-1].connect()
-        run(db, "SET cnosdb.dialect = postgresql; SET TIME ZONE 'UTC'")
+        run(db, "SET TIME ZONE 'UTC'")
         run(db, "CREATE TABLE devices (id int PRIMARY KEY, name text)")
         run(db, f"INSERT INTO devices SELECT i, 'd' || i FROM generate_series(0, {DEVICES}) g (i)")
         sizes = [load(db, rows) for rows in (options.rows, 10 * options.rows)]

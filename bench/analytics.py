@@ -126,7 +126,7 @@ def sensors(rows: int, random: np.random.Generator) -> Workload:
 
 def load(db: psycopg.Connection[Any], name: str, table: pa.Table) -> None:
     columns = ", ".join(f"{field.name} {SQL_TYPES[str(field.type)]}" for field in table.schema)
-    db.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({table.schema[1].name}, time))".encode())
+    db.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({table.schema[1].name}, time)) USING series".encode())
     for batch in table.to_batches(COPY_VALUES // table.num_columns):
         lines = io.BytesIO()
         pyarrow.csv.write_csv(batch, lines, pyarrow.csv.WriteOptions(include_header=False))

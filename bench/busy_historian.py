@@ -36,7 +36,7 @@ def main() -> None:
 
         def loaded(url: str, nodes: int) -> Connection:
             db = stack.enter_context(psycopg.connect(url, autocommit=True))
-            for statement in f"CREATE DATABASE plant WITH REPLICA {nodes} SHARD {nodes}", "USE plant", "SET cnosdb.dialect = postgresql":
+            for statement in f"CREATE DATABASE plant WITH REPLICA {nodes} SHARD {nodes}", "USE plant":
                 run(db, statement)
             load(db, workload, True)
             return db

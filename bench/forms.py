@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Equivalent forms: each question over the same rows in each definition of their table, spelling and dialect.
+"""Equivalent forms: each question over the same rows in each definition of their table and each spelling.
 
     bench/forms.py CNOSDB_BINARY [ROWS] [DEVICES]
 
-It prints the best of five runs in milliseconds, of the slower dialect. A `!` marks a form that takes more than twice the
-time of the fastest, and more than 6 ms. All forms of a question must have the same answer. The forms `pg` are
-in PostgreSQL mode.
+It prints the best of five runs in milliseconds. A `!` marks a form that takes more than twice the time of the fastest,
+and more than 6 ms. All forms of a question must have the same answer. The forms `pg` are in PostgreSQL mode.
 """
 
 import dataclasses
@@ -97,7 +96,6 @@ def connect(url: str, form: Form) -> Connection:
 
 
 def load(db: Connection, form: Form, rows: int, devices: int) -> None:
-    run(db, "SET cnosdb.dialect = postgresql")
     labels = ", ".join(f"'d{n}'" for n in range(devices))
     run(db, f"CREATE TYPE label AS ENUM ({labels}); CREATE TABLE devices (k {form.key} PRIMARY KEY, n int)")
     run(db, f"INSERT INTO devices SELECT {KEYS[form.key]}, n FROM generate_series(0, {devices - 1}) AS g(n)")
@@ -109,14 +107,10 @@ def load(db: Connection, form: Form, rows: int, devices: int) -> None:
 
 
 def measure(db: Connection, query: str, answers: list[list[float | decimal.Decimal]]) -> float:
-    times = []
-    for dialect in "cnosdb", "postgresql":
-        run(db, f"SET cnosdb.dialect = {dialect}")
-        answers.append(sorted(row[-1] for row in run(db, query)))
-        assert all(abs(float(a) - float(b)) < 1e-4 for a, b in zip(answers[0], answers[-1], strict=True)), f"another answer: {query}"
-        first = seconds(run, db, query)
-        times.append(first if first > 0.2 else min(seconds(run, db, query) for _ in range(RUNS)))
-    return 1e3 * max(times)
+    answers.append(sorted(row[-1] for row in run(db, query)))
+    assert all(abs(float(a) - float(b)) < 1e-4 for a, b in zip(answers[0], answers[-1], strict=True)), f"another answer: {query}"
+    first = seconds(run, db, query)
+    return 1e3 * (first if first > 0.2 else min(seconds(run, db, query) for _ in range(RUNS)))
 
 
 def main() -> None:

@@ -32,7 +32,7 @@ def cpu_seconds(node: Any) -> float:
 def catalog(cluster: Cluster, sets: int = 100_000) -> None:
     node = cluster.add()
     db = node.connect()
-    db.execute(f"CREATE DATABASE d WITH SHARD {SHARDS} VNODE_DURATION '1d'; CREATE TABLE d.m (v BIGINT)")
+    db.execute(f"CREATE DATABASE d WITH SHARD {SHARDS} VNODE_DURATION '1d'; CREATE TABLE d.m (v BIGINT) USING series")
     for count in 0, sets:
         for day in range(count // SHARDS):
             db.execute("INSERT INTO d.m (time, v) VALUES (to_timestamp(%s), 1)", (day * 86_400,))

@@ -81,8 +81,6 @@ def main() -> None:
     with contextlib.ExitStack() as stack:
         urls = [wanted.timescaledb, *(stack.enter_context(servers.cnosdb(wanted.binary)) for _ in range(2))]
         judge, bare, ours = (stack.enter_context(psycopg.connect(url, autocommit=True)) for url in urls)
-        for db in bare, ours:
-            run(db, "SET cnosdb.dialect = postgresql")
         without = load(bare, workload, {})
         run(bare, "DROP TABLE reading")
         print(f"COPY under three views keeps {without / load(ours, workload, VIEWS):.2f} of its rate")

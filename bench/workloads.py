@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A plant's historian and a utility's meters, in the dialect `postgresql`, beside DuckDB and TimescaleDB or PostgreSQL.
+"""A plant's historian and a utility's meters, beside DuckDB and TimescaleDB or PostgreSQL.
 
     bench/workloads.py historian|meters CNOSDB_BINARY… [--scale 1] [--timescaledb URL]
 
@@ -209,7 +209,6 @@ def measure(workload: Workload, wanted: argparse.Namespace) -> None:
             judge.execute("SELECT compress_chunk(chunk) FROM show_chunks(%s) chunk", [next(iter(workload.tables))])
         run(judge, "VACUUM ANALYZE")
         for db in ours:
-            run(db, "SET cnosdb.dialect = postgresql")
             print(f"COPY at {theirs / load(db, workload, True):.2f} times the server's rate", flush=True)
         compare(ours, judge, workload.queries)
 

@@ -38,7 +38,7 @@ unshare --net --pid --fork --mount-proc="$root/proc" bash -ec "
   for _ in {1..300}; do $inside $health 2>/dev/null && break || sleep 0.1; done
   $inside $health
   if $inside PGPASSFILE=/dev/null cnosdb-cli -w -c 'SELECT 1'; then echo 'root has no password' >&2; exit 1; fi
-  $inside cnosdb-cli -c 'CREATE TABLE air (t DOUBLE); INSERT INTO air VALUES (now(), 21.5); SELECT t FROM air' | grep 21.5
+  $inside cnosdb-cli -c 'CREATE TABLE air (t DOUBLE) USING series; INSERT INTO air VALUES (now(), 21.5); SELECT t FROM air' | grep 21.5
   kill %1 && wait %1
 "
 echo "The container works: $archive"

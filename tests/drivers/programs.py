@@ -23,29 +23,18 @@ import servers
 GENERAL = "-"
 KINDS = {"general": GENERAL, "ordinary": " USING heap", "hypertable": " WITH (tsdb.hypertable)", "series": " USING series"}
 LARGE_OBJECTS = {"jdbc: a large object": "0A000", "hibernate: a large object": "0A000"}
-# What the released types refuse. docs/load/clients.md names the remedies.
+# docs/load/clients.md names the remedy.
 NEED_THE_MODE = {"pgx: searches by a list of UUIDs": "failed: in the driver"}
-NEED_THE_DIALECT = {
-    "pgx: stores a third": "failed: 22003",
-    "pgx: stores the unset time": "failed: 22008",
-    "pgx: stores infinity": "failed: 22008",
-    "pgx: passes a float as seconds": "failed: in the driver",
-    "gorm: stores a third": "failed: 22003",
-}
-DIFFERENCES = {
-    "mode": LARGE_OBJECTS,
-    "dialect": LARGE_OBJECTS | NEED_THE_MODE,
-    "default": LARGE_OBJECTS | NEED_THE_MODE | NEED_THE_DIALECT,
-}
+DIFFERENCES = {"mode": LARGE_OBJECTS, "default": LARGE_OBJECTS | NEED_THE_MODE}
 
 Target = collections.namedtuple("Target", "server kind url schema clause")
 
 
-def target(server, kind, url, *settings):
+def target(server, kind, url):
     schema = f"{server}_{kind}"
     with psycopg.connect(url, autocommit=True) as db:
         db.execute(f"CREATE SCHEMA {schema}")
-    options = " ".join(f"-c {setting}" for setting in (f"search_path={schema}", *settings))
+    options = f"-c search_path={schema}"
     clause = "" if (server, kind) == ("judge", "ordinary") else KINDS[kind]
     return Target(server, kind, f"{url}?options={urllib.parse.quote(options)}", schema, clause)
 
@@ -61,7 +50,6 @@ class Program:
         yield from (target("judge", kind, judge) for kind in ("general", "ordinary"))
         yield from (target("mode", kind, mode) for kind in KINDS)
         yield from (target("default", kind, default) for kind in KINDS)
-        yield target("dialect", "general", default, "cnosdb.dialect=postgresql")
 
     def test_each_step_gives_what_it_gives_on_postgresql(self):
         targets = list(self.targets())

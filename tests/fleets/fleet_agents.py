@@ -162,7 +162,7 @@ class Agents(unittest.TestCase):
 
     def test_copy_can_leave_out_the_rows_that_have_expired(self):
         self.start()
-        self.db.execute("CREATE DATABASE d WITH TTL '1d'; CREATE TABLE d.m (time timestamp, host text, n bigint)")
+        self.db.execute("CREATE DATABASE d WITH TTL '1d'")
         (now,) = self.query("SELECT localtimestamp")[0]
 
         def load(db, *years):
@@ -172,12 +172,15 @@ class Agents(unittest.TestCase):
                     copy.write_row([now if year is None else now.replace(year, 1, 1), str(n), n])
             return cursor.rowcount
 
-        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, load, self.db, None, 2000)
         lenient, warnings = self.enterContext(self.node.connect(options="-c cnosdb.skip_expired=on")), []
         lenient.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
-        self.assertEqual((load(lenient, None, 2000, None), load(lenient, 2000)), (2, 0))
-        self.assertEqual(self.query("SELECT host, n FROM d.m ORDER BY n"), [("0", 0), ("2", 2)])
-        self.assertEqual(sum("older than the TTL" in warning for warning in warnings), 2)
+        for kind in "USING series", "":
+            self.db.execute(f"DROP TABLE IF EXISTS d.m; CREATE TABLE d.m (time timestamp, host text, n bigint) {kind}")
+            warnings.clear()
+            self.assertRaises(psycopg.errors.DatetimeFieldOverflow, load, self.db, None, 2000)
+            self.assertEqual((load(lenient, None, 2000, None), load(lenient, 2000)), (2, 0))
+            self.assertEqual(self.query("SELECT host, n FROM d.m ORDER BY n"), [("0", 0), ("2", 2)])
+            self.assertEqual(sum("older than the TTL" in warning for warning in warnings), 2)
 
     def test_the_tags_of_a_panel_are_listed_despite_its_conditions_on_fields(self):
         self.start()

@@ -24,7 +24,7 @@ from pods import Pod, PodTest, eventually, main, start
 
 BINARY = os.path.abspath(sys.argv[1])
 DEFAULT = "default_replicas = 0\n"
-FILL = "CREATE TABLE {0}.s (v BIGINT); INSERT INTO {0}.s VALUES ('2020-01-01', 1); CREATE TABLE {0}.o (id int PRIMARY KEY); INSERT INTO {0}.o VALUES (1)"
+FILL = "CREATE TABLE {0}.s (v BIGINT) USING series; INSERT INTO {0}.s VALUES ('2020-01-01', 1); CREATE TABLE {0}.o (id int PRIMARY KEY); INSERT INTO {0}.o VALUES (1)"
 
 
 def fill(db, database):

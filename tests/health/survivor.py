@@ -29,7 +29,7 @@ class Recovery(ThreeNodes):
     def test_the_survivor_keeps_every_row_shuts_the_old_members_out_and_grows(self):
         a, b, c, db = self.a, self.b, self.c, self.a.connect()
         db.execute(f"ALTER NODE {c.id} CORDON")
-        db.execute("CREATE DATABASE single; CREATE TABLE single.s (n BIGINT); CREATE TABLE single.o (n int PRIMARY KEY)")
+        db.execute("CREATE DATABASE single; CREATE TABLE single.s (n BIGINT) USING series; CREATE TABLE single.o (n int PRIMARY KEY)")
         db.execute("INSERT INTO single.s VALUES (now(), 1); INSERT INTO single.o VALUES (1)")
         db.execute("COMPACT DATABASE d")
         self.assertIn("stop it first", recover(c).stderr)

@@ -172,12 +172,6 @@ class Sealed(LifeTest):
         self.assertEqual(one(self.db, "DELETE FROM _sealed_daily WHERE kind = 'rejected' RETURNING row_count"), 3)
         self.assertEqual(problems(self.db), [])
 
-    def test_a_view_and_expiry_go_on_without_a_dropped_column(self):
-        run(self.db, "SET cnosdb.dialect = 'cnosdb'", VIEW, drop(21), "ALTER TABLE t DROP v", drop())
-        self.assertEqual(self.db.execute("SELECT count(*), count(top) FROM daily").fetchone(), (20, 10))
-        run(self.db, "ALTER TABLE t ADD v int", "UPDATE t SET v = 2", drop(5))
-        self.assertEqual(self.db.execute("SELECT count(*), count(top) FROM daily").fetchone(), (20, 15))
-
     def test_a_refresh_takes_the_rows_that_were_loaded_again(self):
         run(self.db, VIEW, drop(), "TRUNCATE t", drop(31, "daily"), fill(v="2"))
         run(self.db, f"CALL refresh_continuous_aggregate('daily', {day(50)}, NULL)")

@@ -1,4 +1,4 @@
-"""Totals of meters from readings as they really come, in each dialect: cases.py CNOSDB_BINARY [TEST…]"""
+"""Totals of meters from readings as they really come: cases.py CNOSDB_BINARY [TEST…]"""
 
 import datetime
 import decimal
@@ -34,8 +34,8 @@ def load(db, values, table="m", alternates=False):
             copy.write_row(row)
 
 
-class Dialect:
-    """The cases. A subclass chooses the dialect."""
+class Cases:
+    """The cases. A subclass chooses the kind of table."""
 
     @classmethod
     def setUpClass(cls):
@@ -43,7 +43,7 @@ class Dialect:
 
     def setUp(self):
         self.db = connect(self.node)
-        for statement in "DROP DATABASE IF EXISTS d", "CREATE DATABASE d", "USE d", f"SET cnosdb.dialect = {self.dialect}":
+        for statement in "DROP DATABASE IF EXISTS d", "CREATE DATABASE d", "USE d":
             self.db.execute(statement)
         self.db.execute(f"CREATE TABLE m ({COLUMNS}, {KEY}) {self.storage}")
 
@@ -67,14 +67,14 @@ class Dialect:
         load(self.db, values)
 
     def test_a_bad_reading_warns_and_is_skipped_or_listed_with_a_largest_rate(self):
-        for values, released, event in [
+        for values, spoiled, event in [
             ([40480, 40481, 0, 40483, 40484], 40485, ("skipped", 40481, 0, 0)),
             ([35548, 35549, 355500, 35551, 35552], 355504, ("skipped", 35549, 355500, 0)),
             ([40480, 40481, 60000, 40483, 40484], 60004, ("skipped", 40481, 60000, 0)),
             ([8000, 8001, 7500, 7501, 7502, 7503], 1, ("exchange", 8001, 7500, 0)),
         ]:
             self.replace(values)
-            self.check(TOTAL.format(""), [(released,)], "max_rate")
+            self.check(TOTAL.format(""), [(spoiled,)], "max_rate")
             self.check(TOTAL.format(", max_rate => 50"), [(4,)])
             self.check(EVENTS.format(""), [(hour(2), hour(2), *event)])
 
@@ -317,12 +317,12 @@ class Dialect:
         self.refused(f"SELECT (SELECT count(*) FROM ({query.format('SELECT n::text')}) p) FROM generate_series(0, 1) g (n)", "0A000")
 
 
-class Cnosdb(Dialect, unittest.TestCase):
-    dialect, storage = "cnosdb", "USING series"
+class Series(Cases, unittest.TestCase):
+    storage = "USING series"
 
 
-class Postgresql(Dialect, unittest.TestCase):
-    dialect, storage = "postgresql", "WITH (tsdb.hypertable)"
+class Hypertable(Cases, unittest.TestCase):
+    storage = "WITH (tsdb.hypertable)"
 
 
 class Lasting(LogTest):

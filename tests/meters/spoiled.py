@@ -191,7 +191,6 @@ class Story(random.Random):
             self.insert("t", part)
         self.check_windows("SELECT * FROM hours", "SELECT * FROM days")
         self.check_warnings(KINDS[kind])
-        self.db.execute(f"SET cnosdb.dialect = {self.choice(['cnosdb', 'postgresql'])}")
         self.check_queries()
         self.db.execute(f"SELECT drop_chunks('t', older_than => timestamptz '{instant(START + 4 * DAY)}')")
         self.check_windows("SELECT * FROM hours", "SELECT * FROM days")

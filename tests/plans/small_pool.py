@@ -24,7 +24,7 @@ class Pool(unittest.TestCase):
 
     @classmethod
     def fill(cls, table, row_count, text):
-        cls.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, host text NOT NULL, s text, PRIMARY KEY (time, host))")
+        cls.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, host text NOT NULL, s text, PRIMARY KEY (time, host)) USING series")
         for start in range(0, row_count, 5_000):
             row = f"timestamptz '2024-01-01' + i * interval '1 s', 'h' || i % 10, {text}"
             cls.db.execute(f"INSERT INTO {table} SELECT {row} FROM generate_series({start + 1}, {start + 5_000}) i")

@@ -233,7 +233,7 @@ class Concurrency(Case):
             run(other, "COMMIT")
 
     def test_a_source_gives_no_advice_on_its_own_tables(self):
-        db, notices = run(connect(), "CREATE DATABASE quiet", "CREATE TABLE quiet.m (v DOUBLE, TAGS(k))"), []
+        db, notices = run(connect(), "CREATE DATABASE quiet WITH TTL '30d'", "CREATE TABLE quiet.m (v DOUBLE, TAGS(k))"), []
         db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         run(db, "CREATE SOURCE s FROM bus INTO quiet.m WITH (topic = 't', format = 'json', enabled = false)")
         self.assertNotIn("ordinary table", str(notices))

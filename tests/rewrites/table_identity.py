@@ -211,8 +211,9 @@ class Lasting(IdentityTest):
 
     def test_tables_that_change_their_kind_or_get_a_key_keep_their_oids(self):
         db = self.cluster()[0].connect()
-        for key in "time, k", "k":
-            db.execute("DROP TABLE IF EXISTS t; CREATE TABLE t (time timestamptz, k text, v bigint); INSERT INTO t VALUES (now(), 'a', 1)")
+        row = "INSERT INTO t VALUES (now(), 'a', 1)"
+        for kind, key, rows in ("USING series", "time, k", row), ("", "time, k", row), ("", "k", ""):
+            db.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (time timestamptz, k text, v bigint) {kind}; {rows}")
             self.assert_keeps_oid(db, f"ALTER TABLE t ADD PRIMARY KEY ({key})")
 
     def test_the_oid_outlasts_a_crash(self):

@@ -129,24 +129,20 @@ class DefaultTenant(unittest.TestCase):
         self.alike(self.answered, "SELECT substring(s FROM $1 FOR $2) FROM o", [b'%#"b_#"%', b"#"])
         self.alike(self.answered, "SELECT substring(s FROM $1 FOR 2) FROM o", [b"2"])
 
-    def test_an_infinite_parameter_of_a_series_may_only_be_compared(self):
+    def test_an_infinite_parameter_beside_a_series_table_is_refused_only_as_its_time(self):
         self.db.execute("CREATE TABLE bounded (time timestamptz PRIMARY KEY, v bigint) USING series")
         self.db.execute("INSERT INTO bounded VALUES ('2026-01-01', 1)")
-        with psycopg.connect(self.url, autocommit=True, options="-c cnosdb.dialect=cnosdb") as db:
-            for sql in [
-                "SELECT $1 FROM bounded WHERE time < $1::timestamptz",
-                "SELECT v FROM bounded WHERE time < $1::timestamptz - INTERVAL '300 years'",
-                "SELECT v FROM bounded WHERE time IN (SELECT far - INTERVAL '300 years' FROM (SELECT $1::timestamptz AS far) q)",
-                "INSERT INTO bounded VALUES ($1, 1)",
-            ]:
-                with self.subTest(sql), self.assertRaises(psycopg.errors.DatetimeFieldOverflow):
-                    run(db, sql, [b"infinity"])
-            for sql in [
-                "SELECT v FROM bounded WHERE $1 IS NULL OR time < $1::timestamptz",
-                "WITH same AS (UPDATE bounded SET v = 1 RETURNING *) SELECT v FROM same WHERE time < $1",
-                "DELETE FROM bounded WHERE time BETWEEN '2020-01-01' AND coalesce($1, now()) RETURNING v",
-            ]:
-                self.assertEqual(cells(run(db, sql, [b"infinity"])), [[b"1"]], sql)
+        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, run, self.db, "INSERT INTO bounded VALUES ($1, 1)", [b"infinity"])
+        for sql, wanted in {
+            "SELECT $1::timestamptz FROM bounded WHERE time < $1::timestamptz": [[b"infinity"]],
+            "SELECT v FROM bounded WHERE time < $1::timestamptz - INTERVAL '300 years'": [[b"1"]],
+            "SELECT v FROM bounded WHERE time IN (SELECT far - INTERVAL '300 years' FROM (SELECT $1::timestamptz AS far) q)": [],
+            "SELECT v FROM bounded WHERE $1 IS NULL OR time < $1::timestamptz": [[b"1"]],
+            "WITH same AS (UPDATE bounded SET v = 1 RETURNING *) SELECT v FROM same WHERE time < $1": [[b"1"]],
+            "DELETE FROM bounded WHERE time BETWEEN '2020-01-01' AND coalesce($1, now()) RETURNING v": [[b"1"]],
+        }.items():
+            with self.subTest(sql):
+                self.assertEqual(cells(run(self.db, sql, [b"infinity"])), wanted)
 
     def test_a_cursor_takes_parameters(self):
         def fetched(db):
@@ -158,7 +154,6 @@ class DefaultTenant(unittest.TestCase):
     def test_rows_of_a_series_at_now_do_not_overwrite_each_other(self):
         self.db.execute("CREATE TABLE readings (time timestamptz PRIMARY KEY, v bigint) USING series")
         with self.db.transaction():
-            self.db.execute("SET LOCAL cnosdb.dialect = 'postgresql'")
             self.db.execute("PREPARE reading AS INSERT INTO readings VALUES ($1, 5)")
             for _ in range(2):
                 self.db.execute("INSERT INTO readings VALUES ('now', 1)")

@@ -104,9 +104,7 @@ class SqlRoutes:
         return ", ".join(f"('{time_of(row)}', '{key}', {values})" for row, values in enumerate(rows))
 
     def canonical(self, column, text):
-        # Outside of PostgreSQL mode, a `numeric` has ten places.
-        name = column.type.replace("numeric", "numeric(38,10)") if column.type.rstrip("[]") == "numeric" and not self.settings else column.type
-        return self.judge.convert(name, text)
+        return self.judge.convert(column.type, text)
 
     def faults(self, route, columns):
         try:

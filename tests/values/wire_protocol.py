@@ -201,8 +201,8 @@ class PostgresMode(DefaultTenant):
         self.assertEqual(run(self.db, "SELECT $1::text", [b"a\0b"], [25], BINARY).get_value(0, 0), b"a\0b")
 
 
-class ReleasedPrograms(unittest.TestCase):
-    """Parameters that PostgreSQL refuses or reads otherwise keep their meaning in the dialect `cnosdb`."""
+class LenientParameters(unittest.TestCase):
+    """Parameters that PostgreSQL refuses or reads otherwise."""
 
     @classmethod
     def setUpClass(cls):
@@ -216,16 +216,6 @@ class ReleasedPrograms(unittest.TestCase):
             with self.subTest(condition), self.db.transaction(force_rollback=True):
                 deleted = self.db.execute(f"DELETE FROM t WHERE {condition} RETURNING id", [Decimal(3)])
                 self.assertEqual(deleted.fetchall(), [(wanted,)])
-
-    def test_a_float_of_asyncpg_matches_the_numeric_that_it_stands_for(self):
-        async def ask():
-            db = await asyncpg.connect(self.server.url)
-            conditions = ("n = $1", 1.1), ("n >= $1", 1.1), ("n = ANY ($1)", [1.1])
-            ids = [await db.fetchval(f"SELECT id FROM t WHERE {condition}", value) for condition, value in conditions]
-            await db.close()
-            return ids
-
-        self.assertEqual(asyncio.run(ask()), [1, 1, 1])
 
     def test_a_later_place_gives_a_parameter_its_type(self):
         for later in "$1::timestamptz", "date_trunc('day', $1)":

@@ -45,7 +45,6 @@ class Case(unittest.TestCase):
     def setUp(self):
         self.judge = self.enterContext(psycopg.connect(URLS["judge"], autocommit=True))
         self.mode = self.enterContext(NODES[-1].connect(dbname="app"))
-        self.dialect = self.enterContext(NODES[-1].connect(options="-c cnosdb.dialect=postgresql"))
         self.default = self.enterContext(NODES[-1].connect())
 
     def compare(self, sessions, setup, statements, cleanup):
@@ -86,7 +85,7 @@ class Values(Case):
             "UPDATE t SET (a, b) = (SELECT 7, NULL)",
             "UPDATE t SET (a, b) = (SELECT 1, 'x' WHERE false)",
         ]
-        sessions = (self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES)
+        sessions = (self.mode, HEAP), (self.default, HYPERTABLE), (self.default, SERIES)
         self.compare(sessions, ["CREATE SEQUENCE s", table, "INSERT INTO t (k) VALUES ('x'), ('y')"], statements, "DROP TABLE t; DROP SEQUENCE s")
 
     def test_currval_reads_the_number_of_its_own_row(self):
@@ -101,7 +100,7 @@ class Values(Case):
             "UPDATE t SET id = nextval('t_id_seq'), code = 'C' || currval('t_id_seq') WHERE v = 0",
             "UPDATE t SET id = DEFAULT, code = DEFAULT WHERE v = 0",
         ]
-        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], [table], statements, "DROP TABLE t")
+        self.compare([(self.default, HYPERTABLE), (self.default, HEAP)], [table], statements, "DROP TABLE t")
         statements += ["INSERT INTO t (code) VALUES ('D' || currval('t_id_seq'))", "INSERT INTO t (id, v) VALUES (DEFAULT, lastval()), (DEFAULT, lastval())"]
         statements += ["MERGE INTO t USING generate_series(1, 2) g ON false WHEN NOT MATCHED THEN INSERT (v) VALUES (currval('t_id_seq'))"]
         self.compare([(self.mode, HEAP)], [table], statements, "DROP TABLE t")
@@ -124,7 +123,7 @@ class Values(Case):
             "UPDATE t SET x = nextval('s') * 0 WHERE k < 4 RETURNING currval('s')",
             "DELETE FROM t WHERE k < 4 RETURNING nextval('s'), currval('s')",
         ]
-        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], setup, statements, cleanup)
+        self.compare([(self.default, HYPERTABLE), (self.default, HEAP)], setup, statements, cleanup)
         statements += [
             "INSERT INTO t (k, x) SELECT g, currval('t_id_seq') FROM generate_series(20, 22) g",
             "INSERT INTO t (k, x) SELECT g, lastval() FROM generate_series(23, 29) g LIMIT 2",
@@ -148,13 +147,13 @@ class Values(Case):
             f"INSERT INTO t (k, x) VALUES ('6', nextval('s')), ('1', nextval('s')), ('7', nextval('s')) ON CONFLICT DO NOTHING {own}",
             "UPDATE t SET x = nextval('s') * 0 + n FROM (VALUES ('1', 1), ('2', 2), ('3', 3)) v (key, n) WHERE k = key RETURNING currval('s')",
         ]
-        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES)], setup, statements, "DROP TABLE t; DROP SEQUENCE s")
+        self.compare([(self.mode, HEAP), (self.default, HYPERTABLE), (self.default, SERIES)], setup, statements, "DROP TABLE t; DROP SEQUENCE s")
 
     def test_a_subquery_among_values_gives_one_value_or_null(self):
         queries = "SELECT k FROM t", "SELECT 1.5", "SELECT k FROM t", "SELECT k, k FROM t", "SELECT max(k) + 1 FROM t", "SELECT NULL::int"
         statements = [f"INSERT INTO t (s, k) VALUES (upper('a'), ({query}))" for query in queries]
         statements += ["INSERT INTO t (s) VALUES ((SELECT inet '::1'))", "INSERT INTO t (s) VALUES ((SELECT 'pg_class'::regclass))"]
-        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], [f"CREATE TABLE t ({TIME}, s text, k int) STORAGE"], statements, "DROP TABLE t")
+        self.compare([(self.mode, HEAP), (self.default, HYPERTABLE)], [f"CREATE TABLE t ({TIME}, s text, k int) STORAGE"], statements, "DROP TABLE t")
 
     def test_a_row_keeps_its_numbers_through_its_triggers(self):
         body = "IF NEW.k = 2 THEN RETURN NULL; END IF; PERFORM nextval('s'); NEW.x := currval('t_id_seq'); RETURN NEW;"
@@ -172,7 +171,7 @@ class Values(Case):
             "UPDATE t SET x = 0 RETURNING currval('s')",
             "SELECT currval('t_id_seq'), lastval()",
         ]
-        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], setup, statements, "DROP TABLE t; DROP SEQUENCE s; DROP FUNCTION numbered")
+        self.compare([(self.mode, HEAP), (self.default, HYPERTABLE)], setup, statements, "DROP TABLE t; DROP SEQUENCE s; DROP FUNCTION numbered")
 
     def test_only_postgresql_mode_gives_a_new_table_the_domain_behind_values(self):
         for db, wanted in (self.mode, b"23514"), (self.default, []):
@@ -206,7 +205,7 @@ class Values(Case):
             "INSERT INTO t (k, ip) VALUES (3, '::2') ON CONFLICT (time, k) DO UPDATE SET s = excluded.ip",
             "MERGE INTO t USING t u ON t.k = u.k + 2 WHEN MATCHED THEN UPDATE SET (s, v) = (SELECT u.ip, u.ip + 1)",
         ]
-        self.compare([(self.dialect, HYPERTABLE), (self.default, HEAP)], setup, statements, "DROP TABLE t")
+        self.compare([(self.default, HYPERTABLE), (self.default, HEAP)], setup, statements, "DROP TABLE t")
         statements += ["INSERT INTO t (k, s) VALUES (4, '10.0.0.4'::inet)"]
         self.compare([(self.mode, HEAP)], setup, statements, "DROP TABLE t")
 
@@ -237,7 +236,7 @@ class Values(Case):
         setup = ["SET TIME ZONE 'Asia/Tokyo'", f"CREATE TABLE t ({TIME}, s text) STORAGE"]
         self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, "DROP TABLE t")
 
-    def test_a_write_in_the_mode_takes_a_string_for_an_address_as_released(self):
+    def test_a_write_in_the_mode_takes_a_string_for_an_address(self):
         db = self.mode
         db.execute("CREATE TABLE hosts (s text, ip inet, within bool); INSERT INTO hosts VALUES ('10.1.2.3/8', '10.0.0.1')")
         updated = db.execute("UPDATE hosts SET s = host(s), within = ip << s RETURNING s, within")
@@ -274,7 +273,7 @@ class Values(Case):
             "UPDATE v SET reading = 0 FROM (SELECT 1 AS device) o WHERE device = 1",
             "DELETE FROM v USING u WHERE device = k RETURNING reading",
         ]
-        self.compare([(self.mode, HEAP), (self.dialect, HYPERTABLE)], setup, statements, "DROP VIEW v; DROP TABLE t; DROP TABLE u")
+        self.compare([(self.mode, HEAP), (self.default, HYPERTABLE)], setup, statements, "DROP VIEW v; DROP TABLE t; DROP TABLE u")
 
     def test_a_returned_row_has_the_type_of_its_table(self):
         statements = [
@@ -290,15 +289,12 @@ class Values(Case):
             self.assertEqual((returned.description[0].type_code, returned.fetchall()), (selected.description[0].type_code, selected.fetchall()))
 
     def test_a_literal_for_a_series_table_is_rounded_alike_beside_an_expression(self):
-        db, warnings = self.default, []
-        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        db = self.default
         db.execute("CREATE TABLE halves (n bigint, m bigint, TAGS(k))")
         db.execute("INSERT INTO halves (time, k, n, m) VALUES ('2026-01-01', 007, 2.5, 2)")
-        self.assertEqual(warnings, [])
-        db.execute("INSERT INTO halves (time, k, n, m) VALUES ('2026-01-01', 007, 2.5, 1 + 1)")
+        db.execute("INSERT INTO halves (time, k, n, m) VALUES ('2026-01-02', 007, 2.5, 1 + 1)")
         db.execute("UPDATE halves SET m = -0.5")
-        self.assertEqual(db.execute("SELECT k, n, m FROM halves ORDER BY k").fetchall(), [("007", 3, -1), ("7", 3, -1)])
-        self.assertIn("write '007'", warnings[0])
+        self.assertEqual(db.execute("SELECT k, n, m FROM halves ORDER BY k").fetchall(), [("007", 3, -1)] * 2)
 
 
 class Reuse(Case):
@@ -354,7 +350,7 @@ class Explain(Case):
             "MERGE INTO e USING (SELECT 'a' AS j) u ON k = j WHEN MATCHED AND n > 0 THEN DELETE": "Merge on e.*When Matched: DELETE if e.n > ",
             "WITH x AS (DELETE FROM e RETURNING n) SELECT sum(n) FROM x": "Delete on e.*Result",
         }
-        for db, storage in (self.mode, HEAP), (self.dialect, HYPERTABLE), (self.default, SERIES):
+        for db, storage in (self.mode, HEAP), (self.default, HYPERTABLE), (self.default, SERIES):
             db.execute(f"CREATE TABLE e ({TIME}, k text, n bigint CHECK (n < 9), PRIMARY KEY (time, k)) {storage}")
             db.execute("INSERT INTO e (k, n) VALUES ('a', 1)")
             for statement, pattern in shown.items():

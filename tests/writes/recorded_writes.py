@@ -1,4 +1,4 @@
-"""Generated writes get the answers that 0.4.0 gave, on every kind of table, in both dialects and in PostgreSQL mode.
+"""Generated writes get the answers that 0.4.0 gave, on every kind of table, in the default tenant and in PostgreSQL mode.
 
     recorded_writes.py CNOSDB_BINARY                          compares with the record
     recorded_writes.py CNOSDB_BINARY RELEASED COUNT SEED      compares further cases with a released binary
@@ -58,15 +58,15 @@ PARAMETERS = ["0", "3", "3", "70000", "2.5", "NaN", None]
 
 
 def generate(count, seed):
-    """Yields the session, the zone, the table, the statement and the value of each run."""
+    """Yields the number of a case, its session, zone, table and statement, and the value of each run."""
     rng = random.Random(seed)
-    for session in "cnosdb", "postgresql", "mode":
-        for _ in range(count):
+    for at, session in enumerate(["default", "mode"]):
+        for number in range(at * count, (at + 1) * count):
             table, (column, other) = rng.choice(list(TABLES)), rng.sample("nbxsdc", 2)
             values = {"v": rng.choice(VALUES), "w": rng.choice(VALUES), "e": rng.choice(OVER_ROWS * 2 + VALUES)}
             returning = rng.choice(["", " RETURNING " + rng.choice(RETURNED)])
             statement = rng.choice(WRITES).format(t=table, c=column, d=other, time=TIME, returning=returning, **values)
-            yield session, rng.choice(["UTC", "Asia/Tokyo"]), table, statement, rng.choices(PARAMETERS, k=3)
+            yield number, session, rng.choice(["UTC", "Asia/Tokyo"]), table, statement, rng.choices(PARAMETERS, k=3)
 
 
 def shown(result):
@@ -91,14 +91,14 @@ def answer(db, number, zone, table, statement, values):
 def answers(binary, cases):
     with node.started(binary) as server, server.connect() as first:
         first.execute("CREATE TENANT app WITH mode = 'postgresql'")
-        first.execute("CREATE DATABASE other")
-        second = server.connect(options="-c cnosdb.dialect=postgresql -c search_path=other")
-        sessions = {"cnosdb": first, "postgresql": second, "mode": server.connect(dbname="app")}
+        # Releases up to 0.5.0 give PostgreSQL's answers only with this setting.
+        first.execute("SET cnosdb.dialect = postgresql")
+        sessions = {"default": first, "mode": server.connect(dbname="app")}
         for db in sessions.values():
             for table in *TABLES.values(), "TABLE u (m int PRIMARY KEY)":
                 db.execute(f"CREATE {table}")
             db.execute("INSERT INTO u VALUES (3), (5)")
-        return [answer(sessions[session], number, *case) for number, (session, *case) in enumerate(cases)]
+        return [answer(sessions[session], number, *case) for number, session, *case in cases]
 
 
 def main(binary, *arguments):

@@ -21,7 +21,7 @@ before(async () => {
     launch(),
   ]);
   await server.sql(
-    `${AIR}; CREATE TABLE secrets (value STRING); INSERT INTO secrets (time, value) VALUES (now(), 'classified')`,
+    `${AIR}; CREATE TABLE secrets (value STRING) USING series; INSERT INTO secrets (time, value) VALUES (now(), 'classified')`,
   );
 });
 after(() => {

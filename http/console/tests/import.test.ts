@@ -181,7 +181,7 @@ test("line protocol is stored wholly, or refused with the numbers of its lines",
 test("an import that fails after the user has entered another tenant drops nothing there", async () => {
   await server.sql("CREATE TENANT other");
   const inOther = async (text: string) => (await server.post("/api/v1/script?tenant=other", text)).lines;
-  await inOther("CREATE DATABASE IF NOT EXISTS public; CREATE TABLE public.moved (value DOUBLE)");
+  await inOther("CREATE DATABASE IF NOT EXISTS public; CREATE TABLE public.moved (value DOUBLE) USING series");
   const user = await open();
   await user.drop("moved.csv", "time,value\n2026-01-01,1\n");
   await user.sees(/Proposed from/);
@@ -197,7 +197,7 @@ test("an import that fails after the user has entered another tenant drops nothi
 });
 
 test("an answer that a proxy cuts off is no success, of an import or of a query", async () => {
-  await server.sql("CREATE TABLE cut (value DOUBLE)");
+  await server.sql("CREATE TABLE cut (value DOUBLE) USING series");
   const user = await open();
   await user.drop("cut.csv", "time,value\n2026-01-01,1\n");
   await user.click("Existing table");
