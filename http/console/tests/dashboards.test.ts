@@ -123,7 +123,7 @@ test("a chart of somebody else neither writes nor reaches other sessions", async
 });
 
 test("a dashboard of version 1 opens, and one of a later version is refused", async () => {
-  await server.sql(`INSERT INTO cnosdb_dashboards VALUES ('1', 'First', '${STORED}'), ('2', 'Later', '{"format": 2}')`);
+  await server.sql(`INSERT INTO cnosdb_dashboards VALUES ('1', 'First', '${STORED}'), ('2', 'Later', '{"format": 3}')`);
   await user.visit("Dashboards");
   await user.visit("First");
   await until("its range and variable apply", async () => (await bars(user)) === "south2");
@@ -139,6 +139,7 @@ test("a chart replaces only the one from which it was opened, and takes its vari
   await user.click("Pin chart");
   await user.click("Pin");
   await user.role("region", "Rows").waitFor();
+  assert.deepEqual(await server.sql("SELECT definition ->> 'format' FROM cnosdb_dashboards WHERE id = '1'"), [["2"]]);
   await user.visit("Query");
   await user.click("Pin chart");
   await user.click("Pin");

@@ -53,7 +53,8 @@ export async function loadDashboard({ database, id }: Address): Promise<Dashboar
 /** Charts do not name the dashboard's own database, so that they follow when it is renamed or restored as another. */
 function stored(definition: Partial<Definition>, own: string): string {
   const charts = definition.charts?.map((chart) => (chart.database === own ? { ...chart, database: "" } : chart));
-  return literal(JSON.stringify(definitionOf({ format: FORMAT, ...definition, charts })));
+  // With its old format, the server would rewrite the queries that were added since.
+  return literal(JSON.stringify(definitionOf({ ...definition, format: FORMAT, charts })));
 }
 
 /** The first dashboard of a database creates the table. */
