@@ -42,7 +42,7 @@ if not loaded:
     sql("CREATE TABLE big (a DOUBLE, b DOUBLE, c BIGINT, TAGS(host))")
 for part in [] if loaded else range(0, rows, PART):
     sql(
-        "INSERT INTO big SELECT '2024-01-01'::timestamptz + n * interval '1 second', 'host' || n % 100, n / 7.0, sin(n), n "
+        "INSERT INTO big SELECT '2024-01-01'::timestamptz + n * interval '1 second', 'host' || n % 100, n / 7::float8, sin(n), n "
         f"FROM generate_series({part + 1}, {min(part + PART, rows)}) AS g(n)"
     )
 for accept in ["text/csv", "application/nd-json"]:

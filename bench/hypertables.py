@@ -24,11 +24,11 @@ type Connection = psycopg.Connection[tuple[Any, ...]]
 TYPED_ROWS = 2_000_000
 INGESTED_ROWS = 500_000
 COPIED_ROWS = 10_000
-CENTS = "(10000 + 500 * sin(g / 5000.0) + 20 * random())::bigint"
+CENTS = "(10000 + 500 * sin(g / 5000::float8) + 20 * random())::bigint"
 TYPES = {
     "bigint": SQL(CENTS),
     "integer": SQL(CENTS),
-    "real": SQL(CENTS + " / 100.0"),
+    "real": SQL(CENTS + " / 100::float8"),
     "numeric(12, 2)": SQL(CENTS + " / 100.0"),
     "uuid": SQL("md5(g::text)::uuid"),
 }
@@ -76,7 +76,7 @@ def ingest(db: Connection) -> None:
 
 def large(db: Connection, rows: int) -> None:
     db.execute("CREATE TABLE events (ts timestamptz, id bigint, n integer) WITH (tsdb.hypertable)")
-    scattered = SQL("INSERT INTO events SELECT to_timestamp(1767225600 + g / 10.0), g * 2654435761 %% 4294967291, g %% 100 FROM generate_series(1, %s::bigint) g")
+    scattered = SQL("INSERT INTO events SELECT to_timestamp(1767225600 + g / 10::float8), g * 2654435761 %% 4294967291, g %% 100 FROM generate_series(1, %s::bigint) g")
     print(f"INSERT … SELECT of {rows:,} rows: {seconds(db, scattered, rows):.1f} s", flush=True)
 
     def lookup_ms(runs: int) -> float:

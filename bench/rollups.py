@@ -26,7 +26,7 @@ START = 1_451_606_400
 ROWS_A_DAY = 8_640
 ROWS_AT_ONCE = 2_000_000
 # A slow wave with noise, to one decimal, of the number n of a row.
-USAGE = "round((50 + 30 * sin(n / 1375.0) + (n * n % 1009 + n * 7919 % 101) / 111.0) * 10) / 10"
+USAGE = "round((50 + 30 * sin(n / 1375::double) + (n * n % 1009 + n * 7919 % 101) / 111::double) * 10) / 10"
 BY_UNIT = "SELECT date_trunc('{unit}', time) AS w, avg(usage) AS a FROM {table} GROUP BY w"
 BY_HOST = "SELECT count(*), sum(a) FROM (SELECT date_trunc('hour', time) AS w, host, avg(usage) AS a FROM {table} GROUP BY w, host) AS g"
 

@@ -62,7 +62,7 @@ def write(server: node.Node, table: str, ids: Iterator[int], stop: threading.Eve
 
 
 def change(server: node.Node, table: str, rows: int, statements: list[str]) -> None:
-    load = SQL("INSERT INTO {} SELECT to_timestamp(1767225600 + g / 10.0), g, g % 100 FROM generate_series({}, {}) g")
+    load = SQL("INSERT INTO {} SELECT to_timestamp(1767225600 + g / 10::float8), g, g % 100 FROM generate_series({}, {}) g")
     ids = itertools.count(rows)
     with server.connect() as db, concurrent.futures.ThreadPoolExecutor() as pool:
         for first in range(0, rows, LOADED_ROWS):

@@ -93,7 +93,7 @@ def main():
             database.run(f"CREATE TABLE {table} (v DOUBLE, n BIGINT, s STRING, TAGS(k))")
         step(
             "INSERT",
-            "INSERT INTO m (time, k, v, n, s) SELECT to_timestamp(g), 'k' || g % 100, g / 3.0, g, "
+            "INSERT INTO m (time, k, v, n, s) SELECT to_timestamp(g), 'k' || g % 100, g / 3::float8, g, "
             f"CASE WHEN g % 7 = 0 THEN NULL ELSE 's' || g END FROM generate_series(1, {rows}) AS t(g)",
         )
         export = f"COPY INTO 's3://bucket/out' FROM m {connection}"

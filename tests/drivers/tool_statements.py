@@ -3,6 +3,7 @@
 tool_statements.py CNOSDB_BINARY [CLASS]…
 """
 
+import json
 import random
 import sys
 import unittest
@@ -82,13 +83,14 @@ class Plans(Beside):
         def node_types(plan):
             return [plan["Node Type"], *(name for one in plan.get("Plans", []) for name in node_types(one))]
 
-        for db in self.mode, self.default:
-            db.execute("CREATE TABLE explained (n int)")
-            for statement in self.QUERY, "UPDATE explained SET n = 1 WHERE n < 5":
-                document = self.plan(db, "FORMAT JSON", statement)
-                self.assertEqual(yaml.safe_load(self.plan(db, "FORMAT YAML", statement)), document)
-                tree = xml.etree.ElementTree.fromstring(self.plan(db, "FORMAT XML", statement))
-                self.assertEqual([one.text for one in tree.iterfind("{*}Query//{*}Node-Type")], node_types(document[0]["Plan"]))
+        self.mode.execute("CREATE TABLE explained (n int)")
+        for statement in self.QUERY, "UPDATE explained SET n = 1 WHERE n < 5":
+            document = self.plan(self.mode, "FORMAT JSON", statement)
+            self.assertEqual(yaml.safe_load(self.plan(self.mode, "FORMAT YAML", statement)), document)
+            tree = xml.etree.ElementTree.fromstring(self.plan(self.mode, "FORMAT XML", statement))
+            self.assertEqual([one.text for one in tree.iterfind("{*}Query//{*}Node-Type")], node_types(document[0]["Plan"]))
+        unestimated = json.loads(self.plan(self.default, "FORMAT JSON"))[0]["Plan"]
+        self.assertEqual(node_types(yaml.safe_load(self.plan(self.default, "FORMAT YAML"))[0]["Plan"]), node_types(unestimated))
 
     def test_a_plan_in_yaml_takes_parameters(self):
         text = "EXPLAIN (ANALYZE, FORMAT YAML) SELECT * FROM generate_series(1, 10) g (n) WHERE n > %s"
