@@ -51,7 +51,7 @@ async fn set_up(server: &Server) -> Client {
         "CREATE DATABASE d",
         "CREATE TABLE d.a (v DOUBLE, TAGS(k))",
         "CREATE TABLE d.b (v DOUBLE, TAGS(k))",
-        "CREATE TABLE d.empty (v DOUBLE)",
+        "CREATE TABLE d.empty (v DOUBLE) USING series",
         "CREATE TABLE d.site (id serial PRIMARY KEY, name text)",
         "CREATE VIEW d.the_view AS SELECT v FROM d.b",
         "INSERT INTO d.b (time, k, v) VALUES (1, 'x', 1)",
@@ -73,7 +73,7 @@ async fn set_up(server: &Server) -> Client {
     }
     for letter in USERS.iter().map(|user| user.1).chain(['g']) {
         let table = format!(
-            "CREATE TABLE d.old_{letter} (v DOUBLE); CREATE DATABASE old_{letter}; \
+            "CREATE TABLE d.old_{letter} (v DOUBLE) USING series; CREATE DATABASE old_{letter}; \
              CREATE VIEW d.old_view_{letter} AS SELECT 1 AS one; \
              CREATE TABLE d.old_site_{letter} (day date); CREATE SEQUENCE d.numbers_{letter}; \
              CREATE INDEX index_{letter} ON d.site (name); \

@@ -23,7 +23,7 @@ async fn fill(client: &Client, replicas: u32) {
         format!("CREATE DATABASE year WITH TTL '365d' VNODE_DURATION '50d' REPLICA {replicas}");
     for sql in [
         create.as_str(),
-        "CREATE TABLE year.m (v BIGINT)",
+        "CREATE TABLE year.m (v BIGINT) USING series",
         "INSERT INTO year.m (time, v) SELECT now() - make_interval(days => n), n FROM generate_series(0, 363) AS g(n)",
     ] {
         lines(client, sql).await;

@@ -191,7 +191,7 @@ async fn updates_are_applied_once_each_while_the_lead_moves() {
         &client,
         &[
             "CREATE DATABASE moving WITH REPLICA 3",
-            "CREATE TABLE moving.counter (n BIGINT)",
+            "CREATE TABLE moving.counter (n BIGINT) USING series",
             "INSERT INTO moving.counter (time, n) VALUES (1, 0)",
         ],
     )
@@ -394,7 +394,7 @@ async fn rows_are_queued_and_rescued_while_the_catalog_has_no_majority() {
         &client,
         &[
             "CREATE DATABASE alone WITH REPLICA 1",
-            "CREATE TABLE alone.m (v BIGINT)",
+            "CREATE TABLE alone.m (v BIGINT) USING series",
             "INSERT INTO alone.m (time, v) VALUES (1, 1)",
         ],
     )
@@ -413,11 +413,11 @@ async fn rows_are_queued_and_rescued_while_the_catalog_has_no_majority() {
     }
     assert_eq!(lines(&client, "SELECT count(*) FROM alone.m").await, [["29"]]);
     // While the lease lasts it is sent, and may be done once there is a majority again.
-    let refusal = code(&client, "CREATE TABLE alone.other (v BIGINT)").await;
+    let refusal = code(&client, "CREATE TABLE alone.other (v BIGINT) USING series").await;
     assert!(["40003", "57P03"].contains(&refusal.as_str()), "{refusal}");
     nodes.restart(1);
     wait_until(&client, "SELECT count(*) FROM alone.m", |rows| rows[0] == ["29"]).await;
-    lines(&client, "CREATE TABLE IF NOT EXISTS alone.other (v BIGINT)").await;
+    lines(&client, "CREATE TABLE IF NOT EXISTS alone.other (v BIGINT) USING series").await;
     lines(&client, "INSERT INTO alone.other (time, v) VALUES (1, 1)").await;
 }
 
@@ -451,7 +451,7 @@ async fn a_cluster_whose_catalog_lost_its_majority_goes_on_with_a_dump_of_it() {
     }
     assert_eq!(lines(&client, "SELECT count(*), sum(v) FROM r.m").await, [["5", "34"]]);
     // All three keep it again: one may go.
-    lines(&client, "CREATE TABLE r.other (v BIGINT)").await;
+    lines(&client, "CREATE TABLE r.other (v BIGINT) USING series").await;
     wait_until(&client, "SHOW NODES", |nodes| nodes.len() == 3).await;
     assert_replicas_agree(&client, 3).await;
 }
@@ -468,7 +468,7 @@ async fn make_replicated(client: &tokio_postgres::Client) {
         client,
         &[
             "CREATE DATABASE r WITH REPLICA 3",
-            "CREATE TABLE r.m (v BIGINT)",
+            "CREATE TABLE r.m (v BIGINT) USING series",
             "INSERT INTO r.m (time, v) VALUES (1, 1)",
         ],
     )

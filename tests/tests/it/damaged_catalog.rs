@@ -39,7 +39,7 @@ async fn a_damaged_catalog_is_cut_and_rows_of_lost_tables_are_put_aside() {
     for database in ["older", "newer"] {
         for sql in [
             format!("CREATE DATABASE {database}"),
-            format!("CREATE TABLE {database}.m (v BIGINT)"),
+            format!("CREATE TABLE {database}.m (v BIGINT) USING series"),
             format!(
                 "INSERT INTO {database}.m (time, v) SELECT n, n FROM generate_series(1, 1000) AS g(n)"
             ),
@@ -61,7 +61,7 @@ async fn a_damaged_catalog_is_cut_and_rows_of_lost_tables_are_put_aside() {
     assert!(!databases.contains(&"newer".to_owned()), "{databases:?}");
     assert_eq!(lines(&client, "SELECT count(*), sum(v) FROM older.m").await, [["1001", "501501"]]);
     // What is new gets no number that the lost ones had.
-    for sql in ["CREATE DATABASE newest", "CREATE TABLE newest.m (v BIGINT)"] {
+    for sql in ["CREATE DATABASE newest", "CREATE TABLE newest.m (v BIGINT) USING series"] {
         lines(&client, sql).await;
     }
     lines(&client, "INSERT INTO newest.m (time, v) VALUES (1, 1)").await;

@@ -89,7 +89,7 @@ async fn verify_reads_the_catalog() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let client = connect(server.port).await.unwrap();
-    lines(&client, "CREATE TABLE a (v BIGINT)").await;
+    lines(&client, "CREATE TABLE a (v BIGINT) USING series").await;
     server.kill();
     let (whole, said) = cnosdb(&["inspect", "verify"], folder.path());
     assert!(whole, "{said}");

@@ -1,53 +1,37 @@
-//! DDL of ordinary and undecided tables beside other sessions.
+//! DDL of ordinary tables and hypertables beside other sessions.
 
 use tests::Server;
 
 use crate::primary_key::{connect, count, has_to_wait, run};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn making_a_table_ordinary_loses_no_series_row() {
-    const DECIDE: &str = "BEGIN; INSERT INTO t (v) VALUES (1)";
-    const ANEW: &str = "DROP TABLE IF EXISTS t; CREATE TABLE t (v float8)";
+async fn a_key_that_makes_an_empty_hypertable_ordinary_loses_no_row_of_another_session() {
+    const ADD: &str = "ALTER TABLE t ADD PRIMARY KEY (id)";
+    const ANEW: &str = "DROP TABLE IF EXISTS t; CREATE TABLE t (time timestamptz, id int)";
+    const INSERT: &str = "INSERT INTO t VALUES ('2026-01-01', 1)";
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let (owner, writer) = (connect(&server).await, connect(&server).await);
     // The first row makes a bucket, the second finds it.
     for _ in 0..2 {
         run(&owner, ANEW).await.unwrap();
-        run(&owner, DECIDE).await.unwrap();
-        run(&writer, "INSERT INTO t (time, v) VALUES (1, 2)").await.unwrap();
-        assert_eq!(run(&owner, "COMMIT").await.unwrap_err(), "40001");
+        run(&owner, &format!("BEGIN; {ADD}")).await.unwrap();
+        assert!(has_to_wait(&writer, INSERT).await);
+        run(&owner, "ROLLBACK").await.unwrap();
+        run(&writer, &format!("BEGIN; {INSERT}")).await.unwrap();
+        assert!(has_to_wait(&owner, ADD).await);
+        run(&writer, "COMMIT").await.unwrap();
+        run(&owner, ADD).await.unwrap_err();
         assert_eq!(count(&owner).await, 1);
     }
-    run(&owner, ANEW).await.unwrap();
-    run(&writer, "BEGIN; INSERT INTO t (time, v) VALUES (1, 2)").await.unwrap();
-    run(&owner, &format!("{DECIDE}; COMMIT")).await.unwrap();
-    assert_eq!(run(&writer, "COMMIT").await.unwrap_err(), "40001");
 
     for round in 0..20 {
         run(&owner, ANEW).await.unwrap();
-        run(&owner, DECIDE).await.unwrap();
-        let insert = format!("INSERT INTO t (time, v) VALUES ('{}-06-01', 2)", 2000 + round / 2);
-        let (decided, written) = tokio::join!(run(&owner, "COMMIT"), run(&writer, &insert));
-        assert!(decided.is_ok() != written.is_ok(), "round {round}: {decided:?} {written:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_first_inserts_into_an_undecided_table_all_succeed() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = Server::start(folder.path());
-    let (one, other) = (connect(&server).await, connect(&server).await);
-    for _ in 0..10 {
-        run(&one, "DROP TABLE IF EXISTS t; CREATE TABLE t (n int)").await.unwrap();
-        // As an i32: the parameter has the type that was written, not that of the series.
-        let insert = one.prepare("INSERT INTO t (n) VALUES ($1)").await.unwrap();
-        let (first, second) = tokio::join!(
-            one.execute(&insert, &[&1_i32]),
-            run(&other, "INSERT INTO t (n) VALUES (2)")
-        );
-        assert_eq!((first.unwrap(), second), (1, Ok(())));
-        assert_eq!(count(&one).await, 2);
+        run(&owner, &format!("BEGIN; {ADD}")).await.unwrap();
+        let insert = format!("INSERT INTO t VALUES ('{}-06-01', 1)", 2000 + round / 2);
+        let (added, written) = tokio::join!(run(&owner, "COMMIT"), run(&writer, &insert));
+        assert!(added.is_ok() || written.is_ok(), "round {round}: {added:?} {written:?}");
+        assert_eq!(count(&owner).await, i64::from(written.is_ok()), "round {round}");
     }
 }
 

@@ -99,7 +99,7 @@ async fn a_full_disk_refuses_rows_alone() {
     // Others take all that is left.
     let others = disk.fill();
     assert_eq!(refused_when_full(&disk, &client, insert).await, "53100");
-    let create = "CREATE TABLE IF NOT EXISTS n (v DOUBLE)";
+    let create = "CREATE TABLE IF NOT EXISTS n (v DOUBLE) USING series";
     assert_eq!(refused_when_full(&disk, &client, create).await, "53100");
     assert_eq!(count(&client).await, left + 1);
     assert_eq!(state_of(&client, "DELETE FROM m WHERE h = 'x'").await, None);
@@ -131,7 +131,7 @@ async fn a_server_starts_on_a_disk_that_another_program_has_filled() {
     let data: &Path = &disk.0.path().join("data");
     let server = Server::start(data);
     let client = crate::writers::connect(server.port).await.unwrap();
-    let fill = "CREATE TABLE m (v DOUBLE); INSERT INTO m (time, v) VALUES (1, 1)";
+    let fill = "CREATE TABLE m (v DOUBLE) USING series; INSERT INTO m (time, v) VALUES (1, 1)";
     client.batch_execute(fill).await.unwrap();
     while !data.join("reserve").try_exists().unwrap() {
         assert_eq!(count(&client).await, 1);

@@ -150,7 +150,7 @@ fn snapshots_change_only_at_a_refresh_and_named_views_reach_other_systems() {
 }
 
 #[test]
-fn the_expressions_of_tables_keep_their_dialect() {
+fn the_expressions_of_tables_keep_their_meaning() {
     run_script("stored_expressions.py", &[]);
 }
 

@@ -47,7 +47,7 @@ fn idle_connections_share_the_system_tables() {
 }
 
 #[test]
-fn a_misspelled_label_gives_an_error_or_a_warning_each_time() {
+fn a_misspelled_label_gives_an_error_each_time() {
     check("guards.py", &["misspelled_label"]);
 }
 

@@ -393,10 +393,10 @@ fn the_catalog_is_told_as_the_statements_that_make_it() {
     let server = Server::start(folder.path());
     sql(&server, "CREATE DATABASE \"Odd; name\" WITH TTL '30d' WAL_MAX_FILE_SIZE '2MiB'");
     sql(&server, "CREATE TENANT other");
-    sql(&server, "CREATE TABLE logs (time TIMESTAMPTZ, host TEXT, x FLOAT8)");
+    sql(&server, "CREATE TABLE logs (time TIMESTAMPTZ, host TEXT, x FLOAT8) USING series");
     let all = send(&server, "GET /api/v1/dump/sql/ddl", "");
     assert_eq!(all.status, 200);
-    let keyless = "\"logs\" (\"time\" TIMESTAMP, \"host\" STRING, \"x\" DOUBLE)";
+    let keyless = "\"logs\" (\"time\" TIMESTAMP, \"host\" STRING, \"x\" DOUBLE) USING series";
     for part in ["CREATE TENANT IF NOT EXISTS \"other\"", "\"Odd; name\"", "'2097152'", keyless] {
         assert!(all.body.contains(part), "{part}: {}", all.body);
     }

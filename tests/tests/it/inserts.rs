@@ -33,7 +33,7 @@ async fn writers_at_once_lose_no_conflict() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let client = connect(server.port).await.unwrap();
-    let create = "CREATE TABLE c (time timestamptz, host text, n bigint, PRIMARY KEY (time, host))";
+    let create = "CREATE TABLE c (time timestamptz, host text, n bigint, PRIMARY KEY (time, host)) USING series";
     client.batch_execute(create).await.unwrap();
     let counting = (0..CLIENTS).map(|_| {
         let port = server.port;
@@ -62,7 +62,7 @@ fn line_protocol_keeps_defaults_and_not_null() {
     let send =
         |request: &str, body: &str| http(server.http_port, request, &[], body.as_bytes()).unwrap();
     let create = "CREATE TABLE m (time timestamptz, host text DEFAULT 'none', v float8 NOT NULL, \
-                  n bigint DEFAULT 5, PRIMARY KEY (time, host))";
+                  n bigint DEFAULT 5, PRIMARY KEY (time, host)) USING series";
     assert_eq!(send("POST /api/v1/sql?db=public", create).status, 200);
     let answer =
         send("POST /api/v1/write?db=public", "m v=1 1\nm,host=a n=2i 2\nm,host=b v=3,n=4i 3\n");
@@ -111,6 +111,11 @@ fn one_write_of_a_point_a_day_since_1775_is_stored() {
 #[test]
 fn generated_writes_get_the_answers_of_the_release() {
     crate::clients::unittest("writes/recorded_writes.py", &[]);
+}
+
+#[test]
+fn one_rule_chooses_the_kind_of_a_table_and_its_rows_are_those_of_postgresql() {
+    crate::clients::unittest("writes/table_kinds.py", &[]);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use crate::clients::unittest;
 
 #[test]
-fn bad_readings_states_and_ordinary_forms_give_right_totals_in_both_dialects() {
-    unittest("meters/cases.py", &["Cnosdb", "Postgresql"]);
+fn bad_readings_states_and_ordinary_forms_give_right_totals() {
+    unittest("meters/cases.py", &["Series", "Hypertable"]);
 }
 
 #[test]

@@ -193,10 +193,6 @@ impl Nodes {
         self.servers[node].as_ref().unwrap().port
     }
 
-    pub(crate) fn http_port(&self, node: usize) -> u16 {
-        self.servers[node].as_ref().unwrap().http_port
-    }
-
     /// Stops a node in its tracks; it knows of nothing.
     pub(crate) fn pause(&self, node: usize) {
         self.servers[node].as_ref().unwrap().signal("STOP");

@@ -33,10 +33,11 @@ pub(crate) async fn count(client: &Client) -> i64 {
 async fn adding_a_key_loses_no_row_of_another_session() {
     const ADD: &str = "ALTER TABLE t ADD PRIMARY KEY (time, host)";
     const INSERT: &str = "INSERT INTO t VALUES (1, 'a', 1)";
+    const CREATE: &str = "CREATE TABLE t (time timestamptz, host text, v float8) USING series";
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let (owner, writer) = (connect(&server).await, connect(&server).await);
-    run(&owner, "CREATE TABLE t (time timestamptz, host text, v float8)").await.unwrap();
+    run(&owner, CREATE).await.unwrap();
     run(&owner, &format!("BEGIN; {ADD}")).await.unwrap();
     assert!(has_to_wait(&writer, INSERT).await);
     run(&owner, "ROLLBACK").await.unwrap();
@@ -48,9 +49,7 @@ async fn adding_a_key_loses_no_row_of_another_session() {
 
     // A row that races with the swap is refused, or kept.
     for round in 0..20 {
-        run(&owner, "DROP TABLE t; CREATE TABLE t (time timestamptz, host text, v float8)")
-            .await
-            .unwrap();
+        run(&owner, &format!("DROP TABLE t; {CREATE}")).await.unwrap();
         run(&owner, &format!("BEGIN; {ADD}")).await.unwrap();
         let insert = format!("INSERT INTO t VALUES ('{}-06-01', 'a', 1)", 2000 + round / 2);
         let (swapped, written) = tokio::join!(run(&owner, "COMMIT"), run(&writer, &insert));

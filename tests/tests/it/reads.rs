@@ -97,7 +97,7 @@ async fn the_newest_rows_and_windows_are_found_without_reading_old_row_groups() 
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(folder.path());
     let client = connect(server.port).await.unwrap();
-    let setup = "CREATE TABLE m (n BIGINT);
+    let setup = "CREATE TABLE m (n BIGINT) USING series;
                  INSERT INTO m (time, n) SELECT to_timestamp(i), i FROM generate_series(1, 200000) AS g(i)";
     client.batch_execute(setup).await.unwrap();
     client.batch_execute("COMPACT DATABASE public").await.unwrap();

@@ -27,7 +27,7 @@ impl Plant {
         let server = Server::start(folder.path());
         let user = Listener::connect(server.port).await;
         for statement in [
-            "CREATE TABLE m (time timestamptz, meter text, kwh float8, temp float8, PRIMARY KEY (time, meter))",
+            "CREATE TABLE m (time timestamptz, meter text, kwh float8, temp float8, PRIMARY KEY (time, meter)) USING series",
             "CREATE TABLE meters (name text PRIMARY KEY, site text)",
             "INSERT INTO meters VALUES ('a', 'x'), ('b', 'x'), ('c', 'y')",
             // Hours differ in their number of rows, and no row is on the hour.
@@ -103,16 +103,11 @@ async fn grafanas_windows_of_numerics_are_grouped_by_their_numbers_and_read_hist
         "SELECT to_timestamp(floor(extract(epoch FROM time)/7200)*7200), max(temp) FROM m GROUP BY 1 ORDER BY 1",
     ];
     let plant = Plant::start().await;
-    let set =
-        async |dialect| plant.user.is_told(&format!("SET cnosdb.dialect = {dialect}"), "").await;
-    set("postgresql").await;
     for query in queries {
         assert!(plant.user.plan(query).await.contains("__window_number"), "{query}");
     }
     let of_rows = plant.answers(&queries).await;
-    set("cnosdb").await;
     plant.downsample().await;
-    set("postgresql").await;
     assert_eq!(plant.answers(&queries).await, of_rows);
 }
 
