@@ -305,6 +305,10 @@ class Files(unittest.TestCase):
         table = external(content, "decimal_separator ','")
         self.assertEqual(query(f"SELECT * FROM {table}"), [(21.5, 1200, 7)])
 
+    def test_a_listed_numeric_without_digits_is_read_as_a_number(self):
+        table = external("v;note\n1,5;a\n", columns="(v numeric, note text)")
+        self.assertEqual(query(f"SELECT v + 1 FROM {table}"), [(2.5,)])
+
     def test_an_external_table_reads_each_file_by_name(self):
         table = external(["Low,High\n1,9\n", "High,Low\n8,2\n", "Low,mean\n3,5\n", ""])
         self.assertEqual(query(f'SELECT * FROM {table} ORDER BY "Low"'), [(1, 9, None), (2, 8, None), (3, None, 5)])

@@ -193,7 +193,7 @@ def hints():
     refused("ALTER TABLE m SET TTL '7d'", "0A000", "add_retention_policy")
     refused("SELECT last(t) FROM m", "42883", "last(time, value)")
     refused("SELECT * FROM m WHERE time > 1700000000", "42883", "to_timestamp(")
-    refused("SELECT now() - 1h", "42883", "INTERVAL '1 hour'")
+    refused("SELECT now() - 1h", "42601", "INTERVAL '1 hour'")
     refused("SELECT 'ü' FROM m WHERE time > now() - 15m", "42601", "INTERVAL '15 minutes'")
     for grouping in "SAMPLE BY 1d", "GROUP BY time(1d)":
         refused(f"SELECT avg(t) FROM m {grouping}", "42601", "time_bucket('1 day', time)")

@@ -474,7 +474,7 @@ fn type_of(column: &Column, table: &TableSchema) -> FieldType {
         .definition()
         .and_then(|table| table.columns.iter().find(|own| own.name == column.name));
     let exact = defined.map(|own| &own.column_type).or(column.exact_type.as_ref());
-    match (exact, column.declared, column.kind) {
+    match (exact.map(ColumnType::narrow), column.declared, column.kind) {
         (Some(ColumnType::Timestamp | ColumnType::TimestampTz), ..) | (_, _, ColumnKind::Time) => {
             FieldType::Timestamp
         }
@@ -482,7 +482,8 @@ fn type_of(column: &Column, table: &TableSchema) -> FieldType {
         (Some(ColumnType::Bool), ..) | (None, _, ColumnKind::Field(ValueType::Bool)) => {
             FieldType::Boolean
         }
-        (Some(ColumnType::F32 | ColumnType::F64 | ColumnType::Numeric(_)), ..)
+        (Some(ColumnType::F32 | ColumnType::F64), ..)
+        | (Some(ColumnType::Numeric(_) | ColumnType::FreeNumeric(_)), ..)
         | (None, _, ColumnKind::Field(ValueType::F64)) => FieldType::Double,
         (Some(exact), ..) if exact.is_integer() => FieldType::Integer,
         (_, Some(DeclaredType::Integer), _)

@@ -8,7 +8,10 @@ use datafusion::sql::sqlparser::ast;
 use meta::Command;
 use serde_json::json;
 use sql::statement::definition::NewExternal;
+use values::column_types::NUMERIC_DIGITS;
 use values::error::{Error, Result};
+use values::numeric::arrays::has_free;
+use values::types::with_element_type;
 
 use crate::ddl::skip;
 use crate::output::Output;
@@ -65,7 +68,7 @@ pub(crate) fn drop_external(session: &Session, name: &[String]) -> Result<Option
     Ok(Some(Command::DropView { view: view.id }))
 }
 
-/// Returns the columns that definitions with SQL's types make.
+/// Returns the columns that definitions with SQL's types make. Files are read into fixed numerics.
 async fn defined_columns(session: &Session, columns: &[ast::ColumnDef]) -> Result<Arc<Schema>> {
     let types =
         views::fields_of(session, columns.iter().map(|column| column.data_type.clone()).collect())
@@ -76,7 +79,14 @@ async fn defined_columns(session: &Session, columns: &[ast::ColumnDef]) -> Resul
         if fields.iter().any(|other| *other.name() == name) {
             return Err(Error::new("42701", format!("column \"{name}\" specified more than once")));
         }
-        fields.push(Field::new(name, typed.data_type().clone(), true));
+        let (precision, scale) = NUMERIC_DIGITS;
+        let form = match typed.data_type() {
+            free if has_free(free) => {
+                with_element_type(free, DataType::Decimal128(precision, scale))
+            }
+            other => other.clone(),
+        };
+        fields.push(Field::new(name, form, true));
     }
     Ok(Arc::new(Schema::new(fields)))
 }

@@ -101,7 +101,7 @@ fn advice(table: &TableSchema, size: &TableSize) -> Option<String> {
     if let Some(ordinary) = table.ordinary() {
         let mut columns = ordinary.columns.iter();
         let time = columns.find(|one| {
-            matches!(one.column_type, ColumnType::Timestamp | ColumnType::TimestampTz)
+            matches!(one.column_type.narrow(), ColumnType::Timestamp | ColumnType::TimestampTz)
         })?;
         return (size.rows_count >= LARGE_ROWS).then(|| {
             format!(

@@ -7,6 +7,7 @@ use values::error::{Error, Result};
 use values::quoting::{self, IDENTIFIER_BYTES_MAX};
 
 use crate::dialect::DIALECT;
+use crate::parser::habits;
 use crate::parser::insert::is;
 
 /// The functions whose first argument is a string with the name of a relation.
@@ -23,8 +24,8 @@ pub fn check_numbers(tokens: &[TokenWithSpan], text: &str) -> Result<()> {
             _ => continue,
         };
         let near = format!("at or near \"{}{junk}\"{}", one.token, one.span.start);
-        return Err(Error::parser(&ParserError::ParserError(near), text)
-            .hint("put a blank after the number"));
+        let error = Error::parser(&ParserError::ParserError(near), text);
+        return Err(habits::explained(error.hint("put a blank after the number"), text));
     }
     Ok(())
 }
