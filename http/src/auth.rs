@@ -378,6 +378,9 @@ pub(crate) fn use_database(session: &Session, name: &str) -> query::Result<()> {
     // Blanks and quotes around a name count only if there is such a database.
     let bare = name.trim().trim_matches(['"', '\'']);
     let name = if bare != name && session.user_database(name).is_err() { bare } else { name };
+    if name.is_empty() {
+        return Ok(());
+    }
     session.set("search_path", Some(&quoting::name(name)))
 }
 
