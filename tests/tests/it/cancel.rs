@@ -33,7 +33,7 @@ async fn an_update_that_is_cancelled_changes_all_rows_or_none() {
     let server = Server::start(folder.path());
     let (client, other) =
         (connect(server.port).await.unwrap(), connect(server.port).await.unwrap());
-    let rows = format!("SELECT n * 1000000, n % 50, 0 FROM generate_series(1, {ROWS}) AS g(n)");
+    let rows = format!("SELECT n * 1e6, n % 50, 0 FROM generate_series(1, {ROWS}) AS g(n)");
     for create in [
         "CREATE TABLE keyed (time TIMESTAMPTZ, host TEXT, n BIGINT, PRIMARY KEY (time, host)) USING series",
         "CREATE TABLE keyless (time TIMESTAMPTZ, host TEXT, n BIGINT) USING series",

@@ -12,6 +12,7 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::clients::check;
 use crate::nodes::lines;
+use crate::primary_key::run;
 
 const TIME: &str = "2024-01-01 00:00:00+00";
 
@@ -74,19 +75,21 @@ async fn views_of_version_0_1_0_keep_their_columns_and_values() {
 }
 
 #[tokio::test]
-async fn views_of_version_0_2_0_that_a_later_meaning_would_refuse_give_its_answers() {
+async fn views_of_version_0_2_0_that_a_later_meaning_would_refuse_give_its_answers_or_are_listed() {
     let folder = tempfile::tempdir().unwrap();
     let (_server, client) = with_catalog(folder.path(), "data/early_views/0.2.0").await;
     let insert = "INSERT INTO m (time, k, v) \
         VALUES ('2024-01-01', 'a', 5), ('2024-01-02', 'a', 1), ('2024-01-03', 'a', 3)";
     lines(&client, insert).await;
-    for (view, rows) in [
-        ("running", "5|6|9"),
-        ("peak_day", "T"),
-        ("above", "T|3"),
-        ("change", "-2"),
-        ("peak_year", "2024"),
-    ] {
+    for (view, rows) in
+        [("running", "5|6|9"), ("peak_day", "T"), ("above", "T|3"), ("change", "-2")]
+    {
         assert_eq!(row_of(&client, &format!("SELECT * FROM {view}")).await, rows, "{view}");
     }
+
+    // It needs the view that it reads to have another meaning than that has by itself.
+    assert_eq!(run(&client, "SELECT * FROM peak_year").await.unwrap_err(), "42883");
+    let problems = lines(&client, "SELECT kind, detail FROM cluster_schema.problems").await;
+    let is_listed = |row: &Vec<String>| row[0] == "view" && row[1].contains("EXTRACT(YEAR");
+    assert!(problems.iter().any(is_listed), "{problems:?}");
 }

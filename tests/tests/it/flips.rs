@@ -20,7 +20,7 @@ const DEFINITIONS: [&str; 12] = [
     "CREATE DATABASE plant WITH TTL '40000d' SHARD 2",
     "CREATE TABLE plant.machine (v DOUBLE, n BIGINT, s STRING, TAGS(site, unit))",
     "CREATE TABLE plant.logs (time TIMESTAMPTZ, line TEXT, n BIGINT) USING series",
-    "INSERT INTO plant.machine (time, site, unit, v, n, s) SELECT n * 1000000, 's' || n % 3, 'u' || n % 40, n / 4.0, n, \
+    "INSERT INTO plant.machine (time, site, unit, v, n, s) SELECT n * 1e6, 's' || n % 3, 'u' || n % 40, n / 4.0, n, \
      'text ' || n % 99 FROM generate_series(1, 30000) AS g(n)",
     "INSERT INTO plant.logs SELECT to_timestamp(n / 3), 'line ' || n, n FROM generate_series(1, 3000) AS g(n)",
     "COMPACT DATABASE plant",
