@@ -20,13 +20,13 @@ def check(site):
         db.execute("SET timezone = 'UTC'; SET search_path = terms")
         computes_and_refuses_rows(db)
         site.wait(lambda: text_rows(db, "SELECT name, detail FROM cluster_schema.problems WHERE kind = 'view'"), [])
-        site.wait(lambda: text_rows(db, "SELECT DISTINCT definition ->> 'format' FROM cnosdb_dashboards"), [["2"]])
+        site.wait(lambda: text_rows(db, "SELECT definition ->> 'format' FROM cnosdb_dashboards WHERE id = 'means'"), [["2"]])
         computes_and_refuses_rows(db)
         dashboard_gives_its_rows(db)
         job_and_source_give_their_values(site, db)
         alert_and_view_follow_their_table(site, db)
         seals_and_merges_means(site, db)
-        writes_undecided_tables(db)
+        writes_undecided_tables(site, db)
 
 
 def views_keep_their_meanings(site):
@@ -139,7 +139,9 @@ def seals_and_merges_means(site, db):
     assert_equal(text_rows(db, first_day), [["4", "230", "5.5", "500"]])
 
 
-def writes_undecided_tables(db):
+def writes_undecided_tables(site, db):
+    has_time = "SELECT count(*) FROM information_schema.columns WHERE table_name IN ('unwritten', 'narrow_unwritten') AND column_name = 'time'"
+    site.wait(lambda: text_rows(db, has_time), [["0"]])
     db.execute("INSERT INTO loose.unwritten (a, b) VALUES (1, 'x')")
     db.execute("INSERT INTO loose.narrow_unwritten (a, b, c) VALUES (1, 'x', 0.5)")
     db.execute("INSERT INTO loose.timed_unwritten (time, n) VALUES ('2020-09-14', 1)")

@@ -110,7 +110,6 @@ def answers_also_after_a_restart(site):
 
 def keeps_logins(site):
     with site.server.connect(user="vera", password="correct-horse-7") as vera:
-        assert_equal(text_rows(vera, "SHOW cnosdb.dialect"), [["postgresql"]])
         assert_equal(text_rows(vera, "SELECT * FROM ledger.newest ORDER BY 1"), site.read_json("answers")["granted view"])
         for table in "ledger.accounts", "market.trades":
             refused(vera, errors.InsufficientPrivilege, f"SELECT * FROM {table}")

@@ -5,7 +5,7 @@
 
 `make` stores the queries of the records 0.2.0 and 0.4.0 as views, and packs the data directory with their answers.
 `check` opens it, and waits for the upgrade. A view may differ only as the archive's `.intended.txt` says, and one that
-fails must be in `cluster_schema.problems`.
+cannot be analyzed stays in `cluster_schema.problems`.
 """
 
 import argparse

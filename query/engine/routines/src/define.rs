@@ -126,7 +126,7 @@ pub fn check_namesakes(
 /// Refuses an argument of an unknown type.
 async fn check_types(session: &Arc<Session>, database: &Database, new: &Routine) -> Result<()> {
     // A dump may create a function before the table whose rows it takes.
-    let is_restoring = session.setting("check_function_bodies").is_ok_and(|value| value == "off");
+    let is_restoring = session.is_restoring();
     if is_restoring && session.is_postgres_mode() {
         return Ok(());
     }

@@ -29,7 +29,6 @@ use sql::statement::{Definition, Statement};
 use tokio::sync::Mutex;
 use values::error::{Error, Result};
 
-use crate::ddl::restore::is_restoring;
 use crate::output::{Output, tag_of};
 use crate::{table_locks, transaction};
 
@@ -106,11 +105,11 @@ pub(crate) async fn run(
         },
         Statement::Truncate(_) => "TRUNCATE TABLE",
         _ if table_named(session, name).is_none() => {
-            return Ok(is_restoring(session).then(|| leave_out(session, name, statement)));
+            return Ok(session.is_restoring().then(|| leave_out(session, name, statement)));
         }
         _ => return write(session, name, statement, params).await.map(Some),
     };
-    Ok(is_restoring(session).then_some(Output::Done(tag)))
+    Ok(session.is_restoring().then_some(Output::Done(tag)))
 }
 
 /// Skips the windows of a table that a dump has excluded.

@@ -27,7 +27,7 @@ use values::error::{Error, Result};
 use values::time_zone::Zone;
 
 use crate::ddl::dependents::{DropMode, drop_objects};
-use crate::ddl::restore::{NotedOwner, is_restoring};
+use crate::ddl::restore::NotedOwner;
 use crate::ddl::skip;
 use crate::moving_in::attach_history;
 use crate::output::Output;
@@ -216,7 +216,7 @@ async fn create(
 ) -> Result<()> {
     // A dumped view may store nothing.
     let must_store = set.is_none()
-        && !(is_restoring(session) || session.restores_ddl())
+        && !(session.is_restoring() || session.restores_ddl())
         && aggregates::must_store(session, options, query).await?;
     let (commands, materialized) = (&commands, &first_options(session, set, options)?);
     let work = || -> BoxFuture<'_, _> {

@@ -1,5 +1,6 @@
 //! Documents in unique and foreign keys. An index holds their text, so it would tell 1.0 from 1,
-//! which are equal. Therefore a key takes only the shortest spelling of a number.
+//! which are equal. Therefore a key takes only the shortest spelling of a number. A restore takes any,
+//! because its rows were valid where they come from.
 
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -22,6 +23,7 @@ impl Context<'_> {
                 let at = table.position(*id)?;
                 if is_document(&table.definition.columns[at].column_type)
                     && first_padded(rows.column(at)).is_some()
+                    && !self.host.is_restoring()
                 {
                     return Err(refusal(&key.name));
                 }
@@ -49,7 +51,7 @@ impl Context<'_> {
                         || columns.iter().any(|column| is_document(&column.column_type))
                 }
             };
-            if !may_be_document {
+            if !may_be_document || self.host.is_restoring() {
                 continue;
             }
             let keys = self.keys(table, index, rows).await?;

@@ -127,6 +127,9 @@ const SERIES_HINT: &str = "this is an ordinary table, which has only the columns
 
 /// What writing needs from a session, which this crate cannot name.
 pub trait Host: Send + Sync {
+    /// Returns whether the rows come from a dump.
+    fn is_restoring(&self) -> bool;
+
     /// Binds the default of a column.
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault>;
 

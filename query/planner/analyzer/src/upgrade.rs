@@ -113,8 +113,9 @@ impl Analyzer<'_> {
     ) -> Upgraded {
         let mut query = Box::new(old.query.clone());
         let (has_series, keeps_states) = (queries::has_series(&query), old.keeps_states);
-        early_views::restore_replacements(&mut query);
+        ::upgrade::write_out_windows(&mut query);
         queries::write_out_aliases(&mut query);
+        queries::name_series(&mut query);
         let has_early_wildcards = !old.columns.is_empty() && selects_all(&query.body);
         let names = self.apart(Context { has_early_wildcards, ..context() }, |own| {
             own.rewrite_query(&mut query, Facts { has_series, keeps_states, unordered_types })

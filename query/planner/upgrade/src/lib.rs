@@ -23,6 +23,7 @@
 //! | `queries`     | select lists, `ORDER BY` and set operations              |
 //! | `strings`     | `char(n)`, `bytea` and regular expressions               |
 //! | `times`       | parts and casts of times, and frames of times            |
+//! | `windows`     | named windows                                            |
 //! | `tree`        | nothing: it reads and builds the trees for the others    |
 
 mod aggregates;
@@ -35,6 +36,7 @@ pub mod queries;
 mod strings;
 mod times;
 mod tree;
+mod windows;
 
 use std::ops::ControlFlow;
 
@@ -42,6 +44,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Query, VisitorMut};
 use values::sql_type::SqlType;
 
 pub use aggregates::is_marked_sum;
+pub use windows::write_out_windows;
 
 /// The place of an expression in its query.
 pub trait Scope {

@@ -50,6 +50,7 @@ impl Rewriter<'_> {
             "substr" | "substring" | "to_json" | "to_jsonb" => {
                 with_operands(node, |at, value| (at == 0).then(|| cast(value, "text")))
             }
+            "ifnull" | "nvl" => to_texts(),
             _ if is_all_strings => to_texts(),
             // These read a string as a value of the other type.
             "coalesce" | "greatest" | "least" => {

@@ -12,7 +12,7 @@ use values::sql_type::SqlType;
 use crate::Rewriter;
 use crate::fractions::{Constant, ROUNDING, is_fraction};
 use crate::tree::{
-    called, cast, fill, fixed_digits, is_arithmetic, is_choice, operands, with_operands,
+    called, cast, digits_of, fill, fixed_digits, is_arithmetic, is_choice, operands, with_operands,
 };
 
 /// The functions that computed a `numeric` as a double.
@@ -72,7 +72,8 @@ impl Rewriter<'_> {
 
     fn function_of_numbers(&mut self, name: &str, call: &Expr) -> Option<Expr> {
         match name {
-            "to_number" => Some(cast(call, "float8")),
+            "div" | "to_number" => Some(cast(call, "float8")),
+            "factorial" => Some(cast(call, "bigint")),
             "to_hex" => with_operands(call, |_, number| {
                 self.type_of(number).is(pg::INT4).then(|| cast(number, "bigint"))
             }),
@@ -136,7 +137,9 @@ impl Rewriter<'_> {
     }
 
     fn cast_of_number(&mut self, node: &Expr, operand: &Expr, to: &ast::DataType) -> Option<Expr> {
-        if let Some(fixed) = with_fixed_digits(to) {
+        // A literal kept its own digits.
+        let is_literal = sql::ast::literal_text(operand).is_some() || digits_of(operand).is_some();
+        if let Some(fixed) = with_fixed_digits(to).filter(|_| !is_literal) {
             let mut node = node.clone();
             if let Expr::Cast { data_type, .. } = &mut node {
                 *data_type = fixed;

@@ -3,7 +3,8 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor, VisitorMut,
+    Expr, OrderByKind, Query, Select, SelectItem, SetExpr, TableAlias, TableAliasColumnDef,
+    TableFactor, VisitorMut,
 };
 use sql::parser::fold;
 use sql::visit::{any_relation, visit_expressions, visit_mut};
@@ -17,7 +18,7 @@ use crate::strings::without_padding;
 use crate::tree::{called, cast, enclosed, identifier, operands_mut};
 
 /// Calls a function with a query and each query within it.
-fn each_query(query: &mut Query, call: &mut dyn FnMut(&mut Query)) {
+pub(crate) fn each_query(query: &mut Query, call: &mut dyn FnMut(&mut Query)) {
     struct Queries<'a>(&'a mut dyn FnMut(&mut Query));
 
     impl VisitorMut for Queries<'_> {
@@ -33,7 +34,7 @@ fn each_query(query: &mut Query, call: &mut dyn FnMut(&mut Query)) {
 }
 
 /// Returns the operands of nested set operations, or else the body itself.
-fn branches(body: &mut SetExpr) -> Vec<&mut SetExpr> {
+pub(crate) fn branches(body: &mut SetExpr) -> Vec<&mut SetExpr> {
     let (mut found, mut pending) = (Vec::new(), vec![body]);
     while let Some(body) = pending.pop() {
         match body {
@@ -115,6 +116,39 @@ pub(crate) fn calls_any(query: &Query, functions: &[&str]) -> bool {
         _ => ControlFlow::Continue(()),
     });
     found.is_break()
+}
+
+/// Names the column of each `generate_series` and `range` in `FROM` that has no alias `value`, as it was.
+pub fn name_series(query: &mut Query) {
+    each_select(query, &mut |select| {
+        for from in &mut select.from {
+            let joined = from.joins.iter_mut().map(|join| &mut join.relation);
+            for factor in [&mut from.relation].into_iter().chain(joined) {
+                if let TableFactor::Table {
+                    name,
+                    args: Some(list),
+                    alias: alias @ None,
+                    with_ordinality: false,
+                    ..
+                } = factor
+                    && let Ok([called]) = sql::ast::parts(name).as_deref()
+                    && (called == "generate_series" || called == "range")
+                    && list.args.iter().filter_map(sql::ast::plain).all(is_constant)
+                {
+                    let columns = vec![TableAliasColumnDef::from_name("value")];
+                    *alias = Some(TableAlias { columns, ..sql::ast::alias_of(called) });
+                }
+            }
+        }
+    });
+}
+
+fn is_constant(argument: &Expr) -> bool {
+    let column = visit_expressions(argument, |part| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    column.is_continue()
 }
 
 /// Writes out the aliases within the expressions of `ORDER BY`, which went before columns of their names.

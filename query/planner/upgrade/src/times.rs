@@ -35,6 +35,17 @@ impl Rewriter<'_> {
                 let time_zone = Box::new(sql::ast::text(zone));
                 Some(Expr::AtTimeZone { timestamp: timestamp.clone(), time_zone })
             }
+            // A unit behind the string kept its fraction.
+            Expr::Interval(ast::Interval {
+                value,
+                leading_field: Some(unit),
+                last_field: None,
+                ..
+            }) => {
+                let count = literal_text(value)
+                    .filter(|it| it.contains('.') && it.parse::<f64>().is_ok())?;
+                Some(fill(&format!("INTERVAL '{count} {unit}'"), &[]))
+            }
             Expr::Cast { expr, data_type, .. } => self.cast_to_time(node, expr, data_type),
             Expr::BinaryOp { left, op: BinaryOperator::Minus, .. } => {
                 let counts_days =
@@ -50,6 +61,7 @@ impl Rewriter<'_> {
                 ("date_part" | "datepart", [unit, time]) => {
                     Some(self.part_of(&literal_text(unit)?.to_lowercase(), time))
                 }
+                ("date", [days]) => self.cast_to_time(node, days, &ast::DataType::Date),
                 ("age", [_, _]) => with_operands(node, |_, time| {
                     let is_zoned = self.type_of(time).is(pg::TIMESTAMPTZ);
                     is_zoned.then(|| fill("$1 AT TIME ZONE 'UTC'", &[time]))

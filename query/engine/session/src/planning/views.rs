@@ -88,5 +88,10 @@ pub(super) fn is_still(session: &Session, view: &Arc<View>) -> Result<bool> {
 pub fn query_of(catalog: &Catalog, view: &View) -> Result<Box<ast::Query>> {
     let broken = |_| Error::new("XX001", format!("view \"{}\" cannot be read", view.name));
     let definition = view_sources::definition(catalog, view);
-    Ok(Box::new(names::query_of(&TextForm::Query, &definition).map_err(broken)?))
+    let mut query = Box::new(names::query_of(&TextForm::Query, &definition).map_err(broken)?);
+    // Version 0.1.0 had no materialized views.
+    if view.materialized.is_none() && marks::is_old(&view.definition) {
+        analyzer::restore_replacements(&mut query);
+    }
+    Ok(query)
 }

@@ -495,6 +495,10 @@ impl<'a> Writing<'a> {
 }
 
 impl Host for Writing<'_> {
+    fn is_restoring(&self) -> bool {
+        self.session.is_restoring()
+    }
+
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {
         Binder::new(self.session, &[]).bind_default(column)
     }

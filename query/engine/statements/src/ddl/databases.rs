@@ -81,7 +81,7 @@ pub(super) async fn define_database(
             }
         }
         Definition::DropDatabase { name, spelling: DropSpelling::Database, if_exists, .. }
-            if restore::is_restoring(session) =>
+            if session.is_restoring() =>
         {
             restore::drop_dumped_database(session, name, *if_exists)
         }

@@ -22,7 +22,6 @@ use table_definitions::define::{RowsChange, Step, has_dependents};
 use values::error::Result;
 
 use crate::ddl::ordinary::apply_ddl;
-use crate::ddl::restore::is_restoring;
 
 /// What a statement asks for the dependents of its objects.
 #[derive(Clone, Copy, PartialEq)]
@@ -298,7 +297,7 @@ impl Link {
                 false
             }
             _ if matches!(self.part, Part::Option(_)) => true,
-            _ if matches!(self.part, Part::Policy(_)) => !is_restoring(session),
+            _ if matches!(self.part, Part::Policy(_)) => !session.is_restoring(),
             _ if catalog.view_of(self.dependent).is_some_and(|view| view.snapshot.is_some()) => {
                 true
             }
@@ -315,7 +314,7 @@ impl Link {
             }
             (Used::Key(_) | Used::Relation(_), _) if by_name.is_some() && !is_sequence => false,
             // Dumps of earlier versions do not know of these uses, so `--clean` drops in any order.
-            _ => !is_restoring(session),
+            _ => !session.is_restoring(),
         }
     }
 }

@@ -20,7 +20,6 @@ use table_definitions::define::Step;
 use values::error::Result;
 
 use super::replacement::{database_name, name_of, outlives_rows};
-use super::restore::is_restoring;
 
 /// So many rows tell whether the values of a column repeat.
 const SAMPLE_ROWS_MAX: u32 = 200_000;
@@ -92,7 +91,7 @@ async fn rows_fit(
     const LONG: &str = "SELECT 1 FROM {0} WHERE octet_length({1}::text) > {2} LIMIT 1";
     let may_be_long = !column.column_type.is_integer() && column.column_type != ColumnType::Uuid;
     let (name, tag) = (&name_of(session, table)?, &Fragment::name(&column.name));
-    if may_be_long && is_restoring(session) {
+    if may_be_long && session.is_restoring() {
         // All rows of the dump must fit, and they come later.
         return Ok(false);
     }

@@ -16,7 +16,6 @@ use values::error::{Error, Result};
 
 use super::checked_rows::is_empty;
 use super::replacement::{outlives_rows, replace_empty};
-use super::restore::is_restoring;
 use crate::table_locks::lock_whole;
 
 /// Returns what a table is whose definition names no kind.
@@ -87,7 +86,7 @@ fn tables_in_the_way(session: &Session, ddl: &Ddl) -> Vec<Arc<TableSchema>> {
 
 /// Tells what a table misses that has become an ordinary one without being asked to.
 pub(crate) fn tell_of_ordinary(session: &Session, table: &TableSchema) {
-    let Some(definition) = table.ordinary().filter(|_| !is_restoring(session)) else { return };
+    let Some(definition) = table.ordinary().filter(|_| !session.is_restoring()) else { return };
     let is_timestamp =
         |of: &ColumnType| matches!(of.narrow(), ColumnType::Timestamp | ColumnType::TimestampTz);
     let is_for_series = session

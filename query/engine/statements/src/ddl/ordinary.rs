@@ -100,7 +100,7 @@ fn takes_index(session: &Session, index: &NewIndex) -> Result<bool> {
         }
     }
     // PostgreSQL's views have a unique index for the sake of REFRESH CONCURRENTLY.
-    if is_view && index.is_unique && !super::restore::is_restoring(session) {
+    if is_view && index.is_unique && !session.is_restoring() {
         let message = format!("\"{}\" is not a table", index.table.join("."));
         let hint = "it is always up to date; a view WITH (refresh = 'manual') takes unique indexes";
         return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message).hint(hint));
@@ -374,7 +374,7 @@ fn plan_ddl(
             unmarked: if session.restores_old_dump() { Mark::Old } else { Mark::Current },
             settings: &settings,
             default_chunk_ns,
-            is_restoring: super::restore::is_restoring(session),
+            is_restoring: session.is_restoring(),
             refusal: storage_error,
             resolve: &resolve,
             resolve_function: &resolve_function,

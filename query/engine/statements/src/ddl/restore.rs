@@ -15,11 +15,6 @@ use runtime::access::Need;
 use session::Session;
 use session::state::notice::Notice;
 
-/// Returns whether the session restores a dump.
-pub(crate) fn is_restoring(session: &Session) -> bool {
-    session.setting("check_function_bodies").is_ok_and(|value| value == "off")
-}
-
 /// Refuses to take a user of this cluster for the one of that name in a dump, whose tokens and
 /// memberships it would get. The administrators of two clusters may have different passwords.
 pub(super) fn check_same_user(

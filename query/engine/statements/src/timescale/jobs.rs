@@ -31,7 +31,6 @@ use super::calls::{Row, single, truth};
 use super::policies;
 use super::runs::{length_ns, next_after_success};
 use crate::ddl::ordinary::in_transaction;
-use crate::ddl::restore::is_restoring;
 use crate::functions::run_nested;
 
 /// The inputs of the routine that checks a job's config.
@@ -351,7 +350,7 @@ pub(crate) async fn drop_with_routine(
     });
     let own: Vec<_> =
         own.filter(|_| routine.input_types() == JOB_INPUTS).map(|(_, job)| job).collect();
-    if let Some(job) = own.first().filter(|_| !cascade && !is_restoring(session)) {
+    if let Some(job) = own.first().filter(|_| !cascade && !session.is_restoring()) {
         let message =
             format!("cannot drop {} because job {} depends on it", routine.name, job.number());
         return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)

@@ -1,4 +1,4 @@
-//! Rewrites the SQL of the dashboards of format 1, and gives them format 2.
+//! Rewrites the SQL of the dashboards of format 1. One that changes gets format 2.
 // FORMAT: docs/formats/dashboards.md, v2
 
 use std::sync::Arc;
@@ -71,13 +71,17 @@ async fn store_of_database(runtime: &Arc<QueryRuntime>, home: &Database) -> Resu
     }
     for stored in definitions {
         let Ok(Value::Object(mut definition)) = serde_json::from_str(stored) else { continue };
+        let mut has_changed = false;
         for (list, member) in [("charts", "text"), ("variables", "query")] {
             let parts = definition.get_mut(list).and_then(Value::as_array_mut);
             for part in parts.into_iter().flatten() {
                 if let Some(text) = upgraded_text(runtime, home, part, member) {
-                    part[member] = text.into();
+                    (part[member], has_changed) = (text.into(), true);
                 }
             }
+        }
+        if !has_changed {
+            continue;
         }
         definition.insert("format".to_owned(), FORMAT.into());
         let (old, new) =

@@ -14,6 +14,11 @@ use crate::state::notice::Notice;
 const RESTORING_SETTING: &str = "cnosdb.restoring";
 
 impl Session {
+    /// Returns whether the session restores a dump of `pg_dump`.
+    pub fn is_restoring(&self) -> bool {
+        self.setting("check_function_bodies").is_ok_and(|value| value == "off")
+    }
+
     /// Returns whether the session runs what `dump-ddl` has printed.
     pub fn restores_ddl(&self) -> bool {
         self.own_setting(RESTORING_SETTING).is_some_and(|value| value == "on")

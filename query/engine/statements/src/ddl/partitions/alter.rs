@@ -22,7 +22,6 @@ use super::{
     apply_directly, current, definition, like_parent, path, rows, rules, table_of_index, unlist,
 };
 use crate::ddl::ordinary::{apply_ddl_needing, drop_with_ordinary};
-use crate::ddl::restore::is_restoring;
 
 /// Applies any statement in the open transaction, with what it means for partitions.
 pub(in crate::ddl) async fn apply(
@@ -197,7 +196,7 @@ fn check_change(
     let [had, has] = [before, after]
         .map(|part| whole.index_pairs(part).iter().filter(|pair| pair.1.is_some()).count());
     // A dump with `--clean` drops the keys of partitions first.
-    if has < had && !is_restoring(session) {
+    if has < had && !session.is_restoring() {
         let message =
             format!("cannot drop an index of \"{}\" that \"{}\" requires", new.name, parent.name);
         return Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -241,7 +240,7 @@ async fn follow_parent(
             apply_directly(session, &Ddl::AlterTable { name: name.clone(), action }).await?;
         }
         // A dump creates the indexes of each partition itself.
-        copy_constraints(session, new, &table, !is_restoring(session)).await?;
+        copy_constraints(session, new, &table, !session.is_restoring()).await?;
     }
     Ok(())
 }

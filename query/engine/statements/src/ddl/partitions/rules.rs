@@ -15,7 +15,6 @@ use values::error::{Error, Result};
 use writer::partition_rules::{check_storage, own_rules};
 
 use super::{definition, table_of_index};
-use crate::ddl::restore::is_restoring;
 
 /// Returns the column that a new table is to be partitioned by.
 pub(super) fn key_column<'a>(
@@ -164,7 +163,7 @@ pub(super) fn check_partition(
     }
     let mut part = part.clone();
     part.foreign_keys.retain(|key| !is_inherited(whole, key));
-    if let Some(rule) = ignored_rule(whole, &part, is_restoring(session)) {
+    if let Some(rule) = ignored_rule(whole, &part, session.is_restoring()) {
         return Err(own(table, &rule));
     }
     own_rules(whole, &part).map_or(Ok(()), |_| check_storage(parent, table))
