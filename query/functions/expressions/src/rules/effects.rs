@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, Result};
+use datafusion::common::{Column, Result, ScalarValue};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::conjunction;
@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
     SkipType, Sort, SubqueryAlias, cast, ident, lit, when,
 };
 
+use crate::functions::arrays::WITHOUT;
 use crate::functions::clock::CLOCK;
 use crate::registry::{self, Role};
 use crate::rules::walk::rewrite_expressions;
@@ -37,11 +38,13 @@ pub(super) fn are_nested_in(plan: &LogicalPlan) -> bool {
     }
     match plan {
         LogicalPlan::Projection(node) => {
-            node.expr.iter().any(is_nested)
+            node.expr.iter().any(|expr| is_nested(expr) || has_choices(expr))
                 || (node.expr.iter().any(has_effect) && node.expr.iter().any(reads_clock))
         }
-        LogicalPlan::Filter(node) => has_effect(&node.predicate),
-        LogicalPlan::Aggregate(node) => node.aggr_expr.iter().any(has_effect),
+        LogicalPlan::Filter(node) => has_effect(&node.predicate) || has_choices(&node.predicate),
+        LogicalPlan::Aggregate(node) => {
+            node.aggr_expr.iter().any(|expr| has_effect(expr) || has_choices(expr))
+        }
         _ => false,
     }
 }
@@ -196,6 +199,32 @@ pub(super) fn has_effect(expr: &Expr) -> bool {
     expr.exists(|expr| Ok(is_effect(expr))).unwrap_or(false)
 }
 
+/// Returns the arguments of a call of a function.
+fn arguments_of<'a>(expr: &'a Expr, name: &str) -> Option<&'a [Expr]> {
+    match expr {
+        Expr::ScalarFunction(call) if call.name() == name => Some(&call.args),
+        _ => None,
+    }
+}
+
+/// Returns the arguments of a `coalesce` from a volatile one on. The analyzer puts them into an array, so that each is
+/// computed once in any node. But then they are computed for all rows.
+fn choices(expr: &Expr) -> Option<&[Expr]> {
+    let last = arguments_of(expr, "coalesce")?.last()?;
+    let [known, Expr::Literal(ScalarValue::Int64(Some(1)), _)] =
+        arguments_of(last, "array_element")?
+    else {
+        return None;
+    };
+    let [all, Expr::Literal(removed, _)] = arguments_of(known, WITHOUT)? else { return None };
+    let all = arguments_of(all, "make_array")?;
+    (removed.is_null() && all.first()?.is_volatile()).then_some(all)
+}
+
+fn has_choices(expr: &Expr) -> bool {
+    expr.exists(|expr| Ok(choices(expr).is_some())).unwrap_or(false)
+}
+
 /// The input of a node, with the columns that are computed for it.
 struct Below {
     input: LogicalPlan,
@@ -217,9 +246,10 @@ impl Below {
             )?);
             return Ok(time);
         }
-        if !has_effect(&expr) && !reads_clock(&expr) {
+        if !has_effect(&expr) && !reads_clock(&expr) && !has_choices(&expr) {
             return Ok(expr);
         }
+        let listed = choices(&expr).map(<[Expr]>::to_vec);
         let (is_filter, mut reached) = (take(&mut self.is_filter), reached.clone());
         match &mut expr {
             Expr::BinaryExpr(BinaryExpr {
@@ -238,7 +268,14 @@ impl Below {
             }
             Expr::Case(case) => self.lower_case(case, reached)?,
             Expr::ScalarFunction(call) if call.name() == "coalesce" => {
-                for arg in &mut call.args {
+                if let Some(listed) = listed {
+                    call.args.pop();
+                    call.args.extend(listed);
+                }
+                for (at, arg) in call.args.iter_mut().enumerate() {
+                    if at > 0 && arg.is_volatile() && !has_effect(arg) {
+                        *arg = when(reached.clone(), take(arg)).end()?;
+                    }
                     let value = self.fix(arg, &reached)?;
                     reached = reached.and(value.is_null());
                 }
