@@ -375,6 +375,13 @@ impl Analyzer<'_> {
         let is_span = ty.oid() == pg::INTERVAL;
         let value = self.expr(if is_span { tree } else { written_number(tree) })?;
         let read_as = if ty.form.is_integer() { self.usual(pg::INT8) } else { ty.clone() };
+        if is_span && value.ty.is_number() {
+            let what = format!(
+                "RANGE with offset PRECEDING/FOLLOWING of times and offset type {}",
+                value.ty.name()
+            );
+            return Err(Error::unsupported(what).hint("write an interval, such as '1 hour'"));
+        }
         if !value.ty.is_unknown()
             && (if is_span { value.ty.oid() != pg::INTERVAL } else { !value.ty.is_number() })
         {
