@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Schema;
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::sql::sqlparser::ast;
 use model::ordinary::ColumnType;
 use runtime::access::Need;
@@ -75,6 +75,7 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
         let exact = column_of_query(field, &enums);
         let column_type = match exact {
             _ if table_as::has_summary(field) => ColumnType::Native(field.data_type().clone()),
+            _ if is_written_row(field) => ColumnType::Text,
             // A `regclass` or the like keeps its name, and an `oid` its number.
             _ if values::named::reads_otherwise(values::pg_type::type_oid(field))
                 && values::sql_type::SqlType::of_field(field).extension_type().is_none() =>
@@ -92,6 +93,13 @@ fn of_columns(session: &Session, name: &[String], schema: &Schema) -> NewTable {
         columns: columns.collect(),
         constraints: Vec::new(),
     }
+}
+
+/// Returns whether a column has values of `ROW(…)`, which an answer holds beside their texts.
+fn is_written_row(field: &Field) -> bool {
+    let DataType::Struct(parts) = field.data_type() else { return false };
+    let values = parts.find(values::named::VALUE);
+    values.is_some_and(|(_, values)| matches!(values.data_type(), DataType::Struct(_)))
 }
 
 /// Gives a column the type of a cast if ordinary tables lack its type.
@@ -118,7 +126,11 @@ async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> 
                 {
                     return Err(Error::unsupported("a column of a row type").hint("use jsonb"));
                 }
-                column.column_type = temporary_type(cast.field(0));
+                column.column_type = match written {
+                    // As the `numeric` that clients see, it would take negative numbers.
+                    ast::DataType::BigIntUnsigned(_) => ColumnType::Native(DataType::UInt64),
+                    _ => temporary_type(cast.field(0)),
+                };
                 if !session.is_postgres_mode() {
                     addresses_as_texts(&mut column.column_type);
                 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::datatypes::{DataType, Field};
 use meta::Catalog;
 use model::ordinary::{
     self as defined, ColumnDefault, ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable,
@@ -117,6 +117,7 @@ pub(super) fn attribute(
         type_oid: user_oid(stored)
             .unwrap_or_else(|| if ty.is(pg::TEXT) { pg::TEXT } else { type_oid(stored) }),
         modifier: match ty.modifier {
+            _ if ty.form == DataType::UInt64 => TypeModifier::of_form(&ty.form),
             TypeModifier::None => SqlType::of_stored(&listed_type(stored)).modifier,
             own => own,
         },
