@@ -70,6 +70,7 @@ pub(crate) async fn copy(
     let names: Vec<String> = columns.iter().map(sql::parser::fold).collect();
     let locks = table_locks::lock_loaded(session, &name).await?;
     let _columns = open_columns(session, &name, &names)?;
+    let skips_expired = session.setting("cnosdb.skip_expired")? == "on";
     if let Some(table) = table_named(session, &name) {
         let mut options = options;
         refuse_value_options(&options.reading)?;
@@ -81,6 +82,9 @@ pub(crate) async fn copy(
         let mut copy = OrdinaryCopy::new(session, table, decoder)?;
         if let Some(condition) = filter {
             copy.set_filter(condition)?;
+        }
+        if skips_expired {
+            copy.skip_expired();
         }
         return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy)), locks))));
     }
@@ -95,7 +99,7 @@ pub(crate) async fn copy(
     decoder.read_binary_with(target.columns.iter().map(writer::series_binary_reader).collect());
     check_unfiltered(copy)?;
     let mut rows = SeriesCopy::new(Arc::clone(session), target, decoder);
-    if session.setting("cnosdb.skip_expired")? == "on" {
+    if skips_expired {
         rows.skip_expired();
     }
     rows.tell(Remarks::new(session));

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, AsArray};
-use datafusion::arrow::compute::{concat_batches, filter_record_batch};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::compute::{concat_batches, filter, filter_record_batch};
+use datafusion::arrow::datatypes::TimestampNanosecondType;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
+use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
 use intake::decoder::Decoder;
 use intake::input::Input;
@@ -15,6 +17,7 @@ use intake::rows::Rows;
 use model::ordinary::ColumnType;
 use model::points::{array_bytes, batch_bytes};
 use model::routine::Event;
+use model::schema::time_type;
 use model::{Column, ColumnKind, TableSchema, ValueType};
 use values::error::{Error, Result};
 use values::time_zone::Zone;
@@ -122,6 +125,29 @@ impl Load {
         let (targets, values) =
             (Table::of(&self.table)?.listed(names)?, values.collect::<Result<Vec<_>>>()?);
         self.add(self.converted(&targets, &values)?, rows.num_rows())
+    }
+
+    /// Leaves out the rows of a hypertable whose given time lies before `oldest_ns`, and returns
+    /// their number.
+    ///
+    /// # Errors
+    /// 22008 for a date that is not within the range of times.
+    pub fn remove_older(&mut self, oldest_ns: i64) -> Result<u64> {
+        let time_at = Table::of(&self.table)?.column(self.table.time_name())?;
+        let mut removed_count = 0;
+        for (given, count) in &mut self.parts {
+            let Some(times) = &given[time_at] else { continue };
+            let times = to_stored(times, &time_type())?;
+            let times = times.as_primitive::<TimestampNanosecondType>().iter();
+            let is_alive: BooleanArray =
+                times.map(|time| Some(time.is_none_or(|ns| ns >= oldest_ns))).collect();
+            for values in given.iter_mut().flatten() {
+                *values = filter(values.as_ref(), &is_alive)?;
+            }
+            removed_count += is_alive.false_count() as u64;
+            *count = is_alive.true_count();
+        }
+        Ok(removed_count)
     }
 
     /// Inserts the rows that it holds, and returns how many were stored.

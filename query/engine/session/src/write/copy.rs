@@ -196,6 +196,10 @@ impl CopyIn {
     }
 }
 
+pub(crate) fn expired_warning(row_count: u64, database: &str) -> String {
+    format!("{row_count} rows are older than the TTL of database \"{database}\" and are left out")
+}
+
 fn implied_time(copy: &mut OrdinaryCopy) -> Option<ImpliedTime> {
     ImpliedTime::of(copy.rows.load().table())
 }
@@ -286,10 +290,7 @@ impl SeriesCopy {
         report.notices.extend(self.builder.cells().clock_notice());
         let skipped = self.builder.skipped.unwrap_or(0);
         if skipped > 0 {
-            let database = &self.builder.target().database.name;
-            report.warnings.push(format!(
-                "{skipped} rows are older than the TTL of database \"{database}\" and are left out"
-            ));
+            report.warnings.push(expired_warning(skipped, &self.builder.target().database.name));
         }
         Ok((self.rows - skipped, report))
     }

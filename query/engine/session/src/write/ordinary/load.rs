@@ -25,6 +25,7 @@ use crate::state::Session;
 use crate::state::notice::Remarks;
 use crate::write::bind::Binder;
 use crate::write::commit::commit;
+use crate::write::copy::expired_warning;
 use crate::write::import::batches::with_folders;
 use crate::write::import::open::{InputFile, OpenFile};
 use crate::write::ordinary::{Writing, atomically};
@@ -44,6 +45,8 @@ struct Loader {
     owns_transaction: bool,
     /// How many rows have gone into it.
     stored_count: u64,
+    /// How many rows were older than the TTL. `None` if such rows are refused.
+    skipped_count: Option<u64>,
 }
 
 /// The rows that a client sends.
@@ -77,6 +80,14 @@ impl OrdinaryCopy {
         Ok(())
     }
 
+    /// Leaves out the rows of a hypertable that are older than the TTL, instead of failing.
+    pub fn skip_expired(&mut self) {
+        let table = self.rows.load().table();
+        if table.hypertable().is_some() && !table.has_integer_time() {
+            self.loader.skipped_count = Some(0);
+        }
+    }
+
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             self.running.as_ref().map_or(Ok(()), |running| running.check())?;
@@ -95,10 +106,16 @@ impl OrdinaryCopy {
         self.loader.relieve(self.rows.load()).await
     }
 
-    pub fn finish(self) -> BoxFuture<'static, Result<u64>> {
+    pub fn finish(mut self) -> BoxFuture<'static, Result<u64>> {
         Box::pin(async move {
-            let (load, report) = self.rows.finish()?;
-            let count = self.loader.finish(&load).await?;
+            let (mut load, mut report) = self.rows.finish()?;
+            let count = self.loader.finish(&mut load).await?;
+            let catalog = self.loader.session.catalog();
+            if let Some(skipped @ 1..) = self.loader.skipped_count
+                && let Some(database) = catalog.database_by_id(load.table().database)
+            {
+                report.warnings.push(expired_warning(skipped, &database.name));
+            }
             Remarks::new(&self.loader.session).tell(report);
             Ok(count)
         })
@@ -161,7 +178,7 @@ pub async fn import(
         progress.add_bytes(file.size);
     }
     remarks.finish();
-    loader.finish(&load).await
+    loader.finish(&mut load).await
 }
 
 async fn read_file(
@@ -207,7 +224,16 @@ async fn read_file(
 
 impl Loader {
     fn new(session: &Arc<Session>) -> Self {
-        Self { session: Arc::clone(session), owns_transaction: false, stored_count: 0 }
+        let session = Arc::clone(session);
+        Self { session, owns_transaction: false, stored_count: 0, skipped_count: None }
+    }
+
+    fn remove_expired(&mut self, load: &mut Load) -> Result<()> {
+        let Some(skipped_count) = &mut self.skipped_count else { return Ok(()) };
+        if let Some(database) = self.session.catalog().database_by_id(load.table().database) {
+            *skipped_count += load.remove_older(database.ttl_start(self.session.now_ns()))?;
+        }
+        Ok(())
     }
 
     /// Moves the rows of a hypertable into the transaction once they are many.
@@ -225,13 +251,15 @@ impl Loader {
             self.session.begin_implicit();
             self.owns_transaction = true;
         }
+        self.remove_expired(load)?;
         self.stored_count += store(&self.session, load).await?;
         load.clear();
         Ok(())
     }
 
     /// Stores the last rows. Returns the number of all.
-    async fn finish(&self, load: &Load) -> Result<u64> {
+    async fn finish(&mut self, load: &mut Load) -> Result<u64> {
+        self.remove_expired(load)?;
         let count = self.stored_count + store(&self.session, load).await?;
         if self.owns_transaction {
             commit(&self.session).await?;
