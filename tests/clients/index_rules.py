@@ -86,6 +86,11 @@ class Settings(unittest.TestCase):
         self.usual.execute("CREATE TABLE t (c text) USING heap; CREATE INDEX ON t (lower(c), (c || 'x')) WHERE c::date > '2000-01-01'")
         self.assertNotIn(OLD, str(outcome(self.usual, "SHOW CREATE TABLE t")))
 
+    def test_a_duplicate_of_a_computed_instant_is_shown_as_a_time(self):
+        self.usual.execute("CREATE TABLE t (c timestamp); CREATE UNIQUE INDEX ON t ((c AT TIME ZONE 'UTC'))")
+        with self.assertRaisesRegex(Exception, r"=\(2026-01-01 00:00:00\+00\)"):
+            self.usual.execute("INSERT INTO t VALUES ('2026-01-01'), ('2026-01-01')")
+
     def test_bad_settings_and_names_are_refused(self):
         self.usual.execute("CREATE TABLE t (c text) USING heap; CREATE TABLE m (v DOUBLE, TAGS(k))")
         for statement, wanted in {
@@ -142,14 +147,20 @@ class Upgrade(unittest.TestCase):
             server.stop()
 
     def test_a_restore_rebuilds_them_and_a_backup_of_rebuilt_ones_opens(self):
-        for store, warnings in (self.folder / "kept", 1), (FIXTURES / "key_rules", 0):
+        for store in self.folder / "kept", FIXTURES / "key_rules":
             with node.started(sys.argv[1], STORE) as server, server.connect() as db:
                 shutil.copytree(store, server.folder / "kept", dirs_exist_ok=True)
                 said = []
                 db.add_notice_handler(lambda notice, said=said: said.append(notice.message_primary))
                 db.execute("RESTORE DATABASE old FROM 'kept'")
-                self.assertEqual(sum("has duplicates" in one for one in said), warnings, said)
+                self.assertEqual(sum("has duplicates" in one for one in said), 1, said)
+                db.execute("BACKUP DATABASE old TO 'rebuilt/'")
                 self.check_rebuilt(db)
+                said.clear()
+                db.execute("DROP DATABASE old")
+                db.execute("RESTORE DATABASE old FROM 'rebuilt/'")
+                self.assertNotIn("has duplicates", str(said))
+                self.assertFalse(self.is_valid(db))
 
 
 if __name__ == "__main__":

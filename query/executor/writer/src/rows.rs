@@ -98,7 +98,7 @@ impl Keys {
             IndexKey::Column(id, _) => {
                 column_key(values, &table.definition.columns[table.position(*id)?].column_type)
             }
-            IndexKey::Expression(_) => Ok(Arc::clone(values)),
+            IndexKey::Expression(_) => computed_key(Arc::clone(values)),
         });
         let mut held = held.collect::<Result<Vec<_>>>()?;
         if let IndexKind::Exclusion(overlap) = index.kind {
@@ -152,13 +152,13 @@ impl Context<'_> {
                     let (expression, rows) =
                         Box::pin(self.part_of_index((table, index), text, rows)).await?;
                     let rows = &rows;
-                    computed_key(match &selected {
+                    match &selected {
                         // It may fail for the rows that the index leaves out.
                         Some(selected) => expression
                             .evaluate_selection(rows, selected)?
                             .into_array(rows.num_rows())?,
                         None => evaluated(&expression, rows)?,
-                    })?
+                    }
                 }
             });
         }
