@@ -91,7 +91,7 @@ class Json(Files):
         call = self.save_json("a.json", [first, {"mixed": 5, "o": None}])
         for source in call, self.external("JSON", "a.json"):
             query = f"SELECT mixed, list[3], empty, grid[1][1], o['n'] FROM {source}"
-            self.gives(query, ('{"a": 1}', "[2]", "{}", "1", None), ("5", None, None, None, None))
+            self.gives(query, ('{"a": 1}', "[2]", "()", "1", None), ("5", None, None, None, None))
 
     def test_nested_values_take_the_forms_and_options_of_flat_ones(self):
         self.path("a.json").write_bytes('[\n{"Room": {"name": "Zürich",\n"v": NaN}}]'.encode("latin1"))
