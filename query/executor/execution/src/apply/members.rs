@@ -61,9 +61,8 @@ pub fn read_members_first(
 
 /// Returns the column of `column -> 'a' ->> 'b'`.
 fn document_of(expr: &Expr) -> Option<&Column> {
-    let [document, Expr::Literal(..)] = registry::arguments_of(expr, Role::JsonMember)? else {
-        return None;
-    };
+    let arguments = registry::arguments_of(expr, Role::JsonMember)?;
+    let ([document] | [document, Expr::Literal(..)]) = arguments else { return None };
     document.try_as_col().or_else(|| document_of(document))
 }
 

@@ -9,7 +9,7 @@ use crate::functions::array_of::ARRAY_OF;
 use crate::functions::asof_match::MATCH_FUNCTION;
 use crate::functions::epoch::EPOCH_OF;
 use crate::functions::float_checks::{ADDED, TOTAL};
-use crate::functions::json::{GET, GET_TEXT};
+use crate::functions::json::{AS_ARRAY, GET, GET_TEXT};
 use crate::functions::time_bucket::{BUCKET_OF_TIME, TIME_BUCKET};
 use crate::numeric::WORDS_SUFFIX;
 use crate::rules::timestamps::TIMEZONE;
@@ -56,7 +56,7 @@ pub enum Settings {
 pub enum Role {
     /// Computes an argument only for the rows in which those before it are NULL.
     Coalesce,
-    /// `document -> key` or `document ->> key`.
+    /// `document -> key` or `document ->> key`; without a key, what makes an array of a scalar for them.
     JsonMember,
     /// Marks the subquery of `ARRAY(SELECT …)`.
     ArraySubquery,
@@ -194,6 +194,7 @@ static LISTED: &[(&str, ScalarProperties)] = &[
     ("starts_with", LEAKPROOF),
     ("upper", LEAKPROOF),
     ("value_of_text", PARTIAL),
+    (AS_ARRAY, SAFE.with_role(Role::JsonMember)),
     (GET, SAFE.with_role(Role::JsonMember)),
     (GET_TEXT, SAFE.with_role(Role::JsonMember)),
     ("json_typeof", SAFE),
