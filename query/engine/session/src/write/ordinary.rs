@@ -742,7 +742,8 @@ fn read_table_expression(expression: TableExpression<'_>) -> Result<ast::Expr> {
 }
 
 fn to_jsonb(stored: &str) -> Result<ast::Expr> {
-    let value = read_stored(stored)?;
+    // A bare argument with a mark would be taken for one with VARIADIC.
+    let value = ast::Expr::Nested(Box::new(read_stored(stored)?));
     let mut call = read_expression("to_jsonb()")?;
     if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
         &mut call
