@@ -140,8 +140,8 @@ def seals_and_merges_means(site, db):
 
 
 def writes_undecided_tables(site, db):
-    has_time = "SELECT count(*) FROM information_schema.columns WHERE table_name IN ('unwritten', 'narrow_unwritten') AND column_name = 'time'"
-    site.wait(lambda: text_rows(db, has_time), [["0"]])
+    optional = "SELECT count(*) FROM information_schema.columns WHERE table_name LIKE '%unwritten' AND table_schema = 'loose'"
+    site.wait(lambda: text_rows(db, f"{optional} AND column_name = 'time' AND is_nullable = 'YES'"), [["2"]])
     db.execute("INSERT INTO loose.unwritten (a, b) VALUES (1, 'x')")
     db.execute("INSERT INTO loose.narrow_unwritten (a, b, c) VALUES (1, 'x', 0.5)")
     db.execute("INSERT INTO loose.timed_unwritten (time, n) VALUES ('2020-09-14', 1)")

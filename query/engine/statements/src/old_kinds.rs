@@ -1,7 +1,7 @@
 //! The task that gives a kind to the *undecided* tables of 0.5.0 and earlier, also to restored ones.
 //!
 //! Such a table is a series table that was to become ordinary at its first INSERT without `time`. It
-//! becomes ordinary if it declares no `time` and is still unused. Any other stays a series table.
+//! becomes ordinary if it declares no `time` and is empty. Any other stays a series table.
 //!
 //! Invariant: no row is lost. COMMIT fails if the table has got rows since it was read, and a write
 //! that reaches it afterwards fails (`cluster::table_swap`).
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meta::{AlterTable, Catalog, Command};
-use model::ordinary::Relation;
-use model::{TableSchema, TenantId};
+use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable, Relation};
+use model::{ColumnId, TableSchema, TenantId};
 use runtime::database::supervisor::{Attempt, Place, Task};
 use session::Session;
 use session::write::aggregates::views_over;
@@ -69,6 +69,23 @@ fn undecided_tables(catalog: &Catalog, tenants: BTreeSet<TenantId>) -> Vec<Arc<T
     tables.filter(|table| table.declared().is_some()).cloned().collect()
 }
 
+/// Adds `time` as the last column, because the table may have had rows, and programs may name it.
+fn with_time(mut table: OrdinaryTable) -> OrdinaryTable {
+    table.columns.push(OrdinaryColumn {
+        id: ColumnId(table.next_column),
+        name: "time".to_owned(),
+        column_type: ColumnType::WideTimestampTz,
+        not_null: false,
+        default: None,
+        missing: None,
+        domain: None,
+        second_digits: None,
+        collation: None,
+    });
+    table.next_column += 1;
+    table
+}
+
 /// Gives a table its kind in the open transaction. It keeps its id, and so its grants.
 async fn decide(session: &Arc<Session>, found: &TableSchema) -> Result<()> {
     let Some(table) = session.catalog().table_by_id(found.id).cloned() else { return Ok(()) };
@@ -82,7 +99,7 @@ async fn decide(session: &Arc<Session>, found: &TableSchema) -> Result<()> {
         && !outlives_rows(session, &table)
         && views_over(session, table.id).is_empty();
     if may_be_ordinary && is_empty(session, &table).await? {
-        let relation = Relation::Table(declared.clone());
+        let relation = Relation::Table(with_time(declared.clone()));
         let commands = alter(AlterTable::Define(Box::new(relation.clone())));
         let mut new = TableSchema { version: table.version + 1, ..TableSchema::clone(&table) };
         new.define(relation);

@@ -17,7 +17,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
-use sql::dialect_marks::{read_marked, split_dialect, unmarked};
+use sql::marks::{read_marked, split_mark, unmarked};
 use sql::visit::visit_expressions;
 use values::error::{Error, Result};
 
@@ -192,7 +192,7 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     let expression = read_marked(text)?;
     let is_read =
         |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
-    if let Some(literal) = literal(split_dialect(&expression).1, &[])?.filter(is_read) {
+    if let Some(literal) = literal(split_mark(&expression).1, &[])?.filter(is_read) {
         let value = one_value(column, literal.cell(), target)?;
         return Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?));
     }
@@ -208,7 +208,7 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     // A call of `nextval` is a column that another operator computes.
     let projected =
         projected.filter(|one| collect_columns(&one.expr).is_empty()).ok_or_else(|| {
-            Error::unsupported(format!("DEFAULT {}", unmarked(text).1))
+            Error::unsupported(format!("DEFAULT {}", unmarked(text)))
                 .hint("create the table with USING heap")
         })?;
     if is_volatile(&projected.expr) {

@@ -12,7 +12,7 @@ use ordinary_tables::read::Selection;
 use sql::access_marks::RestrictedWrite;
 use sql::assignments::is_default;
 use sql::ast::{STORED, alias_of, quoted, select_from, table_as};
-use sql::dialect_marks::read_marked;
+use sql::marks::read_marked;
 use sql::parser::merge::{self as parsed, clauses};
 use sql::statement::Statement;
 use values::error::{Error, Result};
