@@ -132,7 +132,8 @@ class DefaultTenant(unittest.TestCase):
     def test_an_infinite_parameter_beside_a_series_table_is_refused_only_as_its_time(self):
         self.db.execute("CREATE TABLE bounded (time timestamptz PRIMARY KEY, v bigint) USING series")
         self.db.execute("INSERT INTO bounded VALUES ('2026-01-01', 1)")
-        self.assertRaises(psycopg.errors.DatetimeFieldOverflow, run, self.db, "INSERT INTO bounded VALUES ($1, 1)", [b"infinity"])
+        for time in b"infinity", b"-infinity", b"3000-01-01":
+            self.assertRaises(psycopg.errors.DatetimeFieldOverflow, run, self.db, "INSERT INTO bounded VALUES ($1, 1)", [time])
         for sql, wanted in {
             "SELECT $1::timestamptz FROM bounded WHERE time < $1::timestamptz": [[b"infinity"]],
             "SELECT v FROM bounded WHERE time < $1::timestamptz - INTERVAL '300 years'": [[b"1"]],

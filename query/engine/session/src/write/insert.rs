@@ -599,7 +599,7 @@ pub(crate) fn literal<'a>(
             ast::Value::SingleQuotedString(text) | ast::Value::EscapedStringLiteral(text) => {
                 Some(Literal::Text(text.as_str().into()))
             }
-            ast::Value::Placeholder(name) => Some(parameter(name, params)?),
+            ast::Value::Placeholder(name) => parameter(name, params)?,
             _ => None,
         },
         ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => match expr.as_ref() {
@@ -622,12 +622,12 @@ pub(crate) fn literal<'a>(
     })
 }
 
-fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
+fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Option<Literal<'a>>> {
     let number = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok());
     let value = number.and_then(|number| params.get(number.checked_sub(1)?));
     let value =
         value.ok_or_else(|| Error::new("08P01", format!("there is no parameter {name}")))?;
-    Ok(match value {
+    Ok(Some(match value {
         value if value.is_null() => Literal::Null,
         ScalarValue::Utf8(Some(text)) => Literal::Text(text.as_str().into()),
         ScalarValue::Boolean(Some(value)) => Literal::Bool(*value),
@@ -638,6 +638,8 @@ fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
         ScalarValue::Float64(Some(value)) => Literal::F64(*value),
         ScalarValue::TimestampNanosecond(Some(ns), Some(_)) => Literal::Time(*ns),
         ScalarValue::TimestampNanosecond(Some(ns), None) => Literal::Wall(*ns),
+        // Arrow would print its count, which a time column takes for nanoseconds.
+        ScalarValue::TimestampMicrosecond(..) => return Ok(None),
         ScalarValue::Date32(Some(days)) => Literal::Date(*days),
         free if numerics::is_free(&free.data_type()) => {
             let text =
@@ -646,7 +648,7 @@ fn parameter<'a>(name: &str, params: &'a [ScalarValue]) -> Result<Literal<'a>> {
         }
         number if number.data_type().is_numeric() => Literal::Number(number.to_string().into()),
         other => Literal::Printed(other.to_string().into()),
-    })
+    }))
 }
 
 /// Returns whether a column reads Arrow's spelling, as JSON does a list and a shape does its bytes.
