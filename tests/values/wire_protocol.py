@@ -217,6 +217,11 @@ class LenientParameters(unittest.TestCase):
                 deleted = self.db.execute(f"DELETE FROM t WHERE {condition} RETURNING id", [Decimal(3)])
                 self.assertEqual(deleted.fetchall(), [(wanted,)])
 
+    def test_a_string_is_not_rounded_to_the_digits_of_a_literal(self):
+        for condition in "s = 2.5", "s::varchar = 2.5", "s = ANY ('{2.5}'::numeric(2, 1)[])", "j->>'p' > 2.5":
+            with self.subTest(condition):
+                self.assertEqual(self.db.execute(f"SELECT id FROM t WHERE {condition}").fetchall(), [(1,)])
+
     def test_a_later_place_gives_a_parameter_its_type(self):
         for later in "$1::timestamptz", "date_trunc('day', $1)":
             result = run(self.db, f"SELECT $1 - interval '1 hour' < now(), {later}", [b"2020-01-01"], [0])

@@ -221,11 +221,17 @@ impl Analyzer<'_> {
             return Ok(values.into_iter().map(Self::unfreed).collect());
         }
         let is_beyond = !fit_together(&values);
-        if !is_beyond && !values.iter().any(|value| has_free(&value.ty.form)) {
-            return Ok(values);
-        }
-        if values.iter().all(|value| is_exact(&value.ty) || value.ty.base == pg::TEXT) {
+        let needs_free = is_beyond || values.iter().any(|value| has_free(&value.ty.form));
+        let is_text = |value: &Typed| matches!(value.ty.base, pg::TEXT | pg::VARCHAR);
+        // A fixed form would round the strings of a column to the digits of the number beside them.
+        let reads_texts = values.iter().any(|value| is_text(value) && !value.is_constant());
+        if (needs_free || reads_texts)
+            && values.iter().all(|value| is_exact(&value.ty) || is_text(value))
+        {
             return Ok(values.into_iter().map(freed).map(keyed).collect());
+        }
+        if !needs_free {
+            return Ok(values);
         }
         let common =
             values.iter().try_fold(DataType::Null, |all, one| common_form(&all, &one.ty.form));
