@@ -68,7 +68,7 @@ with psycopg.connect(sys.argv[1], autocommit=True) as connection:
         (uuid.UUID("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"), uuid.UUID("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11")),
         (b"\x00\xffab", b"\x00\xffab"),
         (datetime.time(10, 20, 30, 5), datetime.time(10, 20, 30, 5)),
-        (decimal.Decimal("-12345678.5001"), -12345678.5001),
+        (decimal.Decimal("-12345678.5001"), decimal.Decimal("-12345678.5001")),
         (datetime.timedelta(days=1, seconds=5), datetime.timedelta(days=1, seconds=5)),
         (datetime.date(2020, 1, 1), datetime.date(2020, 1, 1)),
         ([1.5, None], [1.5, None]),

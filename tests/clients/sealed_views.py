@@ -438,7 +438,7 @@ class Local(Case):
         self.create("daily", DAILY)
         run(self.db, DROP, SET_ASIDE, f"CREATE TABLE t ({COLUMNS}) USING heap")
         move = f"CREATE OR REPLACE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS {DAILY}"
-        self.assert_fails("0A000", move)
+        self.assert_fails("55000", move)
         # No state can be written beside a check.
         run(self.db, "DROP TABLE t", "RESTORE TABLE d.t FROM 'backups'", "ALTER TABLE _sealed_daily ADD CONSTRAINT c CHECK (id IS NOT NULL)")
         self.assert_fails("55000", move)

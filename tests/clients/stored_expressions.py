@@ -175,7 +175,7 @@ class OldAndCurrent(unittest.TestCase):
 
     def test_a_hypertable_keeps_the_meaning_of_its_checks_and_defaults(self):
         for (table, mark), (operator, given) in zip(MARKS.items(), [("=", "3.00"), (">", "3")], strict=True):
-            self.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, n int, given text DEFAULT {mark} 1.50 * 2) WITH (tsdb.hypertable)")
+            self.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, n int, given text DEFAULT {mark} concat(1.50 * 2)) WITH (tsdb.hypertable)")
             self.db.execute(f"INSERT INTO {table} VALUES ('2026-01-01', 3, 'first')")
             self.db.execute(f"ALTER TABLE {table} ADD CHECK ({mark} n * 0.1 {operator} 0.3)")
             self.db.execute(f"UPDATE {table} SET given = DEFAULT")

@@ -157,11 +157,14 @@ class Uses(unittest.TestCase):
             self.assertEqual(answer(self.db, "COMMIT"), "40001")
 
     def test_a_name_that_would_mean_another_object_is_refused(self):
-        self.db.execute("CREATE TABLE a.m (v bigint, TAGS(k)); CREATE VIEW w AS TABLE a.m")
-        self.db.execute("ALTER TABLE a.m RENAME TO old; CREATE TABLE b.m (v bigint, TAGS(k))")
         self.db.execute("CREATE TYPE a.e AS ENUM ('x'); CREATE TYPE b.f AS ENUM ('y'); CREATE FUNCTION a.g(x a.e) RETURNS int RETURN 1")
-        for statement in "ALTER TABLE a.old SET SCHEMA b", "ALTER TYPE a.e RENAME TO f":
-            self.assertEqual(answer(self.db, statement), "2BP01")
+        self.assertEqual(answer(self.db, "ALTER TYPE a.e RENAME TO f"), "2BP01")
+
+    def test_a_view_follows_its_renamed_table_to_a_schema_that_has_the_old_name(self):
+        self.db.execute("CREATE TABLE a.m (v bigint, TAGS(k)); INSERT INTO a.m VALUES (now(), 'a', 7); CREATE VIEW w AS TABLE a.m")
+        self.db.execute("ALTER TABLE a.m RENAME TO old; CREATE TABLE b.m (v bigint, TAGS(k))")
+        self.db.execute("ALTER TABLE a.old SET SCHEMA b")
+        self.assertEqual(self.column("SELECT v FROM w"), [7])
 
     def test_a_hypertable_holds_the_function_that_tells_its_integer_time(self):
         self.db.execute("CREATE TABLE a.h (k bigint NOT NULL, v int) WITH (tsdb.hypertable, tsdb.partition_column = 'k')")
