@@ -263,7 +263,7 @@ class Local(unittest.TestCase):
         run(self.db, "CREATE TABLE u (time timestamptz, id bigint)", "INSERT INTO u SELECT time, row_number() OVER () FROM t")
         run(self.db, fill("large", "30, 30", 100_000), "ALTER DATABASE d SET TTL '11d'")
         self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, NARROW)
-        self.assertRaises(psycopg.errors.ObjectNotInPrerequisiteState, self.db.execute, "ALTER TABLE u ADD PRIMARY KEY (id)")
+        self.assertRaises(psycopg.errors.InvalidTableDefinition, self.db.execute, "ALTER TABLE u ADD PRIMARY KEY (id)")
         eventually(lambda: self.db.execute("SHOW JOBS").fetchall(), [])
         run(self.db, "ALTER DATABASE d SET TTL 'INF'")
         self.assertEqual((count(self.db), count(self.db, "u")), (21, 20))
@@ -280,9 +280,10 @@ class Local(unittest.TestCase):
         run(self.db, KEEP.replace(" d ", " e ") + " EVERY '1 day'")
         self.assertRaises(psycopg.errors.NumericValueOutOfRange, self.db.execute, NARROW)
         run(self.db, "DROP SCHEDULE iceberg_e_to_lake", "CREATE TABLE other (v BIGINT, TAGS(k))")
-        run(self.db, KEEP.replace("DATABASE d", "e.other") + " EVERY '1 day'", NARROW, "ALTER TABLE u ADD PRIMARY KEY (id)")
+        run(self.db, KEEP.replace("DATABASE d", "e.other") + " EVERY '1 day'", NARROW)
         self.assert_warned("do not fit")
-        self.assert_warned("an ordinary table has no TTL")
+        # Its only row has expired, but it does not count as empty.
+        self.assertRaises(psycopg.errors.InvalidTableDefinition, self.db.execute, "ALTER TABLE u ADD PRIMARY KEY (id)")
 
     def test_a_longer_ttl_shows_its_rows_and_warns_of_each_constraint_that_they_break(self):
         run(self.db, fill("b", "30, 30", "NULL"), fill("a", "31, 31", 99), fill("c", "31, 31", 99), "CREATE TABLE u (v BIGINT, TAGS(k))")

@@ -125,7 +125,7 @@ class Copies(unittest.TestCase):
             self.db.execute(f"ALTER TABLE {table} ADD n int DEFAULT 7")
             self.db.execute(f"ALTER TABLE {table} ALTER a TYPE int8")
             self.copy()
-            self.check(f'SELECT a, b, c, d, e, f, g, h, i::text, j::text, "k l"::text, day, n FROM {table}', name)
+            self.check(f'SELECT a, b, c, d::text, e, f, g, h, i::text, j::text, "k l"::text, day, n FROM {table}', name)
         self.assertEqual(len(self.table("hyper").scan("day = '2020-01-02'").plan_files()), 1)
 
     def test_a_killed_run_leaves_the_last_version_and_a_restart_forgets_nothing(self):
