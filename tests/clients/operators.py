@@ -187,7 +187,7 @@ class Statements(OneNode):
         self.assertEqual(one(owner, "SELECT count(*) FROM usage_schema.tables"), 0)
         self.assertEqual(node.refusal(member, "SELECT pg_stat_statements_reset()"), "42501")
         for n in range(1010):
-            node.refusal(owner, f"EXECUTE p{n}{'x' * 1000}")
+            node.refusal(owner, f"DROP VIEW p{n}, {', '.join(['x' * 60] * 16)}")
         self.assertLess(one(owner, "SELECT count(*) FROM pg_stat_statements"), 1000)
         owner.execute("SELECT pg_stat_statements_reset()")
         self.assertEqual(one(self.db, "SELECT count(*) FROM pg_stat_statements WHERE query LIKE '%early'"), 2)

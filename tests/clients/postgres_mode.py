@@ -260,7 +260,8 @@ class Databases(WithApplication):
         backup = admin.execute("BACKUP DATABASE public TO 'safe'").fetchone()[0]
         root.execute(f"RESTORE DATABASE public AS e FROM 'safe' BACKUP '{backup}'")
         root.execute("ALTER TABLE e.t RENAME time TO at; ALTER TABLE e.t ADD PRIMARY KEY (at); ALTER TABLE e.t ADD v int")
-        self.assertEqual([outcome(root, sql) for sql in ("SELECT v FROM e.t", "ALTER TABLE e.t DROP v")], [[(None,)], "42P16"])
+        steps = "SELECT v FROM e.t", "ALTER TABLE e.t DROP v", "SELECT count(at) FROM e.t"
+        self.assertEqual([outcome(root, sql) for sql in steps], [[(None,)], None, [(1,)]])
 
     def test_the_most_specific_stored_setting_wins(self):
         self.admin.execute("""ALTER DATABASE shop SET timezone = 'Asia/Tokyo'; ALTER ROLE app SET timezone TO 'UTC';

@@ -479,8 +479,9 @@ class Local(Case):
     def test_a_table_with_sealed_rows_does_not_become_ordinary(self):
         run(self.db, "DROP TABLE t", "CREATE TABLE t (time timestamptz NOT NULL, k text, v bigint, w bigint)", fill(value="n"))
         self.create("daily", DAILY.replace("GROUP", "WHERE w > 0 GROUP"))
-        run(self.db, DROP)
-        self.assert_fails("0A000", "ALTER TABLE t ADD PRIMARY KEY (v)")
+        run(self.db, DROP.replace("11", "-30"))
+        self.assertEqual(count(self.db), 0)
+        self.assert_fails("42P16", "ALTER TABLE t ADD PRIMARY KEY (v)")
         self.assert_whole()
 
     def test_states_in_another_database_are_closed_to_those_who_may_not_read_the_rows(self):
