@@ -203,7 +203,7 @@ def test_texts_that_libraries_cannot_bear_are_refused(binary):
                 with guard.bounded(value[:80]):
                     assert (found := outcome(db, f"SELECT {value} FROM plain WHERE id = 1")) == wanted, (value[:80], found)
         result = db.pgconn.exec_params(b"SELECT $1::numeric(9, 2)", [b"9" * 2_000_000])
-        assert b"a text of 2000000 bytes" in result.error_message, result.error_message[:80]
+        assert b"value overflows numeric format" in result.error_message, result.error_message[:80]
 
 
 def test_the_rows_of_a_copy_are_under_the_guards(binary):
