@@ -15,7 +15,7 @@ import psycopg
 import requests
 import servers
 from effects import answer
-from pods import PodTest, main, start
+from pods import PodTest, eventually, main, start
 
 FIXTURE = pathlib.Path(__file__).parent / "fixtures" / "dialects"
 STORE = "[stores.kept]\nurl = 'FOLDER/kept'"
@@ -82,7 +82,9 @@ class BesidePostgres(PodTest):
                 columns = f"a timestamptz, b timestamptz, gone timestamptz, n bigint, ts timestamp, g {kind} GENERATED ALWAYS AS ({mark} {one}) STORED"
                 with self.subTest(one, mark=mark):
                     for each in db, judge:
-                        each.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t ({mark} ({one}))")
+                        # A longer transaction would conflict with the task that stores old expressions anew.
+                        each.execute("DROP TABLE IF EXISTS t")
+                        each.execute(f"CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t ({mark} ({one}))")
                         each.execute(f"SET timezone = 'America/New_York'; {insert}; SET timezone = 'Asia/Tokyo'")
                     for statement in "SELECT g FROM t", insert, "UPDATE t SET n = n RETURNING g", "DELETE FROM t", insert:
                         self.assertEqual(answer(db, statement), answer(judge, statement), statement)
@@ -129,7 +131,8 @@ class OldAndCurrent(unittest.TestCase):
     def test_copies_renames_and_new_types_keep_the_meaning(self):
         for rules in MARKS:
             self.db.execute(f"CREATE TABLE d.like_{rules} (LIKE d.{rules} INCLUDING ALL)")
-            self.db.execute(f"ALTER TABLE d.{rules} RENAME n TO m; ALTER TABLE d.{rules} ALTER given TYPE bigint")
+            self.db.execute(f"ALTER TABLE d.{rules} RENAME n TO m")
+            self.db.execute(f"ALTER TABLE d.{rules} ALTER given TYPE bigint")
         self.check()
         self.check("d.like_{}")
 
@@ -144,6 +147,21 @@ class OldAndCurrent(unittest.TestCase):
             self.db.execute("DROP TABLE d.old, d.current")
             subprocess.check_output([tools / "psql", "-Xv", "ON_ERROR_STOP=1", self.node.url], input=dump)
             self.check()
+
+    def test_the_upgrade_of_a_restored_table_waits_for_its_copy(self):
+        create = f"CREATE TABLE {{}} (n int, half float8 GENERATED ALWAYS AS ({MARKS['old']} n / 2.0) STORED)"
+        other = self.enterContext(self.node.connect())
+
+        def is_upgraded(table):
+            return MARKS["old"] not in other.execute(f"SHOW CREATE TABLE {table}").fetchone()[-1]
+
+        self.db.execute(create.format("loading"))
+        with self.db.cursor().copy("COPY loading (n) FROM STDIN") as copy:
+            other.execute(create.format("later"))
+            eventually(lambda: is_upgraded("later"))
+            copy.write_row([1])
+        eventually(lambda: is_upgraded("loading"))
+        self.assertEqual(self.db.execute("SELECT * FROM loading").fetchall(), [(1, 0.5)])
 
     def test_keys_do_not_depend_on_the_settings_of_the_writer(self):
         definer = self.enterContext(self.node.connect())
