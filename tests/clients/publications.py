@@ -276,7 +276,7 @@ class Thorough(Publisher):
         self.subscribe("FOR TABLE hyper, events")
         with self.paused():
             for table in "hyper", "events":
-                self.db.execute(f"INSERT INTO {table} VALUES ('2020-01-01', 'a', 1), (now(), 'a', 2)")
+                self.db.execute(f"INSERT INTO {table} (time, k, n) VALUES ('2020-01-01', 'a', 1), (now(), 'a', 2)")
                 self.db.execute(f"SELECT add_retention_policy('{table}', INTERVAL '7 days', schedule_interval => INTERVAL '1s')")
             self.wait(lambda: len(contents(self.db, TABLES)), 2)
         self.db.execute("ALTER TABLE hyper ALTER n TYPE bigint USING n + 1")

@@ -105,7 +105,7 @@ def check_concurrent_moves_lose_no_row(nodes, db):
             sessions[at].execute(f"UPDATE t SET time = '{year}-06-01' WHERE time = '{2021 + at}-06-01'")
 
     for year in range(2010, 2014):
-        db.execute("TRUNCATE t; INSERT INTO t SELECT make_date(2021 + n, 6, 1), 'a', n FROM generate_series(0, 3) AS g(n)")
+        db.execute("TRUNCATE t; INSERT INTO t (time, k, n) SELECT make_date(2021 + n, 6, 1), 'a', n FROM generate_series(0, 3) AS g(n)")
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(move, range(4), [year] * 4))
         assert db.execute("SELECT count(*), count(*) FILTER (WHERE time < '2020-01-01') FROM t").fetchone() == (4, 1)
@@ -116,7 +116,7 @@ def check_concurrent_moves_lose_no_row(nodes, db):
 def check_listed_differences(db):
     """The table of docs/design/table-kinds.md, for a series table and a hypertable."""
     listed = {
-        "INSERT INTO t VALUES ('2024-01-01', 'a', 9)": ("INSERT 0 1", "23505"),
+        "INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'a', 9)": ("INSERT 0 1", "23505"),
         "UPDATE t SET n = true": ("UPDATE 4", "42804"),
         "WITH one AS (DELETE FROM t WHERE n = 1) DELETE FROM t WHERE n = 2": ("0A000", "0A000"),
     }
@@ -158,7 +158,7 @@ def check_commit_of_merge_loses_no_other_write(db, other):
     for table, refused in (KEYED, True), (KEYLESS, False):
         db.execute(f"CREATE {table} USING series; INSERT INTO t VALUES {ROWS}")
         db.execute(merge)
-        other.execute("INSERT INTO t VALUES ('2024-01-02', 'b', 4)")
+        other.execute("INSERT INTO t (time, k, n) VALUES ('2024-01-02', 'b', 4)")
         db.execute("COMMIT")
         db.execute(merge)
         assert has_to_wait(other, "UPDATE t SET n = 5 WHERE n = 3")

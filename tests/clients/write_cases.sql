@@ -10,13 +10,13 @@ INSERT INTO t VALUES ('2024-01-01', 'a', 9, 'x') ON CONFLICT (time, k) DO UPDATE
 INSERT INTO t VALUES ('2024-01-01', 'a', 9, 'x') ON CONFLICT (time, k) DO UPDATE SET time = '2024-03-01'
 INSERT INTO t VALUES ('2024-01-01', 'a', 9, 'x') ON CONFLICT (time, k) DO UPDATE SET k = 'b'
 INSERT INTO t VALUES ('2024-01-01', 'a', 9, 'x') ON CONFLICT ON CONSTRAINT t_pkey DO UPDATE SET time = excluded.time, k = excluded.k, s = DEFAULT
-INSERT INTO t VALUES ('2024-01-01', 'a', 9), ('2024-01-01', 'y', 8), ('2024-01-01', 'b', 7) ON CONFLICT (k, time) DO UPDATE SET n = excluded.n WHERE t.n > 1 RETURNING *
-INSERT INTO t VALUES ('2024-01-01', 'y', 8), ('2024-01-01', 'y', 9), ('2024-01-01', 'x', 2), ('2024-01-01', 'w', NULL) ON CONFLICT DO NOTHING RETURNING k
-INSERT INTO t VALUES ('2024-01-01', 'y', 2), ('2024-01-01', 'x', NULL) ON CONFLICT (time, n) DO UPDATE SET s = excluded.k RETURNING *
-INSERT INTO t VALUES ('2024-01-01', 'y', 2) ON CONFLICT (time, k) DO NOTHING
-INSERT INTO t VALUES ('2024-01-01', 'a', 9) ON CONFLICT (time, k) WHERE n > 0 DO UPDATE SET n = 2
-INSERT INTO t VALUES ('2024-01-01', 'a', 9) ON CONFLICT (time, k) DO UPDATE SET n = 1000
-INSERT INTO t VALUES ('2024-03-01', 'z', 1000)
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'a', 9), ('2024-01-01', 'y', 8), ('2024-01-01', 'b', 7) ON CONFLICT (k, time) DO UPDATE SET n = excluded.n WHERE t.n > 1 RETURNING *
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'y', 8), ('2024-01-01', 'y', 9), ('2024-01-01', 'x', 2), ('2024-01-01', 'w', NULL) ON CONFLICT DO NOTHING RETURNING k
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'y', 2), ('2024-01-01', 'x', NULL) ON CONFLICT (time, n) DO UPDATE SET s = excluded.k RETURNING *
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'y', 2) ON CONFLICT (time, k) DO NOTHING
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'a', 9) ON CONFLICT (time, k) WHERE n > 0 DO UPDATE SET n = 2
+INSERT INTO t (time, k, n) VALUES ('2024-01-01', 'a', 9) ON CONFLICT (time, k) DO UPDATE SET n = 1000
+INSERT INTO t (time, k, n) VALUES ('2024-03-01', 'z', 1000)
 INSERT INTO t (time, k, s) VALUES ('2024-03-01', 'y', 'skip'), ('2024-03-01', 'z', 'x')
 UPDATE t SET n = 1000 WHERE k = 'b'
 UPDATE t SET n = 2 WHERE n = 1
@@ -54,5 +54,5 @@ MERGE INTO t USING u ON u.k = t.k AND t.n = 3 WHEN MATCHED THEN UPDATE SET time 
 MERGE INTO t USING u ON true WHEN MATCHED THEN UPDATE SET s = 'twice'
 MERGE INTO t USING u ON false WHEN NOT MATCHED THEN INSERT VALUES ('2024-01-01', u.k, u.n, DEFAULT)
 MERGE INTO t USING u ON false WHEN NOT MATCHED THEN INSERT (k) VALUES (u.k)
-WITH gone AS (DELETE FROM t WHERE k = 'b' RETURNING *) INSERT INTO t SELECT time + interval '9 days', k, n FROM gone
+WITH gone AS (DELETE FROM t WHERE k = 'b' RETURNING *) INSERT INTO t (time, k, n) SELECT time + interval '9 days', k, n FROM gone
 TRUNCATE t
