@@ -82,9 +82,7 @@ class BesidePostgres(PodTest):
                 columns = f"a timestamptz, b timestamptz, gone timestamptz, n bigint, ts timestamp, g {kind} GENERATED ALWAYS AS ({mark} {one}) STORED"
                 with self.subTest(one, mark=mark):
                     for each in db, judge:
-                        # A longer transaction would conflict with the task that stores old expressions anew.
-                        each.execute("DROP TABLE IF EXISTS t")
-                        each.execute(f"CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t ({mark} ({one}))")
+                        each.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t ({columns}); CREATE UNIQUE INDEX ON t ({mark} ({one}))")
                         each.execute(f"SET timezone = 'America/New_York'; {insert}; SET timezone = 'Asia/Tokyo'")
                     for statement in "SELECT g FROM t", insert, "UPDATE t SET n = n RETURNING g", "DELETE FROM t", insert:
                         self.assertEqual(answer(db, statement), answer(judge, statement), statement)

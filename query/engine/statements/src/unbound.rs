@@ -49,9 +49,13 @@ impl Task for BindTask {
                 tenants.extend(changed.iter().copied());
                 to_upgrade.extend(changed);
                 known = catalog;
+                let mut is_retry_due = false;
                 if known.uses_formats(Formats::OWN.catalog) {
                     for tenant in std::mem::take(&mut to_upgrade) {
-                        Box::pin(upgrade::store_all(&attempt.runtime, tenant)).await?;
+                        if !Box::pin(upgrade::store_all(&attempt.runtime, tenant)).await? {
+                            to_upgrade.insert(tenant);
+                            is_retry_due = true;
+                        }
                     }
                 }
                 let catalog = attempt.runtime.catalog();
@@ -65,7 +69,9 @@ impl Task for BindTask {
                         session.submit_all(vec![command]).await?;
                     }
                 }
-                catalogs.changed().await.map_err(Error::internal)?;
+                if !is_retry_due {
+                    catalogs.changed().await.map_err(Error::internal)?;
+                }
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         })))

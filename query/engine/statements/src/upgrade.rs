@@ -14,11 +14,12 @@ use analyzer::OldQuery;
 use catalog::uses;
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Command, Dependent, Part, StoredText, TextForm, View, ViewChange};
-use model::{TableSchema, TenantId};
+use model::{TableLockMode, TableSchema, TenantId, sqlstate};
 use runtime::database::QueryRuntime;
 use session::Session;
 use session::planning::binding::bind_names;
 use session::planning::upgrade::{query_of_view, upgraded};
+use session::state::table_locks::LockPurpose;
 use session::view_changes::schedules::renamed_query;
 use sql::fragment::Fragment;
 use sql::marks::{self, Mark};
@@ -58,19 +59,22 @@ pub(crate) async fn query_of_alert(session: &Session, stored: &str) -> Result<Bo
 }
 
 /// Rewrites the old texts of a tenant. Lower views come first, because their ids are lower.
-pub(crate) async fn store_all(runtime: &Arc<QueryRuntime>, tenant: TenantId) -> Result<()> {
+///
+/// Returns false if a table was in use, so that another round is needed.
+pub(crate) async fn store_all(runtime: &Arc<QueryRuntime>, tenant: TenantId) -> Result<bool> {
     let catalog = runtime.catalog();
     let has_old_text = |dependent: &Dependent| {
         catalog.texts(*dependent).iter().any(|text| is_due(&catalog, *dependent, text))
     };
     let mut due: Vec<_> = catalog.definitions(tenant).filter(has_old_text).collect();
     due.sort_unstable();
+    let mut is_done = true;
     for dependent in due {
         let Some(home) = catalog.home_of(dependent) else { continue };
         let Ok(session) = Session::of_administrator(runtime, home.id) else { continue };
-        let stored = async { session.submit_all(commands_for(&session, dependent).await?).await };
-        match Box::pin(stored).await {
+        match Box::pin(store(&session, dependent)).await {
             Ok(()) => {}
+            Err(error) if error.sqlstate == sqlstate::LOCK_NOT_AVAILABLE => is_done = false,
             Err(error) if error.is_transient() => return Err(error),
             Err(error) => {
                 let object = catalog.describe_part(dependent, &Part::Whole);
@@ -79,7 +83,24 @@ pub(crate) async fn store_all(runtime: &Arc<QueryRuntime>, tenant: TenantId) -> 
             }
         }
     }
-    Box::pin(dashboards::store_all(runtime, tenant)).await
+    Box::pin(dashboards::store_all(runtime, tenant)).await?;
+    Ok(is_done)
+}
+
+/// Rewrites the old texts of one definition.
+///
+/// A table is locked, since its change would fail a running COPY, as in the restore of an old dump.
+/// The request does not wait, because writers would queue behind it.
+async fn store(session: &Session, dependent: Dependent) -> Result<()> {
+    let find = || -> Result<Vec<Arc<TableSchema>>> {
+        Ok(match dependent {
+            Dependent::Relation(id) => Vec::from_iter(session.catalog().table_by_id(id).cloned()),
+            _ => Vec::new(),
+        })
+    };
+    let purpose = LockPurpose::Explicit { mode: TableLockMode::AccessExclusive, is_nowait: true };
+    let _locks = session.lock_tables(purpose, &find).await?;
+    session.submit_all(commands_for(session, dependent).await?).await
 }
 
 /// Returns whether a text has the old rules, and is to be stored with the present ones.
