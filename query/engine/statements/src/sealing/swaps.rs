@@ -144,7 +144,8 @@ pub(crate) fn left_tables(session: &Session, view: &View, replacement: &[Command
     };
     let read = tables_of(definition);
     let is_left = |note: &&Renamed| {
-        let [old, new] = [&note.old, &note.new].map(|name| vec![note.database.clone(), name.clone()]);
+        let [old, new] =
+            [&note.old, &note.new].map(|name| vec![note.database.clone(), name.clone()]);
         read.contains(&old) && !read.contains(&new) && session.relation_named(&old).is_some()
     };
     view.renamed.iter().filter(is_left).cloned().collect()

@@ -57,7 +57,8 @@ impl Draft<'_> {
                 let zone = if time_zone == model::schema::TIME_ZONE { "UTC" } else { time_zone };
                 self.notice(format!(
                     "index \"{}\" now computes its keys in {zone}, with DateStyle {date_order} and IntervalStyle \
-                     {interval_style}. If its writers use other settings, create it again in such a session",
+                     {interval_style}. If its writers use other settings, create it again with the zone or format \
+                     in its expression",
                     index.name
                 ));
             }
