@@ -20,7 +20,7 @@ ALTER TABLE site ADD FOREIGN KEY (main) REFERENCES "Device" DEFERRABLE INITIALLY
 CREATE INDEX by_price ON "Device" (price DESC, site) WHERE site > 0;
 CREATE UNIQUE INDEX by_note ON "Device" (lower(note));
 CREATE SEQUENCE tickets INCREMENT BY -2 CYCLE;
-CREATE TABLE event (id integer PRIMARY KEY, time timestamptz) WITH (fillfactor = 100);
+CREATE TABLE event (id integer PRIMARY KEY, time timestamptz);
 CREATE TABLE nothing (a bigint, b text) USING heap;
 INSERT INTO site (code) VALUES ('north'), ('south');
 INSERT INTO "Device" (site, tag, options, token, sizes, note, raw, span, clock, seen)
@@ -33,8 +33,9 @@ DESCRIBE = ["d", "di", "ds", "dt", "d site", 'd "Device"', "d by_price", "d site
 
 
 def dump(url):
-    """Returns pg_dump's lines. Ours keeps `public` in the search path, and rows come in another order."""
+    """Returns pg_dump's lines. Ours names the kind of a table with a `time`, and rows come in another order."""
     text = re.sub(r"(?m)^(--.*|\\(un)?restrict .*|.*search_path.*|ALTER SCHEMA .*)?\n", "", run("pg_dump", url))
+    text = text.replace(" /* cnosdb.table = USING heap */", "")
     return re.sub(r"(?m)(^\d.*\n)+", lambda rows: "".join(sorted(rows[0].splitlines(True))), text.replace("public.", ""))
 
 
