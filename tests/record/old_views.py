@@ -100,7 +100,7 @@ def check(options, folder):
     with tarfile.open(options.archive) as archive:
         archive.extractall(folder, filter="data")
     views = json.loads((folder / "views.json").read_text())
-    path = options.archive.with_name(options.archive.name.partition(".")[0] + ".intended.txt")
+    path = options.archive.with_name(options.archive.name.removesuffix(".tar.xz") + ".intended.txt")
     intended = {} if options.accept else read_intended(path)
     differences, entries, counts = report.Report(), [], collections.Counter()
     node, connection = start(options.binary, folder)
