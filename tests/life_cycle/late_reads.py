@@ -141,10 +141,10 @@ class LateReads(LifeTest):
         readers = [("READ COMMITTED", from_time("daily", "sum(n)", "day"))]
         self.assertEqual(self.totals_beside(by_chunks(11), readers), [AGAIN])
 
-    def test_a_first_insert_whose_query_must_run_again_stores_nothing(self):
+    def test_an_insert_whose_query_must_run_again_stores_its_row_once(self):
         run(self.db, "CREATE TABLE totals (x bigint)")
-        self.assertEqual(self.totals_beside(by_chunks(11), [(None, f"INSERT INTO totals {SUBQUERY} RETURNING x")]), [AGAIN])
-        self.assertEqual(one(self.db, f"INSERT INTO totals {SUBQUERY} RETURNING x"), ROWS)
+        self.assertEqual(self.totals_beside(by_chunks(11), [(None, f"INSERT INTO totals {SUBQUERY} RETURNING x")]), [ROWS])
+        self.assertEqual(one(self.db, "SELECT array_agg(x) FROM totals"), [ROWS])
 
 
 if __name__ == "__main__":

@@ -18,6 +18,8 @@ import psycopg
 
 RECORD = pathlib.Path(__file__).with_name("answers-0.4.0.json.xz")
 RECORDED_CASES = 35
+# Unlike PostgreSQL, 0.4.0 did not describe the length of a `char(n)` that a prepared write to a temporary table returns.
+CHAR_LENGTH = "(b'd', 1700, -1), (b'c', 1042, -1)", "(b'd', 1700, -1), (b'c', 1042, 7)"
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n int, b bigint DEFAULT 4, x float8, s text DEFAULT 'd' || 1, d numeric(12, 3), c char(3)"
 TABLES = {
     "plain": f"TABLE plain ({COLUMNS}, UNIQUE (k), UNIQUE (time, k), CHECK (n <> 13)) USING heap",
@@ -110,7 +112,7 @@ def main(binary, *arguments):
         cases = list(generate(int(arguments[1]), int(arguments[2])))
         wanted = answers(arguments[0], cases)
     else:
-        cases, wanted = json.loads(lzma.decompress(RECORD.read_bytes()))
+        cases, wanted = json.loads(lzma.decompress(RECORD.read_bytes()).decode().replace(*CHAR_LENGTH))
     differences = [
         f"{case}\n" + "".join(f"  wanted {old}\n  got    {new}\n" for old, new in zip(before, now, strict=False) if old != new)
         for case, before, now in zip(cases, wanted, answers(binary, cases), strict=True)
