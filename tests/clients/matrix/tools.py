@@ -14,7 +14,7 @@ NAME, *URLS = sys.argv[1:]
 SETUP = [
     f"CREATE SCHEMA {NAME}",
     f"SET search_path = {NAME}",
-    "CREATE TABLE air (time timestamptz, host text NOT NULL, v float8, n bigint DEFAULT 7, PRIMARY KEY (time, host))",
+    "CREATE TABLE air (time timestamptz, host text NOT NULL, v float8, n bigint DEFAULT 7, PRIMARY KEY (time, host)) {kind}",
     "CREATE VIEW warm AS SELECT time, v FROM air WHERE v > 1",
     "INSERT INTO air VALUES ('2026-01-01 00:00Z', 'a', 1, 1), ('2026-01-01 00:07Z', 'a', 2.5, 2), ('2026-01-09 10:00Z', 'b', 4, NULL)",
 ]
@@ -25,7 +25,8 @@ KINDS = [{18, 19, 25, 1042, 1043}, {20, 21, 23, 26, 700, 701, 1700}, {1002, 1003
 def answers(url, statements):
     with psycopg.connect(url, autocommit=True) as db:
         for statement in SETUP:
-            db.execute(statement)
+            # A hypertable would have options in `pg_class`, which the plain table of PostgreSQL lacks.
+            db.execute(statement.format(kind="USING series" if url == URLS[0] else ""))
         schema, table = db.execute("SELECT relnamespace, oid FROM pg_class WHERE oid = 'air'::regclass").fetchone()
         known = {"schema": (schema, 20), "table": (table, 20), "schemas": (f"{{{NAME}}}", 0)}
         for statement in statements:

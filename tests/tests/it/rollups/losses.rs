@@ -33,8 +33,7 @@ async fn a_shorter_ttl_warns_in_words_and_can_be_set_back_until_the_database_is_
 }
 
 #[tokio::test]
-async fn a_shorter_ttl_names_the_views_that_lose_days_and_a_dropped_column_those_that_lose_history()
-{
+async fn a_shorter_ttl_names_the_views_that_lose_days_and_a_column_of_theirs_stays() {
     let plant = Plant::start().await;
     for view in [
         format!("daily {DAILY}"),
@@ -57,10 +56,10 @@ async fn a_shorter_ttl_names_the_views_that_lose_days_and_a_dropped_column_those
 
     plant.user.run("ALTER TABLE m ADD COLUMN unused float8").await;
     plant.user.is_told("ALTER TABLE m DROP COLUMN unused", "").await;
-    plant
-        .user
-        .is_told("ALTER TABLE m DROP COLUMN temp", "its history in materialized view \"kept\" goes")
-        .await;
+    let error =
+        plant.user.client.batch_execute("ALTER TABLE m DROP COLUMN temp").await.unwrap_err();
+    let detail = error.as_db_error().unwrap().detail().unwrap();
+    assert!(detail.contains("materialized view kept depends on column temp"), "{detail}");
 }
 
 #[tokio::test]
