@@ -114,7 +114,7 @@ class FlatCosts(Neighbours):
         sessions = [self.tenant(f"talking{number}") for number in range(12)]
         for db in sessions:
             for number in range(120):
-                db.execute("SELECT 1" + "".join(f", 1 AS column_{number}_{'x' * 200}" for _ in range(20)))
+                db.execute("SELECT 1" + "".join(f", 1 AS column_{number}_{'x' * 50}" for _ in range(68)))
 
         def kept(db):
             return db.execute("SELECT count(*) FROM pg_stat_statements WHERE query LIKE '%column%'").fetchone()[0]
