@@ -250,8 +250,15 @@ impl Context<'_> {
             self.host.plan(relation, expression, styles).await?;
         let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
         let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
+        let input = match projection.input.as_ref() {
+            // The analyzer pads a bare `char(n)[]` above a projection of that column.
+            LogicalPlan::Projection(inner) if matches!(inner.expr[..], [Expr::Column(_)]) => {
+                inner.input.as_ref()
+            }
+            other => other,
+        };
         let (LogicalPlan::SubqueryAlias(_) | LogicalPlan::EmptyRelation(_), [expression]) =
-            (projection.input.as_ref(), projection.expr.as_slice())
+            (input, projection.expr.as_slice())
         else {
             return Ok(None);
         };
@@ -270,7 +277,7 @@ impl Context<'_> {
             Ok(matches!(part, Expr::ScalarFunction(call)
                 if call.func.signature().volatility != Volatility::Immutable && !RANDOM.contains(&call.name())))
         })?;
-        let schema = projection.input.schema();
+        let schema = input.schema();
         let simplifying = SimplifyContext::builder()
             .with_schema(Arc::clone(schema))
             .with_config_options(Arc::clone(state.config_options()))
