@@ -19,6 +19,8 @@ from node import has_to_wait
 from pods import eventually, main
 
 REWRITES = int(os.environ.get("CNOSDB_REWRITES", "2"))
+# A writer's rounds beside one rewrite. Without a limit, a slow machine's queue of writes grows faster than it drains.
+ROUNDS_MAX = 20
 REWRITE = "ALTER TABLE d.t ALTER n TYPE bigint USING n + 0"
 COLUMNS = "time timestamptz NOT NULL, k text, n bigint"
 KEYED = ["(n BIGINT, TAGS(k))", f"({COLUMNS}, PRIMARY KEY (time, k)) WITH (tsdb.hypertable)"]
@@ -45,6 +47,7 @@ class Writer:
     def __init__(self, db, name, messages, values):
         self.db, self.name, self.messages, self.values = db, name, messages, values
         self.acknowledged, self.has_written = [], threading.Event()
+        self.rounds = threading.Semaphore(0)
 
     def run(self, stop):
         for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
@@ -58,6 +61,7 @@ class Writer:
             else:
                 self.acknowledged += keys
                 self.has_written.set()
+                self.rounds.acquire()
 
 
 class OneNode(unittest.TestCase):
@@ -135,10 +139,13 @@ class OneNode(unittest.TestCase):
                     self.assertTrue(all(writer.has_written.wait(60) for writer in writers))
                     for writer in writers:
                         writer.has_written.clear()
+                        writer.rounds.release(ROUNDS_MAX)
                     # Queued writes refuse it for a moment.
                     eventually(lambda: outcome(self.db, REWRITE) == "ALTER TABLE")
             finally:
                 stop.set()
+                for writer in writers:
+                    writer.rounds.release()
                 for run in runs:
                     run.result()
         eventually(lambda: not self.db.execute("SELECT * FROM cluster_schema.hand_off").fetchall())
