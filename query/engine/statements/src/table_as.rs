@@ -94,7 +94,7 @@ pub(crate) async fn create_table_as(session: &Arc<Session>, table: &TableAs) -> 
     match filled.await {
         Ok(output) => Ok(output),
         Err(error) => {
-            // What could not be filled was never there.
+            // A failed load drops the new table.
             if let Some(table) = session.catalog().table(database.id, name) {
                 let dropped = Command::DropTable { table: table.id };
                 session.submit_all(vec![dropped]).await?;

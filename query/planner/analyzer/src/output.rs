@@ -39,7 +39,7 @@ pub struct Analyzed {
     pub names_routines: bool,
     /// Its quoted literals that were given a type.
     pub readings: Vec<Reading>,
-    /// What is probably a mistake in it.
+    /// A warning about a likely mistake in it.
     pub warning: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What only versions 0.1.0 and 0.2.0 read in another way. Their views have the same stored form as
+//! The rules that only versions 0.1.0 and 0.2.0 had. Their views have the same stored form as
 //! later ones, so the text decides:
 //!
 //! | the text has | because | it is read with |

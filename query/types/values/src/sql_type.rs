@@ -77,7 +77,7 @@ pub struct SqlType {
     pub detail: Detail,
 }
 
-/// What the analyzer must know of values beyond their type and their form.
+/// A property of values, beyond their type and their form, that the analyzer needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     None,

@@ -15,7 +15,7 @@ use crate::state::Session;
 /// Returns a query that has the old rules as one that has the present rules.
 ///
 /// # Errors
-/// What is wrong with the rewritten query.
+/// Those of the analysis of the rewritten query.
 pub async fn upgraded(session: &Session, old: OldQuery<'_>) -> Result<Box<ast::Query>> {
     let state = Box::new(session.state()?);
     let relations = Relations::new(session, state.catalog_list().as_ref());

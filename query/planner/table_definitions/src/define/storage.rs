@@ -39,7 +39,7 @@ pub struct NewSeries {
     pub notices: Vec<String>,
 }
 
-/// What a table is whose definition neither names a kind nor has tags or codecs.
+/// The kind of a table whose definition neither names a kind nor has tags or codecs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlainTable {
     /// A hypertable if its columns and keys allow that.
