@@ -380,6 +380,11 @@ impl Session {
         self.system.is_postgres_mode
     }
 
+    /// Returns whether `DATABASE` means PostgreSQL's database in this tenant, and not a schema.
+    pub fn has_separate_databases(&self) -> bool {
+        self.system.is_postgres_mode
+    }
+
     /// Returns the tenant whose limits hold for the session.
     pub fn quota_id(&self) -> model::TenantId {
         self.database.catalog().quota_id(self.identity.tenant)
