@@ -18,6 +18,7 @@ use session::planning;
 use session::planning::upgrade::current_query;
 use session::state::notice::Notice;
 use session::state::transaction::compound::tables_read;
+use session::timescale::buckets;
 use session::timescale::drops::{downsampled_states, serves};
 use session::write::aggregates::{Aggregate, in_zone_of, warn_of_stopped_retention};
 use session::write::ordinary::atomically;
@@ -72,7 +73,7 @@ pub(super) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             let old = catalog
                 .view(database, own)
                 .filter(|view| *or_replace && view.materialized.is_some());
-            check_query(session, query, options)?;
+            Box::pin(check_query(session, query, options)).await?;
             let set = set_of(session, database, query).await?;
             if let Some(old) = old {
                 Box::pin(replace(session, old, commands, set, options)).await?;
@@ -120,18 +121,21 @@ pub(super) fn refresh(session: &Session, name: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// In PostgreSQL mode, refuses row locks, and a view of another role's series, whose expiry would wait for it.
-fn check_query(session: &Session, query: &ast::Query, options: &ViewOptions) -> Result<()> {
-    aggregates::check_new(session, options)?;
-    if !session.is_postgres_mode() {
+/// Refuses a view of another role's series, whose expiry would wait for it, and the queries and options
+/// that TimescaleDB refuses.
+async fn check_query(session: &Session, query: &ast::Query, options: &ViewOptions) -> Result<()> {
+    aggregates::check_new(options)?;
+    let mut series = tables_read(session, query)?.into_iter().filter(|one| one.is_series());
+    series.try_for_each(|one| session.check(Need::Define(Object::table(one.database, one.id))))?;
+    // Earlier releases accepted the queries below, and their dumps must still be restored.
+    if session.restores_old_dump() {
         return Ok(());
     }
     if !query.locks.is_empty() {
         return Err(Error::unsupported("FOR UPDATE or FOR SHARE in a continuous aggregate")
             .hint("leave the clause out"));
     }
-    let mut series = tables_read(session, query)?.into_iter().filter(|one| one.is_series());
-    series.try_for_each(|one| session.check(Need::Define(Object::table(one.database, one.id))))
+    buckets::check(session, &of_query(Box::new(query.clone()))).await
 }
 
 /// Returns the window set that answers a query, if its table is in a database.
@@ -142,9 +146,6 @@ async fn set_of(session: &Session, database: DatabaseId, query: &ast::Query) -> 
         return Ok(None);
     }
     let query = of_query(Box::new(query.clone()));
-    if session.is_postgres_mode() {
-        Box::pin(session::timescale::buckets::check(session, &query)).await?;
-    }
     let plan = planning::physical_plan(session, &query, Vec::new()).await?;
     let catalog = session.catalog();
     let is_here =
@@ -240,7 +241,7 @@ async fn submit(
 ) -> Result<()> {
     let sealed_ttl = materialized.ttl.filter(|_| materialized.set.is_none());
     commands.push(Command::Materialize { database, name: name.to_owned(), materialized });
-    check_hidden_rows(session, database, &mut commands).await?;
+    check_hidden_rows(session, database, &commands).await?;
     let Some(ttl) = sealed_ttl else { return submit_view(session, commands).await };
     let commands = &commands;
     let work = || -> BoxFuture<'_, _> {
@@ -290,7 +291,7 @@ async fn tell_of_new_view(session: &Session, view: &Arc<View>, options: &ViewOpt
 
 /// Tells a program that was written for TimescaleDB where a continuous aggregate answers differently.
 fn tell_of_ignored_options(session: &Session, view: &View, options: &ViewOptions) {
-    if options.is_continuous && session.is_postgres_mode() {
+    if options.is_continuous {
         session.notice(Notice::plain(format!(
             "materialized_only, compress and chunk_interval change nothing for \"{}\": each write and DELETE reaches it at once, and it has no chunks until rows expire",
             view.name

@@ -24,7 +24,7 @@ use catalog::uses::read_through;
 use futures::future::BoxFuture;
 use meta::{Command, ExpiryCommand, View, ViewChange};
 use model::{TableSchema, TimeRange, sqlstate};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::state::hidden_rows::hidden_times;
 use session::state::notice::Notice;
 use session::write::aggregates::{Aggregate, aggregates_of, frozen_windows, in_zone_of, unsealed};
@@ -200,7 +200,7 @@ fn write<'a>(
             ])
             .await?;
         if !is_sealed {
-            create_table(session, view, &name).await?;
+            create_table(session, &name).await?;
             Box::pin(adopt_zone(session, aggregate)).await?;
         }
         let table = session
@@ -241,18 +241,12 @@ fn write<'a>(
     })
 }
 
-/// Creates the table. In PostgreSQL mode it is a part of its view, and needs no CREATE on the schema.
-async fn create_table(session: &Arc<Session>, view: &View, name: &Fragment) -> Result<()> {
+/// Creates the table. It is a part of its view, and needs no CREATE on the schema.
+async fn create_table(session: &Arc<Session>, name: &Fragment) -> Result<()> {
     if let Statement::Definition(definition) = name.clause(CREATE_TABLE).statement()?
         && let Definition::CreateTable(create) = *definition
     {
-        let need: fn(Object) -> Need = match session.catalog().history_of(view) {
-            _ if session.is_postgres_mode() => |_| Need::See,
-            // Version 0.3.0 asked for more only when it created the history.
-            Some(_) => Need::Write,
-            None => Need::Define,
-        };
-        apply_ddl_needing(session, &Ddl::CreateTable(create.table), need).await?;
+        apply_ddl_needing(session, &Ddl::CreateTable(create.table), |_| Need::See).await?;
     }
     Ok(())
 }

@@ -16,7 +16,9 @@ use model::time::Span;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::uses::submit_record;
+use session::state::notice::Notice;
 use session::state::transaction::compound::tables_read;
+use session::timescale::buckets::groups_by_time;
 use session::write::refresh::{InZone, Reader};
 use sql::marks::Mark;
 use sql::statement::definition::{MaterializedView, ViewOptions};
@@ -62,7 +64,7 @@ pub(crate) async fn define(session: &Arc<Session>, statement: &MaterializedView)
             owner,
             query,
             ..
-        } if is_snapshot(session, options, *mark, query)? => {
+        } if Box::pin(is_snapshot(session, name, options, *mark, query)).await? => {
             let _owner = NotedOwner::begin(session, owner.as_deref())?;
             let (database, own) = session.split_table(name)?;
             session.check(Need::Create(session.user_database(&database)?.id))?;
@@ -129,8 +131,9 @@ pub fn run_scheduled<'a>(
 }
 
 /// Decides whether a new materialized view is a snapshot. Nothing else does.
-fn is_snapshot(
+async fn is_snapshot(
     session: &Session,
+    name: &[String],
     options: &ViewOptions,
     mark: Option<Mark>,
     query: &ast::Query,
@@ -146,7 +149,15 @@ fn is_snapshot(
     if asks_for_continuous || mark.is_some() || session.restores_old_dump() {
         return Ok(false);
     }
-    Ok(session.is_postgres_mode() || tables_read(session, query)?.iter().all(|it| !it.is_series()))
+    // A continuous view stays one when it is replaced.
+    let (database, own) = session.split_table(name)?;
+    if session.view_named(&[database, own.to_owned()]).is_some_and(|old| old.materialized.is_some())
+    {
+        return Ok(false);
+    }
+    Ok(session.has_separate_databases()
+        || !tables_read(session, query)?.iter().any(|table| table.is_series())
+        || !groups_by_time(session, query).await?)
 }
 
 /// Returns whether a dotted name means a snapshot.
@@ -167,7 +178,18 @@ fn find(session: &Session, name: &[String]) -> Result<Arc<View>> {
 
 impl NewSnapshot<'_> {
     async fn create(&self, session: &Arc<Session>) -> Result<Output> {
-        in_transaction(session, &self.name, || Box::pin(self.define_and_fill(session))).await
+        let output =
+            in_transaction(session, &self.name, || Box::pin(self.define_and_fill(session))).await?;
+        // The author of a view of a series table may expect it to be continuous.
+        let reads_plain_series =
+            tables_read(session, self.query)?.iter().any(|table| table.is_plain_series());
+        if reads_plain_series && self.options.refresh.is_none() {
+            session.notice(Notice::plain(format!(
+                "materialized view \"{}\" is a snapshot, which changes only at a refresh",
+                self.name[1]
+            )));
+        }
+        Ok(output)
     }
 
     async fn define_and_fill(&self, session: &Arc<Session>) -> Result<Output> {

@@ -25,8 +25,9 @@ mod sizes;
 mod tables;
 
 use meta::{Command, TenantChange};
-use model::sqlstate;
+use model::{UserId, sqlstate};
 use runtime::access::Need;
+use runtime::access::postgres::Actor;
 use session::Session;
 use session::state::notice::Notice;
 use sql::statement::timescale::Timescale;
@@ -43,6 +44,13 @@ pub(crate) async fn run(session: &Session, statement: Timescale) -> Result<Outpu
         }
         Timescale::DropExtension { if_exists } => drop_extension(session, if_exists).await,
     }
+}
+
+/// Returns whether the session's user is a role, or inherits its privileges.
+pub(crate) fn has_privileges_of(session: &Session, role: UserId) -> bool {
+    let (catalog, who) = (session.catalog(), session.identity());
+    let inherits = |instance| Actor::of(instance, who.user).inherits(role);
+    who.user == role || catalog.instance(who.tenant).is_some_and(inherits)
 }
 
 fn has_extension(session: &Session) -> bool {

@@ -25,6 +25,10 @@ pub enum Function {
     CreateHypertable,
     /// Describes a dimension of this kind for another function.
     Dimension(&'static str),
+    /// Records a dimension beside the time.
+    AddDimension,
+    /// Sets the number of partitions of such a dimension.
+    SetPartitions,
     /// Sets the length of chunks.
     SetChunkInterval,
     /// Names the function that tells the present of an integer time.
@@ -110,8 +114,6 @@ const CHUNK_COMPRESSION: &str = "setof chunk_schema text, chunk_name text, compr
     before_compression_toast_bytes bigint, before_compression_total_bytes bigint, \
     after_compression_table_bytes bigint, after_compression_index_bytes bigint, \
     after_compression_toast_bytes bigint, after_compression_total_bytes bigint, node_name text";
-/// Outside of PostgreSQL mode, all functions that would add or remove a dimension have this result.
-const DIMENSION: &str = "dimension_id integer, created boolean";
 
 /// Of two with one name, the first is for calls with `by_range` or `by_hash`.
 #[rustfmt::skip]
@@ -128,15 +130,16 @@ static FUNCTIONS: [Declared; 57] = {
             "hypertable_id integer, schema_name text, table_name text, created boolean"),
         declared("by_range", F::Dimension("range"), "column_name chunk_time_interval partition_func", "text"),
         declared("by_hash", F::Dimension("hash"), "column_name number_partitions partition_func", "text"),
-        declared("add_dimension", F::NeedlessForTable, "relation dimension if_not_exists", DIMENSION),
-        declared("add_dimension", F::NeedlessForTable,
+        declared("add_dimension", F::AddDimension, "relation dimension if_not_exists",
+            "dimension_id integer, created boolean"),
+        declared("add_dimension", F::AddDimension,
             "relation column_name number_partitions chunk_time_interval partitioning_func if_not_exists",
             "dimension_id integer, schema_name text, table_name text, column_name text, created boolean"),
         declared("enable_chunk_skipping", F::NeedlessForTable, "relation column_name if_not_exists",
             "column_stats_id integer, enabled boolean"),
         declared("disable_chunk_skipping", F::NeedlessForTable, "relation column_name if_not_exists",
             "hypertable_id integer, column_name text, disabled boolean"),
-        declared("set_number_partitions", F::NeedlessForTable, "relation number_partitions dimension_name", VOID),
+        declared("set_number_partitions", F::SetPartitions, "relation number_partitions dimension_name", VOID),
         declared("set_chunk_time_interval", F::SetChunkInterval, "relation chunk_time_interval dimension_name", VOID),
         declared("set_partitioning_interval", F::SetChunkInterval, "relation chunk_time_interval dimension_name", VOID),
         declared("set_integer_now_func", F::SetIntegerNow, "relation integer_now_func replace_if_exists", VOID),
@@ -218,10 +221,7 @@ const ALIASES: [(&str, &str); 9] = [
 
 impl Function {
     /// Returns whether it may change something.
-    pub fn has_effects(self, is_postgres_mode: bool) -> bool {
-        if matches!(self, Self::AddPolicy(Refresh) | Self::RemovePolicy(Refresh)) {
-            return is_postgres_mode;
-        }
+    pub fn has_effects(self) -> bool {
         !matches!(
             self,
             Self::Dimension(_)
@@ -256,48 +256,14 @@ impl Declared {
     }
 
     /// Returns whether it has any number of rows.
-    pub fn returns_set(&self, is_postgres_mode: bool) -> bool {
-        self.result.starts_with("setof ")
-            || (is_postgres_mode && [NODE_SIZES, TABLE_COMPRESSION].contains(&self.result))
+    pub fn returns_set(&self) -> bool {
+        self.result.starts_with("setof ") || [NODE_SIZES, TABLE_COMPRESSION].contains(&self.result)
     }
 
     /// Returns the name and the type of each column. A single one has no name.
-    pub fn columns(&self, is_postgres_mode: bool) -> Vec<(&'static str, &'static str)> {
-        let is_of_dimension =
-            self.function == Function::NeedlessForTable && self.result.contains(',');
-        let result = match self.function {
-            _ if is_postgres_mode => self.result,
-            _ if is_of_dimension => DIMENSION,
-            Function::AddPolicy(Refresh) => "text",
-            _ => self.result,
-        };
-        let columns = result.trim_start_matches("setof ").split(", ");
+    pub fn columns(&self) -> Vec<(&'static str, &'static str)> {
+        let columns = self.result.trim_start_matches("setof ").split(", ");
         columns.map(|column| column.split_once(' ').unwrap_or(("", column))).collect()
-    }
-
-    /// Returns whether an argument makes a call need the others, which [`Self::has_ignored`] names.
-    pub fn needs_all_with(&self, place: usize, written: Option<&str>) -> bool {
-        self.function == Function::RefreshView && written.map_or(place == 3, |name| name == "force")
-    }
-
-    /// Returns whether an argument is ignored outside of PostgreSQL mode, whatever its name and value.
-    pub fn has_ignored(&self, place: usize, written: Option<&str>) -> bool {
-        let first = self.arguments.split(' ').next().unwrap_or_default();
-        let is_first =
-            written.map_or(place == 0, |name| name == first || ALIASES.contains(&(name, first)));
-        match self.function {
-            Function::RefreshView
-            | Function::AddPolicy(Refresh)
-            | Function::RemovePolicy(Refresh) => !is_first,
-            Function::NeedlessForChunks => {
-                !is_first
-                    && ["compress_chunk", "decompress_chunk", "reorder_chunk"].contains(&self.name)
-            }
-            Function::Dimension("range") => {
-                written.map_or(place == 2, |name| name == "number_partitions")
-            }
-            _ => false,
-        }
     }
 
     /// Returns the own name of each argument of a call, from the names that it writes.

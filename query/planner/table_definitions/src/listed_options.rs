@@ -1,4 +1,4 @@
-//! The options of a hypertable that PostgreSQL mode checks and lists: `orderby`, and further dimensions.
+//! The options of a hypertable that are only checked and listed: `orderby`, and further dimensions.
 //!
 //! Migrations read them to tell what is left to do. They change neither the order of rows nor chunks.
 

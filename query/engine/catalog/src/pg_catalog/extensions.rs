@@ -49,8 +49,7 @@ pub(super) fn add_installed(rows: &mut Rows<'_>, system: &SystemCatalog, exporte
 pub(super) fn add_available(rows: &mut Rows<'_>, system: &SystemCatalog) {
     let created = created(system);
     let names = EXTENSIONS.into_iter().map(|(name, _)| name).chain(INDEX_EXTENSIONS);
-    let offered = system.is_postgres_mode.then_some("timescaledb");
-    for name in names.chain(timescale(system).or(offered)) {
+    for name in names.chain(["timescaledb"]) {
         let (is_installed, comment) = match name {
             "plpgsql" => (true, "PL/pgSQL procedural language"),
             "timescaledb" => {

@@ -1,4 +1,4 @@
-//! TimescaleDB's settings in PostgreSQL mode. All but one tune its planner or its storage, and are only checked.
+//! TimescaleDB's settings. All but one tune its planner or its storage, and are only checked.
 
 use model::sqlstate::INVALID_PARAMETER_VALUE;
 use sql::statement::timescale::chunk_length;
@@ -28,12 +28,7 @@ const SWITCHES: [(&str, &str); 2] = [
 impl Settings {
     /// Returns the length of chunks that the session has set for new hypertables.
     pub fn default_chunk_ns(&self) -> Option<i64> {
-        let text = self.own(&format!("{PREFIX}{CHUNK_INTERVAL}"));
-        length_of(&text.filter(|_| self.is_postgres_mode())?).ok()
-    }
-
-    pub(super) fn is_postgres_mode(&self) -> bool {
-        self.system.upgrade().is_some_and(|system| system.is_postgres_mode)
+        length_of(&self.own(&format!("{PREFIX}{CHUNK_INTERVAL}"))?).ok()
     }
 
     /// Checks the value of a setting with a dot, and returns it as SHOW writes it.
@@ -47,7 +42,7 @@ impl Settings {
                 format!("parameter \"{key}\" requires {kind} value"),
             )
         };
-        match key.strip_prefix(PREFIX).filter(|_| self.is_postgres_mode()) {
+        match key.strip_prefix(PREFIX) {
             Some(CHUNK_INTERVAL) if !value.is_empty() => length_of(value).map(|_| value.to_owned()),
             Some(name) if name == "restoring" || name.starts_with("enable_") => {
                 switch(value).map(str::to_owned).ok_or_else(|| invalid("a Boolean"))
@@ -69,14 +64,13 @@ impl Settings {
         match name.strip_prefix(PREFIX)? {
             // The policies of both editions are here.
             "license" => Some("timescale"),
-            CHUNK_INTERVAL if self.is_postgres_mode() => Some(""),
-            "restoring" if self.is_postgres_mode() => Some("off"),
-            name if self.is_postgres_mode() => {
+            CHUNK_INTERVAL => Some(""),
+            "restoring" => Some("off"),
+            name => {
                 let name = name.strip_prefix("enable_")?;
                 let found = SWITCHES.iter().find(|(_, all)| all.split(' ').any(|one| one == name));
                 found.map(|(default, _)| *default)
             }
-            _ => None,
         }
     }
 }

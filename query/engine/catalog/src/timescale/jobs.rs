@@ -11,7 +11,7 @@ use meta::{
 use model::time::{DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS};
 use model::{DatabaseId, TableSchema, TenantId, UserId};
 use runtime::access::postgres::Actor;
-use runtime::access::{Identity, Need, Object, check};
+use runtime::access::{Identity, Need, check};
 use serde_json::Value;
 use sql::dump_notes::Note;
 
@@ -166,9 +166,7 @@ pub(crate) fn dump_note(system: &SystemCatalog, function: &Function) -> String {
         job.settings.is_scheduled &= job.state.next_start_ns != Some(i64::MAX);
         serde_json::json!([catalog.user_by_id(owner).map_or("", |user| &user.name), job.settings])
     };
-    let own =
-        own.filter(|one| one.database == database && one.is_visible(&catalog, system.acting()));
-    let all: Vec<_> = own.map(noted).collect();
+    let all: Vec<_> = own.filter(|one| one.database == database).map(noted).collect();
     if all.is_empty() {
         String::new()
     } else {
@@ -212,26 +210,16 @@ impl ListedJob {
         Some(Value::Object(config).to_string())
     }
 
-    /// Returns whether a user may see it. In PostgreSQL mode all may, as in TimescaleDB.
-    pub(super) fn is_visible(&self, catalog: &Catalog, who: Identity) -> bool {
-        let object = Object { database: self.database, table: self.job.relation() };
-        catalog.instance(who.tenant).is_some()
-            || (self.job.relation().is_none() && self.owner == who.user)
-            || check(catalog, who, Need::Read(object)).is_ok()
-    }
-
-    /// In PostgreSQL mode a policy belongs to the owner of its relation.
-    fn listed_owner(&self, catalog: &Catalog, tenant: TenantId) -> UserId {
-        let relation = self.job.relation().filter(|_| catalog.instance(tenant).is_some());
-        relation.map_or(self.owner, |id| catalog.acl(Securable::Relation(id)).owner)
+    /// A policy belongs to the owner of its relation.
+    fn listed_owner(&self, catalog: &Catalog) -> UserId {
+        self.job.relation().map_or(self.owner, |id| catalog.acl(Securable::Relation(id)).owner)
     }
 
     /// Returns its rows in one of the views of jobs.
     pub(super) fn rows(&self, view: &str, catalog: &Catalog, who: Identity) -> Vec<Row> {
-        let (names, owner) =
-            (self.names(catalog, who.tenant), self.listed_owner(catalog, who.tenant));
+        let (names, owner) = (self.names(catalog), self.listed_owner(catalog));
         let own = match view {
-            "jobs" => vec![self.settings_row(catalog, who.tenant)],
+            "jobs" => vec![self.settings_row(catalog)],
             "job_stats" => vec![self.statistics_row()],
             // An error may tell of rows.
             _ if owner == who.user
@@ -250,7 +238,7 @@ impl ListedJob {
         own.into_iter().map(|row| [row, names.clone()].concat()).collect()
     }
 
-    fn names(&self, catalog: &Catalog, tenant: TenantId) -> Row {
+    fn names(&self, catalog: &Catalog) -> Row {
         let schema = catalog.database_by_id(self.database).map_or("", |one| &one.name);
         let mut row: Row = vec![
             ("job_id", self.job.number().into()),
@@ -258,7 +246,7 @@ impl ListedJob {
             ("proc_schema", self.job.relation().map_or(schema, |_| POLICY_SCHEMA).into()),
         ];
         if let Some(id) = self.job.relation() {
-            let table = catalog.table_by_id(id).filter(|_| catalog.instance(tenant).is_some());
+            let table = catalog.table_by_id(id);
             let id = table.and_then(|table| catalog.view_kept_in(table)).map_or(id, |view| view.id);
             let name = catalog.relation_name(id).map(|(_, name)| name);
             row.extend([("hypertable_schema", schema.into()), ("hypertable_name", name.into())]);
@@ -266,7 +254,7 @@ impl ListedJob {
         row
     }
 
-    fn settings_row(&self, catalog: &Catalog, tenant: TenantId) -> Row {
+    fn settings_row(&self, catalog: &Catalog) -> Row {
         let ScheduledJob { settings, state, .. } = &self.job;
         let check =
             |part: usize| ScalarValue::Utf8(settings.check.as_ref().map(|name| name[part].clone()));
@@ -276,7 +264,7 @@ impl ListedJob {
             ("max_runtime", interval(settings.runtime_max)),
             ("max_retries", settings.retries_max.into()),
             ("retry_period", interval(settings.retry_period)),
-            ("owner", user_name(catalog, self.listed_owner(catalog, tenant))),
+            ("owner", user_name(catalog, self.listed_owner(catalog))),
             ("scheduled", settings.is_scheduled.into()),
             ("fixed_schedule", settings.is_fixed.into()),
             ("config", ScalarValue::Utf8(self.config(catalog))),

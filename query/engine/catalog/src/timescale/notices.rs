@@ -1,4 +1,4 @@
-//! The notices by which PostgreSQL mode tells where an answer about storage is not TimescaleDB's.
+//! The notices that tell where an answer about storage is not TimescaleDB's.
 //!
 //! A view of `timescaledb_information` gives one only to a query that reads a column which it concerns.
 

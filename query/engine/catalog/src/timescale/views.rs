@@ -1,7 +1,6 @@
 //! The views of `timescaledb_information`, and what applications read of `_timescaledb_catalog`.
 //!
-//! In PostgreSQL mode they have TimescaleDB's columns. Elsewhere CnosDB's own come
-//! first, with their types.
+//! They have TimescaleDB's columns. As there, every role sees all hypertables and jobs of its tenant.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +15,6 @@ use meta::{Catalog, Database, JobInterval, Securable};
 use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::schema::{TIME_ZONE, time_type};
 use model::{TableId, TableSchema, UserId};
-use runtime::access::{Need, Object, check};
 use table_definitions::listed_options::{Dimension, Division, OrderKey};
 use values::pg_type::{JSONB, pg_metadata};
 
@@ -34,59 +32,50 @@ const SIGNS: [char; 7] = ['#', '%', '^', '?', '@', '+', '$'];
 const TABLE_SETTINGS: &str = "hypertable segmentby orderby compress_interval_length index$";
 const CHUNK_SETTINGS: &str = "hypertable chunk segmentby orderby index$";
 
-/// A name with TimescaleDB's columns, and with CnosDB's own.
-type View = (&'static str, &'static str, &'static str);
+/// A name with its columns.
+type View = (&'static str, &'static str);
 
 const VIEWS: [View; 13] = [
     (
         "hypertables",
         "hypertable_schema hypertable_name owner num_dimensions^ num_chunks# compression_enabled? tablespaces primary_dimension primary_dimension_type",
-        "hypertable_schema hypertable_name owner num_dimensions#",
     ),
     (
         "dimensions",
         "hypertable_schema hypertable_name dimension_number# column_name column_type dimension_type time_interval+ integer_interval# integer_now_func num_partitions^",
-        "hypertable_schema hypertable_name dimension_number# column_name column_type dimension_type time_interval+ integer_interval# integer_now_func num_partitions#",
     ),
     (
         "chunks",
         "hypertable_schema hypertable_name chunk_schema chunk_name primary_dimension primary_dimension_type range_start@ range_end@ range_start_integer# range_end_integer# is_compressed? chunk_tablespace chunk_creation_time@",
-        "",
     ),
     (
         "jobs",
         "job_id% application_name schedule_interval+ max_runtime+ max_retries% retry_period+ proc_schema proc_name owner scheduled? fixed_schedule? config$ next_start@ initial_start@ hypertable_schema hypertable_name check_schema check_name",
-        "hypertable_schema hypertable_name job_id# application_name schedule_interval+ proc_name owner scheduled? config next_start@",
     ),
     (
         "job_stats",
         "hypertable_schema hypertable_name job_id% last_run_started_at@ last_successful_finish@ last_run_status job_status last_run_duration+ next_start@ total_runs# total_successes# total_failures#",
-        "hypertable_schema hypertable_name job_id# last_successful_finish@ last_run_status job_status next_start@",
     ),
     (
         "job_history",
         "id# job_id% succeeded? proc_schema proc_name pid% start_time@ finish_time@ config$ sqlerrcode err_message",
-        "",
     ),
     (
         "job_errors",
         "job_id% proc_schema proc_name pid% start_time@ finish_time@ sqlerrcode err_message",
-        "",
     ),
     (
         "continuous_aggregates",
         "hypertable_schema hypertable_name view_schema view_name view_owner materialized_only? compression_enabled? materialization_hypertable_schema materialization_hypertable_name view_definition",
-        "hypertable_schema hypertable_name view_schema view_name view_owner materialized_only? compression_enabled? view_definition finalized?",
     ),
     (
         "compression_settings",
         "hypertable_schema hypertable_name attname segmentby_column_index^ orderby_column_index^ orderby_asc? orderby_nullsfirst?",
-        "hypertable_schema hypertable_name attname segmentby_column_index# orderby_column_index#",
     ),
-    ("hypertable_compression_settings", TABLE_SETTINGS, ""),
-    ("hypertable_columnstore_settings", TABLE_SETTINGS, ""),
-    ("chunk_compression_settings", CHUNK_SETTINGS, ""),
-    ("chunk_columnstore_settings", CHUNK_SETTINGS, ""),
+    ("hypertable_compression_settings", TABLE_SETTINGS),
+    ("hypertable_columnstore_settings", TABLE_SETTINGS),
+    ("chunk_compression_settings", CHUNK_SETTINGS),
+    ("chunk_columnstore_settings", CHUNK_SETTINGS),
 ];
 
 /// The tables of `_timescaledb_catalog`, with the columns that have a meaning here.
@@ -94,12 +83,10 @@ const CATALOG: [View; 2] = [
     (
         "hypertable",
         "id% schema_name table_name associated_schema_name associated_table_prefix num_dimensions^",
-        "",
     ),
     (
         "dimension",
         "id% hypertable_id% column_name column_type num_slices^ interval_length# integer_now_func",
-        "",
     ),
 ];
 
@@ -111,13 +98,13 @@ pub(super) type Row = Vec<(&'static str, ScalarValue)>;
 
 impl SchemaProvider for TimescaleSchema {
     fn table_names(&self) -> Vec<String> {
-        self.1.iter().map(|(name, ..)| (*name).to_owned()).collect()
+        self.1.iter().map(|(name, _)| (*name).to_owned()).collect()
     }
 
     execution::table_by!(find_table);
 
     fn table_exist(&self, name: &str) -> bool {
-        self.1.iter().any(|(view, ..)| *view == name)
+        self.1.iter().any(|(view, _)| *view == name)
     }
 }
 
@@ -126,7 +113,7 @@ impl TimescaleSchema {
     pub(crate) fn named(catalogs: &SessionCatalogs, name: &str) -> Option<Self> {
         let views: &[View] = match name {
             super::SCHEMA => &VIEWS,
-            "_timescaledb_catalog" if catalogs.system.is_postgres_mode => &CATALOG,
+            "_timescaledb_catalog" => &CATALOG,
             _ => return None,
         };
         Some(Self(catalogs.clone(), views))
@@ -137,20 +124,13 @@ impl TimescaleSchema {
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
         Box::pin(async move {
-            let Some((_, columns, own)) = self.1.iter().find(|(view, ..)| *view == name) else {
+            let Some((_, columns)) = self.1.iter().find(|(view, _)| *view == name) else {
                 return Ok(None);
             };
-            let own = own.split_whitespace().filter(|_| !self.0.system.is_postgres_mode);
-            let mut fields: Vec<Field> = Vec::new();
-            for field in own.chain(columns.split(' ')).map(field_of) {
-                if fields.iter().all(|other| other.name() != field.name()) {
-                    fields.push(field);
-                }
-            }
+            let fields: Vec<_> = columns.split(' ').map(field_of).collect();
             let schema = crate::in_zone(&Arc::new(Schema::new(fields)), &self.0.zone);
             let mut notices = BTreeSet::new();
             let rows = self.rows(name, &self.0.system.catalog(), &mut notices).await?;
-            notices.retain(|_| self.0.system.is_postgres_mode);
             let columns = schema.fields().iter().map(|field| column_of(field, &rows));
             let batch = RecordBatch::try_new(Arc::clone(&schema), columns.collect::<Result<_>>()?)?;
             let rows = MemTable::try_new(schema, vec![vec![batch]])?;
@@ -166,7 +146,7 @@ impl TimescaleSchema {
     ) -> Result<Vec<Row>> {
         let (who, mut rows) = (self.0.identity, Vec::new());
         if view.starts_with("job") {
-            let jobs = listed_jobs(catalog, who.tenant).filter(|job| job.is_visible(catalog, who));
+            let jobs = listed_jobs(catalog, who.tenant);
             return Ok(jobs.flat_map(|job| job.rows(view, catalog, who)).collect());
         }
         let lists_materializations =
@@ -178,13 +158,8 @@ impl TimescaleSchema {
         }
         for database in catalog.databases(who.tenant) {
             for table in catalog.tables(database.id) {
-                let is_listed = table.hypertable().is_some() && table.partitioning().is_none();
-                // In PostgreSQL mode all roles see all hypertables, as in TimescaleDB.
-                let is_visible = self.0.system.is_postgres_mode
-                    || check(catalog, who, Need::Read(Object::table(database.id, table.id)))
-                        .is_ok();
-                if is_listed && is_visible {
-                    let common = self.table_row(catalog, database, table);
+                if table.hypertable().is_some() && table.partitioning().is_none() {
+                    let common = table_row(catalog, database, table);
                     let own = self.rows_of_table(view, catalog, database, table, notices).await?;
                     if let Some(table) = table.hypertable().filter(|_| !own.is_empty()) {
                         notices.extend(notices::of_view(view, table));
@@ -194,54 +169,6 @@ impl TimescaleSchema {
             }
         }
         Ok(rows)
-    }
-
-    /// Returns what all views say of a table.
-    fn table_row(&self, catalog: &Catalog, database: &Database, table: &TableSchema) -> Row {
-        let time_type = ScalarValue::Utf8(table.column(table.time_name()).map(model::Column::sql));
-        let mut whole = quoted(&table.name);
-        if database.name != meta::FIRST_DATABASE {
-            whole = format!("{}.{whole}", quoted(&database.name));
-        }
-        let tags: Vec<_> = table.tags().map(|tag| tag.name.as_str()).collect();
-        let further_count = table.hypertable().map_or(0, |own| Dimension::all_of(own).len() as i64);
-        vec![
-            ("num_dimensions", (1 + further_count).into()),
-            ("hypertable_schema", database.name.as_str().into()),
-            ("hypertable_name", table.name.as_str().into()),
-            ("hypertable", whole.into()),
-            ("owner", self.owner(catalog, table.id)),
-            ("primary_dimension", table.time_name().into()),
-            ("primary_dimension_type", time_type.clone()),
-            ("column_type", time_type),
-            ("compression_enabled", true.into()),
-            ("segmentby", ScalarValue::Utf8((!tags.is_empty()).then(|| tags.join(",")))),
-            ("orderby", quoted(table.time_name()).into()),
-        ]
-    }
-
-    /// In PostgreSQL mode, returns the options of compression as they were set, because migrations
-    /// set `segmentby` only if they find none. Elsewhere the views tell how rows are stored.
-    fn settings_row(&self, table: &TableSchema) -> Row {
-        let Some(own) = table.hypertable().filter(|_| self.0.system.is_postgres_mode) else {
-            return Vec::new();
-        };
-        let order =
-            Some(OrderKey::written(&OrderKey::all_of(own), quoted)).filter(|list| !list.is_empty());
-        let segments = own.segment_by.as_ref().map(|ids| own.names(ids).join(","));
-        if !asks_for_compression(own) {
-            let unset = ["segmentby", "orderby"].map(|name| (name, ScalarValue::Null));
-            return [&unset[..], &[("compression_enabled", false.into())]].concat();
-        }
-        vec![("segmentby", ScalarValue::Utf8(segments)), ("orderby", ScalarValue::Utf8(order))]
-    }
-
-    /// Outside of PostgreSQL mode, tables have no owners.
-    fn owner(&self, catalog: &Catalog, relation: TableId) -> ScalarValue {
-        match self.0.system.is_postgres_mode {
-            true => user_name(catalog, catalog.acl(Securable::Relation(relation)).owner),
-            false => meta::FIRST_USER.into(),
-        }
     }
 
     async fn rows_of_table(
@@ -255,14 +182,14 @@ impl TimescaleSchema {
         let Some(own) = table.hypertable() else { return Ok(Vec::new()) };
         let hides_chunks = hides_statistics(&self.0.system, catalog, table.id);
         Ok(match view {
-            "hypertables" if hides_chunks => vec![self.settings_row(table)],
+            "hypertables" if hides_chunks => vec![settings_row(own)],
             _ if view.starts_with("chunk") && hides_chunks => Vec::new(),
             "hypertables" => {
                 let count = chunks(&self.0.database, database, table).await?.len() as i64;
                 let row = vec![("num_chunks", count.into())];
-                vec![[row, self.settings_row(table)].concat()]
+                vec![[row, settings_row(own)].concat()]
             }
-            _ if view.starts_with("hypertable_") => vec![self.settings_row(table)],
+            _ if view.starts_with("hypertable_") => vec![settings_row(own)],
             "dimensions" => {
                 [vec![dimension_row(table)], further_dimension_rows(table, own)].concat()
             }
@@ -280,22 +207,10 @@ impl TimescaleSchema {
                 let own = views.filter(|view| hypertable_of(catalog, view) == Some(table.id));
                 own.map(|view| self.view_row(catalog, view, notices)).collect()
             }
-            "compression_settings"
-                if self.0.system.is_postgres_mode && !asks_for_compression(own) =>
-            {
-                Vec::new()
-            }
-            "compression_settings" if self.0.system.is_postgres_mode => {
+            "compression_settings" if !asks_for_compression(own) => Vec::new(),
+            "compression_settings" => {
                 let segments = own.names(own.segment_by.as_deref().unwrap_or_default());
                 column_settings(&segments, &OrderKey::all_of(own))
-            }
-            "compression_settings" => {
-                let tags: Vec<_> = table.tags().map(|tag| tag.name.as_str()).collect();
-                let column = table.time_name().to_owned();
-                column_settings(
-                    &tags,
-                    &[OrderKey { column, is_descending: false, has_nulls_first: false }],
-                )
             }
             _ => vec![Vec::new()],
         })
@@ -320,14 +235,54 @@ impl TimescaleSchema {
         vec![
             ("view_schema", schema.clone()),
             ("view_name", view.name.as_str().into()),
-            ("view_owner", self.owner(catalog, view.id)),
+            ("view_owner", owner(catalog, view.id)),
             ("materialized_only", false.into()),
             ("materialization_hypertable_schema", schema),
             ("materialization_hypertable_name", view.name.as_str().into()),
             ("view_definition", definition.into()),
-            ("finalized", true.into()),
         ]
     }
+}
+
+/// Returns what all views say of a table.
+fn table_row(catalog: &Catalog, database: &Database, table: &TableSchema) -> Row {
+    let time_type = ScalarValue::Utf8(table.column(table.time_name()).map(model::Column::sql));
+    let mut whole = quoted(&table.name);
+    if database.name != meta::FIRST_DATABASE {
+        whole = format!("{}.{whole}", quoted(&database.name));
+    }
+    let tags: Vec<_> = table.tags().map(|tag| tag.name.as_str()).collect();
+    let further_count = table.hypertable().map_or(0, |own| Dimension::all_of(own).len() as i64);
+    vec![
+        ("num_dimensions", (1 + further_count).into()),
+        ("hypertable_schema", database.name.as_str().into()),
+        ("hypertable_name", table.name.as_str().into()),
+        ("hypertable", whole.into()),
+        ("owner", owner(catalog, table.id)),
+        ("primary_dimension", table.time_name().into()),
+        ("primary_dimension_type", time_type.clone()),
+        ("column_type", time_type),
+        ("compression_enabled", true.into()),
+        ("segmentby", ScalarValue::Utf8((!tags.is_empty()).then(|| tags.join(",")))),
+        ("orderby", quoted(table.time_name()).into()),
+    ]
+}
+
+/// Returns the options of compression as they were set, because migrations set `segmentby` only if
+/// they find none. The views of chunks tell how rows are stored.
+fn settings_row(table: &Hypertable) -> Row {
+    if !asks_for_compression(table) {
+        let unset = ["segmentby", "orderby"].map(|name| (name, ScalarValue::Null));
+        return [&unset[..], &[("compression_enabled", false.into())]].concat();
+    }
+    let order =
+        Some(OrderKey::written(&OrderKey::all_of(table), quoted)).filter(|list| !list.is_empty());
+    let segments = table.segment_by.as_ref().map(|ids| table.names(ids).join(","));
+    vec![("segmentby", ScalarValue::Utf8(segments)), ("orderby", ScalarValue::Utf8(order))]
+}
+
+fn owner(catalog: &Catalog, relation: TableId) -> ScalarValue {
+    user_name(catalog, catalog.acl(Securable::Relation(relation)).owner)
 }
 
 /// The dimension of the time has the object id of its table. The others have none.

@@ -1,10 +1,15 @@
-//! Checks the query of a continuous aggregate: its `time_bucket`, and whether TimescaleDB may take it.
+//! Checks the query of a continuous aggregate: its `time_bucket`, whether it groups by time, and
+//! whether TimescaleDB may take it.
 
+use std::collections::HashSet;
+
+use catalog::uses::read_through;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan, Volatility};
 use datafusion::sql::sqlparser::ast::{self, JoinOperator, TableFactor};
+use execution::table::TskvTable;
 use expressions::functions::time_bucket::check_call;
 use expressions::walk::Walk;
 use sql::statement::Statement;
@@ -41,11 +46,69 @@ pub async fn check(session: &Session, query: &Statement) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a query groups one hypertable or aggregate by its time, as each of TimescaleDB's does.
+/// Returns whether a query groups a series table or a hypertable by something that it computes from
+/// the time, or reads a continuous view.
 ///
 /// # Errors
 /// The query is invalid.
 pub async fn groups_by_time(session: &Session, query: &ast::Query) -> Result<bool> {
+    let (catalog, mut views) = (session.catalog(), Vec::new());
+    sql::relations::each_name(query, &mut |name| views.extend(session.view_named(name)));
+    let mut read = views.iter().flat_map(|view| read_through(&catalog, view.id));
+    if read.any(|id| catalog.view_by_id(id).is_some_and(|view| view.materialized.is_some())) {
+        return Ok(true);
+    }
+    let Statement::Query(query) = sql::ast::of_query(Box::new(query.clone())) else {
+        return Ok(false);
+    };
+    let (state, parameters) = (session.state()?, analyzer::Parameters::Values(&[]));
+    has_time_key(&session.analyze(&state, &query, parameters).await?.plan)
+}
+
+/// Follows the times of series from their scans upwards, and returns whether one reaches a group key.
+fn has_time_key(plan: &LogicalPlan) -> Result<bool> {
+    let mut nodes = Vec::new();
+    plan.apply(|node| {
+        nodes.push(node);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let mut times = HashSet::new();
+    for node in nodes.into_iter().rev() {
+        let (inputs, outputs) = (node.inputs(), node.schema().columns());
+        let is_time = |input: &LogicalPlan, at: usize| {
+            times.contains(&Column::from(input.schema().qualified_field(at)))
+        };
+        let reads_time = |expr: &Expr| {
+            let mut read = expr.column_refs().into_iter();
+            read.any(|column| {
+                let at = inputs[0].schema().maybe_index_of_column(column);
+                at.is_some_and(|at| is_time(inputs[0], at))
+            })
+        };
+        let is_of_time = |(at, column): &(usize, Column)| match node {
+            LogicalPlan::TableScan(scan) => TskvTable::of_scan(scan)
+                .is_some_and(|table| table.definition().time_name() == column.name),
+            LogicalPlan::Projection(list) => reads_time(&list.expr[*at]),
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => {
+                inputs.iter().any(|input| is_time(input, *at))
+            }
+            // The other nodes keep the names of their inputs.
+            _ => false,
+        };
+        if matches!(node, LogicalPlan::Aggregate(own) if own.group_expr.iter().any(reads_time)) {
+            return Ok(true);
+        }
+        let derived: Vec<_> = outputs.into_iter().enumerate().filter(is_of_time).collect();
+        times.extend(derived.into_iter().map(|(_, column)| column));
+    }
+    Ok(false)
+}
+
+/// Returns whether a query groups one hypertable or aggregate by its time, as each of TimescaleDB's does.
+///
+/// # Errors
+/// The query is invalid.
+pub async fn suits_timescale(session: &Session, query: &ast::Query) -> Result<bool> {
     let times = times_of_source(session, query).unwrap_or_default();
     let Statement::Query(query) = sql::ast::of_query(Box::new(query.clone())) else {
         return Ok(false);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::timescale::{Chunk, RETENTION, chunk, chunks, chunks_of};
-use meta::{ScheduleDefinition, ScheduleKind, View};
+use meta::{ScheduleDefinition, ScheduleKind, Securable, View};
 use model::hypertable::INTEGER_NOW;
 use model::routine::Volatility;
 use model::time::{DAY_NS, HOUR_NS};
@@ -76,11 +76,11 @@ impl Selection {
         let function = table.hypertable().and_then(|table| table.options.get(INTEGER_NOW));
         let bound = match function {
             Some(function) => {
-                // Others than the schedule's user may define the function, so it must change nothing.
-                let user = session.owner_of(table.id).unwrap_or(session.identity().user);
-                let user = session.catalog().user_by_id(user).cloned();
-                let user = user.ok_or_else(|| Error::internal("a session has its user"))?;
-                let reader = session.for_functions_of(&user)?;
+                // Others than the table's owner may define the function, so it must change nothing.
+                let catalog = session.catalog();
+                let owner = catalog.user_by_id(catalog.acl(Securable::Relation(table.id)).owner);
+                let owner = owner.ok_or_else(|| Error::internal("a table has its owner"))?;
+                let reader = session.for_functions_of(owner)?;
                 let now =
                     integer_now(&reader, &[session.database_name(), function.clone()]).await?;
                 now.saturating_sub(integer_bound(age)?).to_string()
@@ -145,15 +145,18 @@ impl Selection {
         }
     }
 
-    /// Refuses to drop all chunks, or those of a table that the user may not write.
+    /// Refuses to drop all chunks, or those of a table that the user does not own.
     ///
     /// # Errors
     /// 42501; 22023 without a bound.
     pub fn check_drop(&self, session: &Session) -> Result<()> {
         let table = Object::table(self.table.database, self.table.id);
         // As in TimescaleDB, a role that may only write rows cannot drop them by the chunk.
-        let needs_owner = session.is_postgres_mode() && self.view.is_none();
-        session.check(if needs_owner { Need::Define(table) } else { Need::Write(table) })?;
+        session.check(if self.view.is_none() {
+            Need::Define(table)
+        } else {
+            Need::Write(table)
+        })?;
         if session.catalog().is_referenced_hypertable(&self.table) {
             let message = format!(
                 "cannot drop chunks of \"{}\", because a foreign key refers to it",
@@ -206,7 +209,7 @@ impl Selection {
         Ok(self.among(chunks(session.database(), &self.database, &self.table).await?))
     }
 
-    /// In PostgreSQL mode, returns those with rows for a transaction that has changed their table.
+    /// Returns those with rows for a transaction that has changed their table.
     pub(super) async fn changed_chunks(
         &self,
         session: &Arc<Session>,
@@ -215,7 +218,7 @@ impl Selection {
         let is_changed = session
             .held()
             .is_some_and(|own| own.changes().iter().any(|one| one.table() == table.id));
-        if !(is_changed && session.is_postgres_mode() && self.view.is_none()) {
+        if !is_changed || self.view.is_some() {
             return Ok(None);
         }
         let name = Fragment::dotted([&self.database.name, &table.name]);
@@ -269,40 +272,29 @@ pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64>
     session.serving_calls(Box::pin(now)).await?.ok_or_else(invalid)
 }
 
-/// Has the retention policies of a database applied at least so often, by default each hour.
+/// Has the retention policies of a database applied, by default each hour, unless it has their schedule already.
+/// That runs as the first user, because the tables may have several owners.
 ///
 /// # Errors
-/// 42501 unless the user may define objects in the whole database, because the schedule runs as that user.
-/// In PostgreSQL mode its tables have several owners, so it runs as the first user.
+/// Those of the catalog.
 pub async fn schedule_retention(
     session: &Session,
     database: DatabaseId,
     every_ns: Option<i64>,
 ) -> Result<()> {
-    if !session.is_postgres_mode() {
-        session.check(Need::Define(Object::database(database)))?;
-    }
     let (who, kind) = (session.identity(), ScheduleKind::Retention);
-    let every_ns = every_ns.unwrap_or(i64::MAX).min(RETENTION_PERIOD_NS);
-    if let Some(known) = session.catalog().schedule(who.tenant, Some(database), kind, RETENTION) {
-        if known.definition.every_ns <= every_ns {
-            return Ok(());
-        }
-        session.submit_all(vec![meta::Command::DropSchedule { schedule: known.id }]).await?;
+    if session.catalog().schedule(who.tenant, Some(database), kind, RETENTION).is_some() {
+        return Ok(());
     }
     session
         .create_schedule(ScheduleDefinition {
             name: RETENTION.to_owned(),
             tenant: who.tenant,
             database: Some(database),
-            owner: if session.is_postgres_mode() {
-                meta::FIRST_USER_ID
-            } else {
-                session.new_owner()?
-            },
+            owner: meta::FIRST_USER_ID,
             kind,
             text: "the retention policies of hypertables".to_owned(),
-            every_ns,
+            every_ns: every_ns.unwrap_or(RETENTION_PERIOD_NS),
             offset_ns: 0,
             delay_ns: 0,
             missed: Vec::new(),

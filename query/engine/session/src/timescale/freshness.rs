@@ -6,8 +6,8 @@
 
 use catalog::pg_catalog::ShownSettings;
 use catalog::uses::read_through;
-use meta::View;
-use model::TableSchema;
+use meta::{Catalog, View};
+use model::{TableId, TableSchema};
 use sql::statement::Statement;
 
 use crate::state::Session;
@@ -19,11 +19,9 @@ use crate::write::aggregates::views_over;
 #[derive(Default)]
 struct CheckedNames(ContextCell<()>);
 
-/// In PostgreSQL mode, gives the notice for each such view that a query names, or reads through others.
+/// Gives the notice for each such view that a query names, or reads through others.
 pub fn tell(session: &Session, statement: &Statement) {
-    let Some(query) = sql::locking::tree(statement).filter(|_| session.is_postgres_mode()) else {
-        return;
-    };
+    let Some(query) = sql::locking::tree(statement) else { return };
     let (checked, context) =
         (statement.derived(CheckedNames::default), session.statement_context());
     if checked.0.get(&context).is_some() {
@@ -31,7 +29,8 @@ pub fn tell(session: &Session, statement: &Statement) {
     }
     checked.0.set(&context, ());
     let catalog = session.catalog();
-    let is_aggregate = |id| catalog.view_by_id(id).is_some_and(|view| expects_timescale(view));
+    let is_aggregate =
+        |id| catalog.view_by_id(id).is_some_and(|view| expects_timescale(&catalog, view));
     sql::relations::each_name(query, &mut |name| {
         if let Some(view) = session.view_named(name)
             && session.told.add(Topic::CurrentAggregate(view.id))
@@ -46,7 +45,7 @@ pub fn tell(session: &Session, statement: &Statement) {
     });
 }
 
-/// In PostgreSQL mode, tells at a session's first DELETE from a table that its aggregates lose the rows.
+/// Tells at a session's first DELETE from a table that its aggregates lose the rows.
 pub fn tell_of_delete(session: &Session, table: &TableSchema) {
     if table.is_series() && session.told.add(Topic::DeleteUnderAggregate(table.id)) {
         tell_of_removal(session, table);
@@ -55,9 +54,9 @@ pub fn tell_of_delete(session: &Session, table: &TableSchema) {
 
 /// Does so each time, as TRUNCATE needs. It names no view, because the session may not see it.
 pub fn tell_of_removal(session: &Session, table: &TableSchema) {
-    if session.is_postgres_mode()
-        && table.is_series()
-        && views_over(session, table.id).iter().any(|view| expects_timescale(view))
+    let catalog = session.catalog();
+    if table.is_series()
+        && views_over(session, table.id).iter().any(|view| expects_timescale(&catalog, view))
     {
         session.notice(Notice::plain(format!(
             "the continuous aggregates of \"{}\" lose these rows at once, unlike in TimescaleDB: drop_chunks keeps their windows, and so does a DELETE of the oldest rows under the option keep_pruned",
@@ -66,7 +65,13 @@ pub fn tell_of_removal(session: &Session, table: &TableSchema) {
     }
 }
 
-/// The author of a view with one of our options does not expect TimescaleDB.
-fn expects_timescale(view: &View) -> bool {
+/// The author of a view does not expect TimescaleDB if the view has one of our options, or reads no
+/// table that was declared a hypertable.
+fn expects_timescale(catalog: &Catalog, view: &View) -> bool {
+    let is_declared = |id: TableId| {
+        let table = catalog.table_by_id(id).and_then(|table| table.hypertable());
+        table.is_some_and(|table| !table.is_implied)
+    };
     view.materialized.as_ref().is_some_and(|own| own.ttl.is_none() && own.late_rows.is_none())
+        && read_through(catalog, view.id).into_iter().any(is_declared)
 }

@@ -1,5 +1,4 @@
-//! ONLY before a hypertable. In TimescaleDB it names no row, because all are in chunks. That holds
-//! in PostgreSQL mode; elsewhere ONLY is ignored.
+//! ONLY before a hypertable. It names no row, as in TimescaleDB, where all are in chunks.
 
 use std::sync::Arc;
 
@@ -23,9 +22,7 @@ pub fn narrowed(session: &Session, statement: &Statement) -> Result<Option<Box<S
     tell_of_copy(session, statement);
     let is_checked = match statement {
         Statement::Update(_) | Statement::Delete(_) => true,
-        Statement::Query(_) | Statement::Insert(_) => {
-            session.is_postgres_mode() && !statement.is_explain()
-        }
+        Statement::Query(_) | Statement::Insert(_) => !statement.is_explain(),
         _ => false,
     };
     let names = if is_checked { hypertables_after_only(session, statement) } else { Vec::new() };
@@ -33,20 +30,16 @@ pub fn narrowed(session: &Session, statement: &Statement) -> Result<Option<Box<S
     if names.is_empty() || session.settings.is_dumping() {
         return Ok(None);
     }
-    if session.is_postgres_mode() {
-        return sql::only::without_rows(statement, &names).map(|own| Some(Box::new(own)));
-    }
-    warn(session, &names);
-    Ok(None)
+    sql::only::without_rows(statement, &names).map(|own| Some(Box::new(own)))
 }
 
 /// Refuses TRUNCATE ONLY of a hypertable with rows. `pg_restore` sends it for empty ones.
 ///
 /// # Errors
-/// 42809 in PostgreSQL mode.
+/// 42809.
 pub async fn check_truncate(session: &Arc<Session>, statement: &Statement) -> Result<()> {
     for name in hypertables_after_only(session, statement) {
-        if session.is_postgres_mode() && has_rows(session, &name).await? {
+        if has_rows(session, &name).await? {
             let message = format!("cannot truncate only the hypertable \"{}\"", name.join("."));
             return Err(Error::new(sqlstate::WRONG_OBJECT_TYPE, message).hint("leave ONLY out"));
         }
@@ -58,7 +51,7 @@ pub async fn check_truncate(session: &Arc<Session>, statement: &Statement) -> Re
 /// Constraints and defaults pass, because `pg_dump` writes them so.
 ///
 /// # Errors
-/// 0A000 in PostgreSQL mode.
+/// 0A000.
 pub fn check_alter(session: &Session, name: &[String], actions: &[TableAction]) -> Result<()> {
     let changes_rows = |action: &TableAction| {
         matches!(
@@ -69,10 +62,7 @@ pub fn check_alter(session: &Session, name: &[String], actions: &[TableAction]) 
                 | TableAction::AlterColumn(_, ColumnAction::Type(_) | ColumnAction::NotNull(_))
         )
     };
-    if session.is_postgres_mode()
-        && actions.iter().any(changes_rows)
-        && is_declared_hypertable(session, name)
-    {
+    if actions.iter().any(changes_rows) && is_declared_hypertable(session, name) {
         return Err(refusal(name, "in a change of its columns"));
     }
     Ok(())
@@ -105,20 +95,9 @@ fn is_declared_hypertable(session: &Session, name: &[String]) -> bool {
 fn tell_of_copy(session: &Session, statement: &Statement) {
     if let Statement::Copy(copy) = statement
         && let (true, CopySource::Table { table_name, .. }) = (copy.to, &copy.source)
-        && session.is_postgres_mode()
         && !session.settings.is_dumping()
         && sql::ast::parts(table_name).is_ok_and(|name| is_declared_hypertable(session, &name))
     {
         session.notice(Notice::plain("COPY gives all rows of a hypertable, unlike in TimescaleDB"));
-    }
-}
-
-fn warn(session: &Session, names: &[Vec<String>]) {
-    for name in names {
-        let message = format!(
-            "ONLY is ignored before the hypertable \"{}\": in TimescaleDB and in PostgreSQL mode it names no row",
-            name.join(".")
-        );
-        session.notice(Notice::warning(sqlstate::WARNING, message));
     }
 }

@@ -21,7 +21,7 @@ use crate::table_locks::lock_whole;
 /// Returns what a table is whose definition names no kind.
 pub(crate) fn plain_table(session: &Session) -> PlainTable {
     let defaults_to_heap = session.settings.lock().defaults_to_heap();
-    if session.is_postgres_mode() || defaults_to_heap {
+    if session.has_separate_databases() || defaults_to_heap {
         PlainTable::Ordinary
     } else {
         PlainTable::HypertableIfTimed
@@ -101,7 +101,7 @@ pub(crate) fn tell_of_ordinary(session: &Session, table: &TableSchema) {
         )));
     }
     let time = definition.column("time").filter(|_| definition.indexes.is_empty());
-    if !session.is_postgres_mode()
+    if matches!(plain_table(session), PlainTable::HypertableIfTimed)
         && time
             .is_some_and(|(_, time)| matches!(time.column_type, ColumnType::Text | ColumnType::F64))
     {

@@ -33,6 +33,7 @@ use values::error::{Error, Result};
 
 use super::checked_rows::{checked_rows, count_checked};
 use super::replacement::{self, EXPIRED_ROWS_COUNT, name_of, outlives_rows};
+use crate::timescale::has_privileges_of;
 use crate::{expiry, materialized};
 
 /// The most rows that are updated with the default of a new column.
@@ -43,8 +44,8 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     let Step { old, new, rows, commands } = step;
     let Some(mut new) = new else { return session.submit_all(commands).await };
     check_definition(session, old.as_deref(), &new).await?;
-    if new.has_integer_time() {
-        check_integer_time(session, old.as_deref(), &new)?;
+    if let Some(old) = old.as_deref().filter(|_| new.has_integer_time()) {
+        check_integer_now(session, old, &new)?;
     }
     if new.drop_after().is_some()
         && new.drop_after() != old.as_deref().and_then(TableSchema::drop_after)
@@ -258,17 +259,15 @@ async fn refuse_nanoseconds(session: &Arc<Session>, table: &TableSchema) -> Resu
     Err(Error::unsupported(what).hint("keep the series table, with time in its key"))
 }
 
-fn check_integer_time(
-    session: &Session,
-    old: Option<&TableSchema>,
-    new: &TableSchema,
-) -> Result<()> {
+/// A retention policy calls the `integer_now` function as the table's owner. So setting it needs that
+/// role's privileges, and not only the rights over the table that ALL gives.
+fn check_integer_now(session: &Session, old: &TableSchema, new: &TableSchema) -> Result<()> {
     let function = |table: &TableSchema| table.hypertable()?.options.get(INTEGER_NOW).cloned();
-    // The schedule of retention calls it with the privileges of its own user, unless tables have owners.
-    if function(new) != old.and_then(function) && !session.is_postgres_mode() {
-        session.check(Need::Govern)?;
+    let owner = session.catalog().acl(meta::Securable::Relation(old.id)).owner;
+    if function(new) == function(old) || has_privileges_of(session, owner) {
+        return Ok(());
     }
-    Ok(())
+    session.check(Need::Govern)
 }
 
 /// Tells which columns name the series of a hypertable.

@@ -1,35 +1,33 @@
 //! Checks hidden rows against the constraints of their table, once they are shown or a view needs them.
 //!
-//! A new constraint skips hidden rows while no view needs them. A longer TTL saves rows from their
-//! removal, so only PostgreSQL mode refuses it for those that break one.
+//! A new constraint skips hidden rows while no view needs them. So a longer TTL is refused if it
+//! would show a row that breaks one.
 
 use std::sync::Arc;
 
 use catalog::uses::relations_with_needed_rows;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use meta::{AlterTable, Catalog, Command};
+use meta::{Catalog, Command};
 use model::{DatabaseId, TableSchema, TimeRange, sqlstate};
 use session::state::hidden_rows::{ReadingExpired, hidden_times};
-use session::state::notice::Notice;
 use session::write::constraint_queries::{Violation, keys_query, violations_of};
 use session::write::ordinary::{atomically, check_foreign_key};
 use session::write::rewrite::rows_within;
 use session::{Session, planning};
 use sql::fragment::Fragment;
-use values::error::{Details, Error, Result};
+use values::error::{Error, Result};
 
-/// Checks the hidden rows of a database that some commands show, or make its views need. Adds the
-/// commands that make constraints NOT VALID.
+/// Checks the hidden rows of a database that some commands show, or make its views need.
 pub(crate) fn check_hidden_rows<'a>(
     session: &'a Arc<Session>,
     database: DatabaseId,
-    commands: &'a mut Vec<Command>,
+    commands: &'a [Command],
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let (before, now_ns) = (session.catalog(), session.database().old_by_ns());
         // Submitting the commands reports their errors.
-        let Ok(after) = before.with(&Command::All(commands.clone())).map(Box::new) else {
+        let Ok(after) = before.with(&Command::All(commands.to_vec())).map(Box::new) else {
             return Ok(());
         };
         for (table, times) in &newly_needed(session, database, &before, &after) {
@@ -41,74 +39,22 @@ pub(crate) fn check_hidden_rows<'a>(
                 TimeRange { min: altered.visible_from(table.id, now_ns), ..TimeRange::ALL };
             let shown = hidden_times(&before, table, now_ns).map(|times| times.intersect(&visible));
             if let Some(shown) = shown.filter(|times| !times.is_empty()) {
-                commands.extend(Box::pin(admit_shown(session, table, shown)).await?);
+                Box::pin(check_shown(session, table, shown)).await?;
             }
         }
         Ok(())
     })
 }
 
-/// Warns of the constraints that some hidden rows break, and returns the commands that make the checks
-/// and foreign keys among them NOT VALID. PostgreSQL mode refuses the rows instead.
-async fn admit_shown(
-    session: &Arc<Session>,
-    table: &TableSchema,
-    shown: TimeRange,
-) -> Result<Vec<Command>> {
+/// Refuses to show some hidden rows if one breaks a constraint.
+async fn check_shown(session: &Arc<Session>, table: &TableSchema, shown: TimeRange) -> Result<()> {
     if !has_constraints(table)? {
-        return Ok(Vec::new());
+        return Ok(());
     }
-    let warn = |message| session.notice(Notice::warning(sqlstate::WARNING, message));
-    let (mut relaxed, name) = (table.clone(), &table.name);
-    let found =
+    let hint = "this statement would show an expired row: drop the constraint, and add it again once that row is corrected";
+    let broken =
         atomically(session, table.database, || Box::pin(find_broken(session, table, shown)));
-    let broken = match found.await {
-        Err(error) if !session.is_postgres_mode() && error.sqlstate != sqlstate::QUERY_CANCELED => {
-            warn(format!(
-                "the expired rows of \"{name}\" are shown again without a check of their constraints: {error}"
-            ));
-            Vec::new()
-        }
-        found => found?,
-    };
-    for error in broken {
-        if session.is_postgres_mode() {
-            return Err(error.hint("this statement would show an expired row: drop the constraint, and add it again once that row is corrected"));
-        }
-        let Details { constraint, column, .. } = *error.details.unwrap_or_default();
-        warn(match constraint.filter(|own| unvalidate(&mut relaxed, own)) {
-            Some(own) => format!(
-                "constraint \"{own}\" of \"{name}\" is now NOT VALID, because expired rows that break it are shown again: correct them, and run VALIDATE CONSTRAINT"
-            ),
-            None => format!(
-                "expired rows that are shown again break {} of \"{name}\": correct them, or a dump cannot be restored",
-                column.map_or("a unique key".to_owned(), |own| format!(
-                    "NOT NULL in column \"{own}\""
-                ))
-            ),
-        });
-    }
-    let change = match relaxed.relation.filter(|own| Some(own) != table.relation.as_ref()) {
-        Some(relation) => AlterTable::Define(relation),
-        None if relaxed.rules != table.rules => AlterTable::Rules(relaxed.rules),
-        None => return Ok(Vec::new()),
-    };
-    Ok(vec![
-        Command::ExpectTable { table: table.id, version: table.version },
-        Command::AlterTable { table: table.id, change },
-    ])
-}
-
-/// Makes a check or a foreign key NOT VALID. Returns whether it was valid.
-fn unvalidate(table: &mut TableSchema, name: &str) -> bool {
-    let (checks, keys) = match table.relation.as_mut().and_then(|own| own.definition_mut()) {
-        Some(own) => (&mut own.checks[..], &mut own.foreign_keys[..]),
-        None => (&mut table.rules.checks[..], &mut [][..]),
-    };
-    let checks = checks.iter_mut().map(|one| (&one.name, &mut one.is_unvalidated));
-    let keys = keys.iter_mut().map(|one| (&one.name, &mut one.is_unvalidated));
-    let found = checks.chain(keys).find(|(own, _)| *own == name);
-    found.is_some_and(|(_, is_unvalidated)| !std::mem::replace(is_unvalidated, true))
+    broken.await?.into_iter().next().map_or(Ok(()), |error| Err(error.hint(hint)))
 }
 
 /// Returns whether a stored row could break any.

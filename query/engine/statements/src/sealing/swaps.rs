@@ -13,29 +13,24 @@ use meta::{Command, Renamed, View, ViewChange};
 use model::{DatabaseId, TableSchema, sqlstate};
 use session::Session;
 use session::state::hidden_rows::hidden_times;
-use session::state::notice::Notice;
 use session::timescale::drops::{has_downsampled_windows, outliving_states, serves};
 use session::write::aggregates::{Aggregate, views_over};
 use session::write::ordinary::atomically;
 use sql::relations::tables_of;
 use sql::view_sources::{self, followed, prefers_names};
-use stored_views::sealed::DoubtfulRows;
 use table_definitions::define::Step;
 use values::error::{Error, Result};
 
-use super::{Removal, seal, write_ahead};
+use super::{Removal, seal};
 use crate::materialized::move_set;
 
-/// The views that are about to read another table, each with the late rows of the former one.
+/// The views that are about to read another table.
 #[derive(Default)]
-pub(crate) struct Swap(Vec<(Reader, DoubtfulRows)>);
+pub(crate) struct Swap(Vec<Arc<View>>);
 
 /// A materialized view whose query has a free name.
-#[derive(Clone)]
 struct Reader {
     view: Arc<View>,
-    database: DatabaseId,
-    name: String,
     /// The renamed table that it reads instead, unless that is dropped.
     former: Option<Arc<TableSchema>>,
 }
@@ -86,54 +81,41 @@ impl Swap {
 
     /// Adapts the views, once the new table has its name.
     pub(crate) async fn follow(&self, session: &Arc<Session>) -> Result<()> {
-        for (Reader { view, database, name, .. }, late) in &self.0 {
+        for view in &self.0 {
             let catalog = session.catalog();
             let Some(view) = catalog.view_by_id(view.id) else { continue };
             if view.materialized.as_ref().is_some_and(|own| own.set.is_some() && own.ttl.is_some())
             {
-                Box::pin(offer_set(session, view, name)).await?;
+                Box::pin(move_set(session, view)).await?;
             }
-            if catalog.sealed_of(view).is_none() {
-                continue;
+            // This refuses a table that does not fit the sealed states.
+            if catalog.sealed_of(view).is_some() {
+                Aggregate::sealing(session, view, None).await?;
             }
-            let new = Aggregate::sealing(session, view, None).await?;
-            if !is_source(&new, catalog.relation(*database, name)) {
-                continue;
-            }
-            let edit = Box::pin(new.sealed.leave_out_returned(late)).await?;
-            if !edit.is_empty() {
-                let message = format!(
-                    "materialized view \"{}\" leaves out the rows of \"{name}\" at times that it has sealed",
-                    view.name
-                );
-                session.notice(Notice::warning(sqlstate::WARNING, message));
-            }
-            write_ahead(session, &new, edit).await?;
         }
         Ok(())
     }
 
     async fn prepare(session: &Arc<Session>, readers: &[Reader]) -> Result<Self> {
-        let mut all = Vec::new();
         for reader in readers {
-            all.push((reader.clone(), Box::pin(reader.leave_former(session)).await?));
+            Box::pin(reader.leave_former(session)).await?;
         }
-        Ok(Self(all))
+        Ok(Self(readers.iter().map(|reader| Arc::clone(&reader.view)).collect()))
     }
 }
 
 impl Reader {
-    /// Seals the hidden rows of the former table, and returns its late rows.
-    async fn leave_former(&self, session: &Arc<Session>) -> Result<DoubtfulRows> {
-        let Some(former) = &self.former else { return Ok(DoubtfulRows::default()) };
-        let late = match Aggregate::open(session, &self.view).await {
-            Ok(Some(old)) if is_source(&old, Some(former)) => old.sealed.doubtful_rows().await?,
-            Ok(_) => return Ok(DoubtfulRows::default()),
+    /// Seals the hidden rows of the former table.
+    async fn leave_former(&self, session: &Arc<Session>) -> Result<()> {
+        let Some(former) = &self.former else { return Ok(()) };
+        match Aggregate::open(session, &self.view).await {
+            Ok(Some(old)) if is_source(&old, former) => {}
+            Ok(_) => return Ok(()),
             Err(error) if error.is_transient() => return Err(error),
             // The new table may repair it, as after a dropped column.
-            Err(_) => DoubtfulRows::default(),
-        };
-        seal_hidden_rows(session, &self.view, former).await.map(|()| late)
+            Err(_) => {}
+        }
+        seal_hidden_rows(session, &self.view, former).await
     }
 }
 
@@ -161,12 +143,11 @@ pub(crate) async fn move_view(session: &Arc<Session>, view: &View, left: &[Renam
     for note in moved.renamed.iter_mut().filter(|note| left.contains(note)) {
         let database = session.schema(&note.database)?.id;
         let former = catalog.relation(database, &note.new).cloned();
-        readers.extend(materialized_from(session, view).into_iter().map(|view| Reader {
-            view,
-            database,
-            name: note.old.clone(),
-            former: former.clone(),
-        }));
+        readers.extend(
+            materialized_from(session, view)
+                .into_iter()
+                .map(|view| Reader { view, former: former.clone() }),
+        );
         note.new = note.old.clone();
     }
     let swap = Swap::prepare(session, &readers).await?;
@@ -184,29 +165,9 @@ fn materialized_from(session: &Session, view: &Arc<View>) -> Vec<Arc<View>> {
     }
 }
 
-/// Moves the set of a view to the table that has taken a name. If that does not fit, a view without
-/// sealed windows has nothing to lose, and gets a warning as long as PostgreSQL mode is off.
-async fn offer_set(session: &Arc<Session>, view: &View, name: &str) -> Result<()> {
-    let savepoint = session.savepoint();
-    let Err(error) = move_set(session, view).await else { return Ok(()) };
-    if error.is_transient() || session.is_postgres_mode() {
-        return Err(error);
-    }
-    session.start_again(&savepoint).await;
-    if session.catalog().sealed_of(view).is_some() {
-        return Err(error);
-    }
-    let message = format!(
-        "materialized view \"{}\" keeps no expired windows of \"{name}\" until it is created again: {error}",
-        view.name
-    );
-    session.notice(Notice::warning(sqlstate::WARNING, message));
-    Ok(())
-}
-
 /// Returns whether a view aggregates a table, and does not only join it.
-fn is_source(view: &Aggregate, table: Option<&Arc<TableSchema>>) -> bool {
-    view.sealed.rows().aggregation.source_id() == table.map(|table| table.id)
+fn is_source(view: &Aggregate, table: &TableSchema) -> bool {
+    view.sealed.rows().aggregation.source_id() == Some(table.id)
 }
 
 /// Returns the materialized views that will read the table which takes a free name.
@@ -224,8 +185,7 @@ fn readers_of(session: &Session, database: DatabaseId, name: &str) -> Vec<Reader
         let former = followed(&catalog, naming, (&database.name, name))
             .and_then(|note| catalog.relation(database.id, &note.new));
         for view in materialized_from(session, naming) {
-            let (database, name) = (database.id, name.to_owned());
-            all.insert(view.id, Reader { view, database, name, former: former.cloned() });
+            all.insert(view.id, Reader { view, former: former.cloned() });
         }
     }
     all.into_values().collect()

@@ -1,6 +1,4 @@
 //! Refuses the options of a continuous aggregate that TimescaleDB refuses and CnosDB would ignore.
-//!
-//! All this holds only in PostgreSQL mode.
 
 use catalog::settings::texts::switch;
 use datafusion::sql::sqlparser::ast;
@@ -8,7 +6,7 @@ use meta::View;
 use model::sqlstate::{FEATURE_NOT_SUPPORTED, INVALID_PARAMETER_VALUE};
 use session::Session;
 use session::planning::views::query_of;
-use session::timescale::buckets::groups_by_time;
+use session::timescale::buckets::suits_timescale;
 use sql::statement::definition::ViewOptions;
 use table_definitions::listed_options::{COMPRESS, check_view_order};
 use values::error::{Error, Result};
@@ -24,11 +22,10 @@ pub(crate) async fn must_store(
     options: &ViewOptions,
     query: &ast::Query,
 ) -> Result<bool> {
-    Ok(session.is_postgres_mode()
-        && options.is_continuous
+    Ok(options.is_continuous
         && options.ttl.is_none()
         && options.late_rows.is_none()
-        && !Box::pin(groups_by_time(session, query)).await?)
+        && !Box::pin(suits_timescale(session, query)).await?)
 }
 
 /// Refuses a view that would run its whole query each time.
@@ -41,10 +38,7 @@ pub(crate) async fn check_stored(session: &Session, view: &View) -> Result<()> {
 }
 
 /// Checks the options of CREATE.
-pub(crate) fn check_new(session: &Session, options: &ViewOptions) -> Result<()> {
-    if !session.is_postgres_mode() {
-        return Ok(());
-    }
+pub(crate) fn check_new(options: &ViewOptions) -> Result<()> {
     check_switches(options)?;
     let compresses = |(name, value): &(String, String)| {
         COMPRESS.contains(&name.as_str()) && switch(value) == Some("on")
@@ -60,9 +54,6 @@ pub(crate) fn check_new(session: &Session, options: &ViewOptions) -> Result<()> 
 
 /// Checks the options of ALTER.
 pub(crate) fn check_change(session: &Session, view: &View, options: &ViewOptions) -> Result<()> {
-    if !session.is_postgres_mode() {
-        return Ok(());
-    }
     for (name, _) in &options.ignored {
         if ["continuous", "create_group_indexes"].contains(&name.as_str()) {
             return Err(Error::unsupported(format!(

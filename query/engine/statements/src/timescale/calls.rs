@@ -1,7 +1,7 @@
 //! Answers the calls of TimescaleDB's management functions that a plan sends to its statement.
 //!
-//! Invariant: outside of PostgreSQL mode only a query or a CALL has their effects, and none within a
-//! function, because the author of a function or a default may have fewer privileges than its caller.
+//! Invariant: a function or a change of rows has their effects only for a client or a job, because the
+//! server's own sessions may have more privileges than its author.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,6 @@ use catalog::settings::role::Loan;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::future::BoxFuture;
-use meta::JobPolicy;
 use model::routine::{VOID, Volatility};
 use model::sqlstate;
 use runtime::access::Need;
@@ -60,13 +59,13 @@ pub(crate) async fn answer(
     session.check(Need::See)?;
     let memory =
         MemoryConsumer::new("results of a function").register(&session.runtime().memory_pool);
-    let (columns, mut results) = (declared.columns(session.is_postgres_mode()), Vec::new());
+    let (columns, mut results) = (declared.columns(), Vec::new());
     for at in 0..inputs[0].len() {
         values::token::check()?;
         let mut rows = Vec::new();
         if inputs[0].is_valid(at) {
             let arguments = Arguments::of_row(session, &callee.routine, &inputs[1..], at)?;
-            rows = match declared.function.has_effects(session.is_postgres_mode()) {
+            rows = match declared.function.has_effects() {
                 true => Box::pin(change(session, declared, &arguments)).await?,
                 false => rows_of(session, declared, &arguments).await?,
             };
@@ -130,7 +129,7 @@ fn admit(session: &Arc<Session>, declared: &Declared) -> Result<()> {
     let is_direct =
         nesting.caller != Caller::Other && nesting.in_use.is_none() && nesting.volatility.is_none();
     let acts_for_user = session.system.identity.is_client || nesting.is_job;
-    if !(is_direct || (session.is_postgres_mode() && acts_for_user)) {
+    if !(is_direct || acts_for_user) {
         return Err(Error::unsupported(format!("{name} within a function or a change of rows"))
             .hint("call it in a SELECT, a procedure or a DO block"));
     }
@@ -166,9 +165,7 @@ fn rows_of<'a>(
             Box::pin(async { Ok(Vec::new()) })
         }
         Function::CreateHypertable => Box::pin(tables::create_hypertable(session, arguments)),
-        Function::Dimension(kind) => {
-            Box::pin(async move { dimensions::describe(session, kind, arguments) })
-        }
+        Function::Dimension(kind) => Box::pin(async move { dimensions::describe(kind, arguments) }),
         Function::SetChunkInterval => {
             Box::pin(tables::set_chunk_interval(session, declared, arguments))
         }
@@ -180,11 +177,6 @@ fn rows_of<'a>(
             Box::pin(crate::sealing::reloading::take_reloaded(session, arguments)).await?;
             policies::refresh(session, arguments.name()?).await.map(|()| single(""))
         }),
-        Function::AddPolicy(policy) | Function::RemovePolicy(policy)
-            if policy != JobPolicy::Retention && !session.is_postgres_mode() =>
-        {
-            Box::pin(async move { policies::without_job(session, declared, arguments) })
-        }
         Function::AddPolicy(policy) => {
             Box::pin(policies::add(session, declared, policy, arguments))
         }
@@ -201,15 +193,11 @@ fn rows_of<'a>(
         Function::ShowTablespaces => {
             Box::pin(async move { arguments.table(session).map(|_| Vec::new()) })
         }
-        Function::NeedlessForTable => match declared.name {
-            "add_dimension" if session.is_postgres_mode() => {
-                Box::pin(dimensions::add(session, arguments))
-            }
-            "set_number_partitions" if session.is_postgres_mode() => {
-                Box::pin(dimensions::resize(session, arguments))
-            }
-            _ => Box::pin(async move { tables::needless(session, declared, arguments) }),
-        },
+        Function::AddDimension => Box::pin(dimensions::add(session, arguments)),
+        Function::SetPartitions => Box::pin(dimensions::resize(session, arguments)),
+        Function::NeedlessForTable => {
+            Box::pin(async move { tables::needless(session, declared, arguments) })
+        }
         Function::NeedlessForChunks => {
             Box::pin(async move { tables::same_chunks(session, declared, arguments) })
         }
@@ -230,25 +218,10 @@ fn rows_of<'a>(
     }
 }
 
-/// Returns a row as its call takes it: as nothing, as the text of a record, or as its columns.
+/// Returns a row as its call takes it: as nothing, or as its columns.
 fn shaped(callee: &Callee, columns: &[(&str, &str)], row: &Row) -> TextRow {
     let value = |(name, _): &(&str, &str)| {
         row.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone())
     };
-    let values: TextRow = columns.iter().map(value).collect();
-    if callee.routine.returns == VOID {
-        return vec![None];
-    }
-    if callee.columns.len() == values.len() { values } else { vec![Some(record(&values))] }
-}
-
-/// Writes a row as PostgreSQL writes a record.
-fn record(row: &TextRow) -> String {
-    let cell = |value: &Option<String>| match value {
-        Some(text) if text.is_empty() || text.contains([' ', ',', '(', ')', '"', '\\']) => {
-            format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
-        }
-        other => other.clone().unwrap_or_default(),
-    };
-    format!("({})", row.iter().map(cell).collect::<Vec<_>>().join(","))
+    if callee.routine.returns == VOID { vec![None] } else { columns.iter().map(value).collect() }
 }

@@ -1,4 +1,4 @@
-//! The dimensions that calls describe. PostgreSQL mode records those beside the time, and only lists them.
+//! The dimensions that calls describe. Those beside the time are only recorded and listed.
 
 use std::sync::Arc;
 
@@ -116,9 +116,9 @@ impl<'a> Description<'a> {
 }
 
 /// Runs `by_range` or `by_hash`.
-pub(super) fn describe(session: &Session, kind: &str, arguments: &Arguments) -> Result<Vec<Row>> {
+pub(super) fn describe(kind: &str, arguments: &Arguments) -> Result<Vec<Row>> {
     let size = arguments.text("chunk_time_interval").or(arguments.text("number_partitions"));
-    if session.is_postgres_mode() && size.is_some_and(|size| size.trim().parse::<i64>().is_err()) {
+    if size.is_some_and(|size| size.trim().parse::<i64>().is_err()) {
         arguments.interval("chunk_time_interval")?;
     }
     let function = arguments.text("partition_func").unwrap_or(ABSENT);

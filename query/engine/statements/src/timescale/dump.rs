@@ -54,7 +54,7 @@ fn statements_of(catalog: &Catalog, found: &ListedJob) -> Option<Vec<String>> {
     ])
 }
 
-/// Returns the statement for a policy whose work CnosDB does by itself. Only PostgreSQL mode has those.
+/// Returns the statement for a policy whose work CnosDB does by itself.
 fn needless_policy(policy: JobPolicy, relation: &str, found: &ListedJob) -> Option<String> {
     let (function, more) = match policy {
         JobPolicy::Refresh => ("add_continuous_aggregate_policy", ", schedule_interval => '1 day'"),

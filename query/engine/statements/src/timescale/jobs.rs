@@ -16,7 +16,6 @@ use meta::{
 use model::routine::Routine;
 use model::time::SECOND_NS;
 use model::{TableId, TableSchema, UserId, sqlstate};
-use runtime::access::postgres::Actor;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::state::notice::Notice;
@@ -28,8 +27,8 @@ use values::error::{Error, Result};
 use values::time_zone::Zone;
 
 use super::calls::{Row, single, truth};
-use super::policies;
 use super::runs::{length_ns, next_after_success};
+use super::{has_privileges_of, policies};
 use crate::ddl::ordinary::in_transaction;
 use crate::functions::run_nested;
 
@@ -44,9 +43,6 @@ pub(super) async fn add(session: &Arc<Session>, arguments: &Arguments) -> Result
         return Err(invalid("a job needs a function or procedure, and a schedule_interval"));
     };
     let (database, routine) = routine_named(session, &table_name(name)?, JOB_INPUTS)?;
-    if !session.is_postgres_mode() {
-        session.check(Need::Create(database.id))?;
-    }
     let mut settings = with_arguments(session, default_settings(None), arguments)?;
     let start_ns = arguments.time(session, "initial_start")?.unwrap_or(session.now_ns());
     if settings.is_fixed {
@@ -207,14 +203,13 @@ fn job_of(session: &Session, arguments: &Arguments, verb: &str) -> Result<Option
 }
 
 pub(super) fn check_owns(session: &Session, found: &ListedJob, verb: &str) -> Result<()> {
-    let (catalog, who, number) = (session.catalog(), session.identity(), found.job.number());
-    let inherits = |instance| Actor::of(instance, who.user).inherits(found.owner);
+    let (catalog, number) = (session.catalog(), found.job.number());
     match found.job.relation() {
         Some(id) if catalog.table_by_id(id).is_some() => {
             session.check(Need::Define(Object::table(found.database, id)))?
         }
         Some(id) => session.check(Need::Own(found.database, Securable::Relation(id)))?,
-        None if who.user == found.owner || catalog.instance(who.tenant).is_some_and(inherits) => {}
+        None if has_privileges_of(session, found.owner) => {}
         None => session.check(Need::Administer).map_err(|_| {
             let message = format!("insufficient permissions to {verb} job {number}");
             Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).hint("it belongs to another user")
@@ -263,7 +258,7 @@ async fn alter_once(session: &Arc<Session>, arguments: &Arguments) -> Result<Vec
         }
     }
     if found.is_shared {
-        policies::add_retention_job(session, found.database, old.clone()).await?;
+        policies::add_job(session, found.database, old.clone()).await?;
     }
     let next_start_ns = arguments.time(session, "next_start")?.or(moved_start(session, old, &new));
     let (id, is_paused) = (old.id, !new.is_scheduled);
@@ -360,14 +355,17 @@ pub(crate) async fn drop_with_routine(
     session.submit_all(own.iter().map(delete).collect()).await
 }
 
-/// Refuses a change of what a job runs, unless the user may alter that job. In PostgreSQL mode, the
-/// owner of a routine may change it.
+/// Refuses a change of what a job runs, unless the user may alter that job. The owner of a routine
+/// may change it, because the job's owner has chosen to trust that role. ALL on its database is not enough.
 pub(crate) fn check_definable(session: &Session, command: &Command) -> Result<()> {
     let Command::DefineRoutine { database, old, new: Some(new) } = command else { return Ok(()) };
-    if new.input_types() != JOB_INPUTS || (old.is_some() && session.is_postgres_mode()) {
+    let (catalog, work) = (session.catalog(), JobWork::Routine(new.name.clone()));
+    let is_own = |old: &Routine| {
+        has_privileges_of(session, catalog.acl(Securable::Function(*database, old.number)).owner)
+    };
+    if new.input_types() != JOB_INPUTS || old.as_deref().is_some_and(is_own) {
         return Ok(());
     }
-    let (catalog, work) = (session.catalog(), JobWork::Routine(new.name.clone()));
     listed_jobs(&catalog, session.identity().tenant)
         .filter(|one| one.database == *database && one.job.work == work)
         .try_for_each(|one| check_owns(session, &one, "change the routine of"))

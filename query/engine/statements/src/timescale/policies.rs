@@ -1,8 +1,8 @@
 //! Adds, removes and runs policies.
 //!
-//! The age of a retention policy is an option of its table, and the schedule `retention` applies it
-//! unless it has a job of its own. Invariant: a paused policy is no option of its table, so no
-//! dump or restore makes it drop rows.
+//! The age of a retention policy is an option of its table. `add_retention_policy` also gives it a
+//! job; without one, the schedule `retention` applies it. Invariant: a paused policy is no option of
+//! its table, so no dump or restore makes it drop rows.
 
 use std::sync::Arc;
 
@@ -20,15 +20,14 @@ use session::timescale::arguments::Arguments;
 use session::timescale::chunks::schedule_retention;
 use sql::statement::definition::{Definition, MaterializedView};
 use sql::statement::ordinary::HypertableOptions;
-use sql::statement::timescale::chunk_length;
-use sql::timescale_functions::{Declared, Function};
+use sql::timescale_functions::Declared;
 use values::error::{Error, Result};
 
 use super::ages::{self, RefreshWindow};
 use super::calls::{Row, single, tell_needless, truth};
 use super::jobs::{new_job, submit, with_arguments};
 use super::runs::length_ns;
-use super::tables::{needless, series_table, set_options};
+use super::tables::{series_table, set_options};
 use crate::ddl::ordinary::in_transaction;
 use crate::{expiry, materialized};
 
@@ -53,21 +52,6 @@ pub(super) async fn add(
     }
     let relation = relation_of(session, policy, arguments)?;
     Box::pin(add_needless(session, declared, policy, relation, arguments)).await.map(single)
-}
-
-/// Answers without adding a job. Outside of PostgreSQL mode, only retention has policies.
-pub(super) fn without_job(
-    session: &Session,
-    declared: &Declared,
-    arguments: &Arguments,
-) -> Result<Vec<Row>> {
-    let refreshed = || materialized::refresh(session, &arguments.name()?);
-    match declared.function {
-        Function::AddPolicy(JobPolicy::Refresh) => refreshed().map(|()| single(0)),
-        Function::RemovePolicy(JobPolicy::Refresh) => refreshed().map(|()| single("")),
-        Function::AddPolicy(_) => needless(session, declared, arguments).map(|_| single(NO_JOB)),
-        _ => needless(session, declared, arguments).map(|_| single(truth(true))),
-    }
 }
 
 /// Returns the table or view of a policy, if the user may change it.
@@ -110,8 +94,7 @@ async fn add_needless(
     let id = session.reserve_ids(1).await?;
     let job = policy_job(session, (id, JobWork::Policy(policy, relation)), settings, arguments)?;
     let number = job.number();
-    // It needs no privileges, and must not keep its user from being dropped.
-    submit(session, ScheduledJobCommand::Add(database, meta::FIRST_USER_ID, Box::new(job))).await?;
+    add_job(session, database, job).await?;
     if policy != JobPolicy::Refresh {
         tell_needless(session, declared);
     }
@@ -131,32 +114,24 @@ async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<
     {
         return exists(session, policy, arguments);
     }
-    let start_ns = arguments.time(session, "initial_start")?;
-    let has_job = session.is_postgres_mode() || start_ns > Some(session.now_ns());
-    let every = arguments.text("schedule_interval").filter(|_| !has_job);
-    let every_ns = every.map(chunk_length).transpose()?;
     set_age(session, &table, Some(arguments.required(DROP_AFTER)?)).await?;
     // A restored table has this policy already.
     expiry::reset_policy(session, &table).await?;
-    schedule_retention(session, table.database, every_ns).await?;
+    schedule_retention(session, table.database, None).await?;
     let work = (table.id, JobWork::Policy(policy, table.id));
-    if !has_job {
-        return Ok(new_job(work, default_settings(Some(policy)), 0).number());
-    }
     let job = policy_job(session, work, settings_of(session, policy, arguments)?, arguments)?;
     let number = job.number();
-    add_retention_job(session, table.database, job).await.map(|()| number)
+    add_job(session, table.database, job).await.map(|()| number)
 }
 
-/// Stores the job of a retention policy. In PostgreSQL mode it runs as the first user, as the shared schedule does.
-pub(super) async fn add_retention_job(
+/// Stores the job of a policy. It runs as the first user, as the shared schedule does, so that it
+/// does not keep its author from being dropped.
+pub(super) async fn add_job(
     session: &Session,
     database: DatabaseId,
     job: ScheduledJob,
 ) -> Result<()> {
-    let owner =
-        if session.is_postgres_mode() { meta::FIRST_USER_ID } else { session.new_owner()? };
-    submit(session, ScheduledJobCommand::Add(database, owner, Box::new(job))).await
+    submit(session, ScheduledJobCommand::Add(database, meta::FIRST_USER_ID, Box::new(job))).await
 }
 
 fn settings_of(session: &Session, policy: JobPolicy, arguments: &Arguments) -> Result<JobSettings> {
@@ -266,9 +241,7 @@ fn name_of(session: &Session, relation: TableId) -> Result<Vec<String>> {
 
 /// Does what REFRESH MATERIALIZED VIEW does.
 pub(super) async fn refresh(session: &Arc<Session>, name: Vec<String>) -> Result<()> {
-    let has_expired = |view: &Arc<meta::View>| {
-        session.is_postgres_mode() && session.catalog().sealed_of(view).is_some()
-    };
+    let has_expired = |view: &Arc<meta::View>| session.catalog().sealed_of(view).is_some();
     if let Some(view) = session.view_named(&name).filter(has_expired) {
         session.notice(Notice::plain(format!(
             "a refresh keeps the windows of dropped chunks: drop_chunks of \"{}\" removes them",

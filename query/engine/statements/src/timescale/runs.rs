@@ -17,12 +17,14 @@ use model::time::{DAY_NS, SECOND_NS};
 use runtime::database::QueryRuntime;
 use runtime::database::threads::caught;
 use runtime::database::usage::Counted;
+use session::Session;
 use values::error::{Error, Result};
 use values::time_zone::Zone;
 
 use super::{jobs, policies};
 use crate::supervision::{Supervision, owner_session};
 
+const SEARCH_PATH: &str = "search_path";
 /// The pause after a failure grows by the retry period up to so many times.
 const RETRY_PERIODS_MAX: u32 = 20;
 /// It is at most so many of the job's intervals.
@@ -95,12 +97,12 @@ async fn in_session(
     let (definition, catalog) = (&schedule.definition, runtime.catalog());
     let job = schedule.job.as_deref().ok_or_else(|| Error::internal("a job was expected"))?;
     let job = &present(runtime, job);
-    // In PostgreSQL mode a routine has the search path and the settings that its owner would have.
-    let instance = catalog.instance(definition.tenant).filter(|_| job.relation().is_none());
-    let database = definition.database.filter(|_| instance.is_none());
-    let session =
-        Arc::new(owner_session(runtime, &ScheduleDefinition { database, ..definition.clone() })?);
-    instance.into_iter().for_each(|instance| session.take_stored_settings(instance));
+    let schema = definition.database.and_then(|id| catalog.database_by_id(id));
+    let schema = schema.map_or("", |one| &one.name);
+    let session = Arc::new(match job.relation() {
+        Some(_) => owner_session(runtime, definition)?,
+        None => routine_session(runtime, definition, schema)?,
+    });
     (run.pid, run.config) = (Some(session.pid()), job.settings.config.clone());
     let timeout_ms = length_ns(job.settings.runtime_max).unsigned_abs().div_ceil(1_000_000);
     session.set("statement_timeout", Some(&timeout_ms.min(i32::MAX as u64).to_string()))?;
@@ -112,12 +114,31 @@ async fn in_session(
             .run(Some(Counted::Queries), Box::pin(policies::run(&session, job)))
             .await;
     }
-    let schema = definition.database.and_then(|id| catalog.database_by_id(id));
-    let call = jobs::statement_of(&session, schema.map_or("", |one| &one.name), job)?;
+    let call = jobs::statement_of(&session, schema, job)?;
     let _job = session.routines.nest(|own| own.is_job = true);
     let outcome = crate::execute::execute(&session, &call, &[]).await.map(drop);
     session.close().await;
     outcome
+}
+
+/// Opens the session for the job of a routine, with the settings that its owner would have. Unless
+/// those have a search path, the routine's schema comes before the default one.
+fn routine_session(
+    runtime: &Arc<QueryRuntime>,
+    definition: &ScheduleDefinition,
+    schema: &str,
+) -> Result<Session> {
+    let session =
+        owner_session(runtime, &ScheduleDefinition { database: None, ..definition.clone() })?;
+    let default_path = session.setting(SEARCH_PATH)?;
+    if let Some(instance) = runtime.catalog().instance(definition.tenant) {
+        session.take_stored_settings(instance);
+    }
+    if schema != meta::FIRST_DATABASE && session.setting(SEARCH_PATH)? == default_path {
+        let path = format!("{}, {default_path}", values::quoting::name(schema));
+        session.set_initial(SEARCH_PATH, &path)?;
+    }
+    Ok(session)
 }
 
 /// Returns about how long an interval is.

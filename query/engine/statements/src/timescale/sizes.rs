@@ -22,7 +22,7 @@ use values::error::{Error, Result};
 
 use super::calls::{Row, single};
 
-/// Returns whether a call has no result in PostgreSQL mode. Queries over `pg_class` rely on that for
+/// Returns whether a call has no result. Queries over `pg_class` rely on that for
 /// NULL, for the OID of a dropped relation, and for a table that is no hypertable. Statistics of
 /// compression need its option.
 pub(super) fn is_without_result(
@@ -42,17 +42,16 @@ pub(super) fn is_without_result(
         Some(own) => declared.name.ends_with("_stats") && !asks_for_compression(own),
         None => !table.is_series(),
     };
-    session.is_postgres_mode()
-        && (name.is_none_or(|name| name.parse::<u32>().is_ok())
-            || (!answers_for_tables && arguments.table(session).is_ok_and(is_left_out)))
+    name.is_none_or(|name| name.parse::<u32>().is_ok())
+        || (!answers_for_tables && arguments.table(session).is_ok_and(is_left_out))
 }
 
-/// In PostgreSQL mode, tells where a call's answer about chunks or bytes is not TimescaleDB's.
+/// Tells where a call's answer about chunks or bytes is not TimescaleDB's.
 pub(super) fn tell_of_storage(session: &Session, declared: &Declared, arguments: &Arguments) {
     use Function::{ChunkSizes, DropChunks, ShowChunks, TableCompression, TableSize};
     let has_chunks =
         matches!(declared.function, ShowChunks | DropChunks | ChunkSizes | TableCompression);
-    if !(session.is_postgres_mode() && (has_chunks || declared.function == TableSize)) {
+    if !has_chunks && declared.function != TableSize {
         return;
     }
     let table = arguments.table(session).ok();
@@ -88,14 +87,11 @@ pub(super) fn of_index(session: &Session, arguments: &Arguments) -> Result<Vec<R
     let is_default = |table: &TableSchema| {
         table.hypertable().is_some() && index == format!("{}_{}_idx", table.name, table.time_name())
     };
-    match tables.find(|table| table.index_names().any(|own| own == index) || is_default(table)) {
-        Some(table) if table.is_series() || session.is_postgres_mode() => Ok(single(0)),
-        Some(_) => Ok(Vec::new()),
-        None => {
-            let message = format!("index \"{}\" does not exist", name.join("."));
-            Err(Error::new(sqlstate::UNDEFINED_TABLE, message))
-        }
+    if tables.any(|table| table.index_names().any(|own| own == index) || is_default(table)) {
+        return Ok(single(0));
     }
+    let message = format!("index \"{}\" does not exist", name.join("."));
+    Err(Error::new(sqlstate::UNDEFINED_TABLE, message))
 }
 
 /// All chunks count as compressed. No bytes before compression are known.
@@ -147,7 +143,7 @@ fn measure(session: &Session, arguments: &Arguments) -> Result<TableSize> {
     }
     let table = arguments.table(session)?;
     session.check(Need::Read(Object::table(table.database, table.id)))?;
-    if session.is_postgres_mode() && !table.is_series() {
+    if !table.is_series() {
         return Err(not_hypertable(&table.name));
     }
     of_relation(&session.system, table.database, table.id)

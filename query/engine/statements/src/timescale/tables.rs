@@ -76,7 +76,7 @@ pub(super) async fn create_hypertable(
                 return Err(error.hint("add migrate_data => true, which copies its rows"));
             }
             let mut options = options.clone();
-            if let Some(definition) = table.definition().filter(|_| session.is_postgres_mode()) {
+            if let Some(definition) = table.definition() {
                 let second = dimensions::second(session, definition, arguments)?;
                 options.others.extend(second.map(|one| Dimension::option(&[one])));
             }
@@ -96,11 +96,9 @@ pub(super) async fn create_hypertable(
     Ok(vec![row])
 }
 
-/// In PostgreSQL mode, creates the schema for chunks, because later statements may name it. It stays empty.
+/// Creates the schema for chunks, because later statements may name it. It stays empty.
 async fn add_associated_schema(session: &Arc<Session>, arguments: &Arguments) -> Result<()> {
-    let is_new = |name: &&str| {
-        session.is_postgres_mode() && *name != CHUNK_SCHEMA && session.schema(name).is_err()
-    };
+    let is_new = |name: &&str| *name != CHUNK_SCHEMA && session.schema(name).is_err();
     let Some(name) = arguments.text("associated_schema_name").filter(is_new) else { return Ok(()) };
     let create = PostgresStatement::CreateSchema {
         name: Some(name.to_owned()),
@@ -150,9 +148,7 @@ pub(super) async fn set_chunk_interval(
         return needless(session, declared, arguments);
     }
     let table = series_table(session, arguments)?;
-    if arguments.text("dimension_name").is_some_and(|name| name != table.time_name())
-        && session.is_postgres_mode()
-    {
+    if arguments.text("dimension_name").is_some_and(|name| name != table.time_name()) {
         return dimensions::resize(session, arguments).await;
     }
     let chunk_interval = Some(arguments.required("chunk_time_interval")?.to_owned());
@@ -183,7 +179,7 @@ pub(super) async fn set_integer_now(
     let options = HypertableOptions { others, ..Default::default() };
     set_options(session, arguments.name()?, options).await?;
     // Unlike TimescaleDB's other functions without a result, this one returns NULL.
-    Ok(if session.is_postgres_mode() { vec![Row::new()] } else { single("") })
+    Ok(vec![Row::new()])
 }
 
 /// Runs `show_chunks` or `drop_chunks`.
@@ -199,15 +195,14 @@ pub(super) async fn chunks(
         Function::DropChunks => Box::pin(expiry::drop_chunks(session, &chunks)).await?,
         _ => Box::pin(chunks.occupied(session)).await?,
     };
-    if session.is_postgres_mode() {
-        let (dropped, id) = (session.routines.nesting().dropped_chunks, chunks.table().id);
-        let (mut dropped, chosen) = (dropped.lock(), chunks.times());
-        if function == Function::DropChunks {
-            dropped.extend(times.iter().map(|time| (id, *time)));
-        } else {
-            let own = dropped.iter().filter(|(table, _)| *table == id).map(|(_, time)| *time);
-            times.extend(own.filter(|time| (chosen.min..=chosen.max).contains(time)));
-        }
+    // A statement that has dropped chunks still lists them.
+    let (dropped, id) = (session.routines.nesting().dropped_chunks, chunks.table().id);
+    let (mut dropped, chosen) = (dropped.lock(), chunks.times());
+    if function == Function::DropChunks {
+        dropped.extend(times.iter().map(|time| (id, *time)));
+    } else {
+        let own = dropped.iter().filter(|(table, _)| *table == id).map(|(_, time)| *time);
+        times.extend(own.filter(|time| (chosen.min..=chosen.max).contains(time)));
     }
     Ok(chunks.names(&times).into_iter().flat_map(single).collect())
 }
@@ -223,14 +218,12 @@ pub(super) fn needless(
     let is_for_all = declared.name == "detach_tablespace" && arguments.text("relation").is_none();
     if !is_for_all && session.view_named(&arguments.name()?).is_none() {
         let table = series_table(session, arguments)?;
-        if session.is_postgres_mode() {
-            check_column(&table, arguments)?;
-        }
+        check_column(&table, arguments)?;
         row.extend(names_of(session, &table));
     }
     row.extend(arguments.text("column_name").map(|name| ("column_name", name.to_owned())));
-    row.extend(["dimension_id", "column_stats_id"].map(|name| (name, "-1".to_owned())));
-    row.extend(["created", "enabled", "disabled"].map(|name| (name, truth(false))));
+    row.push(("column_stats_id", "-1".to_owned()));
+    row.extend(["enabled", "disabled"].map(|name| (name, truth(false))));
     tell_needless(session, declared);
     Ok(vec![row])
 }
@@ -261,6 +254,6 @@ pub(super) fn same_chunks(
         };
         session.check(Need::Read(Object::table(database, id)))?;
     }
-    let returns_chunk = declared.name.ends_with("compress_chunk") || !session.is_postgres_mode();
+    let returns_chunk = declared.name.ends_with("compress_chunk");
     Ok(single(if returns_chunk { first } else { "" }))
 }

@@ -28,36 +28,25 @@ impl Analyzer<'_> {
         list: &[ast::FunctionArg],
         place: Place,
     ) -> Result<Option<(Callable, Expr)>> {
-        let is_postgres_mode = self.catalog.is_postgres_mode();
         // The reader of a view would lend it the privileges.
-        if declared.function.has_effects(is_postgres_mode) && !self.is_in_own_text() {
+        if declared.function.has_effects() && !self.is_in_own_text() {
             return Err(Error::unsupported(format!("{} in a view or a default", declared.name))
                 .hint("call it in a statement or a procedure"));
         }
         self.is_specific = true;
         self.drops_chunks |= declared.function == Function::DropChunks;
-        if is_postgres_mode && self.drops_chunks && declared.function == Function::ShowChunks {
+        if self.drops_chunks && declared.function == Function::ShowChunks {
             self.warning = Some(LISTS_DROPPED.to_owned());
         }
         let (mut written, mut values) = (Vec::new(), vec![lit(self.unique_name("?call"))]);
-        let needs_all = is_postgres_mode
-            || list.iter().enumerate().any(|(at, argument)| {
-                name_and_value(argument)
-                    .is_ok_and(|(name, _)| declared.needs_all_with(at, name.as_deref()))
-            });
-        for (at, argument) in list.iter().enumerate() {
+        for argument in list {
             let (name, tree) = name_and_value(argument)?;
             let tree = tree.map_err(|_| Error::unsupported("a row as an argument"))?;
-            let value = self.expr(without_regclass(tree));
-            let value = value.and_then(|value| self.cast(value, &ast::DataType::Text));
-            // It was analyzed all the same, because it may have parameters.
-            if !needs_all && declared.has_ignored(at, name.as_deref()) {
-                continue;
-            }
-            values.push(value?.expr);
+            let value = self.expr(without_regclass(tree))?;
+            values.push(self.cast(value, &ast::DataType::Text)?.expr);
             written.push(name);
         }
-        let routine = self.routine_of(declared, &declared.names_of(&written)?, place);
+        let routine = Self::routine_of(declared, &declared.names_of(&written)?, place);
         let as_rows =
             place != Place::Expression || routine.returns_set || routine.returns == RECORD;
         Ok(self.catalog.provided(routine, as_rows).map(|callable| {
@@ -67,7 +56,7 @@ impl Analyzer<'_> {
     }
 
     /// Describes the function with the inputs of one call.
-    fn routine_of(&self, declared: &Declared, inputs: &[&str], place: Place) -> Routine {
+    fn routine_of(declared: &Declared, inputs: &[&str], place: Place) -> Routine {
         let argument = |mode, name: &str, type_name: &str| Argument {
             name: name.to_owned(),
             mode,
@@ -76,16 +65,9 @@ impl Analyzer<'_> {
         };
         let mut arguments: Vec<_> =
             inputs.iter().map(|name| argument(Mode::In, name, "text")).collect();
-        let is_postgres_mode = self.catalog.is_postgres_mode();
-        // Outside of PostgreSQL mode, these give the text of a record.
-        let gives_text =
-            matches!(declared.function, Function::CreateHypertable | Function::NeedlessForTable)
-                || declared.name == "hypertable_detailed_size";
-        let has_records = is_postgres_mode || !gives_text;
-        let returns = match declared.columns(is_postgres_mode).as_slice() {
+        let returns = match declared.columns().as_slice() {
             _ if place == Place::Call => VOID,
             [(_, only)] => *only,
-            _ if place == Place::Expression && !has_records => "text",
             columns => {
                 arguments.extend(columns.iter().map(|(name, ty)| argument(Mode::Out, name, ty)));
                 RECORD
@@ -96,7 +78,7 @@ impl Analyzer<'_> {
             number: declared.number(),
             arguments,
             returns: returns.to_owned(),
-            returns_set: declared.returns_set(is_postgres_mode),
+            returns_set: declared.returns_set(),
             language: Language::Sql,
             volatility: Volatility::Volatile,
             is_strict: false,

@@ -3,7 +3,7 @@
 use model::hypertable::{Hypertable, INTEGER_NOW, Layout, UPSERT};
 use model::ordinary::{ColumnType, IndexKey, IndexKind, OrdinaryColumn, OrdinaryTable, Relation};
 use model::time::MICROSECOND_NS;
-use model::{ColumnId, ColumnKind, DatabaseId, TableId, TableSchema, sqlstate};
+use model::{ColumnId, ColumnKind, TableId, TableSchema, sqlstate};
 use sql::statement::ordinary::{Constraint, HypertableOptions, NewTable, ObjectKind, Rule};
 use sql::statement::timescale::chunk_length;
 use values::error::{Error, Result};
@@ -25,10 +25,8 @@ impl Draft<'_> {
         let Some(id) = self.create_table(table)? else { return Ok(()) };
         self.convert(id, options)?;
         // In TimescaleDB this statement enables compression. A dump writes it for every hypertable.
-        let made = self.get(id)?;
-        if self.is_postgres_mode(made.database)
-            && !self.scope.is_restoring
-            && let Some(mut own) = made.hypertable().cloned()
+        if !self.scope.is_restoring
+            && let Some(mut own) = self.get(id)?.hypertable().cloned()
             && !own.is_implied
             && own.segment_by.is_none()
             && COMPRESS.iter().all(|name| !own.options.contains_key(*name))
@@ -78,11 +76,6 @@ impl Draft<'_> {
             table.options.remove(NULLABLE_TIME);
         }
         Ok(())
-    }
-
-    pub(super) fn is_postgres_mode(&self, database: DatabaseId) -> bool {
-        let catalog = self.scope.catalog;
-        catalog.database_by_id(database).is_some_and(|one| catalog.instance(one.tenant).is_some())
     }
 
     fn convert(&mut self, id: TableId, options: &HypertableOptions) -> Result<()> {
@@ -145,10 +138,11 @@ impl Draft<'_> {
         let mut hypertable =
             self.get(id)?.hypertable().cloned().ok_or_else(|| not_hypertable(&table.name))?;
         let is_integer = hypertable.has_integer_time();
-        let is_strict = self.is_postgres_mode(table.database);
+        // Earlier releases stored options unchecked, and their dumps must still be restored.
+        let is_checked = !self.scope.is_restoring;
         if let Some(text) = &options.chunk_interval {
             if let Some(time) =
-                hypertable.column(hypertable.time).filter(|_| is_strict && is_integer)
+                hypertable.column(hypertable.time).filter(|_| is_checked && is_integer)
             {
                 interval_of(time, text)?;
             }
@@ -166,7 +160,7 @@ impl Draft<'_> {
         }
         for (name, value) in &options.others {
             for synonyms in [&COMPRESS[..], &ORDER_BY] {
-                if is_strict && synonyms.contains(&name.as_str()) {
+                if synonyms.contains(&name.as_str()) {
                     hypertable.options.retain(|other, _| !synonyms.contains(&other.as_str()));
                 }
             }
@@ -181,7 +175,7 @@ impl Draft<'_> {
             .map(|(name, _)| name.as_str())
             .filter(|name| ![UPSERT, INTEGER_NOW, DIMENSIONS].contains(name));
         let (orders, names): (Vec<_>, Vec<_>) = names.partition(|name| name.ends_with("orderby"));
-        if is_strict {
+        if is_checked {
             check_resets(options)?;
             check_order(&hypertable, options)?;
         }
@@ -232,7 +226,7 @@ impl Draft<'_> {
         }
         let segment_by = hypertable.segment_by.iter_mut();
         segment_by.for_each(|ids| ids.retain(|id| table.definition.position(*id).is_some()));
-        if let Some(old) = old.filter(|_| self.is_postgres_mode(table.database)) {
+        if let Some(old) = old {
             check_dimensions_stay(&table.name, &hypertable, old)?;
             follow_columns(&mut hypertable, old);
             // Also an empty `segmentby` replaces the tag that an index gave.
