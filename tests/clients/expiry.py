@@ -91,7 +91,7 @@ class Local(unittest.TestCase):
     def test_a_drop_keeps_the_days_that_a_policy_has_hidden_and_a_restored_table_lacks_their_rows(self):
         run(self.db, *DOWNSAMPLE, POLICY)
         eventually(lambda: count(self.db), 5)
-        run(self.db, "SELECT remove_retention_policy('t')", "DROP SCHEDULE IF EXISTS retention", POLICY.replace("1 second", "1 day"))
+        run(self.db, "SELECT remove_retention_policy('t')", POLICY.replace("1 second", "1 day"))
         run(self.db, fill("late", "19, 19"), DROP.replace("11", "9"))
         self.assertEqual((count(self.db), len(self.days())), (4, 21))
         run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE TABLE d.t AS d.u FROM 'backups'")
@@ -218,7 +218,7 @@ class Local(unittest.TestCase):
     def test_a_call_drops_late_rows_after_their_policy_is_gone_and_other_steps_show_no_dropped_rows(self):
         run(self.db, *DOWNSAMPLE, POLICY)
         eventually(lambda: count(self.db), 5)
-        run(self.db, "SELECT remove_retention_policy('t')", "DROP SCHEDULE IF EXISTS retention", fill("late", "15, 15"))
+        run(self.db, "SELECT remove_retention_policy('t')", fill("late", "15, 15"))
         run(self.db, "ALTER DATABASE d SET DOWNSAMPLE '1d:20y'")
         self.assertEqual(self.totals(), (6, 21))
         run(self.db, DROP)
@@ -285,7 +285,7 @@ class Local(unittest.TestCase):
         # Its only row has expired, but it does not count as empty.
         self.assertRaises(psycopg.errors.InvalidTableDefinition, self.db.execute, "ALTER TABLE u ADD PRIMARY KEY (id)")
 
-    def test_a_longer_ttl_shows_its_rows_and_warns_of_each_constraint_that_they_break(self):
+    def test_a_longer_ttl_is_refused_for_each_constraint_that_its_rows_break(self):
         run(self.db, fill("b", "30, 30", "NULL"), fill("a", "31, 31", 99), fill("c", "31, 31", 99), "CREATE TABLE u (v BIGINT, TAGS(k))")
         run(self.db, "INSERT INTO u (time, k, v) SELECT time, k, v FROM t WHERE v > 0", "ALTER DATABASE d SET TTL '11d'")
         run(self.db, "CREATE TABLE keys (k text PRIMARY KEY)", "INSERT INTO keys VALUES ('a')", "ALTER TABLE u ADD CONSTRAINT low CHECK (v < 9)")
@@ -294,11 +294,19 @@ class Local(unittest.TestCase):
         run(self.db, "ALTER TABLE t ADD CONSTRAINT known FOREIGN KEY (k) REFERENCES keys", "ALTER DATABASE d SET TTL '25d'")
         invalid = "SELECT conname FROM pg_constraint WHERE NOT convalidated ORDER BY 1"
         self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (12, []))
-        run(self.db, "ALTER DATABASE d SET TTL 'INF'")
-        for warning in '"small" of "t" is now NOT VALID', 'break NOT NULL in column "v"', "break a unique key":
-            self.assert_warned(warning)
-        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (23, [("fails",), ("known",), ("low",), ("small",)]))
-        self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", 50))
+        longer = "ALTER DATABASE d SET TTL 'INF'"
+        for sqlstates, drop in (
+            (("23514", "23502", "23505"), "ALTER TABLE u DROP CONSTRAINT low; ALTER TABLE t DROP CONSTRAINT small, DROP CONSTRAINT fails"),
+            (("23502", "23505"), "ALTER TABLE t ALTER v DROP NOT NULL"),
+            (("23505",), "ALTER TABLE t DROP CONSTRAINT t_time_v_key"),
+            (("23503",), "ALTER TABLE t DROP CONSTRAINT known"),
+        ):
+            self.assertIn(node.refusal(self.db, longer), sqlstates)
+            self.assertEqual(count(self.db), 12)
+            run(self.db, drop)
+        run(self.db, longer)
+        self.assertEqual((count(self.db), self.db.execute(invalid).fetchall()), (23, []))
+        self.assertRaises(psycopg.errors.CheckViolation, self.db.execute, fill("a", "1, 1", -1))
 
     def test_a_new_cluster_restores_the_downsampled_windows_of_a_rewritten_table(self):
         run(self.db, *DOWNSAMPLE, "ALTER TABLE t ALTER v TYPE numeric(12, 2)", "BACKUP ALL TO 'whole'")
@@ -333,7 +341,7 @@ class Local(unittest.TestCase):
         self.assertEqual((bool(before), before & locations(), count(self.db)), (True, set(), 1020))
 
     def test_a_restored_policy_rests_until_it_is_added_again(self):
-        run(self.db, "BEGIN", POLICY, "DROP SCHEDULE retention", "COMMIT")
+        run(self.db, "BEGIN", "ALTER TABLE t SET (drop_after = '11 days')", "DROP SCHEDULE retention", "COMMIT")
         run(self.db, "BACKUP DATABASE d TO 'backups'", "RESTORE DATABASE d AS e FROM 'backups'")
         run(self.db, f"CREATE TABLE e.u ({COLUMNS}) {CHUNKS}", "INSERT INTO e.u SELECT * FROM t", POLICY.replace("'t'", "'e.u'"))
         eventually(lambda: count(self.db, "e.u"), 5)

@@ -367,7 +367,7 @@ class Functions(unittest.TestCase):
         self.assertEqual(self.column("SELECT next_start > now() + INTERVAL '23 hours' FROM timescaledb_information.jobs"), [True])
 
     def test_a_restored_database_takes_its_policy_again(self):
-        self.db.execute("SELECT add_retention_policy('m', INTERVAL '100 years', initial_start => now())")
+        self.db.execute("ALTER TABLE m SET (timescaledb.drop_after = '100 years')")
         self.db.execute("BACKUP DATABASE public TO 'backups/'")
         self.db.execute("RESTORE DATABASE public AS copy FROM 'backups/'")
         self.assertGreater(self.column("SELECT add_retention_policy('copy.m', INTERVAL '100 years')")[0], 0)
@@ -394,10 +394,10 @@ class Functions(unittest.TestCase):
 
     def test_what_has_no_effect_says_so(self):
         notices = notices_of(self.db)
-        self.assertEqual(self.column("SELECT count(*) FROM pg_available_extensions WHERE name = 'timescaledb'"), [0])
+        self.assertEqual(self.column("SELECT installed_version FROM pg_available_extensions WHERE name = 'timescaledb'"), [None])
         for statement in (
             "CREATE EXTENSION IF NOT EXISTS timescaledb CASCADE", "CREATE INDEX ON m USING gin (j)", "ALTER TABLE m SET (timescaledb.compress)",
-            "SELECT add_compression_policy('m', INTERVAL '7 days')", "CALL add_columnstore_policy('m', after => INTERVAL '1 day')",
+            "SELECT add_compression_policy('m', INTERVAL '7 days')", "CALL add_columnstore_policy('m', after => INTERVAL '1 day', if_not_exists => true)",
             "SELECT add_dimension('m', by_hash('dev', 4))", "SELECT create_hypertable('m', 'ts', if_not_exists => true)",
         ):
             notices.clear()
@@ -545,7 +545,7 @@ class Aggregates(unittest.TestCase):
             "SELECT ts, p FROM m", "SELECT time_bucket('1 day', ts), count(*) FROM site LEFT JOIN m USING (dev) GROUP BY 1",
             "SELECT time_bucket('1 day', ts), count(*) FROM m WHERE p > (SELECT avg(p) FROM m) GROUP BY 1",
         ):
-            self.db.execute(f"CREATE MATERIALIZED VIEW mixed AS {query}")
+            self.db.execute(f"CREATE MATERIALIZED VIEW mixed WITH (late_rows = 'skip') AS {query}")
             for call in "drop_chunks('m', INTERVAL '1 day')", "add_retention_policy('m', INTERVAL '1 day')":
                 self.assertEqual(outcome(self.db, f"SELECT {call}"), "0A000", query)
             self.db.execute("DROP MATERIALIZED VIEW mixed")

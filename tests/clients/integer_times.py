@@ -169,7 +169,7 @@ class Local(unittest.TestCase):
         dump = subprocess.check_output(["pg_dump", "--no-owner", "--schema=d", self.node.url])
         run(self.node.connect(), "DROP DATABASE d")
         subprocess.check_output(["psql", "-qXv", "ON_ERROR_STOP=1", self.node.url], input=dump)
-        self.assertIn('"drop_after":5000', str(self.rows("SELECT config FROM timescaledb_information.jobs")))
+        self.assertEqual(self.rows("SELECT config -> 'drop_after' FROM timescaledb_information.jobs"), [(5000,)])
         shutil.copytree(FIXTURE, self.cluster.folder / "old", dirs_exist_ok=True)
         run(self.db, "RESTORE DATABASE d AS e FROM 'old'")
         settings = "SELECT integer_interval, integer_now_func FROM timescaledb_information.dimensions"

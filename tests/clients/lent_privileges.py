@@ -245,8 +245,9 @@ class Owners(WithMember):
         self.root.execute("REVOKE READ ON wages FROM clerk")
         self.assertEqual(outcome(self.root, "SELECT drop_chunks('own.h', older_than => INTERVAL '1 day')"), "42501")
         self.root.execute("SELECT add_retention_policy('own.h', INTERVAL '1 day', schedule_interval => INTERVAL '1 second')")
-        until(lambda: rows(self.root, "SHOW SCHEDULES")[0]["last_error"])
-        self.assertRegex(rows(self.root, "SHOW SCHEDULES")[0]["last_error"], "^42501")
+        errors = "SELECT DISTINCT sqlerrcode FROM timescaledb_information.job_errors"
+        until(lambda: outcome(self.root, errors))
+        self.assertEqual(outcome(self.root, errors), [("42501",)])
         self.root.execute("GRANT READ ON wages TO clerk")
         until(lambda: not outcome(self.root, "SELECT * FROM own.h"))
         self.assertEqual(outcome(self.root, "SELECT f FROM own.days"), [("ann100",)])

@@ -419,7 +419,9 @@ class Local(Case):
         run(self.db, DROP.replace("11", "35"), "ALTER DATABASE d SET TTL '11d'", "ALTER TABLE t ADD CHECK (v < 15)")
         for option in "TTL '5d'", "DOWNSAMPLE '1d:10y'":
             self.assert_fails("23514", f"ALTER DATABASE d SET {option}")
-        run(self.db, "ALTER DATABASE d SET TTL 'INF'", "DELETE FROM t WHERE v >= 15", "ALTER DATABASE d SET TTL '5d'")
+        self.assert_fails("23514", "ALTER DATABASE d SET TTL 'INF'")
+        run(self.db, "ALTER TABLE t DROP CONSTRAINT t_v_check", "ALTER DATABASE d SET TTL 'INF'", "DELETE FROM t WHERE v >= 15")
+        run(self.db, "ALTER TABLE t ADD CHECK (v < 15)", "ALTER DATABASE d SET TTL '5d'")
 
     def test_the_sealed_rows_of_a_restored_table_without_a_key_count_once(self):
         run(self.db, *KEYLESS, BACKUP)
@@ -532,7 +534,7 @@ class ThreeNodes(Local):
             run(self.db, "TRUNCATE t, public.whole")
             self.write(fill(value="n"))
             for name, query in ("windows", f"{SHIFTED} AS day, {MERGING_LIST} FROM t GROUP BY 1"), ("total", f"{MERGING_LIST} FROM t WHERE w = 1"):
-                self.create(name, f"{mark} SELECT {query}")
+                self.create(name, f"{mark} SELECT {query}", "keep_pruned = false")
                 run(self.db, f"CREATE VIEW {name}_whole AS {self.queries[name]}")
                 self.queries[name] = f"TABLE {name}_whole"
             before = self.rows(old := "SELECT * FROM windows ORDER BY day LIMIT 5")

@@ -90,7 +90,7 @@ class Alone(unittest.TestCase):
         self.assertEqual(answer(self.db, f"{refresh} own.s"), "42501")
         self.run_all("GRANT READ ON TABLE t TO clerk", f"{refresh} own.s")
         self.assertEqual((one(ann, "TABLE own.s"), answer(self.db, f"DELETE FROM t; {refresh} own.s")), (3, "25001"))
-        self.run_all("CREATE MATERIALIZED VIEW own.c WITH (tsdb.continuous) AS TABLE t", "ALTER MATERIALIZED VIEW own.c ADD PRIMARY KEY (id)")
+        self.run_all("CREATE MATERIALIZED VIEW own.c WITH (late_rows = 'skip') AS TABLE t", "ALTER MATERIALIZED VIEW own.c ADD PRIMARY KEY (id)")
         self.assertEqual([ann.execute("SELECT n FROM own._sent_c").rowcount for _ in range(3)], [3] * 3)
         self.run_all("REVOKE READ ON TABLE t FROM clerk")
         self.assertEqual(answer(ann, "SELECT n FROM own._sent_c"), "42501")
@@ -117,7 +117,7 @@ class Alone(unittest.TestCase):
         self.assertEqual(one(self.db, "TABLE d.r"), 2)
 
     def test_a_snapshot_neither_holds_chunks_back_nor_loses_rows_with_them(self):
-        self.run_all(DAILY, SNAPSHOT("s", "TABLE h WITH NO DATA"), "CREATE MATERIALIZED VIEW above WITH (tsdb.continuous) AS SELECT count(*) FROM s")
+        self.run_all(DAILY, SNAPSHOT("s", "TABLE h WITH NO DATA"), "CREATE MATERIALIZED VIEW above WITH (late_rows = 'skip') AS SELECT count(*) FROM s")
         self.run_all("REFRESH MATERIALIZED VIEW s", DROP_CHUNKS)
         self.assertEqual((one(self.db, "SELECT count(*) FROM h"), one(self.db, "TABLE above")), (2, 3))
         self.assertEqual(self.db.execute("SELECT view_name FROM timescaledb_information.continuous_aggregates").fetchall(), [("daily",)])

@@ -178,7 +178,7 @@ class Stores(Beside):
         for name, query, reason in [
             ("moving", f"SELECT {HOUR}, sum(x + 1) FROM t WHERE ts < now() GROUP BY 1", "now()"),
             ("looking", f"SELECT {HOUR}, site_of(k), count(*) FROM t GROUP BY 1, 2", "site_of()"),
-            ("timeless", "SELECT k, sum(x + 1) FROM t GROUP BY 1", "window"),
+            ("windowless", "SELECT extract(hour FROM ts), sum(x + 1) FROM t GROUP BY 1", "window"),
             ("twice", f"SELECT {HOUR}, count(*) FROM t WHERE x > (SELECT avg(x) FROM t) GROUP BY 1", "more than one"),
         ]:
             notices.clear()

@@ -687,7 +687,7 @@ class Gaps(Servers):
 
     def overflow(self):
         self.db.execute("CREATE TABLE filler (s text, TAGS(k))")
-        self.db.execute("INSERT INTO filler (time, s) SELECT now(), md5(i::text) FROM generate_series(1, 15000) i")
+        self.db.execute("INSERT INTO filler (time, s) SELECT clock_timestamp(), md5(i::text) FROM generate_series(1, 15000) i")
         self.db.execute("COMPACT DATABASE d")
         self.wait(lambda: {one["state"] for one in clusters.rows(self.db, "SHOW READERS")}, {"lost"})
         self.db.execute("DROP TABLE filler")
@@ -731,8 +731,8 @@ class Gaps(Servers):
         with self.gap():
             self.fill(1)
             self.db.execute(f"{RETAIN.format('hyper')}; {RETAIN.format('events')}")
-            runs = set()
-            self.wait(lambda: runs.add(str(self.db.execute("SHOW SCHEDULES").fetchall())) or len(runs) > 4)
+            runs = "SELECT min(total_runs) > 2 FROM timescaledb_information.job_stats"
+            self.wait(lambda: self.db.execute(runs).fetchone()[0])
         self.assert_numbers([1])
         self.wait(lambda: len(contents(self.db, ["hyper", "events"])), 0)
 

@@ -169,7 +169,8 @@ class OneNode(unittest.TestCase):
         self.assertRegex(str(before[0]), "v. > 0.*100 years.*NOT VALID")
         dumped = subprocess.run(["pg_dump", "--no-owner", "--schema=d", self.node.url], check=True, capture_output=True, text=True).stdout
         self.db.execute("BACKUP DATABASE d TO 'own'")
-        for restore in script, dumped, "RESTORE DATABASE d FROM 'own'":
+        # Outside of a restore, WITH (tsdb.hypertable) sets columnstore.
+        for restore in f"SET cnosdb.restoring = on; {script}", dumped, "RESTORE DATABASE d FROM 'own'":
             self.db.execute("DROP DATABASE d")
             subprocess.run(["psql", "-qXo", "/dev/null", "-v", "ON_ERROR_STOP=1", self.node.url], check=True, input=restore, text=True)
             self.assertEqual(definitions(), before)

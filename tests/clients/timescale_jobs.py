@@ -212,16 +212,23 @@ class InEveryTenant(unittest.TestCase):
         eventually(lambda: outcome(self.db, "SELECT DISTINCT note FROM copy.notes") == [("copy",)])
         self.assertEqual(value(self.db, "SELECT count(*) FROM public.notes"), 0)
 
-    def test_no_stored_text_borrows_the_privileges_of_its_caller(self):
-        call = "add_job('jot', '1 day')"
-        self.db.execute(f"""CREATE FUNCTION sly() RETURNS int LANGUAGE sql AS $$ SELECT {call} $$;
-            CREATE VIEW peek AS SELECT drop_chunks('m', now());
-            CREATE PROCEDURE climb(int, jsonb) LANGUAGE plpgsql AS $$ BEGIN CREATE USER mallory; END $$;
-            SELECT add_job('climb', '1 day')""")
-        for statement in "SELECT sly()", "SELECT * FROM peek", f"INSERT INTO notes (job) VALUES ({call})":
+    def test_a_view_has_no_effects_and_a_function_has_those_of_its_caller(self):
+        call = "add_job('jot', '1 day', scheduled => false)"
+        self.db.execute(f"""CREATE FUNCTION set_up() RETURNS int LANGUAGE sql AS $$ SELECT {call} $$;
+            CREATE FUNCTION sly() RETURNS int STABLE LANGUAGE sql AS $$ SELECT {call} $$;
+            CREATE VIEW peek AS SELECT drop_chunks('m', now())""")
+        for statement in "SELECT sly()", "SELECT * FROM peek":
             self.assertEqual(outcome(self.db, statement), "0A000", statement)
-        eventually(lambda: outcome(self.db, "SELECT sqlerrcode FROM timescaledb_information.job_errors") == [("0A000",)])
-        self.assertEqual((value(self.db, "SELECT count(*) FROM m"), value(self.db, f"SELECT count(*) FROM {JOBS}")), (3, 1))
+        self.db.execute(f"SELECT set_up(); INSERT INTO notes (job) VALUES ({call})")
+        self.assertEqual((value(self.db, "SELECT count(*) FROM m"), value(self.db, f"SELECT count(*) FROM {JOBS}")), (3, 2))
+
+    def test_a_job_finds_the_tables_of_its_database_first_and_may_define_objects(self):
+        self.db.execute("CREATE DATABASE chores")
+        self.db.execute(f"""USE chores; {NOTES};
+            CREATE PROCEDURE copy_rows(int, jsonb) LANGUAGE plpgsql AS $$ BEGIN CREATE TABLE copied AS SELECT id FROM m; END $$;
+            SELECT add_job('jot', '1 day'), add_job('copy_rows', '1 day')""")
+        eventually(lambda: outcome(self.db, "SELECT (SELECT count(*) FROM notes), count(*) FROM chores.copied") == [(1, 3)])
+        self.assertEqual(value(self.db, "SELECT count(*) FROM public.notes"), 0)
 
     def test_only_who_may_alter_a_job_changes_its_routine(self):
         self.db.execute("""CREATE USER ann; CREATE ROLE builder INHERIT member; GRANT ALL ON DATABASE public TO ROLE builder;
@@ -231,25 +238,40 @@ class InEveryTenant(unittest.TestCase):
         for statement in replace, "ALTER PROCEDURE jot SET search_path = other":
             self.assertEqual((outcome(ann, statement), outcome(self.db, statement)), ("42501", None), statement)
 
-    def test_policies_without_work_answer_as_in_version_0_3(self):
-        add = "SELECT add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 hour')"
-        self.db.execute(f"{DAILY}; CREATE FUNCTION set_up() RETURNS text LANGUAGE sql AS $$ {add} $$")
-        for statement, answer in {
-            "SELECT add_compression_policy('m', interval '7 days')": [(-1,)],
-            "SELECT add_reorder_policy('m', 'm_pkey')": [(-1,)],
-            "SELECT remove_columnstore_policy('m')": [(True,)],
-            "SELECT set_up()": [("0",)],
-            "CALL refresh_continuous_aggregate('daily', '-infinity'::timestamptz, NULL, refresh_newest_first => true)": None,
-            "SELECT count(compress_chunk(c, hypercore_use_access_method => true)) FROM show_chunks('m') c": [(2,)],
-            "BEGIN READ ONLY": None,
-            add: [("0",)],
-            "SELECT remove_continuous_aggregate_policy('daily')": [("",)],
-            "COMMIT": None,
-            f"SELECT * FROM {JOBS}": [],
-            "SHOW SCHEDULES": [],
-        }.items():
+    def test_policies_without_work_are_jobs(self):
+        add = "SELECT add_continuous_aggregate_policy('daily', interval '3 days', NULL, interval '1 hour') > 0"
+        self.db.execute(DAILY)
+        for statement, answer in (
+            ("SELECT add_compression_policy('m', interval '7 days') > 0", [(True,)]),
+            ("SELECT add_reorder_policy('m', 'm_pkey') > 0", [(True,)]),
+            ("SELECT remove_columnstore_policy('m')", [(True,)]),
+            (add, [(True,)]),
+            (add, "42710"),
+            ("SELECT count(compress_chunk(c)) FROM show_chunks('m') c", [(2,)]),
+            (f"SELECT proc_name FROM {JOBS} ORDER BY 1", [("policy_refresh_continuous_aggregate",), ("policy_reorder",)]),
+            ("BEGIN READ ONLY", None),
+            ("SELECT remove_continuous_aggregate_policy('daily')", "25006"),
+            ("ROLLBACK", None),
+        ):
             self.assertEqual(outcome(self.db, statement), answer, statement)
         self.db.execute("CALL refresh_continuous_aggregate('daily', %s, %s)", ["2020-01-01", None])
+
+    def test_a_table_with_a_time_gets_the_interface_by_create_hypertable(self):
+        self.db.execute("CREATE TABLE plain (time timestamptz, device int); INSERT INTO plain VALUES (now(), 1)")
+        for statement, answer in (
+            ("SELECT count(*) FROM ONLY plain", [(1,)]),
+            ("SELECT table_name, created FROM create_hypertable('plain', 'time', 'device', 4)", [("plain", True)]),
+            ("SELECT count(*) FROM ONLY plain", [(0,)]),
+            ("SELECT num_dimensions FROM _timescaledb_catalog.hypertable WHERE table_name = 'plain'", [(2,)]),
+            ("SELECT compression_enabled FROM timescaledb_information.hypertables ORDER BY hypertable_name", [(True,), (False,)]),
+            ("ALTER TABLE plain SET (timescaledb.compress_orderby = 'nosuch')", "42601"),
+            ("SHOW timescaledb.restoring", [("off",)]),
+        ):
+            self.assertEqual(outcome(self.db, statement), answer, statement)
+
+    def test_a_restore_takes_the_options_that_earlier_releases_did_not_check(self):
+        self.db.execute("SET check_function_bodies = off")
+        self.db.execute("CREATE TABLE old (at timestamptz, v int) WITH (tsdb.hypertable, tsdb.orderby = 'renamed')")
 
     def test_a_function_of_the_user_comes_first(self):
         self.db.execute("CREATE FUNCTION delete_job(int) RETURNS text LANGUAGE sql AS $$ SELECT 'own' $$")

@@ -108,10 +108,12 @@ async fn states_are_used_after_compaction_unless_windows_are_off() {
         SELECT time_bucket('1 hour', time) AS hour, region, approx_percentile_cont(v, 0.9) FROM cpu GROUP BY 1, 2 WITH NO DATA";
     user.is_told(view, "always up to date").await;
     user.is_told(
-        "CREATE MATERIALIZED VIEW high AS SELECT time, v FROM cpu WHERE v > 9",
+        "CREATE MATERIALIZED VIEW high AS SELECT time::date, sum(v) FROM cpu WHERE v > random() GROUP BY 1",
         "stores nothing",
     )
     .await;
+    let total = "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM cpu";
+    user.is_told(total, "is a snapshot").await;
     user.run("COMPACT DATABASE public").await;
     assert!(user.plan(median).await.contains("window_states"));
     assert!(

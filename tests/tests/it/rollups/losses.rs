@@ -38,7 +38,7 @@ async fn a_shorter_ttl_names_the_views_that_lose_days_and_a_column_of_theirs_sta
     for view in [
         format!("daily {DAILY}"),
         "kept WITH (ttl = 'INF') AS SELECT time::date, max(temp) FROM m GROUP BY 1".to_owned(),
-        "warm AS SELECT time, meter FROM m WHERE temp > 9".to_owned(),
+        "warm WITH (late_rows = 'skip') AS SELECT time, meter FROM m WHERE temp > 9".to_owned(),
         "sites AS SELECT DISTINCT site FROM meters".to_owned(),
     ] {
         plant.user.run(&format!("CREATE MATERIALIZED VIEW {view}")).await;
