@@ -21,7 +21,7 @@ const FINISH_ATTEMPTS: usize = 5;
 pub(crate) struct Move {
     /// The old database, as a connection of the server's settings.
     connection: String,
-    /// The database that receives it; a schema in PostgreSQL mode.
+    /// The database that receives it; a schema in a tenant with separate databases.
     #[arg(long, default_value = "public")]
     into: String,
     /// The publication in the old database.

@@ -31,7 +31,7 @@ pub(crate) async fn announce(client: &mut Client, is_old: bool) -> Result<(), St
 }
 
 /// Returns what runs instead of a statement of an old `dump-ddl`, if that sets `cnosdb.dialect`.
-/// Such lines enclose jobs, and the definitions of a tenant in PostgreSQL mode.
+/// Such lines enclose jobs, and the definitions of a tenant with separate databases.
 pub(crate) fn replacement(statement: &str) -> Option<&'static str> {
     let statement = statement.trim().trim_end_matches(';');
     let stores_setting = || {

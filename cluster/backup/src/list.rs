@@ -50,7 +50,7 @@ pub struct List {
     /// The primary of that cluster, if it was a standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primary: Option<u64>,
-    /// The id of the tenant of its database, if that is in PostgreSQL mode and so may be renamed.
+    /// The id of the tenant of its database, if it has separate databases and so may be renamed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant_id: Option<TenantId>,
     /// The schedule that took it.

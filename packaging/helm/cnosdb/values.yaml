@@ -31,7 +31,7 @@ resources:
 # Set it for Argo CD and `helm template`, which would get new random values each time.
 existingSecret: ""
 
-# Whether the cluster is founded with the administrator and the database `postgres`, in PostgreSQL mode.
+# Whether the cluster is founded with a second administrator, `postgres`.
 postgres: false
 
 # SQL that root runs once, when the cluster is founded.
