@@ -296,9 +296,7 @@ fn parameter_types(
     declared: &[Option<WireType>],
 ) -> Vec<WireType> {
     let ty = |(at, oid): (usize, i32)| match declared.get(at).cloned().flatten() {
-        Some(ty) if session.is_postgres_mode() || ty.name().is_some() => ty,
-        // Other tenants read a value of a user's type, but do not describe it so.
-        Some(ty) => WireType { oid, ..ty },
+        Some(ty) => ty,
         None => session.wire_type_of_oid(oid).unwrap_or(WireType::TEXT),
     };
     prepared.parameter_oids().enumerate().map(ty).collect()

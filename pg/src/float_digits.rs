@@ -5,10 +5,9 @@ use query::{Session, TypedColumn};
 /// Smaller numbers are written with an exponent.
 const PLAIN_EXPONENT_MIN: i32 = -4;
 
-/// Returns the setting if it rounds. Outside of PostgreSQL mode it has no effect.
+/// Returns the setting if it rounds.
 pub(crate) fn of(session: &Session) -> Option<i32> {
-    let setting = session.is_postgres_mode().then(|| session.setting("extra_float_digits"))?;
-    setting.ok()?.parse().ok().filter(|extra| *extra <= 0)
+    session.setting("extra_float_digits").ok()?.parse().ok().filter(|extra| *extra <= 0)
 }
 
 /// Replaces a column of floats by their rounded texts.

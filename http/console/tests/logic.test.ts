@@ -207,6 +207,6 @@ test("a replica set without a majority is told apart from one that lacks a repli
 });
 
 test("a TTL of whole days is shown in days", () => {
-  const described = ["11months 30days 3h 50m 24s", "1d", "1day 1440ms", "INF"];
-  assert.deepEqual(described.map(retention), ["365 days", "1 day", "1day 1440ms", "for ever"]);
+  const described = ["365d", "1d", "86401440ms", "INF"];
+  assert.deepEqual(described.map(retention), ["365 days", "1 day", "86401440ms", "for ever"]);
 });

@@ -18,8 +18,9 @@ const UNIT_MS: Record<string, number> = { ns: 1e-6, µs: 1e-3, ms: 1, s: 1000 };
 /** A step that does not measure its time reports one nanosecond. */
 const UNMEASURED_MS = 1e-6;
 
-export function isPlan({ columns }: Result): boolean {
-  return columns.map(({ name }) => name).join() === "plan_type,plan";
+/** A plan in JSON, YAML or XML is one document, and stays in its table. */
+export function isPlan({ columns, rows }: Result): boolean {
+  return columns.map(({ name }) => name).join() === "QUERY PLAN" && !/^[[<-]/.test(rows[0]?.[0] ?? "");
 }
 
 /** Reads a plan in which indentation gives the depth. */
@@ -76,17 +77,10 @@ function Steps({ steps, total }: { steps: Step[]; total: number }): JSX.Element 
 }
 
 export function Plan({ result }: { result: Result }): JSX.Element {
+  const steps = stepsOf(result.rows.map(([line]) => line).join("\n"));
   return (
     <div class="plan">
-      {result.rows.map(([kind, plan], at) => {
-        const steps = stepsOf(plan ?? "");
-        return (
-          <section key={at} aria-label={kind ?? ""}>
-            <h2>{kind?.replace("_", " ")}</h2>
-            <Steps steps={steps} total={totalMs(steps)} />
-          </section>
-        );
-      })}
+      <Steps steps={steps} total={totalMs(steps)} />
     </div>
   );
 }

@@ -31,22 +31,16 @@ export function duration(ms: number): string {
 
 /** The seconds of the units in which the server describes a TTL. */
 const TTL_UNITS: Record<string, number> = {
-  year: 31_557_600,
-  month: 2_630_016,
-  day: 86_400,
   d: 86_400,
   h: 3600,
   m: 60,
   s: 1,
 };
 
-/** Makes "365 days" of `11months 30days 3h 50m 24s`. A TTL that is no whole number of days stays as it is. */
+/** Makes "365 days" of `365d`. A TTL that is no whole number of days stays as it is. */
 export function retention(ttl: string): string {
   if (ttl === "INF") return "for ever";
-  let seconds = 0;
-  for (const part of ttl.split(" ")) {
-    seconds += Number.parseInt(part, 10) * (TTL_UNITS[part.replace(/^\d+|(?<=[a-z]{3})s$/g, "")] ?? Number.NaN);
-  }
+  const seconds = Number.parseInt(ttl, 10) * (TTL_UNITS[ttl.replace(/^\d+/, "")] ?? Number.NaN);
   return seconds % 86_400 === 0 ? counted(seconds / 86_400, "day") : ttl;
 }
 

@@ -140,7 +140,7 @@ pub fn read_by(schema: Arc<dyn SchemaProvider>, reader: Option<UserId>) -> Arc<d
     }
 }
 
-/// Returns a schema as a view reads it in PostgreSQL mode: without what only administrators see.
+/// Returns a schema as a view reads it: without what only administrators see.
 pub fn confined(schema: Arc<dyn SchemaProvider>) -> Arc<dyn SchemaProvider> {
     let confine = |own: &SessionCatalogs| SessionCatalogs {
         identity: Identity { is_confined: true, ..own.identity },
@@ -220,7 +220,6 @@ fn ordinary_rows(
         let schema = in_zone(&values::column_types::schema(table), &catalogs.zone);
         let cluster = Arc::clone(catalogs.database.cluster());
         OrdinaryRows::new(Arc::clone(relation), schema, cluster, catalogs.bound.clone())
-            .in_mode(catalogs.system.is_postgres_mode)
             .or_temporary(&catalogs.temporary_rows)
     }))
 }

@@ -1,8 +1,8 @@
 //! What the catalog holds in words, for SHOW and for the system schemas.
 
-use meta::{Catalog, Database, GrantObject, Level, PlacementPolicy};
+use meta::{Catalog, Database, PlacementPolicy};
 use model::size::bytes_in_words;
-use model::time::{Span, exact_span, span_in_words};
+use model::time::{Span, exact_span};
 
 /// Writes an instant.
 pub fn time_text(ns: i64) -> String {
@@ -29,18 +29,13 @@ pub const OPTIONS: [&str; 15] = [
     "max_future",
 ];
 
-/// Returns the values of [`OPTIONS`]. Outside of PostgreSQL mode, a year is `11months 30days 3h 50m 24s`.
-pub fn options_in_words(
-    catalog: &Catalog,
-    database: &Database,
-    is_postgres_mode: bool,
-) -> Vec<String> {
+/// Returns the values of [`OPTIONS`].
+pub fn option_values(catalog: &Catalog, database: &Database) -> Vec<String> {
     let options = &database.options;
-    let written = if is_postgres_mode { exact_span } else { span_in_words };
     vec![
-        written(options.ttl),
+        exact_span(options.ttl),
         format!("{}{}", options.shards, if options.auto_shards { " (auto)" } else { "" }),
-        written(Span::Ns(options.vnode_duration_ns)),
+        exact_span(Span::Ns(options.vnode_duration_ns)),
         catalog.replicas_of(database).to_string(),
         options.precision.sql().to_owned(),
         options.max_memcache_bytes.map(bytes_in_words).unwrap_or_default(),
@@ -54,29 +49,6 @@ pub fn options_in_words(
         options.max_size_bytes.map_or_else(|| "off".to_owned(), bytes_in_words),
         options.max_future_ns.map_or_else(|| "off".to_owned(), |ns| exact_span(Span::Ns(ns))),
     ]
-}
-
-/// Returns what information_schema says of grants: database, table, level, role.
-pub(crate) fn grants(
-    catalog: &Catalog,
-    tenant: &meta::Tenant,
-) -> Vec<(String, Option<String>, Level, String)> {
-    let mut found = Vec::new();
-    for (name, role) in &tenant.roles {
-        for grant in &role.grants {
-            let database = |id| catalog.database_by_id(id).map(|one| one.name.clone());
-            let named = match grant.object {
-                GrantObject::Database(id) => database(id).map(|name| (name, None)),
-                GrantObject::Table(id) => catalog
-                    .relation_name(id)
-                    .and_then(|(of, name)| Some((database(of)?, Some(name.to_owned())))),
-            };
-            // What was dropped is granted to nobody.
-            let Some((database, table)) = named else { continue };
-            found.push((database, table, grant.level, name.clone()));
-        }
-    }
-    found
 }
 
 /// Columns of SHOW PLACEMENT POLICIES, as the original's system table has them.

@@ -81,6 +81,8 @@ pub struct Settings {
     pub statement_now_ns: Option<i64>,
     /// Whether `now()` is the start of the statement within a block too: so it is while a series table is written.
     pub ignores_begin: bool,
+    /// Whether REFRESH runs the stored query of a view.
+    pub is_refreshing: bool,
     /// Whether rows are read where they are led, whatever is set: so it is while rows are changed.
     pub reads_leaders: bool,
     /// Which rows count. Expired ones do while a table is copied.
@@ -245,7 +247,6 @@ impl Settings {
             Some(value) => self.checked(&known, value)?,
             None => self.reset_value(&key),
         };
-        // Other tenants have always ignored it.
         if key == "session_replication_role"
             && checked.as_deref() == Some("replica")
             && !self.role_ids.is_empty()

@@ -196,9 +196,7 @@ impl Frame<'_> {
         let outcome = self.run_statement(&query, &Variables::default(), 0).await?;
         let mut fields = outcome.row(0).unwrap_or_default();
         let domains = self.session.domains_of(&query, &[]).await?;
-        let domains = domains
-            .into_iter()
-            .map(|one| Some(one.filter(|one| one.is_inherited(self.session))?.name()));
+        let domains = domains.into_iter().map(|one| Some(one?.name()));
         fields.iter_mut().zip(domains).for_each(|((_, value), domain)| value.domain = domain);
         Ok(fields)
     }

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::{Command, Database};
 use model::routine::{Argument, Language, Mode, RECORD, Routine, TRIGGER};
 use model::{DatabaseId, sqlstate};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::state::notice::Notice;
 use session::{Session, planning};
 use sql::ast::{cast_to, select_values};
@@ -46,7 +46,8 @@ pub async fn create(
     if is_polymorphic(&new.returns) && !new.inputs().any(|one| is_polymorphic(&one.type_name)) {
         return invalid("a polymorphic result needs a polymorphic input");
     }
-    if session.is_postgres_mode() {
+    // Old releases took subqueries there. Only a call that needs such a default fails.
+    if !session.restores_old_dump() {
         for default in new.arguments.iter().filter_map(|one| one.default.as_ref()) {
             sql::statement::routines::check_default(&sql::written::read_expression(default)?)?;
         }
@@ -126,8 +127,7 @@ pub fn check_namesakes(
 /// Refuses an argument of an unknown type.
 async fn check_types(session: &Arc<Session>, database: &Database, new: &Routine) -> Result<()> {
     // A dump may create a function before the table whose rows it takes.
-    let is_restoring = session.is_restoring();
-    if is_restoring && session.is_postgres_mode() {
+    if session.is_restoring() {
         return Ok(());
     }
     let Callee { routine: new, row_types: rows, .. } =
@@ -157,9 +157,7 @@ pub fn warn_if_hidden(session: &Session, database: &Database, new: &Routine) {
 
 /// Checks SECURITY DEFINER and SET, and spells the settings as they are stored.
 pub fn check_options(session: &Session, database: &Database, routine: &mut Routine) -> Result<()> {
-    if routine.is_security_definer
-        && (!session.is_postgres_mode() || database.id == DatabaseId::TEMPORARY)
-    {
+    if routine.is_security_definer && database.id == DatabaseId::TEMPORARY {
         return Err(no_owner());
     }
     for (name, value) in &mut routine.settings {
@@ -174,7 +172,7 @@ pub fn check_options(session: &Session, database: &Database, routine: &mut Routi
 
 pub(crate) fn no_owner() -> Error {
     Error::unsupported("SECURITY DEFINER for a function without an owner")
-        .hint("lasting functions have owners in PostgreSQL mode")
+        .hint("temporary functions have none: create it in a schema")
 }
 
 fn owning(database: &Database, routine: &Routine) -> Need {
@@ -193,18 +191,15 @@ pub fn droppable(session: &Session, signature: &Signature) -> Result<(Arc<Databa
     session.check_drop(owning(&database, &routine), database.id).map(|()| (database, routine))
 }
 
-/// Finds a function. Outside of PostgreSQL mode, that takes ALL on its database.
+/// Finds a function.
 pub fn named(session: &Session, signature: &Signature) -> Result<(Arc<Database>, Routine)> {
     let (mut found, name) = (session.routines_named(&signature.name), signature.name.join("."));
     found.retain(|(_, one)| {
         signature.inputs.as_ref().is_none_or(|types| *types == one.input_types())
     });
-    let database = match found.first() {
-        Some((database, _)) => database.id,
-        None => session.schema(&session.locate(&signature.name)?.0)?.id,
-    };
-    if !session.is_postgres_mode() {
-        session.check(Need::Define(Object::database(database)))?;
+    if found.is_empty() {
+        // An unknown schema has an error of its own.
+        session.schema(&session.locate(&signature.name)?.0)?;
     }
     match <[_; 1]>::try_from(found) {
         Ok([only]) => Ok(only),

@@ -70,13 +70,12 @@ impl Drop for Environment<'_> {
 fn is_upkeep(session: &Session) -> bool {
     !session.system.identity.is_client
         && !session.routines.nesting().is_job
-        && session.is_postgres_mode()
-        && runtime::access::assumed_role::acts_as_superuser(&session.catalog(), session.identity())
+        && runtime::access::acts_as_superuser(&session.catalog(), session.identity())
 }
 
 /// Returns the owner of a function. If that was dropped since the call was planned, another may have its number.
 fn owner(session: &Session, database: DatabaseId, routine: &Routine) -> Result<model::UserId> {
-    if !session.is_postgres_mode() || database == DatabaseId::TEMPORARY {
+    if database == DatabaseId::TEMPORARY {
         return Err(crate::define::no_owner());
     }
     let catalog = session.catalog();

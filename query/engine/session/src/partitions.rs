@@ -75,8 +75,7 @@ pub(crate) fn view_of(
         (own.snapshot.as_ref().map(|view| view.catalog()), own.dump_catalog.is_some())
     };
     let now = session.catalog();
-    if let Some(then) =
-        then.as_ref().filter(|_| session.is_postgres_mode() && !table.id.is_temporary())
+    if let Some(then) = then.as_ref().filter(|_| !table.id.is_temporary())
         && then.relation(table.database, &table.name).is_none()
         && (table.is_partition()
             || then.table_by_id(table.id).is_some_and(|old| old.is_partition())
@@ -114,7 +113,7 @@ fn as_view(catalog: &Catalog, partition: &TableSchema, path: &[String]) -> Resul
         path: path.to_vec(),
         query: rows.source().clause("SELECT * FROM {0}").query()?,
         columns: rows.definition.columns.iter().map(|one| one.name.clone()).collect(),
-        is_old: false,
+        old_mark: None,
         reader: catalog.user(meta::FIRST_USER).map(|user| user.id),
         routines: Default::default(),
         materialized: None,
@@ -141,9 +140,6 @@ pub(crate) fn written_table(
 /// # Errors
 /// 0A000 for ONLY before a partitioned table.
 pub fn redirect(session: &Session, statement: &Statement) -> Result<Option<Statement>> {
-    if !session.is_postgres_mode() {
-        return Ok(None);
-    }
     named_after_only(statement).iter().try_for_each(|name| refuse_only(session, name))?;
     let target = sql::ast::target_name(statement)
         .and_then(|name| session.relation_named(&sql::ast::parts(name).ok()?));

@@ -571,7 +571,7 @@ impl Session {
 
     async fn optimize(&self, state: &SessionState, analyzed: Analyzed) -> Result<Ready> {
         let Analyzed { plan, columns, .. } = analyzed;
-        let columns = origins::with_modifiers(self, &plan, &columns);
+        let columns = origins::noted(self, &plan, &columns);
         self.database().plans().count(Phase::Optimize);
         let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
         if execution::apply::has_inner_queries(&physical) {

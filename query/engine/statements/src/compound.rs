@@ -169,8 +169,7 @@ pub(crate) fn queries_of(
             Part::Statement(statement) => places::queries_of(session, &statement, known),
             Part::Merge(statement) => {
                 let table = merge_target(session, query)?;
-                describe_merge(&table, &statement, known, session.is_postgres_mode())?
-                    .into_queries()
+                describe_merge(&table, &statement, known)?.into_queries()
             }
         })
     };
@@ -185,7 +184,6 @@ pub(crate) fn prepare<'a>(
     declared: &'a [Option<DataType>],
 ) -> BoxFuture<'a, Result<Prepared>> {
     Box::pin(async move {
-        let is_postgres_mode = session.is_postgres_mode();
         let mut known = declared.to_vec();
         let (mut all, mut held) = (Parts::of(&query)?, Vec::new());
         let (mut oids, mut columns) = (vec![None; known.len()], None);
@@ -195,12 +193,8 @@ pub(crate) fn prepare<'a>(
                     Box::pin(prepare_statement(session, statement, &known)).await?
                 }
                 Part::Merge(statement) => {
-                    let description = describe_merge(
-                        &*merge_target(session, &query)?,
-                        &statement,
-                        &known,
-                        is_postgres_mode,
-                    )?;
+                    let description =
+                        describe_merge(&*merge_target(session, &query)?, &statement, &known)?;
                     describe_rows::complete(session, description).await?
                 }
             };

@@ -29,19 +29,13 @@ pub(super) async fn complete(session: &Session, mut description: Description) ->
         };
         let known = declared_or_demanded(&description.parameters, &demands);
         let found = Box::pin(describe_query(session, tree.into_inner(), known)).await?;
-        if session.is_postgres_mode() {
-            description
-                .oids
-                .iter_mut()
-                .zip(&found.oids)
-                .for_each(|(oid, found)| *oid = oid.or(*found));
-        }
+        description.oids.iter_mut().zip(&found.oids).for_each(|(oid, found)| *oid = oid.or(*found));
         description.learn(&query, &found.parameters);
         if is_returned {
             description.columns = found.columns;
         }
     }
-    for (at, column) in description.targets.iter().filter(|_| session.is_postgres_mode()) {
+    for (at, column) in &description.targets {
         if description.parameters[*at].as_ref().is_none_or(|form| base_type(form) == DataType::Utf8)
         {
             description.oids[*at] = Some(session.wire_type(column).oid);

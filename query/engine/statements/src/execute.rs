@@ -10,7 +10,7 @@ use model::sqlstate;
 use sql::normalize::is_still;
 use sql::parser::DISCARD_TEMP;
 use sql::statement::Statement;
-use sql::statement::definition::{Definition, UserAction};
+use sql::statement::definition::Definition;
 use values::error::Result;
 
 use crate::backups;
@@ -293,16 +293,41 @@ fn is_maintenance(statement: &Statement) -> bool {
     )
 }
 
+/// While it lives, a session runs the stored query of a view for REFRESH.
+struct RefreshGuard<'a> {
+    session: &'a Session,
+    was_refreshing: bool,
+}
+
+impl<'a> RefreshGuard<'a> {
+    /// Returns `None` for any other statement.
+    fn enter(session: &'a Session, statement: &Statement) -> Option<Self> {
+        let Statement::Definition(definition) = statement else { return None };
+        functions::is_refresh(session, definition).then(|| {
+            let was_refreshing =
+                std::mem::replace(&mut session.settings.lock().is_refreshing, true);
+            Self { session, was_refreshing }
+        })
+    }
+}
+
+impl Drop for RefreshGuard<'_> {
+    fn drop(&mut self) {
+        self.session.settings.lock().is_refreshing = self.was_refreshing;
+    }
+}
+
 async fn run_by_kind(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
     let _all_rows = is_maintenance(statement).then(|| session.begin_maintenance());
+    let _refresh = RefreshGuard::enter(session, statement);
     match statement {
         Statement::Query(_) => {
             session.check(Need::See)?;
-            if let Some(asked) = explain::in_postgres_mode(session, statement) {
+            if let Some(asked) = explain::of_query(statement) {
                 return Box::pin(explain::lines(session, asked, params)).await;
             }
             let rows = planning::answer(session, statement, params).await?;
@@ -390,11 +415,7 @@ fn discard_all(session: &Session) -> Result<Output> {
 
 /// Refuses a user who must change the password even the statements that need no privilege.
 fn check_password_changed(session: &Session, statement: &Statement) -> Result<()> {
-    let own_password = |definition: &Definition| {
-        matches!(definition, Definition::AlterUser { name, action: UserAction::Set(options) }
-            if *name == session.user && options.password.is_some())
-            || matches!(definition, Definition::Postgres(own) if crate::postgres::sets_own_password(session, own))
-    };
+    let own_password = |definition: &Definition| matches!(definition, Definition::Postgres(own) if crate::postgres::sets_own_password(session, own));
     match statement {
         Statement::Definition(definition) if own_password(definition) => Ok(()),
         _ => runtime::access::check_password(&session.catalog(), session.identity()),
@@ -420,6 +441,7 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
                 session.user_database(name)?;
             }
             session.set("search_path", Some(&values::quoting::name(name)))?;
+            session.note_use();
             return Ok(Output::Done("SET"));
         }
         Statement::SetLocal(name, value) => {
@@ -442,10 +464,9 @@ fn warn_of_missing_rows(session: &Session, changed: &str) {
     }
 }
 
-/// Warns a client of PostgreSQL mode that has just tried to turn off triggers and foreign keys.
+/// Warns a client that has just tried to turn off triggers and foreign keys.
 fn warn_of_replica_role(session: &Session, changed: &str) {
     if changed.eq_ignore_ascii_case("session_replication_role")
-        && session.is_postgres_mode()
         && session.setting("session_replication_role").is_ok_and(|role| role == "replica")
     {
         let message =

@@ -1,6 +1,6 @@
-//! EXPLAIN in PostgreSQL's one column: of a prepared statement, by which sqlx checks a query, of any query in
-//! PostgreSQL mode, where postgres_fdw reads the estimate, and in YAML or XML. `writes` explains the
-//! statements that change rows.
+//! EXPLAIN in PostgreSQL's one column: of a query, whose first line has the estimate that postgres_fdw
+//! reads, of a prepared statement, by which sqlx checks a query, and in YAML or XML. `writes` explains
+//! the statements that change rows.
 
 mod estimates;
 mod notation;
@@ -40,18 +40,16 @@ fn column(is_json: bool) -> SchemaRef {
     Arc::new(Schema::new(vec![pg_field("QUERY PLAN", if is_json { JSON } else { TEXT }, true)]))
 }
 
-/// Returns the EXPLAIN that a statement is in PostgreSQL mode, and its column.
-pub(super) fn in_postgres_mode<'a>(
-    session: &Session,
-    statement: &'a Statement,
-) -> Option<(&'a ExplainStatement, SchemaRef)> {
+/// Returns the EXPLAIN of a query that a statement is, and its column.
+pub(super) fn of_query(statement: &Statement) -> Option<(&ExplainStatement, SchemaRef)> {
     let Statement::Query(query) = statement else { return None };
     let DfStatement::Explain(asked) = &**query else { return None };
     let is_json = asked.options.format == Some(ExplainFormat::PostgresJSON);
-    session.is_postgres_mode().then(|| (asked, column(is_json)))
+    Some((asked, column(is_json)))
 }
 
 /// Gives a plan as one JSON document, or as a row for each line, below one with its estimate.
+/// A drawing has no such row.
 pub(super) async fn lines(
     session: &Arc<Session>,
     (asked, schema): (&ExplainStatement, SchemaRef),
@@ -63,11 +61,14 @@ pub(super) async fn lines(
         return column_of(schema, vec![plan]);
     }
     let plan = last_plan(session, options, statement, params).await?;
+    if matches!(options.format, Some(ExplainFormat::Tree | ExplainFormat::Graphviz)) {
+        return column_of(schema, plan.lines().map(str::to_owned).collect());
+    }
     let mut lines = vec!["Result".to_owned()];
     if options.show_statistics != Some(false) {
         let query = Statement::Query(statement.as_ref().clone().into());
-        let planned =
-            visible_plan(session, &query, params, EarlyReads::of_explain(options.analyze)).await?;
+        // The estimate reads no keys, which ANALYZE has just read.
+        let planned = visible_plan(session, &query, params, EarlyReads::of_explain(false)).await?;
         let Estimate { rows, width, cost } =
             planned.as_ref().map_or(Estimate::UNKNOWN, Estimate::new);
         lines[0] = format!("Result  (cost=0.00..{cost:.2} rows={rows} width={width})");

@@ -190,23 +190,7 @@ fn is_definition(statement: &Statement) -> bool {
     )
 }
 
-/// Returns whether a statement creates or drops temporary tables, and nothing else.
-fn defines_temporary(session: &Session, statement: &Statement) -> bool {
-    let Statement::Definition(definition) = statement else {
-        return matches!(statement, Statement::CreateTemporary(_));
-    };
-    let Definition::DropTable { names, if_exists, .. } = definition.as_ref() else {
-        return false;
-    };
-    names.iter().all(|name| {
-        session.is_temporary(name)
-            || (*if_exists
-                && session.relation_named(name).is_none()
-                && session.view_named(name).is_none())
-    })
-}
-
-/// Outside of PostgreSQL mode a function changes no lasting definitions, because its author may have fewer privileges than its caller.
+/// Refuses a statement that cannot run in a function, a procedure or a DO block.
 fn admit_nested(
     session: &Session,
     statement: &Statement,
@@ -215,7 +199,6 @@ fn admit_nested(
     use Statement as Sql;
     let truncates = matches!(statement, Sql::Truncate(_))
         && !transaction::commits_by_itself(session, statement);
-    let refreshes = matches!(statement, Sql::Definition(one) if is_refresh(session, one));
     let is_write = matches!(
         statement,
         Sql::Insert(_) | Sql::Update(_) | Sql::Compound(_) | Sql::Delete(_) | Sql::Channel(_)
@@ -232,16 +215,11 @@ fn admit_nested(
         && !transaction::commits_by_itself(session, statement);
     match statement {
         Sql::Query(_) | Sql::Show(_) | Sql::Fetch(..) | Sql::Close(Some(_)) => Ok(()),
-        _ if session.routines.nesting().is_job && is_barred_in_job(session, statement) => {
-            Err(Error::unsupported("a lasting definition in a scheduled job")
-                .hint("jobs can define objects in PostgreSQL mode, where procedures have owners"))
-        }
         _ if is_utility && volatility.is_none() => Ok(()),
         _ if is_write
             || truncates
-            || refreshes
-            || (is_utility && session.is_postgres_mode())
-            || defines_temporary(session, statement) =>
+            || is_utility
+            || matches!(statement, Sql::CreateTemporary(_)) =>
         {
             if volatility.is_some_and(|one| one != Volatility::Volatile) {
                 return Err(Error::unsupported("a write in a function that is not VOLATILE"));
@@ -272,22 +250,8 @@ fn admit_nested(
     }
 }
 
-/// Outside of PostgreSQL mode, others than the owner of a job may replace its procedure.
-fn is_barred_in_job(session: &Session, statement: &Statement) -> bool {
-    let is_harmless = match statement {
-        Statement::Routine(own) => own.runs_body(),
-        Statement::Definition(own)
-            if matches!(**own, Definition::Materialized(MaterializedView::Refresh { .. })) =>
-        {
-            true
-        }
-        other => !is_definition(other) || defines_temporary(session, other),
-    };
-    !is_harmless && !session.is_postgres_mode()
-}
-
 /// Returns whether a definition only refreshes a snapshot.
-fn is_refresh(session: &Session, definition: &Definition) -> bool {
+pub(crate) fn is_refresh(session: &Session, definition: &Definition) -> bool {
     matches!(definition, Definition::Materialized(MaterializedView::Refresh { name, .. })
         if crate::snapshots::is_named(session, name))
 }
@@ -407,7 +371,7 @@ async fn apply(session: &Arc<Session>, statement: &RoutineStatement) -> Result<(
         } => {
             define::check_namesakes(session, name, routine, dotted_names)?;
             let mut routine = routine.clone();
-            if *has_return_body && session.is_postgres_mode() {
+            if *has_return_body {
                 routine.body = session::planning::binding::bind_body(session, &routine.body)?;
             }
             Box::pin(create_function(session, name, &routine, *may_replace)).await?;
@@ -458,7 +422,18 @@ pub(crate) async fn alter(
     let (old, new) = (Some(Box::new(old)), Some(Box::new(new)));
     let command = Command::DefineRoutine { database: database.id, old, new };
     crate::timescale::jobs::check_definable(session, &command)?;
-    session.submit_all(vec![command]).await
+    session.submit_all(with_takeover(session, command)).await
+}
+
+/// Returns a command, and the one that gives the function which it replaces to who has written it.
+fn with_takeover(session: &Session, command: Command) -> Vec<Command> {
+    let takeover = match &command {
+        Command::DefineRoutine { database, old: Some(old), .. } if !command.is_temporary() => {
+            session.takeover(meta::Securable::Function(*database, old.number))
+        }
+        _ => None,
+    };
+    [command].into_iter().chain(takeover).collect()
 }
 
 async fn create_function(
@@ -476,7 +451,7 @@ async fn create_function(
             extensions::keep_calls(session, &routine.name).await?;
         }
     }
-    session.submit_all(vec![command]).await?;
+    session.submit_all(with_takeover(session, command)).await?;
     submit_record(session, meta::Dependent::Functions(database.id)).await
 }
 

@@ -115,7 +115,7 @@ impl Ingest {
             self.write_gathered().await?;
             let replaced = self.copy.replaced_count();
             let count = self.copy.finish().await?.saturating_sub(replaced);
-            if self.is_new && replaced > 0 && self.session.is_postgres_mode() {
+            if self.is_new && replaced > 0 {
                 let message = format!(
                     "{replaced} of the rows would replace another, because time and the dictionary columns are the new table's key"
                 );

@@ -234,7 +234,7 @@ async fn prepare_as_demanded(
                         .await?
                 }
                 _ => {
-                    let found = describe(&table, &statement, &known, session.is_postgres_mode())?;
+                    let found = describe(&table, &statement, &known)?;
                     Box::pin(complete(session, found)).await?
                 }
             };
@@ -271,7 +271,7 @@ pub(crate) async fn describe_query(
     let Description { parameters, oids, columns } =
         plan_cache::description(session, &query, declared, describe).await?;
     let query = Statement::Query(query);
-    let columns = explain::in_postgres_mode(session, &query).map_or(columns, |(_, one)| one);
+    let columns = explain::of_query(&query).map_or(columns, |(_, one)| one);
     Ok(Prepared {
         statement: Some(Arc::new(query)),
         source: None,
@@ -295,7 +295,7 @@ async fn prepare_series_insert(
     }
     let clauses = Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
     let known = declared_or_demanded(declared, &find_demands(session, &clauses, declared).await?);
-    let found = describe(table, &clauses, &known, session.is_postgres_mode())?;
+    let found = describe(table, &clauses, &known)?;
     let found = complete(session, found).await?;
     parameters.resize(parameters.len().max(found.parameters.len()), DataType::Utf8);
     for (known, found) in parameters.iter_mut().zip(found.parameters) {

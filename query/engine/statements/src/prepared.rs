@@ -46,7 +46,7 @@ async fn describe(
     mut statement: Statement,
 ) -> Result<Prepared> {
     let types = resolve_types(session, types).await?;
-    let declared: Vec<_> = types.iter().map(|ty| declared_form(session, ty)).collect();
+    let declared: Vec<_> = types.iter().map(declared_form).collect();
     let oids: Vec<_> = types.iter().map(|ty| ty.oid.cast_unsigned()).collect();
     cast_beside_citext(session, &mut statement, &oids).await?;
     let prepare = |statement| Box::pin(prepare::prepare_statement(session, statement, &declared));
@@ -72,13 +72,10 @@ async fn resolve_types(session: &Session, types: &[ast::DataType]) -> Result<Vec
 }
 
 /// Returns the physical type of a parameter of PREPARE; `None` if its place decides.
-fn declared_form(session: &Session, ty: &WireType) -> Option<DataType> {
+fn declared_form(ty: &WireType) -> Option<DataType> {
     let element = match ty.element() {
         // As a text it would make the case count.
         WireType { oid: pg::CITEXT, .. } if !ty.is_array() => return None,
-        WireType { oid: pg::TIMESTAMP, .. } if !session.is_postgres_mode() => {
-            model::schema::time_type()
-        }
         WireType { codec: Codec::Oid, .. } => DataType::Int32,
         user_type if user_type.name().is_none() => return None,
         other => other.declared_form().unwrap_or(DataType::Utf8),

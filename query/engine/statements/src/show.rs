@@ -19,7 +19,7 @@ use crate::schedules;
 use crate::sealing::ttl::seal_now;
 use crate::series;
 use crate::{jobs, nodes, sources};
-use catalog::descriptions::{self, OPTIONS, options_in_words};
+use catalog::descriptions::{self, OPTIONS, option_values};
 use catalog::settings::definition::Definition;
 use catalog::settings::texts;
 use runtime::access::Need;
@@ -217,7 +217,7 @@ fn lines(session: &Session, shown: &Show) -> Result<Vec<Vec<String>>> {
         Show::Database(name) => {
             session.check(Need::See)?;
             let (catalog, database) = (session.catalog(), session.user_database(name)?);
-            let mut options = options_in_words(&catalog, &database, session.is_postgres_mode());
+            let mut options = option_values(&catalog, &database);
             options.truncate(DESCRIBED_OPTIONS);
             vec![options]
         }

@@ -196,19 +196,13 @@ pub(crate) async fn keep_domains(
     let home = session.schema(&new.name[0])?;
     let domains = session.domains_of(&statement_of(table), &[]).await?;
     for (column, found) in new.columns.iter_mut().zip(domains) {
-        let Some(found) = found else { continue };
-        let is_inherited = found.is_inherited(session);
-        let ColumnDomain { domain, is_padded, .. } = found;
+        let Some(ColumnDomain { domain, is_padded }) = found else { continue };
         let own =
             home.enums.iter().find(|one| (&one.name, &one.body) == (&domain.name, &domain.body));
         if is_padded && domain.domain().is_some_and(|(base, _)| base.not_null) {
             warn_of_domain(session, &column.name, &domain, "the query may give it NULLs");
-        } else if !is_inherited {
-            warn_of_domain(session, &column.name, &domain, "cast the column to it to keep them");
-        } else if let Some(own) = own.or(session.is_postgres_mode().then_some(&domain)) {
-            column.column_type = ColumnType::Enum(Box::new(own.clone()));
         } else {
-            warn_of_domain(session, &column.name, &domain, "that is of another database");
+            column.column_type = ColumnType::Enum(Box::new(own.cloned().unwrap_or(domain)));
         }
     }
     Ok(())

@@ -263,8 +263,6 @@ pub struct OrdinaryRows {
     stepwise: Option<Demand>,
     /// Set by the first scan that may have a use for them.
     expressions: Arc<OnceLock<IndexExpressions>>,
-    /// The mode of its tenant, in which those expressions are analyzed.
-    is_postgres_mode: bool,
     selection: Selection,
     key_filters: Vec<KeyFilter>,
     /// Where the rows of a temporary table are.
@@ -287,17 +285,10 @@ impl OrdinaryRows {
             demand: None,
             stepwise: None,
             expressions: Arc::default(),
-            is_postgres_mode: false,
             selection: Selection::All,
             key_filters: Vec::new(),
             temporary: None,
         }
-    }
-
-    /// Sets whether its tenant is in PostgreSQL mode.
-    #[must_use]
-    pub fn in_mode(self, is_postgres_mode: bool) -> Self {
-        Self { is_postgres_mode, ..self }
     }
 
     /// Reads these rows, if the table is a temporary one.
@@ -356,7 +347,6 @@ impl OrdinaryRows {
                 name: &self.table.name,
                 definition: self.definition(),
                 schema: &self.schema,
-                is_postgres_mode: self.is_postgres_mode,
             };
             IndexExpressions::analyze(&table, state)
         });

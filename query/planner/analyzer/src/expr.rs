@@ -133,7 +133,7 @@ impl Analyzer<'_> {
                 let upgraded = self.upgraded_expression(stored);
                 self.stored_value(&upgraded)
             }
-            (Some(Mark::Current), stored) => self.stored_value(stored),
+            (Some(_), stored) => self.stored_value(stored),
             _ if self.upgrade.is_some() => self.noting(tree, |own| own.with_checkpoints(tree)),
             _ if self.survey.is_some() && self.is_in_own_text() => {
                 Ok(self.surveyed(tree, |own| own.with_checkpoints(tree)))
@@ -160,6 +160,13 @@ impl Analyzer<'_> {
 
     /// Analyzes an expression of a table. Rows and indexes hold a `char` without its blanks.
     fn stored_value(&mut self, tree: &ast::Expr) -> Result<Typed> {
+        let was_stored = std::mem::replace(&mut self.context.is_stored, true);
+        let value = self.without_padding(tree);
+        self.context.is_stored = was_stored;
+        value
+    }
+
+    fn without_padding(&mut self, tree: &ast::Expr) -> Result<Typed> {
         let value = self.expr(tree)?;
         if value.ty.base != BPCHAR {
             return Ok(value);

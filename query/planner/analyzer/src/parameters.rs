@@ -225,27 +225,19 @@ impl Analyzer<'_> {
     fn described_field(&self, ty: &SqlType) -> Option<Field> {
         if ty.fields.is_some() {
             let text = Field::new("", DataType::Utf8, true);
-            let field =
-                self.composite_field("", ty).unwrap_or_else(|| self.with_row_type(text, ty));
-            return self.catalog.is_postgres_mode().then_some(field);
+            return self.composite_field("", ty).or_else(|| Some(self.with_row_type(text, ty)));
         }
-        let is_told = match ty.oid() {
-            pg::OID | pg::UUID | pg::JSON | pg::JSONB => true,
-            _ if pg::is_always_told(ty.base) => true,
-            // A `varchar` is compared as a `text`, and the value of a `regclass` is a name.
-            _ if matches!(ty.base, pg::TEXT | pg::VARCHAR) || is_reg(ty.base) => false,
-            _ => self.catalog.is_postgres_mode(),
-        };
-        is_told.then(|| ty.field(""))
+        // A `varchar` is compared as a `text`, and the value of a `regclass` is a name.
+        let is_string = matches!(ty.base, pg::TEXT | pg::VARCHAR) || is_reg(ty.base);
+        (!is_string).then(|| ty.field(""))
     }
 
-    /// In PostgreSQL mode, describes a parameter that has no type yet by the type that PostgreSQL
+    /// Describes a parameter that has no type yet by the type that PostgreSQL
     /// gives its place. It is still read as that place wants it here, such as a subscript in 64 bits.
     pub(crate) fn describe_as(&mut self, value: &Typed, oid: i32) {
         if let Origin::Parameter(number) = value.origin
             && let Some(found @ Parameter { form: None, told: None, .. }) =
                 self.parameters.types.get_mut(number - 1)
-            && self.catalog.is_postgres_mode()
         {
             found.told = Some(pg::pg_field("", oid, true));
         }

@@ -61,20 +61,13 @@ pub(super) fn relations(catalog: &Catalog, database: &meta::Database) -> Vec<Rel
             let sequence = Some(numbering(catalog, one, one.sequence()?));
             (RelationKind::Sequence, sequence_columns(), Parts { sequence, ..Parts::default() })
         };
-        // Outside of PostgreSQL mode, a column's sequence has the privileges of its table.
-        let owner = one.sequence().and_then(|sequence| sequence.owner);
         Some(Relation {
             oid: table_oid(one),
             schema: schema_oid(database.id),
             schema_name: database.name.clone(),
             name: one.name.clone(),
             kind,
-            object: Some(Object::table(
-                database.id,
-                owner
-                    .filter(|_| catalog.instance(database.tenant).is_none())
-                    .map_or(one.id, |(table, _)| table),
-            )),
+            object: Some(Object::table(database.id, one.id)),
             columns,
             key: Vec::new(),
             key_name: String::new(),

@@ -21,7 +21,7 @@ pub struct Function {
     pub(crate) schema_name: String,
     pub(crate) defined: Routine,
     pub(crate) object: meta::Securable,
-    /// The same function with the schemas of users' types, if it names any in PostgreSQL mode.
+    /// The same function with the schemas of users' types, if it names any.
     qualified: Option<Routine>,
 }
 

@@ -89,10 +89,9 @@ impl<'a> Texts<'a> {
         self.deparsed_view(view).or_else(|| Some(format!(" {};", self.stored_view(view)?)))
     }
 
-    /// In PostgreSQL mode, returns the query of a continuous aggregate as TimescaleDB spells it.
+    /// Returns the query of a continuous aggregate as TimescaleDB spells it.
     pub(crate) fn continuous_view(&self, view: &meta::View) -> Option<String> {
-        let is_deparsed = self.is_deparsed && self.names.system.is_postgres_mode;
-        if !is_deparsed || marks::is_old(&view.definition) {
+        if !self.is_deparsed || marks::is_outdated(&view.definition) {
             return None;
         }
         let query = marks::unmarked(&view.definition);
@@ -289,7 +288,7 @@ impl<'a> Texts<'a> {
         let stored = view.view.as_ref().filter(|_| {
             self.is_deparsed && matches!(view.kind, RelationKind::View | RelationKind::Snapshot)
         })?;
-        if marks::is_old(&stored.definition) {
+        if marks::is_outdated(&stored.definition) {
             return None;
         }
         let query = marks::unmarked(&stored.definition);
@@ -299,24 +298,14 @@ impl<'a> Texts<'a> {
 
     fn stored_view(&self, view: &Relation) -> Option<String> {
         let text = shown_query(view.definition.as_ref()?);
-        let (catalog, owner) =
-            (self.names.system.catalog(), view.view.as_ref().and_then(|one| one.owner));
+        let catalog = self.names.system.catalog();
         let dumped = view.view.as_ref().filter(|_| self.is_dump);
         let options = dumped.and_then(|one| {
             snapshot_clause(&catalog, one).or_else(|| continuous_clause(&catalog, one))
         });
-        let text = match options {
+        Some(match options {
             Some(options) => format!("{} {text}", Note::View.written(&options)),
             None => text,
-        };
-        let owner = owner.filter(|_| self.is_dump).and_then(|id| catalog.user_by_id(id));
-        Some(
-            match owner.filter(|owner| {
-                owner.name != meta::FIRST_USER && !self.names.system.is_postgres_mode
-            }) {
-                Some(owner) => format!("{} {text}", Note::Owner.written(&owner.name)),
-                None => text,
-            },
-        )
+        })
     }
 }

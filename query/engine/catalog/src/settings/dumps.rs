@@ -11,7 +11,7 @@ use values::error::Result;
 use super::{SEARCH_PATH, Settings};
 use crate::search_path;
 
-/// `on` holds outside of PostgreSQL mode, and `always` there too. `off` overrules the sign.
+/// `on` does not hold in a tenant with separate databases, but `always` does. `off` overrules the sign.
 const OLD_DUMP: &str = "cnosdb.old_dump";
 /// `pg_dump` turns it off, right after it has set the search path.
 const CHECK_BODIES: &str = "check_function_bodies";
@@ -65,7 +65,8 @@ impl Settings {
                     && value("row_security") == Some("off")
             }
         };
-        is_old && !self.is_postgres_mode()
+        // Old releases had PostgreSQL's rules in a tenant with separate databases.
+        is_old && !self.system.upgrade().is_some_and(|system| system.has_separate_databases)
     }
 }
 

@@ -142,7 +142,7 @@ impl Body {
 
 fn bound_routines(catalog: &Catalog, tenant: TenantId) -> Vec<(DatabaseId, &Routine)> {
     let mut all = Vec::new();
-    for database in catalog.databases(tenant).filter(|_| catalog.instance(tenant).is_some()) {
+    for database in catalog.databases(tenant) {
         all.extend(
             database.routines.iter().filter(|one| is_bound(one)).map(|one| (database.id, one)),
         );

@@ -94,8 +94,8 @@ pub fn bind_default(session: &Session, default: &mut ast::Expr) -> Result<()> {
     })
 }
 
-/// Refuses a column of an enum that is written with another schema than that of its table, where
-/// it would get a namesake.
+/// Refuses a column of an enum that its written schema lacks. A temporary table refuses one of
+/// another schema than the session's, because it would get a namesake.
 pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result<()> {
     let check = |schema: &Option<String>, column_type: &ColumnType| {
         let (Some(schema), Some(own)) = (schema, column_type.enum_type()) else { return Ok(()) };
@@ -104,9 +104,7 @@ pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result
         let is_borrowed = database == DatabaseId::TEMPORARY && *schema == session.database_name();
         match session.database_of_enum(&name) {
             Some(found)
-                if found.id == database
-                    || is_borrowed
-                    || (session.is_postgres_mode() && database != DatabaseId::TEMPORARY) =>
+                if database != DatabaseId::TEMPORARY || found.id == database || is_borrowed =>
             {
                 Ok(())
             }
@@ -134,15 +132,18 @@ pub fn check_enums(session: &Session, ddl: &Ddl, database: DatabaseId) -> Result
 
 /// Returns whether a bare name means a built-in function, whatever functions users have.
 pub fn is_hidden_function(session: &Session, name: &str) -> bool {
-    analyzer::is_built_in(session.database().template(), name)
-        && !(session.is_postgres_mode() && analyzer::yields_to_users(name))
+    analyzer::is_built_in(session.database().template(), name) && !yields_to_users(session, name)
 }
 
 /// Returns whether a call tries a user's function before any built-in one of its name.
 pub fn prefers_routine(session: &Session, name: &[String]) -> bool {
-    session.is_postgres_mode()
-        && name.last().is_some_and(|own| analyzer::yields_to_users(own))
+    name.last().is_some_and(|own| yields_to_users(session, own))
         && !session.routines_named(name).is_empty()
+}
+
+/// In the dump of an old release, each built-in function hides those of users.
+fn yields_to_users(session: &Session, name: &str) -> bool {
+    analyzer::yields_to_users(name) && !session.restores_old_dump()
 }
 
 fn bind_function(session: &Session, name: &mut ast::ObjectName) -> Result<()> {

@@ -27,8 +27,6 @@ pub struct ColumnDomain {
     pub domain: UserType,
     /// Whether the column may have NULLs that the domain has not checked, as from an outer join.
     pub is_padded: bool,
-    /// Whether it comes through VALUES, a scalar subquery or a window function.
-    is_indirect: bool,
 }
 
 impl ColumnDomain {
@@ -38,18 +36,8 @@ impl ColumnDomain {
         Vec::from_iter(path.map(|part| sql::ast::quoted(part))).into()
     }
 
-    /// Returns whether a column or a variable that is made after this column gets the domain.
-    /// Outside of PostgreSQL mode, programs may store values that an indirect one refuses.
-    pub fn is_inherited(&self, session: &Session) -> bool {
-        !self.is_indirect || session.is_postgres_mode()
-    }
-
     fn checked(domain: UserType) -> Self {
-        Self { domain, is_padded: false, is_indirect: false }
-    }
-
-    fn indirect(self) -> Self {
-        Self { is_indirect: true, ..self }
+        Self { domain, is_padded: false }
     }
 
     fn padded_if(self, pads: bool) -> Self {
@@ -108,7 +96,7 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
         }
         LogicalPlan::Values(node) => {
             let values = node.values.iter().map(|row| of_value(session, plan, row.get(at)));
-            Ok(common(values)?.map(ColumnDomain::indirect))
+            common(values)
         }
         LogicalPlan::Window(node)
             if let Some(call) = at.checked_sub(node.input.schema().fields().len()) =>
@@ -142,10 +130,7 @@ fn of_column(session: &Session, plan: &LogicalPlan, at: usize) -> Result<Option<
 fn common(all: impl Iterator<Item = Result<Option<ColumnDomain>>>) -> Result<Option<ColumnDomain>> {
     let mut all = all.collect::<Result<Option<Vec<_>>>>()?.unwrap_or_default();
     let last = all.pop().filter(|last| all.iter().all(|one| one.domain == last.domain));
-    Ok(last.map(|last| ColumnDomain {
-        is_indirect: last.is_indirect || all.iter().any(|one| one.is_indirect),
-        ..last.padded_if(all.iter().any(|one| one.is_padded))
-    }))
+    Ok(last.map(|last| last.padded_if(all.iter().any(|one| one.is_padded))))
 }
 
 /// Returns the group key that an aggregate hands on, if it is made for that.
@@ -206,11 +191,11 @@ fn of_value(
             Ok(of_column(session, &inner.subquery, 0)?.map(|own| own.padded_if(true)))
         }
         Some(subquery @ Expr::ScalarFunction(call)) if is_scalar_value(subquery) => {
-            Ok(of_value(session, input, call.args.first())?.map(ColumnDomain::indirect))
+            of_value(session, input, call.args.first())
         }
         Some(Expr::WindowFunction(call)) => {
             let picked = picked_values(call).map(|one| of_value(session, input, Some(one)));
-            Ok(common(picked)?.map(|own| own.padded_if(true).indirect()))
+            Ok(common(picked)?.map(|own| own.padded_if(true)))
         }
         Some(Expr::Case(case)) => {
             let results = case.when_then_expr.iter().map(|(_, then)| Some(&**then));

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::logical_expr::{Distinct, Expr, JoinType, LogicalPlan};
 use runtime::files::computed_numerics::mark_computed;
 use values::numeric::arrays::has_free;
@@ -21,19 +21,6 @@ pub(super) fn noted(session: &Session, plan: &LogicalPlan, schema: &Schema) -> S
                 Arc::new(with_modifier(with_origin(field, origin), modifier))
             }
             None => Arc::clone(field),
-        });
-    with_computed_numerics(plan, fields)
-}
-
-/// Notes the type modifiers alone, which the rows of a result carry. In PostgreSQL mode they carry the origins too.
-pub(super) fn with_modifiers(session: &Session, plan: &LogicalPlan, schema: &Schema) -> SchemaRef {
-    if session.is_postgres_mode() {
-        return noted(session, plan, schema);
-    }
-    let fields =
-        schema.fields().iter().enumerate().map(|(at, field)| match origin(session, plan, at) {
-            None | Some((_, TypeModifier::None)) => Arc::clone(field),
-            Some((_, modifier)) => Arc::new(with_modifier(Field::clone(field), modifier)),
         });
     with_computed_numerics(plan, fields)
 }

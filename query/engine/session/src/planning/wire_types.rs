@@ -1,6 +1,4 @@
 //! The types that a session's client is told: `values::wire_type`, with the types of its tenant.
-//!
-//! Only PostgreSQL mode names the type of a row.
 
 use catalog::pg_catalog::enums::{ARRAY_OFFSET, enum_oid};
 use catalog::pg_catalog::objects::{object_id, row_type_oid};
@@ -26,7 +24,7 @@ impl Session {
         let is_plain = column.metadata().is_empty() && !column.data_type().is_nested();
         match is_plain {
             true => WireType::of_field(column),
-            false => self.exact_type(column, self.is_postgres_mode()),
+            false => self.exact_type(column),
         }
     }
 
@@ -45,7 +43,7 @@ impl Session {
                 let columns = table
                     .definition()
                     .map_or_else(|| declared::schema(table), column_types::schema);
-                let fields = columns.fields().iter().map(|field| self.exact_type(field, true));
+                let fields = columns.fields().iter().map(|field| self.exact_type(field));
                 let wire_type = WireType::new(oid, Codec::Record(fields.collect()));
                 return Some(TenantType {
                     wire_type,
@@ -66,11 +64,11 @@ impl Session {
         None
     }
 
-    fn exact_type(&self, column: &Field, names_rows: bool) -> WireType {
+    fn exact_type(&self, column: &Field) -> WireType {
         let element = if let Some(definition) = enums::definition_of(column) {
             let name = [enums::name(definition).to_owned()];
             self.find_user_type(&name, &|other| enums::definition(other) == definition)
-        } else if let Some(composite) = names_rows.then(|| composite_of(column)).flatten() {
+        } else if let Some(composite) = composite_of(column) {
             let name =
                 Vec::from_iter(composite.database.into_iter().chain([composite.name.clone()]));
             self.find_user_type(&name, &|other| {
@@ -108,7 +106,7 @@ impl Session {
         let Some(fields) = user_type.fields() else {
             return WireType { oid, length: 4, codec: Codec::Text };
         };
-        let fields = fields.iter().map(|field| self.exact_type(&column_types::field(field), true));
+        let fields = fields.iter().map(|field| self.exact_type(&column_types::field(field)));
         WireType::new(oid, Codec::Record(fields.collect()))
     }
 }

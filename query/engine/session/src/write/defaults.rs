@@ -17,7 +17,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
 use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
-use sql::marks::{read_marked, split_mark, unmarked};
+use sql::marks::{Mark, read_marked, split_mark, unmarked, with_mark};
 use sql::visit::visit_expressions;
 use values::error::{Error, Result};
 
@@ -62,7 +62,7 @@ impl Defaults {
         let mut all = Vec::new();
         for column in &table.columns {
             let Some(text) = &column.default else { continue };
-            let value = Box::pin(value(session, text, column, &target)).await;
+            let value = Box::pin(value(session, read_default(text)?, column, &target)).await;
             let value = value.map_err(|error| in_column(error, column))?;
             all.push(ColumnDefault { column: column.id, value });
         }
@@ -121,7 +121,7 @@ pub async fn check_default(
         return Err(refused("subquery"));
     }
     let had_calls = session.routines.calls.are_planned();
-    let value = Box::pin(value(session, text, column, &target)).await;
+    let value = Box::pin(value(session, read_marked(text)?, column, &target)).await;
     if !had_calls && session.routines.calls.are_planned() {
         return Err(refused("a user's function").hint("create the table with USING heap"));
     }
@@ -143,7 +143,10 @@ pub(super) async fn constant_default(
     let mut target = target_of(session, database, column);
     // The definition says to which digits a time is rounded.
     Arc::make_mut(&mut target.table).relation.clone_from(&table.relation);
-    match Box::pin(value(session, column.default.as_ref()?, column, &target)).await.ok()? {
+    match Box::pin(value(session, read_default(column.default.as_ref()?).ok()?, column, &target))
+        .await
+        .ok()?
+    {
         Value::Constant(value) => Some(value),
         Value::Volatile(_) => None,
     }
@@ -183,13 +186,28 @@ pub(super) fn is_subquery(expression: &ast::Expr) -> ControlFlow<()> {
 /// Returns the expression that stands for the default of a column, NULL where it has none.
 pub(crate) fn expression(column: &Column) -> Result<ast::Expr> {
     match &column.default {
-        Some(text) => read_marked(text),
+        Some(text) => read_default(text),
         None => Ok(ast::Expr::Value(ast::Value::Null.with_empty_span())),
     }
 }
 
-async fn value(session: &Session, text: &str, column: &Column, target: &Target) -> Result<Value> {
-    let expression = read_marked(text)?;
+/// Reads a stored default. A computed one gets a mark, so that it is analyzed as it was when it was
+/// stored.
+fn read_default(text: &str) -> Result<ast::Expr> {
+    use ast::Expr::{BinaryOp, Cast, Function};
+    let default = read_marked(text)?;
+    let is_computed =
+        matches!(sql::ast::bare(&default), BinaryOp { .. } | Cast { .. } | Function(_));
+    let needs_mark = is_computed && !is_now(&default);
+    Ok(with_mark(default, needs_mark.then_some(Mark::Current)))
+}
+
+async fn value(
+    session: &Session,
+    expression: ast::Expr,
+    column: &Column,
+    target: &Target,
+) -> Result<Value> {
     let is_read =
         |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
     if let Some(literal) = literal(split_mark(&expression).1, &[])?.filter(is_read) {
@@ -208,8 +226,11 @@ async fn value(session: &Session, text: &str, column: &Column, target: &Target) 
     // A call of `nextval` is a column that another operator computes.
     let projected =
         projected.filter(|one| collect_columns(&one.expr).is_empty()).ok_or_else(|| {
-            Error::unsupported(format!("DEFAULT {}", unmarked(text)))
-                .hint("create the table with USING heap")
+            Error::unsupported(format!(
+                "DEFAULT {}",
+                column.default.as_deref().map_or("", unmarked)
+            ))
+            .hint("create the table with USING heap")
         })?;
     if is_volatile(&projected.expr) {
         return Ok(Value::Volatile(Arc::clone(&projected.expr)));

@@ -320,7 +320,7 @@ pub(crate) fn too_old(database: &meta::Database, now_ns: i64) -> Error {
             .hint("a larger MAX_SIZE makes room for older rows, except in times that are downsampled already");
     }
     let message = format!("a row is older than the TTL of database \"{}\"", database.name);
-    Error::new("22008", message).hint("ALTER DATABASE ... SET TTL makes room for older rows, except in times that are downsampled already; in PostgreSQL mode it is ALTER SCHEMA")
+    Error::new("22008", message).hint("ALTER DATABASE ... SET TTL makes room for older rows, except in times that are downsampled already; in a tenant with separate databases it is ALTER SCHEMA")
 }
 
 /// Returns the rows of a batch, and about how many bytes they take in the log.

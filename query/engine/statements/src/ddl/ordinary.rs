@@ -184,10 +184,7 @@ pub(crate) fn apply_ddl<'a>(session: &'a Arc<Session>, ddl: &'a Ddl) -> BoxFutur
         }
         _ => Need::Define,
     };
-    if session.is_postgres_mode() {
-        return Box::pin(super::partitions::alter::apply(session, ddl, need));
-    }
-    apply_ddl_needing(session, ddl, need)
+    Box::pin(super::partitions::alter::apply(session, ddl, need))
 }
 
 /// Applies a statement for which the user must have `need` on each object that it changes.
@@ -348,9 +345,7 @@ fn plan_ddl(
             table.map_or(Ok(()), |table| check_sources(catalog, session.identity(), table))
         }
         (Ddl::Drop { .. }, need) => session.check_drop(need, database),
-        (Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. }, need)
-            if session.is_postgres_mode() =>
-        {
+        (Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. }, need) => {
             session.check(need).and_then(|()| session.check(Need::Create(database)))
         }
         (_, need) => session.check(need),
@@ -374,7 +369,7 @@ fn plan_ddl(
             unmarked: if session.restores_old_dump() { Mark::Old } else { Mark::Current },
             settings: &settings,
             default_chunk_ns,
-            is_restoring: session.is_restoring(),
+            is_restoring: session.is_restoring() || session.restores_ddl(),
             refusal: storage_error,
             resolve: &resolve,
             resolve_function: &resolve_function,

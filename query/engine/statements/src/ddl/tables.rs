@@ -40,7 +40,7 @@ const ALTER: &str = "ALTER TABLE";
 /// Makes a table of the kind that its definition asks for.
 pub(super) async fn create_table(session: &Arc<Session>, create: &CreateTable) -> Result<Output> {
     let mut create = crate::extensions::in_table(session, create);
-    if session.restores_old_dump() && !session.is_postgres_mode() {
+    if session.restores_old_dump() {
         create = as_dumped(create);
     }
     match storage::choose(&create, plain_table(session))? {

@@ -1,6 +1,6 @@
 //! Gives parameters the types that a client declares, if their values arrive as texts.
 //!
-//! In PostgreSQL mode, `SELECT to_jsonb($1)` with a `jsonb` becomes `SELECT to_jsonb($1::jsonb)`.
+//! `SELECT to_jsonb($1)` with a `jsonb` becomes `SELECT to_jsonb($1::jsonb)`.
 //! A parameter that is cast, assigned or compared with a column gets its type there. It stays
 //! bare, so that cached plans and lookups by key still apply. The exceptions are the types
 //! whose casts to strings change their texts, such as `inet`, and a string beside a `citext`.
@@ -99,7 +99,7 @@ impl VisitorMut for VoidArguments<'_> {
 
 /// Spares most statements the analysis. A query casts its scalar strings anyway.
 fn may_read_citext(session: &Session, statement: &Statement) -> bool {
-    let counts_views = session.is_postgres_mode() && !matches!(statement, Statement::Query(_));
+    let counts_views = !matches!(statement, Statement::Query(_));
     let is_citext = |column: &OrdinaryColumn| {
         column.column_type.extension_type() == Some(ExtensionType::Citext)
     };
@@ -115,7 +115,6 @@ pub(crate) fn with_declared_types(
     statement: &Statement,
     oids: &[u32],
 ) -> Option<Statement> {
-    let oids = session.is_postgres_mode().then_some(oids)?;
     let declared = |(at, oid): (usize, &u32)| {
         let (name, element_oid) = cast_type(session, oid.cast_signed())?;
         Some((at, name, element_oid))
@@ -156,7 +155,7 @@ fn target_types(session: &Session, statement: &Statement) -> Option<Vec<(usize, 
     if table.is_plain_series() {
         return Some(Vec::new());
     }
-    let targets = describe(&table, statement, &[], true).ok()?.targets;
+    let targets = describe(&table, statement, &[]).ok()?.targets;
     Some(targets.iter().map(|(at, column)| (*at, SqlType::of_field(column).base)).collect())
 }
 

@@ -63,7 +63,10 @@ pub fn parameter_zone(session: &Session, statement: Option<&Statement>) -> Zone 
         Statement::Insert(_) | Statement::Update(_) => {
             session::write::table_of(session, statement).is_ok_and(|table| table.is_plain_series())
         }
-        other => matches!(other, Statement::Compound(_)) && !session.is_postgres_mode(),
+        Statement::Compound(query) => sql::compound::targets(query)
+            .filter_map(|name| session.relation_named(&sql::ast::parts(name).ok()?))
+            .any(|table| table.is_plain_series()),
+        _ => false,
     };
     match zone.now_ns().is_some() && statement.is_some_and(may_write_series) {
         true => zone.with_now(None),

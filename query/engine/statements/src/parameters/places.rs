@@ -95,7 +95,7 @@ pub(crate) fn queries_of(
     match statement {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             write::table_of(session, statement)
-                .and_then(|table| describe(&table, statement, known, session.is_postgres_mode()))
+                .and_then(|table| describe(&table, statement, known))
                 .map(Description::into_queries)
                 .unwrap_or_default()
         }

@@ -42,7 +42,6 @@ pub(super) struct IndexedTable<'a> {
     pub(super) name: &'a str,
     pub(super) definition: &'a OrdinaryTable,
     pub(super) schema: &'a SchemaRef,
-    pub(super) is_postgres_mode: bool,
 }
 
 impl IndexExpressions {
@@ -136,10 +135,6 @@ impl Catalog for IndexedTable<'_> {
 
     fn user_type(&self, _: &[String]) -> Option<UserType> {
         None
-    }
-
-    fn is_postgres_mode(&self) -> bool {
-        self.is_postgres_mode
     }
 
     fn time_steps(&self, _: TimeSteps) -> Arc<dyn TableProvider> {

@@ -79,8 +79,7 @@ impl Analyzer<'_> {
                 WITH_OFFSET
             }
             ("clock_timestamp", []) if self.reads_clock() => "__clock_timestamp()::timestamptz",
-            // Other tenants get a time without its zone.
-            ("current_time", []) if self.catalog.is_postgres_mode() => "now()::timetz",
+            ("current_time", []) => "now()::timetz",
             ("timeofday", []) => {
                 "to_char(__clock_timestamp()::timestamptz, 'Dy Mon DD HH24:MI:SS.US YYYY TZ')"
             }

@@ -173,9 +173,6 @@ impl Analyzer<'_> {
         let declared = resolved.and_then(|resolved| {
             self.declared_type(resolved.returns, &value, &arguments.iter().collect::<Vec<_>>())
         });
-        // Outside of PostgreSQL mode, `inet_client_addr()` is a text.
-        let is_exact = !arguments.is_empty() || self.catalog.is_postgres_mode();
-        let declared = declared.filter(|declared| is_exact || !declared.is_ip());
         if let Some(declared) = declared.filter(|declared| {
             declared.oid() != value.ty.oid() && declared.is_array() == value.ty.is_array()
         }) {
@@ -215,8 +212,7 @@ impl Analyzer<'_> {
         };
         let hint = match (name, types) {
             ("first" | "last", [_]) => {
-                let both = if self.follows_timescale() { "value, time" } else { "time, value" };
-                Some(format!("name the time too: write {name}({both})"))
+                Some(format!("name the time too: write {name}(value, time)"))
             }
             _ => hint,
         };

@@ -45,7 +45,7 @@ struct Fit {
     given: Vec<Given>,
 }
 
-/// Returns whether a user's function comes before the built-in one of its name in PostgreSQL mode.
+/// Returns whether a user's function comes before the built-in one of its name.
 pub fn yields_to_users(name: &str) -> bool {
     !(typing::has_function(name)
         || name.starts_with("__")
@@ -208,10 +208,9 @@ impl Analyzer<'_> {
         path.drain(..usize::from(is_call));
         let is_built_in =
             matches!(path.as_slice(), [name] if !is_call && crate::is_built_in(self.state, name));
-        // A view names the schema of each user's function, so its bare names mean no reader's.
-        let yields = || {
-            self.catalog.is_postgres_mode() && self.is_in_own_text() && yields_to_users(&path[0])
-        };
+        // A view or a table names the schema of each user's function, so its bare names mean no reader's.
+        let yields =
+            || self.is_in_own_text() && !self.context.is_stored && yields_to_users(&path[0]);
         if self.is_in_template() || (is_built_in && !yields()) {
             return Ok(None);
         }
@@ -306,14 +305,11 @@ impl Analyzer<'_> {
         Ok((chosen, call))
     }
 
-    /// Analyzes a default. It becomes a part of the caller's query, so in PostgreSQL mode it sees
+    /// Analyzes a default. It becomes a part of the caller's query, so it sees
     /// neither tables nor that query's columns.
     fn default_argument(&mut self, text: &str) -> Result<Typed> {
         let tree = read_expression(text)?;
         self.is_specific |= !sql::normalize::is_still(&tree);
-        if !self.catalog.is_postgres_mode() {
-            return self.expr(&tree);
-        }
         check_default(&tree)?;
         let reader = self.context.reader;
         let levels = vec![Level::empty(Clause::Where)];

@@ -147,13 +147,11 @@ impl Analyzer<'_> {
         ))
     }
 
-    /// In PostgreSQL mode, gives the parameters of a series of `integer` that type.
+    /// Gives the parameters of a series of `integer` that type.
     pub(crate) fn infer_integer_bounds(&mut self, name: &str, arguments: Vec<Typed>) -> Vec<Typed> {
         let types: Vec<i32> = arguments.iter().map(|argument| argument.ty.oid()).collect();
         let is_integer = |resolved: typing::Resolved| resolved.returns == pg::INT4;
-        if !self.catalog.is_postgres_mode()
-            || !typing::resolve_function(name, &types).is_ok_and(is_integer)
-        {
+        if !typing::resolve_function(name, &types).is_ok_and(is_integer) {
             return arguments;
         }
         let integer = self.usual(pg::INT4);

@@ -149,7 +149,8 @@ impl Analyzer<'_> {
             CIDR => value.ty.is(CIDR),
             _ if value.ty.is_unknown() => true,
             INT8 => value.ty.form.is_integer(),
-            _ => value.ty.is_ip() || (value.ty.is(TEXT) && self.catalog.has_released_signatures()),
+            // Series tables hold addresses as strings.
+            _ => value.ty.is_ip() || value.ty.is(TEXT),
         };
         let found = CALLS.iter().find(|(known, types, ..)| {
             *known == name

@@ -53,6 +53,7 @@ impl Analyzer<'_> {
             ast::CastKind::TryCast | ast::CastKind::SafeCast => true,
         };
         let mut value = self.operand_of_cast(tree, &target)?;
+        self.refuse_numeric_time(&value.ty, &target.ty)?;
         if let Some((_, result)) = super::user_types::split_mark(&value.expr) {
             value.expr = result.clone();
         }
@@ -82,6 +83,23 @@ impl Analyzer<'_> {
             return Err(no_cast(&value.ty, &target.ty));
         }
         Ok(Typed::new(try_cast(value.expr, target.ty.form.clone()), target.ty))
+    }
+
+    /// Refuses a cast of a `numeric` to a timestamp, as PostgreSQL does. Stored SQL keeps the cast,
+    /// which counts nanoseconds.
+    fn refuse_numeric_time(&self, from: &SqlType, to: &SqlType) -> Result<()> {
+        let is_stored = || {
+            !self.is_in_own_text()
+                || self.context.is_stored
+                || self.upgrade.is_some()
+                || self.catalog.may_be_stored()
+        };
+        // An unsigned integer has that type too.
+        let is_numeric = from.base == pg::NUMERIC && !from.element().form.is_integer();
+        if is_numeric && matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ) && !is_stored() {
+            return Err(no_cast(from, to).hint("write to_timestamp(…) for seconds since 1970"));
+        }
+        Ok(())
     }
 
     /// Returns `None` if the type is no domain.

@@ -41,15 +41,12 @@ impl Analyzer<'_> {
         found.map(|(_, columns)| Arc::clone(columns)).unwrap_or_default()
     }
 
-    /// Notes that a type is the row of a table. Only PostgreSQL mode checks its lengths.
+    /// Notes that a type is the row of a table.
     pub(super) fn note_row_type(&self, ty: &SqlType, path: &[String]) {
         if let Some(row_type) = ty.fields.clone().zip(self.catalog.row_type_oid(path)) {
             self.row_types.borrow_mut().push(row_type);
         }
-        let columns = self.catalog.columns(path);
-        if self.catalog.is_postgres_mode() || columns.iter().any(|one| one.domain.is_some()) {
-            self.declared_fields.borrow_mut().add(ty, &columns);
-        }
+        self.declared_fields.borrow_mut().add(ty, &self.catalog.columns(path));
     }
 
     /// Names the table in a column that has the texts of its rows.

@@ -146,9 +146,7 @@ impl Analyzer<'_> {
         right: &Typed,
     ) -> Result<Option<Typed>> {
         if !is_of_extension(&left.ty) && !is_of_extension(&right.ty) {
-            // Outside of PostgreSQL mode, two strings are a document and a JSON path.
-            let may_search = symbol == "@@" && self.catalog.is_postgres_mode();
-            return if may_search {
+            return if symbol == "@@" {
                 self.text_search_operator(left, symbol, right)
             } else {
                 Ok(None)

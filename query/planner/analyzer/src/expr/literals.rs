@@ -51,9 +51,7 @@ impl Analyzer<'_> {
             ast::Value::Placeholder(name) => self.parameter(name),
             // Only its padding tells a `bpchar` from a quoted literal, which may be read as any
             // type.
-            ast::Value::NationalStringLiteral(text)
-                if text.ends_with(' ') && self.catalog.is_postgres_mode() =>
-            {
+            ast::Value::NationalStringLiteral(text) if text.ends_with(' ') => {
                 Ok(Typed::literal(text.as_str()).with_type(self.usual(BPCHAR)))
             }
             ast::Value::SingleQuotedString(text)

@@ -56,7 +56,6 @@ fn signature(name: &str, arguments_count: usize) -> &'static [i32] {
         ("power", 2) => &[FLOAT8, FLOAT8],
         ("date_bin", 3) => &[INTERVAL, TIMESTAMPTZ, TIMESTAMPTZ],
         ("date_trunc", _) => &[UNKNOWN, TIMESTAMPTZ],
-        ("time_bucket", _) => &[INTERVAL, TIMESTAMPTZ],
         ("to_char", 2) => &[UNKNOWN, TEXT],
         ("left" | "repeat" | "right" | "round", 2) | ("lpad" | "rpad", _) => &[UNKNOWN, INT4],
         ("substr", _) => &[UNKNOWN, INT4, INT4],
@@ -81,7 +80,7 @@ impl Survey {
             }
             Expr::Like { expr: left, pattern: right, .. }
             | Expr::BinaryOp { left, op: PGRegexMatch, right }
-                if self.is_postgres_mode && is_untyped(left) && is_untyped(right) =>
+                if is_untyped(left) && is_untyped(right) =>
             {
                 self.demand(left, TEXT)
             }
@@ -110,14 +109,10 @@ impl Survey {
                 vec![INT4; list.len()]
             }
             _ if is_series && types.iter().any(is_time) => vec![TIMESTAMPTZ, TIMESTAMPTZ, INTERVAL],
-            // There it also takes integers.
-            "time_bucket" if self.is_postgres_mode => Vec::new(),
             name => signature(name, list.len()).to_vec(),
         };
         arguments.iter().zip(demanded).for_each(|(argument, oid)| self.demand(argument, oid));
-        // Other tenants let a later cast decide.
-        if self.is_postgres_mode
-            && OF_TEXT.contains(&name.as_str())
+        if OF_TEXT.contains(&name.as_str())
             && let Some(first) = arguments.first()
         {
             self.demand(first, TEXT);

@@ -28,8 +28,6 @@ pub struct Demand {
     pub(super) rank: usize,
     /// Whether the type that the analyzer infers by PostgreSQL's rules may overrule it.
     pub is_weak: bool,
-    /// Whether the parameter also stands in an earlier place.
-    pub has_earlier_place: bool,
 }
 
 /// One occurrence of a parameter.
@@ -62,7 +60,7 @@ type PlaceKey = (usize, Location);
 
 impl Demand {
     pub(super) fn new(oid: i32, rank: usize) -> Self {
-        Self { oid, rank, is_wide: false, is_weak: false, has_earlier_place: false }
+        Self { oid, rank, is_wide: false, is_weak: false }
     }
 
     /// Returns the OID that clients are told for its parameter, which is read as `form`.
@@ -132,19 +130,18 @@ impl Places {
         for (index, place) in self.all.iter().enumerate() {
             let first_place = *first_places[place.parameter].get_or_insert(index);
             let Some(mut demand) = place.demand else { continue };
-            demand.has_earlier_place = first_place < demand.rank;
             // Arithmetic leaves the type to an earlier place.
             let is_arithmetic = demand.is_wide;
             if is_arithmetic {
                 demand.rank = place.list_rank.unwrap_or(demand.rank);
-                (demand.is_wide, demand.has_earlier_place) = (place.list_rank.is_none(), false);
+                demand.is_wide = place.list_rank.is_none();
                 if first_place < demand.rank {
                     continue;
                 }
             }
             // An earlier place may keep the fraction or the time of day that these types lack.
             let is_coarse = matches!(demand.oid, pg::INT2 | pg::INT4 | pg::INT8 | pg::DATE);
-            demand.is_weak |= demand.has_earlier_place && is_coarse;
+            demand.is_weak |= first_place < demand.rank && is_coarse;
             // LIMIT and a select list come before the first place within them.
             if chosen[place.parameter].is_none_or(|earlier| demand.rank <= earlier.rank) {
                 chosen[place.parameter] = Some(demand);

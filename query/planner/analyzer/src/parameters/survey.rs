@@ -32,7 +32,6 @@ use crate::typed::Typed;
 #[derive(Default)]
 pub(crate) struct Survey {
     pub(super) places: Places,
-    pub(super) is_postgres_mode: bool,
     /// The OID of the type of each analyzed expression, by the address of its tree.
     types: HashMap<usize, i32>,
     operands: Operands,
@@ -59,8 +58,7 @@ pub fn survey(
     (state, catalog): (&SessionState, &dyn Catalog),
 ) -> Result<Places> {
     let mut analyzer = Analyzer::new(state, catalog, Parameters::Types(&[]).into());
-    let is_postgres_mode = catalog.is_postgres_mode();
-    analyzer.survey = Some(Box::new(Survey { places, is_postgres_mode, ..Survey::default() }));
+    analyzer.survey = Some(Box::new(Survey { places, ..Survey::default() }));
     for query in queries.iter().filter_map(sql::locking::tree) {
         // The description of the statement reports its errors.
         drop(analyzer.query(query));

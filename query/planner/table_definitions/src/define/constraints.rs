@@ -161,7 +161,8 @@ impl Draft<'_> {
         condition: &ast::Expr,
     ) -> Result<()> {
         let mut condition = condition.clone();
-        if self.is_postgres_mode(table.database) {
+        // A stored condition, such as one that LIKE copies, has its meaning already.
+        if sql::marks::split_mark(&condition).0.is_none() {
             (self.scope.bind)(&mut condition)?;
         }
         let condition = self.expression(&table, &condition, Place::Check)?;

@@ -184,7 +184,7 @@ impl Draft<'_> {
         });
         let (mut has_calls, mut searches) = (false, Vec::new());
         let checked = visit_expressions(&expression, |part| {
-            searches.extend(search_operands(part, self.is_postgres_mode(table.database)));
+            searches.extend(search_operands(part));
             has_calls |= matches!(part, Expr::Function(_));
             self.check_part(table, part, &place)
                 .map_or_else(ControlFlow::Break, ControlFlow::Continue)
@@ -326,9 +326,7 @@ impl Draft<'_> {
                     refused("0A000", "subquery")
                 } else if scalar.is_none()
                     && !matches!(place, Place::Default(_))
-                    && !(*place == Place::Check
-                        && self.is_postgres_mode(table.database)
-                        && !self.get(table.id)?.is_series())
+                    && !(*place == Place::Check && !self.get(table.id)?.is_series())
                     && self.is_routine(table, &name)
                     && sql::ast::parts(&function.name)? != [geography::SCHEMA, &name]
                 {
@@ -383,15 +381,12 @@ fn reads_search_setting(function: &ast::Function) -> bool {
 }
 
 /// Returns the two operands whose types tell whether a search names no configuration.
-fn search_operands(part: &Expr, is_postgres_mode: bool) -> Option<(Expr, Search)> {
+fn search_operands(part: &Expr) -> Option<(Expr, Search)> {
     let ([first, second], search) = match part {
         Expr::BinaryOp { left, op: ast::BinaryOperator::AtAt, right }
             if literal_text(left).is_none() =>
         {
-            (
-                [&**left, &**right],
-                if is_postgres_mode { Search::AlsoByText } else { Search::ByQuery },
-            )
+            ([&**left, &**right], Search::AlsoByText)
         }
         Expr::Function(call) if function_name(call) == "ts_headline" => {
             (*arguments(call)?.first_chunk()?, Search::ByQuery)

@@ -96,12 +96,11 @@ pub fn like_ordinary(
     Ok([Ddl::CreateTable(new)].into_iter().chain(indexes).collect())
 }
 
-/// Returns the schema of a column's type, so that a copy gets no other type of that name. Outside of
-/// PostgreSQL mode, a copy takes the enums of its own database.
+/// Returns the schema of a column's type, so that a copy gets no other type of that name.
 fn type_schema(catalog: &Catalog, home: DatabaseId, column: &OrdinaryColumn) -> Option<String> {
-    let own = column.user_types().next().filter(|own| own.database.is_none())?;
+    column.user_types().next().filter(|own| own.database.is_none())?;
     let home = catalog.database_by_id(home).filter(|_| home != DatabaseId::TEMPORARY)?;
-    (own.body.is_some() || catalog.instance(home.tenant).is_some()).then(|| home.name.clone())
+    Some(home.name.clone())
 }
 
 /// Returns a series table like another.

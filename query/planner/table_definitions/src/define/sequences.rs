@@ -59,14 +59,8 @@ impl Draft<'_> {
         if found.database != table.database {
             return Err(other_database());
         }
-        let (id, owner) = (found.id, found.sequence().and_then(|sequence| sequence.owner));
-        // In PostgreSQL mode each writer needs a privilege on it instead.
-        let catalog = self.scope.catalog;
-        let instance =
-            catalog.database_by_id(table.database).and_then(|one| catalog.instance(one.tenant));
-        if instance.is_none() && owner.is_none_or(|(owner, _)| owner != table.id) {
-            (self.scope.allow)(table.database, Some(id))?;
-        }
+        // It takes no privilege here, because each writer needs one on the sequence.
+        let id = found.id;
         self.touch(id).map(|_| id)
     }
 

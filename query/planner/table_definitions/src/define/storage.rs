@@ -44,7 +44,7 @@ pub struct NewSeries {
 pub enum PlainTable {
     /// A hypertable if its columns and keys allow that.
     HypertableIfTimed,
-    /// As in PostgreSQL mode, and after `SET default_table_access_method = heap`.
+    /// As in a tenant with separate databases, and after `SET default_table_access_method = heap`.
     Ordinary,
 }
 

@@ -10,8 +10,6 @@ use super::expressions::renamed;
 
 impl Draft<'_> {
     /// Returns the user's type that a written one names; `None` if it names none.
-    ///
-    /// Outside of PostgreSQL mode, only the table's own database is searched.
     fn user_type(
         &self,
         home: DatabaseId,
@@ -27,7 +25,7 @@ impl Draft<'_> {
         let path: Vec<_> =
             schema.or(named.database.as_ref()).into_iter().chain([&named.name]).cloned().collect();
         let is_copy = of(home).as_ref() == Some(named);
-        if is_copy || !self.is_postgres_mode(home) {
+        if is_copy {
             return Ok(of(home));
         }
         Ok((self.scope.resolve_type)(&path)?.and_then(of).or_else(|| of(home)))

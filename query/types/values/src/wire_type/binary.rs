@@ -81,7 +81,7 @@ impl WireType {
             }
             (Codec::Interval, _) => interval_text(&fixed(bytes)?)?,
             (Codec::Array(element), _) => BinaryArray::parse(bytes, element)?.text(decode)?,
-            // Outside of PostgreSQL mode, this server sends the text of a record.
+            // Releases up to 0.5.0 sent the text of a record.
             (Codec::Record(fields), _) if bytes.starts_with(&[0]) => {
                 record_text(bytes, fields, decode)?
             }

@@ -144,7 +144,7 @@ impl PlanLookup {
         }
         parameters.truncate(self.params.len());
         let mut inputs = PlanInputs { parameters, types, ..PlanInputs::default() };
-        analyzed.columns = origins::with_modifiers(session, &analyzed.plan, &analyzed.columns);
+        analyzed.columns = origins::noted(session, &analyzed.plan, &analyzed.columns);
         let mut plan = self.extract_stable_calls(session, analyzed.plan, &mut inputs).ok()?;
         let facts = ExpressionFacts::find(&plan)?;
         if facts.bars_caching || (facts.is_random && reads_tables(&plan).ok()?) {

@@ -24,6 +24,17 @@ impl Session {
         self.own_setting(RESTORING_SETTING).is_some_and(|value| value == "on")
     }
 
+    /// Returns whether the statement may be one that an old release stored: that of a routine, a
+    /// task, a snapshot or a dump.
+    pub(crate) fn may_run_stored_sql(&self) -> bool {
+        let is_refreshing = self.settings.lock().is_refreshing;
+        is_refreshing
+            || !self.system.identity.is_client
+            || self.system.loan().is_in_routine
+            || self.is_restoring()
+            || self.restores_ddl()
+    }
+
     /// In a restore, follows each command that creates such a task by one that pauses it.
     pub(crate) async fn with_pauses(&self, commands: Vec<Command>) -> Result<Vec<Command>> {
         if commands.iter().all(|one| task_of(one).is_none()) || !self.restores_ddl() {

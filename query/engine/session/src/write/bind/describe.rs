@@ -57,7 +57,6 @@ struct Describer<'a> {
     alone: Vec<(usize, &'a ColumnType)>,
     /// Whether queries tell all types, as clients of series expect.
     is_planned: bool,
-    is_postgres_mode: bool,
 }
 
 /// Describes a statement that changes a table. `declared` are the types that are known already.
@@ -68,7 +67,6 @@ pub fn describe(
     table: &TableSchema,
     statement: &Statement,
     declared: &[Option<DataType>],
-    is_postgres_mode: bool,
 ) -> Result<Description> {
     let table = TableDefinition::of(table)?;
     let table = table.table();
@@ -77,14 +75,8 @@ pub fn describe(
     let description = Description::new(statement, declared);
     let is_insert = matches!(statement, Statement::Insert(_));
     let is_planned = table.schema.is_plain_series() || (table.schema.is_series() && !is_insert);
-    let mut describer = Describer {
-        table: &table,
-        name,
-        description,
-        alone: Vec::new(),
-        is_planned,
-        is_postgres_mode,
-    };
+    let mut describer =
+        Describer { table: &table, name, description, alone: Vec::new(), is_planned };
     match statement {
         Statement::Insert(insert) => describer.insert(insert)?,
         other => describer.change(&Change::of(&table, other)?),
@@ -100,7 +92,6 @@ pub fn describe_merge(
     table: &TableSchema,
     statement: &ast::Merge,
     declared: &[Option<DataType>],
-    is_postgres_mode: bool,
 ) -> Result<Description> {
     let table = TableDefinition::of(table)?;
     let table = table.table();
@@ -112,7 +103,6 @@ pub fn describe_merge(
         description,
         alone: Vec::new(),
         is_planned: false,
-        is_postgres_mode,
     };
     describer.description.readings.push(merge.join.query());
     for clause in &merge.clauses {
@@ -210,7 +200,7 @@ impl<'a> Describer<'a> {
             computed.retain(|expression| !mentioned(*expression).is_empty());
             let selection = selection.filter(|condition| !mentioned(*condition).is_empty());
             // There a parameter that stands alone is a truth value.
-            let condition = selection.filter(|_| self.is_planned || self.is_postgres_mode).cloned();
+            let condition = selection.cloned();
             computed.extend(selection);
             if !computed.is_empty() {
                 let from = vec![self.relation(&insert.alias), self.relation(&quoted(EXCLUDED))];

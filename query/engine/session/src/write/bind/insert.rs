@@ -231,8 +231,7 @@ impl Binder<'_> {
     /// Returns [`BoundValues::row_order`].
     ///
     /// PostgreSQL computes a single row in the order of the table, and each of several rows in the
-    /// order of its list, before the other defaults. Outside of its mode, `VALUES (lastval())` keeps
-    /// reading the number from before the statement, on which programs may rely.
+    /// order of its list, before the other defaults.
     fn choose_row_order(
         &self,
         insert: &Insert<'_>,
@@ -241,15 +240,11 @@ impl Binder<'_> {
         defaults: &[BoundDefault],
     ) -> Option<Vec<usize>> {
         let (values, own) = (self.find_sequence_use(computed), use_of(defaults));
-        let in_postgres_mode = self.session.is_postgres_mode()
-            && ((values.reads_current && !own.advanced.is_empty())
-                || may_meet(&values.advanced, &own.advanced));
+        let meets_defaults = (values.reads_current && !own.advanced.is_empty())
+            || may_meet(&values.advanced, &own.advanced);
         let shows_order = match (rows_count, values.advanced.as_slice()) {
-            _ if in_postgres_mode => true,
-            (0 | 1, all) => {
-                self.session.is_postgres_mode()
-                    && (1..all.len()).any(|at| may_meet(&all[..at], &all[at..=at]))
-            }
+            _ if meets_defaults => true,
+            (0 | 1, all) => (1..all.len()).any(|at| may_meet(&all[..at], &all[at..=at])),
             (_, all) => {
                 BoundDefault::depend_on_order(defaults)
                     || (values.reads_current && !all.is_empty())

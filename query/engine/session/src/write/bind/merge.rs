@@ -118,17 +118,14 @@ impl Binder<'_> {
     }
 
     /// Adds the omitted defaults to inserted values that read a sequence, so that all are computed in
-    /// the order of the columns. As for INSERT, only PostgreSQL mode does so.
+    /// the order of the columns.
     fn with_ordered_defaults(
         &self,
         table: &Table<'_>,
         values: &Assignments,
     ) -> Option<Assignments> {
         let expressions: Vec<_> = values.0.iter().map(|(_, value)| value).collect();
-        if !self.session.is_postgres_mode()
-            || table.schema.is_plain_series()
-            || !self.find_sequence_use(&expressions).reads_current
-        {
+        if table.schema.is_plain_series() || !self.find_sequence_use(&expressions).reads_current {
             return None;
         }
         let omitted = (0..table.definition.columns.len())

@@ -49,7 +49,6 @@ pub(super) struct Scope<'a> {
     pub(super) relations: Vec<NamedSchema>,
     pub(super) parameter_types: &'a [DataType],
     pub(super) zone: Zone,
-    is_postgres_mode: bool,
     /// The extensions of the tenant, which decide what some functions mean.
     extensions: Vec<String>,
 }
@@ -144,7 +143,6 @@ impl Binder<'_> {
             relations,
             parameter_types: &self.parameter_types,
             zone,
-            is_postgres_mode: session.is_postgres_mode(),
             extensions: extensions.unwrap_or_default(),
         };
         // Making the session's state takes longer than most compilations.
@@ -250,15 +248,6 @@ impl Catalog for Scope<'_> {
         None
     }
 
-    fn is_postgres_mode(&self) -> bool {
-        self.is_postgres_mode
-    }
-
-    /// Writes may call them in PostgreSQL mode too.
-    fn has_released_signatures(&self) -> bool {
-        true
-    }
-
     fn has_extension(&self, name: &str) -> bool {
         self.extensions.iter().any(|extension| extension == name)
     }
@@ -277,10 +266,15 @@ pub(super) fn item_value(item: &SelectItem) -> Option<&Expr> {
 }
 
 fn calls_routine(session: &Session, expression: &Expr) -> bool {
+    // A stored expression names the schema of a user's function.
+    let is_stored = sql::marks::split_mark(sql::ast::bare(expression)).0.is_some();
+    let is_hidden = |name: &str| match is_stored {
+        true => analyzer::is_built_in(session.database().template(), name),
+        false => planning::binding::is_hidden_function(session, name),
+    };
     let is_routine = |name: Vec<String>| {
-        name.last().is_some_and(|own| {
-            name.len() > 1 || !planning::binding::is_hidden_function(session, own)
-        }) && !session.routines_named(&name).is_empty()
+        name.last().is_some_and(|own| name.len() > 1 || !is_hidden(own))
+            && !session.routines_named(&name).is_empty()
     };
     let found = visit_expressions(expression, |part| match part {
         Expr::Function(call) if sql::ast::parts(&call.name).is_ok_and(is_routine) => {

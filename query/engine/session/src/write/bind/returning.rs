@@ -65,11 +65,8 @@ impl Binder<'_> {
             None
         };
         let (expressions, schema) = compiled.unzip();
-        let mut row_types = Vec::new();
-        if self.session.is_postgres_mode() {
-            row_types.push(Some(row_type_oid(table.schema)));
-            row_types.extend(names[1..].iter().map(|name| self.find_row_type(others, name)));
-        }
+        let mut row_types = vec![Some(row_type_oid(table.schema))];
+        row_types.extend(names[1..].iter().map(|name| self.find_row_type(others, name)));
         let subplan = Arc::new(ReturningQuery { session: self.link(), names, row_types, items });
         let schema = schema.unwrap_or_else(|| Arc::new(Schema::empty()));
         Returning::Computed {

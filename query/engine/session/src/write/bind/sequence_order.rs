@@ -90,9 +90,6 @@ impl Binder<'_> {
     }
 
     /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
-    ///
-    /// Outside of PostgreSQL mode, values that read or advance the sequence of a default come before
-    /// all defaults, on which programs may rely.
     pub(super) fn shows_order(
         &self,
         table: &Table<'_>,
@@ -106,7 +103,7 @@ impl Binder<'_> {
         may_meet(&defaults.read, &values.advanced)
             || may_meet(&returned, &values.advanced)
             || may_meet(&returned, &defaults.advanced)
-            || (shares_default && self.session.is_postgres_mode())
+            || shares_default
     }
 
     /// Binds the query of an INSERT.

@@ -353,7 +353,7 @@ pub(super) async fn copy_foreign_keys(
     let (catalog, whole) = (session.catalog(), definition(parent)?);
     for key in &whole.foreign_keys {
         let other = catalog.table_by_id(key.parent).ok_or_else(writer::stale)?;
-        let may_span = session.is_postgres_mode() && !other.is_series() && !table.is_series();
+        let may_span = !other.is_series() && !table.is_series();
         if other.database != table.database && !may_span {
             let message = format!(
                 "\"{}\" loses the foreign key \"{}\" to another schema",
