@@ -71,8 +71,7 @@ def travelled(server, hosts, hours):
         for query in questions(hosts, hours, random.Random(0)):
             if query.name not in EXPLAINED:
                 continue
-            plan = connection.execute("EXPLAIN ANALYZE " + query.sql()).fetchone()[1]
-            lines = plan.splitlines()
+            lines = [line for (line,) in connection.execute("EXPLAIN ANALYZE " + query.sql())]
 
             def told(operator, metric):
                 found = [re.search(metric + r"=([0-9.]+(?: ?[KMB]+)?)", line) for line in lines if operator in line]

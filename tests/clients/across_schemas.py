@@ -1,4 +1,4 @@
-"""In PostgreSQL mode, foreign keys across schemas and functions of whole rows behave as PostgreSQL's do.
+"""Foreign keys across schemas and functions of whole rows behave as PostgreSQL's do.
 
     across_schemas.py CNOSDB_BINARY [--nodes=3]
 """

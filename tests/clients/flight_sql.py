@@ -267,12 +267,11 @@ class Calls(FlightTest):
         self.assertEqual(self.cursor().adbc_ingest("air", readings(1).to_batches()[0].slice(0, 0), "replace"), 0)
         self.assertEqual(self.rows("SELECT * FROM air"), [])
 
-    def test_rows_that_replace_each_other_are_not_counted_and_fail_a_new_table_of_postgresql_mode(self):
+    def test_rows_that_replace_each_other_are_not_counted_and_fail_a_new_table(self):
         trades = pa.table({"time": [NOON] * 2, "side": pa.array(["buy"] * 2).dictionary_encode(), "v": [1, 2]})
-        self.db.execute("CREATE TENANT strict WITH mode = 'postgresql'; ALTER TENANT strict ADD USER ada AS owner")
         with self.assertRaisesRegex(Exception, "1 of the rows would replace"):
-            self.cursor(tenant="strict", database="public").adbc_ingest("trades", trades)
-        self.assertEqual(self.cursor().adbc_ingest("trades", trades), 1)
+            self.cursor().adbc_ingest("trades", trades)
+        self.assertEqual(self.cursor().adbc_ingest("trades", trades, "create_append"), 1)
         self.assertEqual(self.cursor().adbc_ingest("trades", trades, "append"), 1)
 
     def test_each_layout_of_arrow_is_ingested(self):

@@ -82,6 +82,31 @@ class Routines(Beside):
             "ALTER TABLE tasks DISABLE TRIGGER a", "DROP FUNCTION logged", "DROP FUNCTION logged CASCADE", "INSERT INTO tasks VALUES (-1) RETURNING *",
         )
 
+    def test_a_function_changes_definitions_and_may_run_as_its_owner(self):
+        self.each(
+            plpgsql("founded() RETURNS int SECURITY DEFINER", "BEGIN CREATE TABLE founded (n int); INSERT INTO founded VALUES (1); RETURN 2; END"),
+            "SELECT founded()", "SELECT * FROM founded",
+        )
+
+    def test_a_function_comes_before_one_that_only_cnosdb_has_and_may_be_in_a_check(self):
+        self.each(
+            "CREATE FUNCTION median(n int) RETURNS int IMMUTABLE LANGUAGE sql RETURN n - 1", "SELECT median(5)",
+            "CREATE TABLE checked (n int CHECK (median(n) > 0))", "INSERT INTO checked VALUES (2)", "INSERT INTO checked VALUES (1)",
+        )
+
+    def test_checks_and_indexes_keep_the_built_in_function_that_a_later_one_hides(self):
+        self.ours.execute("CREATE TABLE words (w text CHECK (levenshtein(w, 'x') < 5)); CREATE UNIQUE INDEX ON words (levenshtein(w, 'x'))")
+        self.ours.execute("CREATE FUNCTION levenshtein(text, text) RETURNS int LANGUAGE sql RETURN 99")
+        self.assertEqual(self.ours.execute("INSERT INTO words VALUES ('x'), ('xy') RETURNING levenshtein(w, 'x')").fetchall(), [(99,)] * 2)
+        self.assertEqual([outcome(self.ours, f"INSERT INTO words VALUES ('{word}')") for word in ("xz", "too long")], ["23505", "23514"])
+
+    def test_a_return_body_follows_its_table(self):
+        self.each(
+            "CREATE TABLE earlier (n int)", "INSERT INTO earlier VALUES (7)",
+            "CREATE FUNCTION highest() RETURNS int LANGUAGE sql RETURN (SELECT max(n) FROM earlier)",
+            "ALTER TABLE earlier RENAME TO later", "SELECT highest()",
+        )
+
     def test_endless_work_is_stopped(self):
         self.ours.execute("CREATE TABLE echo (n int) USING heap")
         self.ours.execute(plpgsql("again() RETURNS trigger", "BEGIN INSERT INTO echo VALUES (NEW.*); RETURN NEW; END"))

@@ -114,7 +114,7 @@ class ShuffleTest(ScaleTest):
         return found if re.search(r"ORDER BY[^)]*$", query) else collections.Counter(map(str, found))
 
     def plan(self, db, query):
-        return db.execute(f"EXPLAIN {query}").fetchall()[-1][-1]
+        return "\n".join(line for (line,) in db.execute(f"EXPLAIN {query}"))
 
     def load(self, asked):
         """Fills two tables. Returns a session without shuffles, and one whose queries three nodes share."""

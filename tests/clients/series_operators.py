@@ -52,7 +52,7 @@ def random_calls(rng):
 
 
 def plan(db, query):
-    return db.execute("EXPLAIN " + query).fetchall()[-1][-1]
+    return "".join(f"{line}\n" for (line,) in db.execute("EXPLAIN " + query))
 
 
 def compare_by_series(test, table, tags):

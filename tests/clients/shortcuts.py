@@ -223,7 +223,7 @@ class Reads(Beside):
             create_shop(ours, judge)
 
     def explained(self, query):
-        return self.ours.execute(f"EXPLAIN ANALYZE {query}").fetchone()[1]
+        return "\n".join(line for (line,) in self.ours.execute(f"EXPLAIN ANALYZE {query}"))
 
     def test_the_keys_of_series_narrow_the_scan_of_a_large_table(self):
         query = "SELECT count(*) FROM items i JOIN sales s ON s.item = i.id WHERE s.ts < '1970-01-01 {}Z'"
@@ -324,7 +324,7 @@ class Reads(Beside):
     def test_a_scan_decodes_only_what_was_written_and_skips_by_extremes(self):
         self.ours.execute(f"CREATE TABLE log (id int PRIMARY KEY, n int); INSERT INTO log SELECT g, g FROM generate_series(1, {ITEMS}) g")
         self.ours.execute("COMPACT DATABASE public")
-        self.assertRegex(self.explained("SELECT sum(n) FROM log"), r"segments_cached=0(.|\n)*Planning Time: .* ms\nPlan Cached: false")
+        self.assertRegex(self.explained("SELECT sum(n) FROM log"), r"segments_cached=0(.|\n)*Planning Time: .* ms\n +Plan Cached: false")
         self.assertRegex(self.explained("SELECT sum(n) FROM log WHERE n < 9"), "segments_cached=1, segments_decoded=0, segments_skipped=[1-9]")
         self.ours.execute(f"UPDATE log SET n = 8 WHERE id = {ITEMS}")
         self.assertIn("segments_decoded=1", self.explained("SELECT sum(n) FROM log"))

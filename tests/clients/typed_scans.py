@@ -94,7 +94,7 @@ class Comparison(unittest.TestCase):
             self.assertEqual(outcome(self.ours, statement, with_types=False), expected, statement)
 
     def plan(self, query):
-        return self.ours.execute(f"EXPLAIN {query}").fetchall()[-1][-1]
+        return "\n".join(line for (line,) in self.ours.execute(f"EXPLAIN {query}"))
 
     def analyzed(self, query):
         return "\n".join(row[-1] for row in self.ours.execute(f"EXPLAIN ANALYZE {query}"))

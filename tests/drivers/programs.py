@@ -23,9 +23,7 @@ import servers
 GENERAL = "-"
 KINDS = {"general": GENERAL, "ordinary": " USING heap", "hypertable": " WITH (tsdb.hypertable)", "series": " USING series"}
 LARGE_OBJECTS = {"jdbc: a large object": "0A000", "hibernate: a large object": "0A000"}
-# docs/load/clients.md names the remedy.
-NEED_THE_MODE = {"pgx: searches by a list of UUIDs": "failed: in the driver"}
-DIFFERENCES = {"mode": LARGE_OBJECTS, "default": LARGE_OBJECTS | NEED_THE_MODE}
+DIFFERENCES = {"mode": LARGE_OBJECTS, "default": LARGE_OBJECTS}
 
 Target = collections.namedtuple("Target", "server kind url schema clause")
 

@@ -3,7 +3,6 @@
 tool_statements.py CNOSDB_BINARY [CLASS]…
 """
 
-import json
 import random
 import sys
 import unittest
@@ -69,7 +68,7 @@ class Plans(Beside):
                 self.assertEqual(len({one if isinstance(one, str) else bool(one) for one in results}), 1, results)
 
     def test_viewers_find_rows_costs_and_times_in_each_node(self):
-        (root,) = self.plan(self.mode, "ANALYZE, COSTS, VERBOSE, BUFFERS, FORMAT JSON")
+        (root,) = self.plan(self.default, "ANALYZE, COSTS, VERBOSE, BUFFERS, FORMAT JSON")
         self.assertEqual(root["Plan"]["Actual Rows"], 3)
         self.assertLessEqual({"Planning Time", "Execution Time"}, set(root))
         waiting = [root["Plan"]]
@@ -83,18 +82,27 @@ class Plans(Beside):
         def node_types(plan):
             return [plan["Node Type"], *(name for one in plan.get("Plans", []) for name in node_types(one))]
 
-        self.mode.execute("CREATE TABLE explained (n int)")
+        self.default.execute("CREATE TABLE explained (n int)")
         for statement in self.QUERY, "UPDATE explained SET n = 1 WHERE n < 5":
-            document = self.plan(self.mode, "FORMAT JSON", statement)
-            self.assertEqual(yaml.safe_load(self.plan(self.mode, "FORMAT YAML", statement)), document)
-            tree = xml.etree.ElementTree.fromstring(self.plan(self.mode, "FORMAT XML", statement))
+            document = self.plan(self.default, "FORMAT JSON", statement)
+            self.assertEqual(yaml.safe_load(self.plan(self.default, "FORMAT YAML", statement)), document)
+            tree = xml.etree.ElementTree.fromstring(self.plan(self.default, "FORMAT XML", statement))
             self.assertEqual([one.text for one in tree.iterfind("{*}Query//{*}Node-Type")], node_types(document[0]["Plan"]))
-        unestimated = json.loads(self.plan(self.default, "FORMAT JSON"))[0]["Plan"]
-        self.assertEqual(node_types(yaml.safe_load(self.plan(self.default, "FORMAT YAML"))[0]["Plan"]), node_types(unestimated))
+
+    def test_a_text_has_a_row_for_each_line_below_the_estimate_that_postgres_fdw_reads(self):
+        self.default.execute("CREATE TABLE lined (v DOUBLE, TAGS(k)); INSERT INTO lined VALUES (now(), 'a', 1)")
+        cursor = self.default.execute("EXPLAIN ANALYZE SELECT k, max(v + 1) FROM lined GROUP BY k")
+        self.assertEqual([column.name for column in cursor.description], ["QUERY PLAN"])
+        plan = "|".join(line for (line,) in cursor)
+        self.assertRegex(plan, r"^Result  \(cost=0.00..[\d.]+ rows=1 width=\d+\)\|.*\| +TskvScanExec: table=lined[^|]*output_rows=1,")
+
+    def test_a_drawing_has_no_estimate_above_it(self):
+        drawing = "\n".join(line for (line,) in self.default.execute("EXPLAIN (FORMAT GRAPHVIZ) SELECT 1"))
+        self.assertRegex(drawing, r"^(\s|//.*)*digraph")
 
     def test_a_plan_in_yaml_takes_parameters(self):
         text = "EXPLAIN (ANALYZE, FORMAT YAML) SELECT * FROM generate_series(1, 10) g (n) WHERE n > %s"
-        self.assertEqual(yaml.safe_load(self.mode.execute(text, [6]).fetchone()[0])[0]["Plan"]["Actual Rows"], 4)
+        self.assertEqual(yaml.safe_load(self.default.execute(text, [6]).fetchone()[0])[0]["Plan"]["Actual Rows"], 4)
 
 
 class Trigrams(Beside):

@@ -209,17 +209,12 @@ class BesidePostgres(unittest.TestCase):
             db.execute("SET TimeZone = 'Europe/Berlin'; CREATE TABLE t (id bigint PRIMARY KEY, ts timestamp, f float8, d numeric(6, 2))")
             db.execute("INSERT INTO t VALUES (1, '2026-01-01 10:00', 0.1, 0.25)")
 
-    def compare(self, text, value, default_type=None):
-        """With a `default_type`, the default tenant must describe that, and give the same rows."""
+    def compare(self, text, value):
         with self.subTest(text):
-            ours, judge = Prepared(self.mode, text), Prepared(self.judge, text)
+            ours, judge = Prepared(self.default, text), Prepared(self.judge, text)
             wanted = judge.run([value])
             self.assertEqual(ours.parameter_type(), judge.parameter_type())
             self.assertEqual([ours.run([value]) for _ in range(3)], [wanted] * 3)
-            if default_type:
-                ours = Prepared(self.default, text)
-                self.assertEqual(ours.parameter_type(), default_type)
-                self.assertEqual([ours.run([value]) for _ in range(3)], [wanted] * 3)
 
     def test_other_arguments_decide_the_type_of_a_parameter(self):
         self.compare("SELECT date_bin('1 day', ts, $1) FROM t", "2020-06-01")
@@ -233,15 +228,15 @@ class BesidePostgres(unittest.TestCase):
 
     def test_the_first_place_of_a_parameter_keeps_its_fraction(self):
         for condition in "f < $1 AND coalesce($1, 0) > 0", "d < $1 AND greatest($1, 0) > 0", "f < $1 AND $1::int = 0":
-            self.compare(f"SELECT f FROM t WHERE {condition}", "0.4", 23)
-            self.compare(f"UPDATE t SET f = f WHERE {condition} RETURNING f", "0.4", 23)
+            self.compare(f"SELECT f FROM t WHERE {condition}", "0.4")
+            self.compare(f"UPDATE t SET f = f WHERE {condition} RETURNING f", "0.4")
 
     def test_a_time_beside_whole_seconds_keeps_its_fraction(self):
         time = "2026-01-01 10:00:00.5"
         for form in "{} >= $1", "{} >= $1::timestamp", "{} IN ($1)", "greatest({}, $1)", "$1 - {}", "nullif({}, $1)", f"{{}} = '{time}', ts < $1":
-            self.compare(f"SELECT {form.format('ts::timestamp(0)')} FROM t", time, 1114)
-        self.compare("SELECT f FROM t WHERE ts::timestamptz(3) < $1", "2026-01-01 10:00:00.0004", 1184)
-        self.compare("SELECT ts::timestamp(0) = ANY($1) FROM t", f'{{"{time}"}}', 1115)
+            self.compare(f"SELECT {form.format('ts::timestamp(0)')} FROM t", time)
+        self.compare("SELECT f FROM t WHERE ts::timestamptz(3) < $1", "2026-01-01 10:00:00.0004")
+        self.compare("SELECT ts::timestamp(0) = ANY($1) FROM t", f'{{"{time}"}}')
 
     def test_a_compiled_body_follows_its_definition_and_its_records(self):
         function = "CREATE OR REPLACE FUNCTION half(q text) RETURNS text LANGUAGE plpgsql AS $$ DECLARE r record; BEGIN EXECUTE q INTO r; RETURN r.a / {}; END $$"

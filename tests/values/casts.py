@@ -15,7 +15,6 @@ import psycopg
 import servers
 from extremes import cells, run
 from pods import main
-from postgres_mode import MODE
 
 STACK = contextlib.ExitStack()
 tearDownModule = STACK.close
@@ -84,12 +83,12 @@ def judge_url():
     return STACK.enter_context(servers.postgres())
 
 
-class DefaultTenant(unittest.TestCase):
-    settings, tenant = "", "cnosdb"
+class Casts(unittest.TestCase):
+    maxDiff = None
 
     @classmethod
     def setUpClass(cls):
-        cls.url = cls.enterClassContext(node.started(sys.argv[1], cls.settings)).url.replace("/cnosdb", f"/{cls.tenant}")
+        cls.url = cls.enterClassContext(node.started(sys.argv[1])).url
         cls.db, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in (cls.url, judge_url()))
         for db in cls.db, cls.judge:
             db.execute("SET timezone = 'Europe/Berlin'")
@@ -163,16 +162,12 @@ class DefaultTenant(unittest.TestCase):
                 with self.db.cursor().copy("COPY readings FROM STDIN") as copy:
                     copy.write("now\t4\n")
                 self.db.execute("EXECUTE reading ('now')")
-        self.assertEqual(self.db.execute("SELECT v, count(*) FROM readings GROUP BY v ORDER BY v").fetchall(), [(v, 2) for v in range(1, 6)])
+                run(self.db, "WITH w AS (INSERT INTO readings VALUES ($1, 6)) SELECT 1", [b"now"])
+        self.assertEqual(self.db.execute("SELECT v, count(*) FROM readings GROUP BY v ORDER BY v").fetchall(), [(v, 2) for v in range(1, 7)])
 
     def test_a_write_takes_a_text_for_an_address(self):
         with self.db.transaction(force_rollback=True):
             self.assertEqual(self.db.execute("UPDATE o SET v = host('10.0.0.1/8'::text) RETURNING v").fetchall(), [("10.0.0.1",)])
-
-
-class PostgresMode(DefaultTenant):
-    settings, tenant = MODE, "postgres"
-    maxDiff = None
 
     def test_each_route_of_a_value_applies_the_cast_of_its_type(self):
         for db in self.db, self.judge:
@@ -208,6 +203,17 @@ class PostgresMode(DefaultTenant):
         for value in "N'a  '", "'a  '::bpchar":
             self.alike(self.stored, ROUTES["default"].format(to="text", value=value))
         self.assertEqual(self.answered(self.db, "SELECT N'1' + 1"), [[b"2"]])
+
+    def test_current_time_has_its_zone_and_two_texts_are_searched(self):
+        self.alike(self.answered, "SELECT pg_typeof(current_time)::text, pg_typeof(inet_client_addr())::text, s @@ 'abc2' FROM o")
+
+    def test_extra_float_digits_round(self):
+        def rounded(db):
+            with db.transaction():
+                db.execute("SET LOCAL extra_float_digits = -3")
+                return cells(run(db, "SELECT 1 / 3::float8, 2 / 3::real"))
+
+        self.alike(rounded)
 
     def test_returning_pads_the_elements_of_an_array(self):
         self.alike(self.answered, "UPDATE o SET cs = '{a}' RETURNING cs")
@@ -267,6 +273,7 @@ class PostgresMode(DefaultTenant):
         self.alike(self.answered, "SELECT $1::timestamptz = now(), $2::timestamp = localtimestamp, $3::time = localtime", [b"now"] * 3)
         self.alike(self.answered, "SELECT $1::timestamptz[] = ARRAY[now()]", [b"{now}"])
         self.alike(self.answered, "UPDATE o SET at = $1, ts = $2 RETURNING at = now(), ts = localtimestamp", [b"now"] * 2)
+        self.alike(self.answered, "WITH w AS (UPDATE o SET at = $1 RETURNING at) SELECT at = now() FROM w", [b"now"])
         self.alike(lambda db: self.answered(db.execute("PREPARE same (timestamptz) AS SELECT $1 = now()").connection, "EXECUTE same ('now')"))
 
     def test_parameters_are_described_by_the_types_of_their_places(self):

@@ -50,7 +50,7 @@ RELATIONAL = {
     "tstzrange": ["[1969-12-31 23:59:59.999999Z,)"],
     "tsvector": ["'a b':16383A"],
 }
-#: What PostgreSQL mode holds in addition. Some types are spelled otherwise, so that they get further columns.
+#: The values of the wide forms. Some types are spelled otherwise, so that they get further columns.
 WIDE = {
     "decimal": ["1e200", "1.0e-200", "NaN", "-Infinity"],
     "pg_catalog.date": ["4713-01-01 BC", "5874897-12-31", "infinity", "-infinity"],

@@ -7,9 +7,7 @@ import sys
 import unittest
 
 import node
-import psycopg
 from pods import main
-from postgres_mode import MODE
 
 # A backup of the tables of CREATE.
 FIXTURE = pathlib.Path(__file__).parent / "fixtures/further-columns.tar.xz"
@@ -56,9 +54,8 @@ class Kept(unittest.TestCase):
         subprocess.run(["psql", "-q", "-v", "ON_ERROR_STOP=1", target.url], input=dump, check=True, stdout=subprocess.DEVNULL)
         self.check(restored)
 
-    def test_a_declared_bit_string_is_cast_as_bits_in_postgresql_mode(self):
-        server, _ = self.started(MODE)
-        db = self.enterContext(psycopg.connect(server.url.replace("/cnosdb", "/postgres"), autocommit=True))
+    def test_a_declared_bit_string_is_cast_as_bits(self):
+        _, db = self.started()
         db.execute("PREPARE number (bit) AS SELECT $1::integer")
         self.assertEqual(db.execute("EXECUTE number (B'101')").fetchone(), (5,))
 

@@ -166,8 +166,7 @@ class SqlRoutes:
             self.db.execute(f"INSERT INTO target (time, k, {names(columns)}) SELECT time, '{key}', {names(columns)} FROM source")
 
         self.check(self.read)
-        # The default tenant describes a `time[]` as `text[]`, although its elements are times.
-        self.check(binary, columns=[column for column in self.columns if self.settings or column.type != "time[]"])
+        self.check(binary)
         self.check_write(casts)
         self.check_write(selected)
 
@@ -226,8 +225,8 @@ class SqlRoutes:
                 matches = ([text for text, holds in zip(column.values[TEXT], tests) if holds == b"t"] for column, tests in zip(columns, zip(*cells(result))))
                 yield [texts[0] if len(texts) == 1 else None for texts in matches]
 
-        # A series table holds a `real` as a double, and only PostgreSQL mode ignores the padding of a declared `char`.
-        skipped = {"json", "point", "real" * ("series" in self.options), "char(3)" * (not self.settings)}
+        # A series table holds a `real` as a double.
+        skipped = {"json", "point", "real" * ("series" in self.options)}
         for way, is_array in itertools.product(PARAMETERS, (False, True)):
             columns = self.scalars() if is_array else self.columns
             self.check(compare, way, is_array, columns=[column for column in columns if column.type.rstrip("[]") not in skipped])
@@ -242,8 +241,8 @@ class SqlRoutes:
 
         for form in "text", "csv", "binary":
             self.check_write(copy, form, "in")
-            # PostgreSQL reads binary values only of its own types, and the default tenant sends some as others.
-            if form != "binary" or self.settings:
+            # PostgreSQL reads binary values only of its own types, and a series table holds some as others.
+            if form != "binary" or "series" not in self.options:
                 self.check_write(copy, form, "out", db=self.pg)
         self.check_write(copy, "binary", "both")
 

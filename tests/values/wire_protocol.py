@@ -16,7 +16,6 @@ import servers
 from conformance import Connection, message, parse, text
 from extremes import BINARY, cells, run
 from pods import main
-from postgres_mode import MODE
 
 NUMERIC = 1700
 TABLES = """
@@ -45,12 +44,12 @@ def type_name(db, oid):
     return db.execute(f"SELECT typname FROM pg_type WHERE oid = {oid}").fetchone()[0]
 
 
-class DefaultTenant(unittest.TestCase):
-    settings, tenant, series = "", "cnosdb", " USING series"
+class SeriesTable(unittest.TestCase):
+    series = " USING series"
 
     @classmethod
     def setUpClass(cls):
-        cls.url = cls.enterClassContext(node.started(sys.argv[1], cls.settings)).url.replace("/cnosdb", f"/{cls.tenant}")
+        cls.url = cls.enterClassContext(node.started(sys.argv[1])).url
         cls.judge_url = cls.enterClassContext(servers.postgres())
         cls.db, cls.judge = (cls.enterClassContext(psycopg.connect(url, autocommit=True)) for url in (cls.url, cls.judge_url))
         cls.judge.execute(TABLES)
@@ -160,8 +159,8 @@ class DefaultTenant(unittest.TestCase):
         self.alike(lambda db: db.execute("CREATE TABLE spans (id int PRIMARY KEY, i interval, t time)").execute(insert).fetchall())
 
 
-class PostgresMode(DefaultTenant):
-    settings, tenant, series = MODE, "postgres", ""
+class OrdinaryTable(SeriesTable):
+    series = " USING heap"
 
     def test_parameters_and_columns_are_described_by_their_own_types(self):
         def described(db, sql):

@@ -173,12 +173,12 @@ class Values(Case):
         ]
         self.compare([(self.mode, HEAP), (self.default, HYPERTABLE)], setup, statements, "DROP TABLE t; DROP SEQUENCE s; DROP FUNCTION numbered")
 
-    def test_only_postgresql_mode_gives_a_new_table_the_domain_behind_values(self):
-        for db, wanted in (self.mode, b"23514"), (self.default, []):
+    def test_a_new_table_gets_the_domain_behind_values(self):
+        for db in self.mode, self.default:
             db.execute("CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE TABLE t AS SELECT 1::positive AS p")
             for query in "VALUES (1::positive)", "SELECT (SELECT p FROM t)", "SELECT first_value(p) OVER () FROM t":
                 db.execute(f"CREATE TABLE made (p) AS {query}")
-                self.assertEqual(outcome(db, "UPDATE made SET p = -1"), wanted, query)
+                self.assertEqual(outcome(db, "UPDATE made SET p = -1"), b"23514", query)
                 db.execute("DROP TABLE made")
             self.assertEqual(outcome(db, "UPDATE t SET p = -1"), b"23514")
             db.execute("DROP TABLE t; DROP DOMAIN positive")
@@ -236,13 +236,13 @@ class Values(Case):
         setup = ["SET TIME ZONE 'Asia/Tokyo'", f"CREATE TABLE t ({TIME}, s text) STORAGE"]
         self.compare([(self.mode, HEAP), (self.mode, HYPERTABLE)], setup, statements, "DROP TABLE t")
 
-    def test_a_write_in_the_mode_takes_a_string_for_an_address(self):
-        db = self.mode
+    def test_a_write_takes_a_string_for_an_address(self):
+        db = self.default
         db.execute("CREATE TABLE hosts (s text, ip inet, within bool); INSERT INTO hosts VALUES ('10.1.2.3/8', '10.0.0.1')")
         updated = db.execute("UPDATE hosts SET s = host(s), within = ip << s RETURNING s, within")
         self.assertEqual(updated.fetchall(), [("10.1.2.3", True)])
 
-    def test_a_written_value_follows_the_mode_and_the_extensions_as_a_query_does(self):
+    def test_a_written_value_follows_the_extensions_as_a_query_does(self):
         db = self.mode
         db.execute("CREATE TABLE meant (at timestamptz, s text); INSERT INTO meant VALUES ('2026-01-01')")
 

@@ -8,7 +8,7 @@ use crate::writers::connect;
 
 /// Returns the line of EXPLAIN ANALYZE that tells of the scan.
 async fn scan_of(client: &Client, query: &str) -> String {
-    let plan = lines(client, &format!("EXPLAIN ANALYZE {query}")).await[0][1].clone();
+    let plan = lines(client, &format!("EXPLAIN ANALYZE {query}")).await.concat().join("\n");
     let scan = plan.lines().find(|line| line.contains("TskvScanExec"));
     scan.expect("a table is read").to_owned()
 }
@@ -81,10 +81,10 @@ async fn groups_that_lie_together_are_aggregated_without_a_table_of_them() {
     let client = with_rows(&server).await;
     let query = "SELECT date_bin('1 hour', time) AS w, host, count(*) AS c, sum(n) AS s FROM m \
                  WHERE v > 10 GROUP BY w, host";
-    let plan = lines(&client, &format!("EXPLAIN {query}")).await[1][1].clone();
+    let plan = lines(&client, &format!("EXPLAIN {query}")).await.concat().join("\n");
     assert!(plan.contains("StretchAggregateExec"), "{plan}");
     let plain = "SELECT date_bin('1 hour', time) AS w, host, sum(n) FROM m GROUP BY w, host";
-    let plan = lines(&client, &format!("EXPLAIN {plain}")).await[1][1].clone();
+    let plan = lines(&client, &format!("EXPLAIN {plain}")).await.concat().join("\n");
     assert!(plan.contains("dictionaries=[host]"), "{plan}");
     let all = format!("SELECT count(*), sum(c), sum(s) FROM ({query}) AS groups");
     let (rows, sum) = (200_000 - 20, (21..=200_000_u64).sum::<u64>());
@@ -118,7 +118,7 @@ async fn rows_by_a_first_tag_that_tells_series_apart_are_not_sorted() {
     let client = with_rows(&server).await;
     let plan = async || {
         let query = "EXPLAIN SELECT * FROM m WHERE v > 1 ORDER BY host, time";
-        lines(&client, query).await[1][1].clone()
+        lines(&client, query).await.concat().join("\n")
     };
     client.batch_execute("ALTER TABLE m ADD TAG rack").await.unwrap();
     assert!(!plan().await.contains("SortExec"));

@@ -34,7 +34,7 @@ fn metric(plan: &str, operator: &str, name: &str) -> Vec<f64> {
 }
 
 async fn plan(client: &Client, query: &str) -> String {
-    lines(client, &format!("EXPLAIN ANALYZE {query}")).await[0][1].clone()
+    lines(client, &format!("EXPLAIN ANALYZE {query}")).await.concat().join("\n")
 }
 
 #[tokio::test(flavor = "multi_thread")]
