@@ -441,11 +441,8 @@ class Local(Case):
         run(self.db, DROP, SET_ASIDE, f"CREATE TABLE t ({COLUMNS}) USING heap")
         move = f"CREATE OR REPLACE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS {DAILY}"
         self.assert_fails("55000", move)
-        # No state can be written beside a check.
-        run(self.db, "DROP TABLE t", "RESTORE TABLE d.t FROM 'backups'", "ALTER TABLE _sealed_daily ADD CONSTRAINT c CHECK (id IS NOT NULL)")
-        self.assert_fails("55000", move)
         self.assert_fails("2BP01", DROP_OLD)
-        self.swap("ALTER TABLE _sealed_daily DROP CONSTRAINT c")
+        self.swap("DROP TABLE t", "RESTORE TABLE d.t FROM 'backups'")
         self.assert_whole()
 
     def test_the_sealed_rows_of_a_restored_table_count_once_above_a_plain_view(self):
@@ -457,7 +454,7 @@ class Local(Case):
 
     def test_the_late_rows_of_a_restored_table_without_a_key_go_on_counting(self):
         run(self.db, *KEYLESS)
-        self.create("daily", DAILY)
+        self.create("daily", DAILY, "late_rows = 'merge'")
         run(self.db, DROP)
         self.write(fill(days="20, 21"))
         self.swap(BACKUP, *SWAP)

@@ -64,8 +64,9 @@ class Upgraded(Case):
         self.assertIn("Europe/Berlin", "".join(self.said))
 
     def test_a_delete_reaches_the_history_and_the_sealed_windows(self):
+        # The upgrade has let the view go on merging late rows.
         run(self.db, "USE plain", DROP, ROWS.replace("2020", "2021"), DROP, "DELETE FROM _history_daily WHERE v = 2")
-        self.assertRegex("".join(self.said), "late_rows.*does not reach the sealed windows")
+        self.assertRegex("".join(self.said), "^a change .* does not reach the sealed windows")
         self.assertEqual(self.db.execute("DELETE FROM daily WHERE daily.k = %s", ["b"]).rowcount, 3)
         self.expect(self.db, [("a", 1), ("a", 2)], WINDOWS)
 

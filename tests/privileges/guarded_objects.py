@@ -189,12 +189,13 @@ class Dumps(Case):
 
 
 class ExpiredWindows(Case):
-    def test_a_row_that_may_count_twice_gets_a_warning_unless_an_option_decides(self):
+    def test_a_row_that_may_count_twice_is_left_out_unless_an_option_decides(self):
         db = run(plain_tenant(), TABLE, ROWS, DAILY, DROP, "INSERT INTO h VALUES ('2020-01-01 10:00Z', 'c', 9)")
         self.assertEqual(db.warnings, [])
-        self.assertIn("late_rows", "".join(run(db, ROWS).warnings))
-        self.expect(db, [("a", 2), ("b", 8), ("c", 9), ("b", 4)], WINDOWS)
+        self.assertIn("leaves out late rows", "".join(run(db, ROWS).warnings))
+        self.expect(db, [("a", 1), ("b", 4), ("c", 9), ("b", 2)], WINDOWS)
         self.assertEqual(len(run(db, "ALTER MATERIALIZED VIEW daily SET (late_rows = 'merge')", ROWS).warnings), 1)
+        self.expect(db, [("a", 3), ("b", 12), ("c", 9), ("b", 6)], WINDOWS)
 
     def test_windows_are_deleted_by_their_keys_and_can_be_loaded_again(self):
         median = DAILY.replace("sum(v)", "percentile_cont(0.5) WITHIN GROUP (ORDER BY v)")

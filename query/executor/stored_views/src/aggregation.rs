@@ -45,8 +45,6 @@ pub struct Aggregation {
     pub is_alone: bool,
     /// Whether its source is a view, and it can add a further row for one of that view's groups.
     pub(crate) is_additive: bool,
-    /// Whether a late row at sealed times may be a duplicate even if its table has no key.
-    pub expects_reloads: bool,
     /// From the view's plan to the node.
     pub(crate) place: Path,
     /// From the node's input to the source.
@@ -86,7 +84,6 @@ impl Aggregation {
                     zoned_key: None,
                     is_alone,
                     is_additive,
-                    expects_reloads: false,
                     place,
                     path,
                 };

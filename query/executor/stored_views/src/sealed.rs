@@ -6,7 +6,7 @@
 //!
 //! `table` has the rows of `_sealed_VIEW`, `measures` the columns of a piece, and `layout` their
 //! identity. `merge` and `from_states` answer queries. `spans` and `late` tell which rows count
-//! already, and `returned` those of another table. `seal` adds pieces. `retention` removes them by
+//! already. `seal` adds pieces. `retention` removes them by
 //! their windows, `deletion` by their keys, and `reloaded` where their rows have returned.
 //! `edges` has what stays of removed readings.
 
@@ -19,7 +19,6 @@ mod measures;
 mod merge;
 mod reloaded;
 mod retention;
-mod returned;
 mod seal;
 mod spans;
 mod table;
@@ -34,10 +33,8 @@ use futures::future::BoxFuture;
 use model::TimeRange;
 use values::error::Result;
 
-pub use self::late::LateCounts;
 pub use self::layout::Change;
 pub use self::reloaded::Reload;
-pub use self::returned::DoubtfulRows;
 pub use self::seal::Expiring;
 pub use self::table::{CREATE_TABLE, Edit, rejected_keys};
 

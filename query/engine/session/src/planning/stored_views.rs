@@ -139,8 +139,6 @@ impl Session {
                 .config()
                 .get_extension::<RowScans>()
                 .is_some_and(|scans| scans.are_unchecked());
-        // TimescaleDB never adds reloaded chunks to the windows that have counted them.
-        aggregation.expects_reloads = self.is_postgres_mode();
         Ok(Some(ViewRows::new(Arc::clone(view), aggregation, sealed, definition, may_store)))
     }
 

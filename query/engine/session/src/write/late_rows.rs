@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use meta::{Catalog, LateRows, View};
 use model::{Points, TableSchema, TimeRange, sqlstate};
 use stored_views::NodeViews;
-use stored_views::sealed::LateCounts;
 use values::error::{Error, Result};
 
 use crate::state::Session;
@@ -32,19 +31,13 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
     for view in &session.outliving_views(table.id) {
         let refuses =
             view.materialized.as_ref().is_some_and(|own| own.late_rows == Some(LateRows::Refuse));
-        let counts = match count_late(session, view, table, points).await {
+        let left_out_count = match count_late(session, view, table, points).await {
             Err(error) if refuses => return Err(error),
             // A view that fails holds back expiry, and shows its error there.
             Err(_) => continue,
-            Ok(counts) => counts,
+            Ok(count) => count,
         };
-        if counts.repeated > 0 {
-            session.warn_once(format!(
-                "materialized view \"{}\" adds late rows of \"{}\" to sealed windows that may count them already: set its option late_rows to 'skip' or 'merge'",
-                view.name, table.name
-            ));
-        }
-        if counts.left_out == 0 {
+        if left_out_count == 0 {
             continue;
         }
         // Over another view, only the times of the rows are known.
@@ -60,7 +53,7 @@ pub(crate) async fn check(session: &Session, table: &TableSchema, points: &[Poin
         }
         NodeViews::of(session.database().template().config())?
             .late_rows_count
-            .fetch_add(counts.left_out as u64, Ordering::Relaxed);
+            .fetch_add(left_out_count as u64, Ordering::Relaxed);
         session.warn_once(format!(
             "materialized view \"{view}\" {leaves} out late rows of \"{table}\": its sealed windows may count them already, or cannot merge them"
         ));
@@ -140,13 +133,13 @@ fn count_late<'a>(
     view: &'a View,
     table: &'a TableSchema,
     points: &'a [Points],
-) -> BoxFuture<'a, Result<LateCounts>> {
+) -> BoxFuture<'a, Result<usize>> {
     Box::pin(async move {
         let session = Session::of_administrator(writer.database(), view.database)?;
         let found = Aggregate::open(&session, view).await?;
         let Some(found) = found.filter(|one| one.table().is_ok_and(|own| own.id == table.id))
         else {
-            return Ok(LateCounts::default());
+            return Ok(0);
         };
         let frozen = frozen_windows(&session, view).await?;
         found.sealed.count_late(&rows_of(table, points)?, times_of(points), frozen).await

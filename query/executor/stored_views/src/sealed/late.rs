@@ -65,18 +65,9 @@ pub(super) struct Places {
     pub(super) groups: BinaryArray,
 }
 
-/// What a view does with some new rows, other than counting them once.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct LateCounts {
-    /// How many it leaves out; over another view, how many it may.
-    pub left_out: usize,
-    /// How many it merges within the sealed times of their series, though no option says so.
-    pub repeated: usize,
-}
-
 impl Sealed {
-    /// Counts the late ones among new rows of the series table. The `frozen` windows are those of
-    /// its history.
+    /// Counts the new rows of the series table that the view leaves out; over another view, those
+    /// that it may. The `frozen` windows are those of its history.
     ///
     /// # Errors
     /// XX001 for damaged states; what the cluster says.
@@ -85,15 +76,12 @@ impl Sealed {
         rows: &RecordBatch,
         times: TimeRange,
         frozen: TimeRange,
-    ) -> Result<LateCounts> {
+    ) -> Result<usize> {
         if let Some(lower) = &self.rows.lower {
             let is_guarded = !self.guard_entries(lower.above(BOTTOM, times)).is_empty();
-            return Ok(LateCounts {
-                left_out: if is_guarded { rows.num_rows() } else { 0 },
-                repeated: 0,
-            });
+            return Ok(if is_guarded { rows.num_rows() } else { 0 });
         }
-        let mut guards = self.guards(times, frozen).await?;
+        let guards = self.guards(times, frozen).await?;
         let mut columns = Vec::new();
         for Column { name, .. } in &guards.columns {
             let form = self
@@ -106,14 +94,7 @@ impl Sealed {
             columns.push((name, from_stored(rows.column(rows.schema().index_of(name)?), form)?));
         }
         let rows = RecordBatch::try_from_iter(columns)?;
-        let left_out = guards.merging(&rows)?.false_count();
-        if self.late_rows_option().is_some() || self.rows_may_repeat() {
-            return Ok(LateCounts { left_out, repeated: 0 });
-        }
-        // The repeated rows are those that `late_rows = 'skip'` would leave out too.
-        let entries = self.table.select(&|entry| entry.times.overlaps(&times));
-        guards.times = self.spans(&entries, Kind::Times, &guards.series).await?;
-        Ok(LateCounts { left_out, repeated: guards.merging(&rows)?.false_count() - left_out })
+        Ok(guards.merging(&rows)?.false_count())
     }
 
     /// Returns whether it has sealed rows of some times ahead of their removal.
@@ -199,19 +180,10 @@ impl Sealed {
         self.rows.view.materialized.as_ref().and_then(|own| own.late_rows)
     }
 
-    pub(super) fn rows_may_repeat(&self) -> bool {
-        self.rows.aggregation.expects_reloads
-            || TskvTable::of_scan(&self.rows.aggregation.source).is_none_or(|source| {
-                let table = source.definition();
-                !table.keyless
-                    || table.hypertable().is_some_and(|own| own.unique_indexes().next().is_some())
-            })
-    }
-
     pub(super) fn guard_entries(&self, times: TimeRange) -> Vec<Entry> {
         let option = self.late_rows_option();
         // Below an additive view, the lower one keeps the spans of its dropped windows, and decides.
-        let may_repeat = self.rows_may_repeat() && !self.rows.aggregation.is_additive;
+        let may_repeat = !self.rows.aggregation.is_additive;
         self.table.select(&|entry| {
             let is_guard = match entry.kind {
                 Kind::Times => option.map_or(may_repeat, |option| option != LateRows::Merge),

@@ -196,13 +196,6 @@ impl SpanBuilder {
             .then(|| found.row_count.cmp(&span.row_count))
     }
 
-    /// Keeps the spans that a function accepts. It gets their series and part, and may change them.
-    pub(super) fn retain(&mut self, stays: &impl Fn(&[u8], i64, &mut Span) -> bool) {
-        for (series, parts) in &mut self.0 {
-            parts.retain(|part, span| stays(series, *part, span));
-        }
-    }
-
     /// Sets the count of some spans to 0, so that their rows never agree with it.
     pub(super) fn forget_counts(&mut self, is_unknown: &dyn Fn(&[u8], i64) -> bool) {
         for (series, parts) in &mut self.0 {
