@@ -43,7 +43,7 @@ SQL_TYPES = {"string": "text", "double": "double precision", "int64": "bigint", 
 
 # Each system's spelling of BIN(width), FIRST(x), LAST(x), and NEAREST(table): its newest row `q` for each trade `t`.
 SPELLINGS = {
-    "cnosdb": (r"date_bin('\1', time, '2026-01-01 00:00Z')", r"first(time, \1)", r"last(time, \1)",
+    "cnosdb": (r"date_bin('\1', time, '2026-01-01 00:00Z')", r"first(\1, time)", r"last(\1, time)",
         r"ASOF JOIN \1 q MATCH_CONDITION (t.time >= q.time) ON t.symbol = q.symbol"),
     "postgres": (r"date_bin('\1', time, '2026-01-01 00:00Z')", r"(array_agg(\1 ORDER BY time))[1]", r"(array_agg(\1 ORDER BY time DESC))[1]",
         r", LATERAL (SELECT * FROM \1 WHERE symbol = t.symbol AND time <= t.time ORDER BY time DESC LIMIT 1) q"),

@@ -191,7 +191,7 @@ def hints():
     db.execute("CREATE DATABASE weather; CREATE TABLE weather.air (t DOUBLE, TAGS(s)); CREATE TABLE m (t DOUBLE, TAGS(s))")
     refused("SELECT * FROM air", "42P01", "there is a table weather.air")
     refused("ALTER TABLE m SET TTL '7d'", "0A000", "add_retention_policy")
-    refused("SELECT last(t) FROM m", "42883", "last(time, value)")
+    refused("SELECT last(t) FROM m", "42883", "last(value, time)")
     refused("SELECT * FROM m WHERE time > 1700000000", "42883", "to_timestamp(")
     refused("SELECT now() - 1h", "42601", "INTERVAL '1 hour'")
     refused("SELECT 'ü' FROM m WHERE time > now() - 15m", "42601", "INTERVAL '15 minutes'")

@@ -113,12 +113,13 @@ def dashboard_gives_its_rows(db):
 
 
 def job_and_source_give_their_values(site, db):
+    """Their texts are not rewritten, so `last(time, n)` of a hypertable and an origin of months follow TimescaleDB."""
     job = "timescaledb_information.jobs WHERE proc_name = 'close_day'"
     db.execute(f"""SELECT alter_job(job_id, config => '{{"note": "again"}}', next_start => now()) FROM {job}""")
     site.broker.send("heard", [json.dumps({"id": 1, "n": 3, "at": "2020-10-14T00:00:00Z"})], retain=True)
     db.execute("ALTER SOURCE listener ENABLE")
-    site.wait(lambda: text_rows(db, "SELECT x FROM closings WHERE note = 'again'"), [["7 5.5"]])
-    site.wait(lambda: text_rows(db, "SELECT * FROM heard"), [["1", "0.3", "3", "5.5", "2020-09-25 01:00:00+00", "true"]])
+    site.wait(lambda: text_rows(db, "SELECT x FROM closings WHERE note = 'again'"), [["2020-10-25 03:30:00+00 5.5"]])
+    site.wait(lambda: text_rows(db, "SELECT * FROM heard"), [["1", "0.3", "3", "5.5", "2020-10-01 00:00:00+00", "true"]])
     db.execute("ALTER SOURCE listener DISABLE")
 
 

@@ -115,7 +115,7 @@ class Trial:
             wanted += zip(slots, own, own.ffill(), held, line, strict=True)
         back = f"lookback => '{reach}'"
         self.expect(
-            f"""SELECT time_bucket_gapfill('10 seconds', time) AS slot, avg(x), locf(avg(x)) AS plain,
+            f"""SELECT date_bin_gapfill('10 seconds', time) AS slot, avg(x), locf(avg(x)) AS plain,
                        locf(avg(x), {back}), interpolate(avg(x), {back})
                 FROM t WHERE time >= '{start}' AND time < '{end}' GROUP BY device, slot ORDER BY device, slot""",
             wanted,

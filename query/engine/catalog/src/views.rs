@@ -105,9 +105,9 @@ pub fn continuous_clause(catalog: &meta::Catalog, view: &View) -> Option<String>
     Some(format!("(timescaledb.continuous{options})"))
 }
 
-/// Returns a stored query as clients get it, which has a mark only if it has the old rules.
+/// Returns a stored query as clients get it, which has a mark only if it is outdated.
 pub fn shown_query(stored: &str) -> String {
-    if marks::is_old(stored) {
+    if marks::is_outdated(stored) {
         marks::always_marked(stored)
     } else {
         marks::unmarked(stored).to_owned()

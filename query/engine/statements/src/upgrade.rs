@@ -10,25 +10,30 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use analyzer::OldQuery;
+use analyzer::{OldQuery, OldRules};
 use catalog::uses;
 use datafusion::sql::sqlparser::ast;
-use meta::{Catalog, Command, Dependent, Part, StoredText, TextForm, View, ViewChange};
+use meta::{
+    Catalog, Command, Dependent, LateRows, Materialized, Part, StoredText, TextForm, View,
+    ViewChange,
+};
 use model::{TableLockMode, TableSchema, TenantId, sqlstate};
 use runtime::database::QueryRuntime;
 use session::Session;
 use session::planning::binding::bind_names;
-use session::planning::upgrade::{query_of_view, upgraded};
+use session::planning::upgrade::{query_of_view, rules_of, upgraded};
 use session::state::table_locks::LockPurpose;
 use session::view_changes::schedules::renamed_query;
+use session::write::aggregates::views_over;
 use sql::fragment::Fragment;
 use sql::marks::{self, Mark};
 use sql::written::{read_expression, written};
 use values::error::{Error, Result};
 
-/// Returns whether the query of a client's statement has the old rules, as in a dump of an old release.
-pub(crate) fn is_old(session: &Session, mark: Option<Mark>) -> bool {
-    mark.map_or_else(|| session.restores_old_dump(), |mark| mark == Mark::Old)
+/// Returns the rules of the query of a client's statement, if they are those of an old release, as in its dumps.
+pub(crate) fn old_rules(session: &Session, mark: Option<Mark>) -> Option<OldRules> {
+    let mark = mark.or_else(|| session.restores_old_dump().then_some(Mark::Old))?;
+    (mark != Mark::Current).then(|| rules_of(session, mark))
 }
 
 /// Returns the query of a new view with the present rules.
@@ -38,24 +43,20 @@ pub(crate) async fn query_of_statement<'a>(
     query: &'a ast::Query,
     mark: Option<Mark>,
 ) -> Result<Cow<'a, ast::Query>> {
-    if !is_old(session, mark) {
-        return Ok(Cow::Borrowed(query));
-    }
+    let Some(rules) = old_rules(session, mark) else { return Ok(Cow::Borrowed(query)) };
     // A dump creates the table of the sealed states before their view.
     let (database, name) = session.split_table(name)?;
     let sealed = View { name: name.to_owned(), ..View::default() }.sealed_name();
     let keeps_states = session.has_relation(&database, &sealed);
-    let old = OldQuery { query, columns, keeps_states };
+    let old = OldQuery { query, rules, columns, keeps_states };
     Ok(Cow::Owned(*Box::pin(upgraded(session, old)).await?))
 }
 
 /// Returns the query of a stored alert with the present rules.
 pub(crate) async fn query_of_alert(session: &Session, stored: &str) -> Result<Box<ast::Query>> {
     let query = uses::names::query_of(&TextForm::Query, stored)?;
-    if !marks::is_old(stored) {
-        return Ok(Box::new(query));
-    }
-    Box::pin(upgraded(session, OldQuery { query: &query, columns: &[], keeps_states: false })).await
+    let Some(mark) = marks::outdated_mark(stored) else { return Ok(Box::new(query)) };
+    Box::pin(upgraded(session, OldQuery::new(&query, rules_of(session, mark)))).await
 }
 
 /// Rewrites the old texts of a tenant. Lower views come first, because their ids are lower.
@@ -107,18 +108,22 @@ async fn store(session: &Session, dependent: Dependent) -> Result<()> {
 fn is_due(catalog: &Catalog, dependent: Dependent, text: &StoredText) -> bool {
     match (dependent, &text.form, &text.part) {
         (Dependent::Relation(_) | Dependent::Schedule(_), TextForm::Query, _) => {
-            marks::is_old(&text.text)
+            marks::is_outdated(&text.text)
         }
         (Dependent::Relation(_), TextForm::Expression, Part::Check(_) | Part::Generated(_)) => {
-            marks::needs_upgrade(&text.text)
+            is_outdated_expression(&text.text)
         }
         // The default of a plain series table has no mark, because it had the rules of each writer.
         (Dependent::Relation(id), TextForm::Expression, Part::Default(_)) => {
-            catalog.table_by_id(id).is_some_and(|table| table.definition().is_some())
-                && marks::needs_upgrade(&text.text)
+            let is_plain = catalog.table_by_id(id).is_none_or(|table| table.definition().is_none());
+            !(is_plain && marks::is_old(&text.text)) && is_outdated_expression(&text.text)
         }
         _ => false,
     }
+}
+
+fn is_outdated_expression(stored: &str) -> bool {
+    if marks::is_old(stored) { marks::needs_upgrade(stored) } else { marks::is_outdated(stored) }
 }
 
 async fn commands_for(session: &Session, dependent: Dependent) -> Result<Vec<Command>> {
@@ -164,10 +169,28 @@ async fn commands_for_view(
         query = crate::snapshots::with_stored_types(session, table, query).await?;
     }
     let (definition, columns) = (marks::marked(&written(&query)?), view.columns.clone());
-    Ok(vec![
+    let mut commands = vec![
         view.altered(ViewChange::Expect { definition: view.definition.clone(), is_sealed }),
         view.altered(ViewChange::Replace { definition, columns }),
-    ])
+    ];
+    commands.extend(merging_late_rows(session, catalog, view));
+    Ok(commands)
+}
+
+/// Returns the command by which a view goes on merging the late rows of a table without a key.
+fn merging_late_rows(session: &Session, catalog: &Catalog, view: &View) -> Option<Command> {
+    let options = view.materialized.clone().filter(|options| options.late_rows.is_none())?;
+    let is_keyless_source = |table: &&Arc<TableSchema>| {
+        table.keyless
+            && table.hypertable().is_none_or(|own| own.unique_indexes().next().is_none())
+            && views_over(session, table.id).iter().any(|over| over.id == view.id)
+    };
+    let read = uses::read_through(catalog, view.id);
+    read.into_iter().filter_map(|id| catalog.table_by_id(id)).find(is_keyless_source)?;
+    let materialized = Materialized { late_rows: Some(LateRows::Merge), ..options };
+    let (database, name) = (view.database, view.name.clone());
+    (rules_of(session, marks::outdated_mark(&view.definition)?) != OldRules::Timescale)
+        .then_some(Command::Materialize { database, name, materialized })
 }
 
 /// Returns an expression of a table as it is stored with the present rules.
@@ -181,7 +204,8 @@ async fn expression_of(session: &Session, table: &TableSchema, stored: &str) -> 
     // Not in the select list, whose rules would change a literal that is assigned to a column.
     let is_null = ast::Expr::IsNull(Box::new(read_expression(stored)?));
     condition(&mut query, Some(is_null));
-    let old = OldQuery { query: &query, columns: &[], keeps_states: false };
+    let mark = marks::outdated_mark(stored).unwrap_or(Mark::Old);
+    let old = OldQuery::new(&query, rules_of(session, mark));
     match condition(&mut *upgraded(session, old).await?, None) {
         Some(ast::Expr::IsNull(expression)) => marks::stored_text(&expression),
         _ => Err(Error::internal("no rule replaces IS NULL")),

@@ -22,7 +22,7 @@ use crate::catalog::{Catalog, Mention, Resolved};
 use crate::parameters::Found;
 use crate::parameters::survey::Survey;
 use crate::query::with::NamedQuery;
-use crate::scope::{Level, Named};
+use crate::scope::{Level, Named, Sources};
 use crate::typed::Typed;
 
 /// The most nodes that a plan may have beyond those of the statement's own text: from views, from
@@ -64,6 +64,8 @@ pub(crate) struct Context {
     pub(crate) with: Vec<NamedQuery>,
     /// What `$1` and so on stand for within a template.
     pub(crate) arguments: Option<Vec<Typed>>,
+    /// Whether this is a stored expression of a table.
+    pub(crate) is_stored: bool,
     /// Whether `*` has the order of version 0.1.0 after USING.
     pub(crate) has_early_wildcards: bool,
     /// Whose rights tables are read with, if not those of the session.
@@ -103,8 +105,8 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) shared_queries: HashSet<String>,
     /// Whether it has met a table whose columns are named by files.
     pub(crate) reads_files: bool,
-    /// Whether a hypertable is read, so that `first` and `last` are TimescaleDB's.
-    pub(crate) reads_hypertable: bool,
+    /// The kinds of table that the present FROM clause reads so far.
+    pub(crate) sources: Sources,
     /// Whether a hypertable or a table with a column `time` is read.
     pub(crate) reads_series: bool,
     /// Whether such columns have their names in lower case.
@@ -191,7 +193,7 @@ impl<'a> Analyzer<'a> {
             queries_read_again: HashSet::new(),
             shared_queries: HashSet::new(),
             reads_files: false,
-            reads_hypertable: false,
+            sources: Sources::default(),
             reads_series: false,
             folds_files: false,
             keyed_types: HashMap::new(),
@@ -213,11 +215,6 @@ impl<'a> Analyzer<'a> {
             own_nodes: 0,
             height: 0,
         }
-    }
-
-    /// Returns whether functions answer as TimescaleDB's do, also where CnosDB's own differ.
-    pub(crate) fn follows_timescale(&self) -> bool {
-        self.catalog.is_postgres_mode()
     }
 
     /// Returns whether the present place is in a template, which has the plain rules of `templates`.

@@ -48,6 +48,7 @@ use crate::query::order::SortKey;
 use crate::templates::OWN;
 use crate::typed::Typed;
 
+pub(crate) use influx3::FILLED_BIN as FILLED_WALL_CLOCK_BIN;
 pub(crate) use windows::named_windows;
 
 /// Functions that the optimizer writes as a CASE which names their arguments twice.
@@ -223,6 +224,11 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let mut arguments = self.positional(called, given, clauses)?;
+        if !clauses.has_any()
+            && let Some(value) = self.bin_in_zone(called, &mut arguments)?
+        {
+            return Ok(value);
+        }
         arguments.extend(clauses.within_group.iter().map(|key| key.value.clone()));
         match called.strip_prefix(OWN).and_then(|rest| rest.strip_prefix('.')) {
             Some(own) if self.is_in_template() => self.implementation(own, arguments),

@@ -11,6 +11,8 @@ use datafusion::sql::sqlparser::ast;
 use model::user_type::UserType;
 use model::{TableId, UserId};
 use sql::access_marks::AccessMark;
+use sql::marks::Mark;
+use upgrade::OldRules;
 use values::error::{Error, Result};
 
 /// For each new column of a PIVOT, its value of each key as a string.
@@ -69,15 +71,14 @@ pub trait Catalog {
         None
     }
 
-    /// Returns whether the tenant is in PostgreSQL mode.
-    fn is_postgres_mode(&self) -> bool {
-        false
+    /// Returns the rules by which a view with an outdated mark was written.
+    fn old_rules(&self, _mark: Mark) -> OldRules {
+        OldRules::Cnosdb
     }
 
-    /// Returns whether calls may have the signatures that PostgreSQL and TimescaleDB lack:
-    /// a `text` for an address, as in `host(text)`, and a fraction as the offset of integer windows.
-    fn has_released_signatures(&self) -> bool {
-        !self.is_postgres_mode()
+    /// Returns whether the statement may be one that an old release stored: that of a routine, a task or a dump.
+    fn may_be_stored(&self) -> bool {
+        false
     }
 
     /// Returns whether `CREATE EXTENSION` has created an extension in the tenant.
@@ -200,8 +201,8 @@ pub struct View {
     pub path: Vec<String>,
     pub query: Box<ast::Query>,
     pub columns: Vec<String>,
-    /// Whether its query has the rules of an old release, so that it must be rewritten.
-    pub is_old: bool,
+    /// The mark of its query, if that has the rules of an old release and must be rewritten.
+    pub old_mark: Option<Mark>,
     /// Whose rights its tables are read with, if not those of the session.
     pub reader: Option<UserId>,
     /// The functions that it is bound to. Their later overloads are no candidates.

@@ -269,7 +269,9 @@ impl Analyzer<'_> {
                 Ok(source)
             }
             Relation::Table { name, path, rows, key, ignores_case, is_hypertable } => {
-                self.reads_hypertable |= is_hypertable;
+                self.sources.has_hypertable |= is_hypertable;
+                self.sources.has_series_table |=
+                    !is_hypertable && self.catalog.stored_order(rows.as_ref()).is_some();
                 self.reads_series |=
                     is_hypertable || rows.schema().column_with_name("time").is_some();
                 // These views have a column `xmin` of their own, or no system columns.
@@ -338,12 +340,15 @@ impl Analyzer<'_> {
 
     /// Analyzes a view, whose query is rewritten first if it is old.
     fn view(&mut self, view: View, is_locked: bool) -> Result<Rows> {
-        let query = if view.is_old { self.upgraded_view(&view)? } else { view.query };
+        let query = match view.old_mark {
+            Some(mark) => self.upgraded_view(&view, mark)?,
+            None => view.query,
+        };
         let View {
             path: _,
             query: _,
             columns,
-            is_old: _,
+            old_mark: _,
             reader,
             routines,
             materialized,

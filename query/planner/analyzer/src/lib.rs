@@ -34,6 +34,8 @@ mod typed;
 mod upgrade;
 
 pub use self::upgrade::{OldQuery, Upgraded, upgrade_query};
+pub use ::geography::SCHEMA as EXTENSION_SCHEMA;
+pub use ::upgrade::OldRules;
 pub use ::upgrade::early_views::restore_replacements;
 pub use calls::analytics::has_function as is_analytic;
 pub use calls::geography::{extension_functions, has_function as is_extension_function};

@@ -62,6 +62,20 @@ pub(crate) struct Scope {
     pub(crate) columns: Vec<Named>,
 }
 
+/// The kinds of table that a FROM clause reads, also through views and subqueries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sources {
+    pub(crate) has_series_table: bool,
+    pub(crate) has_hypertable: bool,
+}
+
+impl Sources {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.has_series_table |= other.has_series_table;
+        self.has_hypertable |= other.has_hypertable;
+    }
+}
+
 /// Where in its query an expression stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clause {
@@ -81,6 +95,9 @@ pub(crate) enum Clause {
 /// One query among those around an expression.
 pub(crate) struct Level {
     pub(crate) scope: Scope,
+    pub(crate) sources: Sources,
+    /// Whether it fills gaps by CnosDB's rules.
+    pub(crate) has_own_windows: bool,
     pub(crate) clause: Clause,
     /// The definitions of WINDOW, none of which names another.
     pub(crate) windows: Vec<(String, ast::WindowSpec)>,
@@ -203,6 +220,8 @@ impl Level {
     pub(crate) fn of(scope: Scope, clause: Clause) -> Self {
         Self {
             scope,
+            sources: Sources::default(),
+            has_own_windows: false,
             clause,
             windows: Vec::new(),
             is_in_window: false,
@@ -219,6 +238,23 @@ impl Level {
 }
 
 impl Analyzer<'_> {
+    /// Analyzes something, and returns the kinds of table that it reads too.
+    pub(crate) fn noting_sources<T>(
+        &mut self,
+        analyze: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(T, Sources)> {
+        let earlier = std::mem::take(&mut self.sources);
+        let (analyzed, own) = (analyze(self), self.sources);
+        self.sources.add(earlier);
+        Ok((analyzed?, own))
+    }
+
+    /// Returns the sources of the innermost query that has a FROM clause.
+    pub(crate) fn own_sources(&self) -> Sources {
+        let level = self.context.levels.iter().rfind(|level| !level.scope.entries.is_empty());
+        level.map(|level| level.sources).unwrap_or_default()
+    }
+
     /// Analyzes something within a further level, and returns the scope of that level too.
     pub(crate) fn within<T>(
         &mut self,

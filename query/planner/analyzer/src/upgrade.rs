@@ -7,12 +7,14 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use ::upgrade::{Facts, Scope, early_views, is_marked_sum, queries};
+use ::upgrade::{Facts, OldRules, Scope, early_views, is_marked_sum, queries};
+use datafusion::common::ScalarValue;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use sql::ast::{quoted, selects_all};
 use sql::column_names::postgresql_name;
 use sql::fragment::Fragment;
+use sql::marks::Mark;
 use sql::visit::{change_expressions, visit_expressions};
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -27,14 +29,22 @@ use crate::typed::Typed;
 const UNORDERED_TYPES: [&[i32]; 3] =
     [&[], &[pg::DATE], &[pg::DATE, pg::TIMESTAMP, pg::TIMESTAMPTZ]];
 
-/// A stored query that has the old rules.
+/// A stored query that has the rules of an old release.
 #[derive(Clone, Copy)]
 pub struct OldQuery<'a> {
     pub query: &'a ast::Query,
+    pub rules: OldRules,
     /// The names of its columns, if it is a view.
     pub columns: &'a [String],
     /// As [`Facts::keeps_states`].
     pub keeps_states: bool,
+}
+
+impl<'a> OldQuery<'a> {
+    /// Returns a query that is no view.
+    pub fn new(query: &'a ast::Query, rules: OldRules) -> Self {
+        Self { query, rules, columns: &[], keeps_states: false }
+    }
 }
 
 /// A rewritten query.
@@ -82,9 +92,9 @@ impl Analyzer<'_> {
     }
 
     /// Rewrites the query of a view.
-    pub(crate) fn upgraded_view(&mut self, view: &View) -> Result<Box<ast::Query>> {
-        let keeps_states = view.materialized.is_some();
-        let old = OldQuery { query: &view.query, columns: &view.columns, keeps_states };
+    pub(crate) fn upgraded_view(&mut self, view: &View, mark: Mark) -> Result<Box<ast::Query>> {
+        let (rules, keeps_states) = (self.catalog.old_rules(mark), view.materialized.is_some());
+        let old = OldQuery { query: &view.query, rules, columns: &view.columns, keeps_states };
         let context = || Context {
             reader: view.reader,
             routines: view.routines.clone(),
@@ -96,6 +106,13 @@ impl Analyzer<'_> {
 
     /// It was valid when it was stored, so a query that fails is tried with earlier rules.
     fn upgraded(&mut self, old: OldQuery<'_>, context: &dyn Fn() -> Context) -> Upgraded {
+        if old.rules != OldRules::Cnosdb {
+            let mut query = Box::new(old.query.clone());
+            let facts =
+                Facts { rules: old.rules, keeps_states: old.keeps_states, ..Facts::default() };
+            let error = self.apart(context(), |own| own.rewrite_query(&mut query, facts)).err();
+            return Upgraded { query, error };
+        }
         let [latest, earlier @ ..] = UNORDERED_TYPES;
         let upgraded = self.upgraded_as(old, latest, context);
         if upgraded.error.is_none() || !early_views::has_first_or_last(old.query) {
@@ -118,7 +135,8 @@ impl Analyzer<'_> {
         queries::name_series(&mut query);
         let has_early_wildcards = !old.columns.is_empty() && selects_all(&query.body);
         let names = self.apart(Context { has_early_wildcards, ..context() }, |own| {
-            own.rewrite_query(&mut query, Facts { has_series, keeps_states, unordered_types })
+            let facts = Facts { rules: old.rules, has_series, keeps_states, unordered_types };
+            own.rewrite_query(&mut query, facts)
         });
         let outer = names.and_then(|names| {
             // Otherwise a table has got or lost a column, perhaps in the middle.
@@ -136,7 +154,7 @@ impl Analyzer<'_> {
     fn rewrite_query(&mut self, query: &mut ast::Query, facts: Facts) -> Result<Vec<String>> {
         let (mut rows, mut pass) = self.pass_over(query, facts);
         let type_of = |output: &Expr| pass.results.get(&address(output))?.1.clone();
-        if queries::unify_columns(query, &type_of) {
+        if facts.rules == OldRules::Cnosdb && queries::unify_columns(query, &type_of) {
             (rows, pass) = self.pass_over(query, facts);
         }
         replace_expressions(query, pass.results);
@@ -207,7 +225,7 @@ impl Analyzer<'_> {
     fn rewritten(&mut self, tree: &Expr) -> Typed {
         let (mut result, facts) = (tree.clone(), self.pass().facts);
         ::upgrade::expression(&mut result, self, facts);
-        if self.pass().outputs.contains(&address(tree)) {
+        if facts.rules == OldRules::Cnosdb && self.pass().outputs.contains(&address(tree)) {
             queries::output(&mut result, self);
         }
         let (levels, value) = (self.context.levels.len(), self.expr(&result));
@@ -227,6 +245,22 @@ impl Scope for Analyzer<'_> {
         let value = self.leaving_no_trace(|own| own.expr(expression));
         self.pass().has_sum = has_sum;
         value.ok().map(|value| value.ty)
+    }
+
+    fn value_of(&mut self, expression: &Expr) -> Option<ScalarValue> {
+        let has_sum = self.pass().has_sum;
+        let value = self.leaving_no_trace(|own| own.expr(expression));
+        self.pass().has_sum = has_sum;
+        self.evaluated(&value.ok()?.expr).ok()?
+    }
+
+    fn enclosing_select(&self) -> ::upgrade::Select {
+        let sources = self.own_sources();
+        ::upgrade::Select {
+            reads_series_table: sources.has_series_table,
+            reads_hypertable: sources.has_hypertable,
+            has_own_windows: self.has_own_windows(),
+        }
     }
 
     fn upgrade_subquery(&mut self, query: &mut ast::Query) {

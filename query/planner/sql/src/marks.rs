@@ -6,20 +6,29 @@
 
 mod expressions;
 
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, Whitespace};
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer, Whitespace};
+
+use crate::dialect::DIALECT;
 
 pub use expressions::{
     is_unmarked_literal, needs_upgrade, read_marked, read_stored, split_mark, stored_text,
     with_mark, written_marked,
 };
 
+/// The functions whose meaning may have changed since [`Mark::Postgresql`].
+const CHANGED_FUNCTIONS: [&str; 6] =
+    ["first", "interpolate", "last", "locf", "time_bucket", "time_bucket_gapfill"];
+
 /// The rules by which a text was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mark {
     /// The default rules up to 0.5.0, under which `0.1` was a double, for example.
     Old,
-    /// PostgreSQL's rules.
+    /// PostgreSQL's rules up to 0.5.0. Few texts differ from today's: see [`outdated_mark`].
+    Postgresql,
+    /// PostgreSQL's and TimescaleDB's rules.
     Current,
 }
 
@@ -28,14 +37,15 @@ impl Mark {
     pub fn comment(self) -> &'static str {
         match self {
             Self::Old => "/* cnosdb.dialect = cnosdb */ ",
-            Self::Current => "/* cnosdb.dialect = postgresql */ ",
+            Self::Postgresql => "/* cnosdb.dialect = postgresql */ ",
+            Self::Current => "/* cnosdb.sql = 2 */ ",
         }
     }
 }
 
 fn split_comment(text: &str) -> (Option<Mark>, &str) {
     let split = |mark: Mark| Some((Some(mark), text.strip_prefix(mark.comment())?));
-    [Mark::Old, Mark::Current].into_iter().find_map(split).unwrap_or((None, text))
+    [Mark::Current, Mark::Postgresql, Mark::Old].into_iter().find_map(split).unwrap_or((None, text))
 }
 
 /// Returns a new text as it is stored.
@@ -45,7 +55,8 @@ pub fn marked(text: &str) -> String {
 
 /// Returns a text that replaces a stored one, and has the same rules.
 pub fn marked_like(stored: &str, text: &str) -> String {
-    if is_old(stored) { text.to_owned() } else { marked(text) }
+    let mark = split_comment(stored).0.filter(|mark| *mark != Mark::Old);
+    format!("{}{text}", mark.map_or("", Mark::comment))
 }
 
 /// Returns a stored text so that it keeps its rules when a client sends it.
@@ -61,7 +72,37 @@ pub fn unmarked(stored: &str) -> &str {
 
 /// Returns whether a stored text has the old rules.
 pub fn is_old(stored: &str) -> bool {
-    split_comment(stored).0 != Some(Mark::Current)
+    split_comment(stored).0.is_none_or(|mark| mark == Mark::Old)
+}
+
+/// Returns the mark of a stored text that must be rewritten to keep its meaning.
+pub fn outdated_mark(stored: &str) -> Option<Mark> {
+    match split_comment(stored) {
+        (Some(Mark::Current), _) => None,
+        (Some(Mark::Postgresql), text) => may_have_changed(text).then_some(Mark::Postgresql),
+        (Some(Mark::Old) | None, _) => Some(Mark::Old),
+    }
+}
+
+/// Returns whether a stored text must be rewritten to keep its meaning.
+pub fn is_outdated(stored: &str) -> bool {
+    outdated_mark(stored).is_some()
+}
+
+/// Returns whether a text has one of [`CHANGED_FUNCTIONS`] before a parenthesis, or another spelling
+/// whose meaning may have changed since [`Mark::Postgresql`].
+fn may_have_changed(text: &str) -> bool {
+    let mut tokens = Tokenizer::new(&DIALECT, text).tokenize().unwrap_or_default();
+    tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
+    tokens.push(Token::EOF);
+    tokens.array_windows().any(|pair| match pair {
+        [Token::AtAt | Token::NationalStringLiteral(_), _] => true,
+        [Token::Word(word), _] if word.keyword == Keyword::CURRENT_TIME => true,
+        [Token::Word(word), Token::LParen] => {
+            CHANGED_FUNCTIONS.iter().any(|name| name.eq_ignore_ascii_case(&word.value))
+        }
+        _ => false,
+    })
 }
 
 /// Returns the mark before the next token.

@@ -127,7 +127,7 @@ struct Reduction<'a> {
 impl Reduction<'_> {
     fn view(&mut self, view: &View) -> Option<SimpleView> {
         // Its expressions become part of a statement, which has the present rules.
-        if view.external || view.materialized.is_some() || marks::is_old(&view.definition) {
+        if view.external || view.materialized.is_some() || marks::is_outdated(&view.definition) {
             return None;
         }
         let query = parse_one(&view_sources::definition(self.catalog, view)).ok()??;

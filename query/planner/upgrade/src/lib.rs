@@ -15,24 +15,30 @@
 //! | module        | rewrites                                                 |
 //! |---------------|----------------------------------------------------------|
 //! | `aggregates`  | sums, means and variances                                |
+//! | `buckets`     | `time_bucket` and gap filling                            |
 //! | `containers`  | arrays and JSON                                          |
 //! | `early_views` | what only versions 0.1.0 and 0.2.0 read in another way   |
+//! | `first_last`  | the order of `first` and `last`                          |
 //! | `fractions`   | literals with a point                                    |
 //! | `mixed_types` | operands that PostgreSQL refuses to mix                  |
 //! | `numbers`     | arithmetic, and functions and casts of numbers           |
 //! | `queries`     | select lists, `ORDER BY` and set operations              |
+//! | `spellings`   | `current_time`, `@@` and `N'…'`                          |
 //! | `strings`     | `char(n)`, `bytea` and regular expressions               |
 //! | `times`       | parts and casts of times, and frames of times            |
 //! | `windows`     | named windows                                            |
 //! | `tree`        | nothing: it reads and builds the trees for the others    |
 
 mod aggregates;
+mod buckets;
 mod containers;
 pub mod early_views;
+mod first_last;
 mod fractions;
 mod mixed_types;
 mod numbers;
 pub mod queries;
+mod spellings;
 mod strings;
 mod times;
 mod tree;
@@ -40,6 +46,7 @@ mod windows;
 
 use std::ops::ControlFlow;
 
+use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{Expr, Query, VisitorMut};
 use values::sql_type::SqlType;
 
@@ -51,13 +58,41 @@ pub trait Scope {
     /// Returns the type of a rewritten expression; `None` if it is not valid.
     fn type_of(&mut self, expression: &Expr) -> Option<SqlType>;
 
+    /// Returns the value of a rewritten expression, if that is constant.
+    fn value_of(&mut self, expression: &Expr) -> Option<ScalarValue>;
+
+    /// Describes the `SELECT` that the expression belongs to.
+    fn enclosing_select(&self) -> Select;
+
     /// Rewrites a subquery.
     fn upgrade_subquery(&mut self, query: &mut Query);
+}
+
+/// The facts of one `SELECT` that decide the meaning of its calls.
+#[derive(Clone, Copy, Debug)]
+pub struct Select {
+    pub reads_series_table: bool,
+    pub reads_hypertable: bool,
+    /// Whether it fills gaps by another function than `time_bucket_gapfill`.
+    pub has_own_windows: bool,
+}
+
+/// The rules by which an old release has read a text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OldRules {
+    /// The default ones, to which all modules apply.
+    #[default]
+    Cnosdb,
+    /// PostgreSQL's, with CnosDB's own `time_bucket`, gap filling, `first` and `last`.
+    Postgresql,
+    /// PostgreSQL's and TimescaleDB's, also for series tables and for all gap filling.
+    Timescale,
 }
 
 /// Facts of the whole text that some rules need.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Facts {
+    pub rules: OldRules,
     /// Whether it reads `generate_series`, whose integers had 64 bits.
     pub has_series: bool,
     /// Whether it is a view whose aggregates must stay the same calls, because their states are stored.
@@ -90,7 +125,7 @@ impl Rewriter<'_> {
         self.scope.type_of(expression).is_some()
     }
 
-    fn of_first_or_last(&mut self, node: &Expr) -> Option<Expr> {
+    fn of_early_order(&mut self, node: &Expr) -> Option<Expr> {
         let types = self.facts.unordered_types;
         early_views::ordered_by_first(node, |value| {
             !types.is_empty() && types.contains(&self.type_of(value).oid())
@@ -99,6 +134,13 @@ impl Rewriter<'_> {
 
     /// Rewrites a node whose operands are rewritten.
     fn rewrite(&mut self, node: &mut Expr) {
+        if self.facts.rules != OldRules::Cnosdb {
+            let rules = [Self::of_first_or_last, Self::of_buckets, Self::of_spellings];
+            if let Some(new) = rules.into_iter().find_map(|rule| rule(self, node)) {
+                *node = new;
+            }
+            return;
+        }
         // These rules change the operands.
         self.fractions_to_doubles(node);
         self.trim_padding(node);
@@ -106,7 +148,10 @@ impl Rewriter<'_> {
         strings::keep_precedence(node);
         // The first of these that applies replaces the node.
         let rules = [
+            Self::of_early_order,
             Self::of_first_or_last,
+            Self::of_buckets,
+            Self::of_spellings,
             Self::of_aggregates,
             Self::of_times,
             Self::of_numbers,

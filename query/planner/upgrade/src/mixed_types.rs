@@ -1,5 +1,6 @@
 //! Operands that PostgreSQL refuses to mix. Enums, `uuid` and JSON were strings like any other, and
-//! a string beside a number mostly made that a string too.
+//! a string beside a number mostly made that a string too. An integer beside a date counted days,
+//! and a literal without a type took any.
 //!
 //! These rules apply only to an expression that is not valid as it is.
 
@@ -9,7 +10,10 @@ use values::pg_type as pg;
 use values::sql_type::SqlType;
 
 use crate::Rewriter;
-use crate::tree::{called, cast, is_choice, is_comparison, operands, with_operands};
+use crate::tree::{called, cast, fill, is_choice, is_comparison, is_null, operands, with_operands};
+
+/// The types that are tried for a literal whose place leaves its type open.
+const LITERAL_TYPES: [&str; 4] = ["timestamp", "jsonb", "bytea", "bigint"];
 
 /// Returns whether a value was held as a string.
 pub(crate) fn is_string(value: &Expr, ty: &SqlType) -> bool {
@@ -19,6 +23,16 @@ pub(crate) fn is_string(value: &Expr, ty: &SqlType) -> bool {
 /// Returns a value as a text, unless it is one already or has no type.
 pub(crate) fn as_text(value: &Expr, ty: &SqlType) -> Option<Expr> {
     (!ty.is(pg::TEXT) && !ty.is_unknown()).then(|| cast(value, "text"))
+}
+
+/// Returns a value in the type that it got beside some others, if that is a date or a `bytea`.
+pub(crate) fn as_date_or_bytes(value: &Expr, ty: &SqlType, all: &[SqlType]) -> Option<Expr> {
+    let has = |oid| all.iter().any(|other| other.is(oid));
+    if has(pg::DATE) && ty.form.is_integer() {
+        return Some(fill("(DATE '1970-01-01' + $1::integer)", &[value]));
+    }
+    let is_typed_string = ty.form.is_string() && !ty.is_unknown();
+    (has(pg::BYTEA) && is_typed_string).then(|| fill("convert_to($1::text, 'UTF8')", &[value]))
 }
 
 impl Rewriter<'_> {
@@ -32,11 +46,36 @@ impl Rewriter<'_> {
                     | Expr::Substring { .. }
                     | Expr::BinaryOp { op: BinaryOperator::StringConcat, .. }
             );
-        if !may_mix || self.is_valid(node) {
+        let has_null = matches!(node, Expr::BinaryOp { .. }) && operands(node).iter().any(is_null);
+        if !(may_mix || has_null) || self.is_valid(node) {
             return None;
         }
-        let candidates = [without_clauses(node), self.with_one_type(node)];
-        candidates.into_iter().flatten().find(|candidate| self.is_valid(candidate))
+        let types: Vec<_> = operands(node).iter().map(|value| self.type_of(value)).collect();
+        let typed_literals = LITERAL_TYPES.map(|name| {
+            with_operands(node, |at, value| {
+                (at == 0 && types[0].is_unknown()).then(|| cast(value, name))
+            })
+        });
+        let candidates = [
+            without_clauses(node),
+            self.with_one_type(node),
+            with_operands(node, |at, value| as_date_or_bytes(value, &types[at], &types)),
+            self.with_boolean_conditions(node),
+        ];
+        let candidates = candidates.into_iter().chain(typed_literals).chain([of_null(node)]);
+        candidates.flatten().find(|candidate| self.is_valid(candidate))
+    }
+
+    /// A number as the condition of a `CASE` was true unless it was 0.
+    fn with_boolean_conditions(&mut self, node: &Expr) -> Option<Expr> {
+        let mut node = node.clone();
+        let Expr::Case { operand: None, conditions, .. } = &mut node else { return None };
+        for branch in conditions {
+            if self.type_of(&branch.condition).is_number() {
+                branch.condition = fill("$1 <> 0", &[&branch.condition]);
+            }
+        }
+        Some(node)
     }
 
     fn with_one_type(&mut self, node: &Expr) -> Option<Expr> {
@@ -70,6 +109,13 @@ impl Rewriter<'_> {
             _ => None,
         }
     }
+}
+
+/// Returns the result of a test for containment of which one operand is NULL.
+fn of_null(node: &Expr) -> Option<Expr> {
+    use BinaryOperator::{ArrowAt, AtArrow};
+    let is_test = matches!(node, Expr::BinaryOp { op: AtArrow | ArrowAt, .. });
+    (is_test && operands(node).iter().any(is_null)).then(|| fill("NULL::boolean", &[]))
 }
 
 /// Returns a call without `DISTINCT` and `ORDER BY`, which a function that is no aggregate ignored.

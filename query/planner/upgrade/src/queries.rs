@@ -13,7 +13,7 @@ use values::sql_type::SqlType;
 
 use crate::Scope;
 use crate::fractions::is_fraction;
-use crate::mixed_types::{as_text, is_string};
+use crate::mixed_types::{as_date_or_bytes, as_text, is_string};
 use crate::strings::without_padding;
 use crate::tree::{called, cast, enclosed, identifier, operands_mut};
 
@@ -143,7 +143,8 @@ pub fn name_series(query: &mut Query) {
     });
 }
 
-fn is_constant(argument: &Expr) -> bool {
+/// Returns whether an expression names no column.
+pub(crate) fn is_constant(argument: &Expr) -> bool {
     let column = visit_expressions(argument, |part| match part {
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
@@ -216,12 +217,15 @@ fn unify(column: Vec<(&mut Expr, SqlType)>, is_set_operation: bool) -> bool {
             becomes_text && ty.base != string.base && !ty.is_unknown() && !ty.is(pg::TEXT)
         })
     });
+    let types: Vec<_> = column.iter().map(|(_, ty)| ty.clone()).collect();
     let mut has_changed = false;
     for (value, ty) in column {
         let unified = if is_text {
             as_text(value, &ty)
+        } else if is_local_time && ty.is(pg::TIMESTAMPTZ) {
+            Some(cast(value, "timestamp"))
         } else {
-            (is_local_time && ty.is(pg::TIMESTAMPTZ)).then(|| cast(value, "timestamp"))
+            as_date_or_bytes(value, &ty, &types)
         };
         if let Some(unified) = unified {
             (*value, has_changed) = (unified, true);

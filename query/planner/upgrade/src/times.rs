@@ -8,7 +8,7 @@ use sql::ast::literal_text;
 use values::pg_type as pg;
 
 use crate::Rewriter;
-use crate::tree::{called, cast, digits_of, fill, is_choice, operands, with_operands};
+use crate::tree::{called, cast, digits_of, fill, is_choice, is_null, operands, with_operands};
 
 /// The beginnings of the units whose values were doubles. The others were integers.
 const INEXACT_UNITS: [&str; 8] =
@@ -72,7 +72,8 @@ impl Rewriter<'_> {
     }
 
     fn part_of(&mut self, unit: &str, time: &Expr) -> Expr {
-        let is_untyped = literal_text(time).is_some() || self.type_of(time).is(pg::TEXT);
+        let is_untyped =
+            literal_text(time).is_some() || is_null(time) || self.type_of(time).is(pg::TEXT);
         let time = if is_untyped { &cast(time, "timestamp") } else { time };
         let part = fill("date_part($1, $2)", &[&sql::ast::text(unit), time]);
         let is_inexact = unit == "s" || INEXACT_UNITS.iter().any(|start| unit.starts_with(start));

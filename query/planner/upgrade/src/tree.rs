@@ -10,6 +10,8 @@ use values::sql_type::SqlType;
 
 /// The functions that give one of their arguments.
 pub(crate) const CHOOSING: [&str; 5] = ["coalesce", "greatest", "ifnull", "least", "nvl"];
+/// The schemas with which TimescaleDB's functions may be named.
+const EXTENSION_SCHEMAS: [&str; 2] = ["pg_extension", "public"];
 
 /// Returns the expression of a template, with the operands in the places of `$1`, `$2` and so on.
 pub(crate) fn fill(template: &str, operands: &[&Expr]) -> Expr {
@@ -58,6 +60,15 @@ pub(crate) fn called(expression: &Expr) -> Option<String> {
     }
 }
 
+/// Returns the name of the function that an expression calls, which may have the schema of an extension.
+pub(crate) fn called_of_extension(expression: &Expr) -> Option<String> {
+    let Expr::Function(call) = expression else { return None };
+    match sql::ast::parts(&call.name).ok()?.as_slice() {
+        [schema, name] if EXTENSION_SCHEMAS.contains(&schema.as_str()) => Some(name.clone()),
+        _ => called(expression),
+    }
+}
+
 /// Returns the arguments of a call, the operands of an operator or a cast, the elements of an
 /// array, or the results of a `CASE`.
 pub(crate) fn operands_mut(expression: &mut Expr) -> Vec<&mut Expr> {
@@ -84,6 +95,15 @@ pub(crate) fn operands_mut(expression: &mut Expr) -> Vec<&mut Expr> {
             _ => Vec::new(),
         },
         _ => Vec::new(),
+    }
+}
+
+/// Returns the name of an argument that has one.
+pub(crate) fn name_of(argument: &FunctionArg) -> Option<String> {
+    match argument {
+        FunctionArg::Named { name, .. } => Some(fold(name)),
+        FunctionArg::ExprNamed { name, .. } => identifier(name),
+        FunctionArg::Unnamed(_) => None,
     }
 }
 
@@ -134,6 +154,10 @@ pub(crate) fn is_comparison(expression: &Expr) -> bool {
             | Expr::IsDistinctFrom(..)
             | Expr::IsNotDistinctFrom(..)
     )
+}
+
+pub(crate) fn is_null(expression: &Expr) -> bool {
+    matches!(sql::ast::bare(expression), Expr::Value(literal) if literal.value == Value::Null)
 }
 
 /// Returns the digits of a literal number.

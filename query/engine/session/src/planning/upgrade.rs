@@ -1,16 +1,46 @@
 //! Rewrites the queries that old releases stored, for the callers that run or store them by themselves.
 //! The analyzer does so for the views and the expressions that a statement reads.
 
-use analyzer::{OldQuery, Upgraded, upgrade_query};
+use analyzer::{OldQuery, OldRules, Upgraded, upgrade_query};
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, View};
 use runtime::database::threads::leave_connection_thread;
-use sql::marks;
+use sql::ast::{parts, quoted};
+use sql::marks::{self, Mark};
+use sql::object_names::{Name, each_name};
 use values::error::Result;
 
+use super::binding::prefers_routine;
 use super::relations::Relations;
 use super::views::query_of;
 use crate::state::Session;
+
+/// Returns the rules by which an old release has read a text with an outdated mark.
+pub fn rules_of(session: &Session, mark: Mark) -> OldRules {
+    match mark {
+        Mark::Old => OldRules::Cnosdb,
+        _ if session.has_separate_databases() => OldRules::Timescale,
+        _ => OldRules::Postgresql,
+    }
+}
+
+/// Names the schema of each built-in function that has hidden a user's, which would be preferred today.
+fn with_built_ins_named(session: &Session, old: OldQuery<'_>) -> Result<ast::Query> {
+    let mut query = old.query.clone();
+    if old.rules != OldRules::Timescale {
+        each_name(&mut query, &|name| {
+            if let Name::Function(name) = name
+                && let path @ [bare] = parts(name)?.as_slice()
+                && analyzer::is_built_in(session.database().template(), bare)
+                && prefers_routine(session, path)
+            {
+                *name = vec![quoted(analyzer::EXTENSION_SCHEMA), quoted(bare)].into();
+            }
+            Ok(())
+        })?;
+    }
+    Ok(query)
+}
 
 /// Returns a query that has the old rules as one that has the present rules.
 ///
@@ -19,6 +49,7 @@ use crate::state::Session;
 pub async fn upgraded(session: &Session, old: OldQuery<'_>) -> Result<Box<ast::Query>> {
     let state = Box::new(session.state()?);
     let relations = Relations::new(session, state.catalog_list().as_ref());
+    let old = OldQuery { query: &with_built_ins_named(session, old)?, ..old };
     leave_connection_thread().await;
     // Each round finds one more table, and their number has a limit.
     loop {
@@ -34,10 +65,10 @@ pub async fn upgraded(session: &Session, old: OldQuery<'_>) -> Result<Box<ast::Q
 ///
 /// # Errors
 /// The session's database was dropped.
-pub fn upgraded_in_part(session: &Session, query: &ast::Query) -> Result<Box<ast::Query>> {
+pub fn upgraded_in_part(session: &Session, old: OldQuery<'_>) -> Result<Box<ast::Query>> {
     let state = Box::new(session.state()?);
     let relations = Relations::new(session, state.catalog_list().as_ref());
-    let old = OldQuery { query, columns: &[], keeps_states: false };
+    let old = OldQuery { query: &with_built_ins_named(session, old)?, ..old };
     Ok(upgrade_query(old, (&state, &relations)).query)
 }
 
@@ -64,9 +95,9 @@ pub async fn query_of_view(
     keeps_states: bool,
 ) -> Result<Box<ast::Query>> {
     let query = query_of(catalog, view)?;
-    if !marks::is_old(&view.definition) {
-        return Ok(query);
-    }
+    let Some(mark) = marks::outdated_mark(&view.definition) else { return Ok(query) };
     let columns: Vec<_> = view.columns.iter().map(|(name, _)| name.clone()).collect();
-    Box::pin(upgraded(session, OldQuery { query: &query, columns: &columns, keeps_states })).await
+    let rules = rules_of(session, mark);
+    let old = OldQuery { query: &query, rules, columns: &columns, keeps_states };
+    Box::pin(upgraded(session, old)).await
 }

@@ -29,7 +29,7 @@ pub(super) fn analyzed(
     reader: Option<UserId>,
 ) -> Result<analyzer::View> {
     let mut query = query_of(catalog, view)?;
-    let is_old = marks::is_old(&view.definition);
+    let old_mark = marks::outdated_mark(&view.definition);
     if skips_locked(&query) {
         let what = format!("SKIP LOCKED in view \"{}\"", view.name);
         return Err(Error::unsupported(what).hint("write it in the query itself"));
@@ -49,7 +49,16 @@ pub(super) fn analyzed(
     let (routines, materialized) =
         (routines.collect(), view.materialized.as_ref().map(|_| view.id));
     let is_barrier = catalog.view_security(view.id).is_barrier();
-    Ok(analyzer::View { path, query, columns, is_old, reader, routines, materialized, is_barrier })
+    Ok(analyzer::View {
+        path,
+        query,
+        columns,
+        old_mark,
+        reader,
+        routines,
+        materialized,
+        is_barrier,
+    })
 }
 
 impl Session {

@@ -155,15 +155,16 @@ async fn checked_sql(
     if qualify(session, &mut query, Some(database).filter(|own| *own != session.database_name()))? {
         return Err(Error::unsupported("an alert on a temporary table"));
     }
-    let is_old = upgrade::is_old(session, mark);
+    let old_rules = upgrade::old_rules(session, mark);
     // Functions such as promql() read the current database, which for a run is that of the alert.
     let tenant = session.tenant_name();
     let connect =
         || Session::connect(session.database(), session.user_name(), database, Some(&tenant));
     let elsewhere = (database != session.database_name()).then(connect).transpose()?.map(Box::new);
     let session = elsewhere.as_deref().unwrap_or(session);
-    if is_old {
-        query = upgrade::query_of_alert(session, &written(&query)?).await?;
+    if let Some(rules) = old_rules {
+        let old = analyzer::OldQuery::new(&query, rules);
+        query = Box::pin(session::planning::upgrade::upgraded(session, old)).await?;
     }
     let text = marks::marked(&written(&query)?);
     let schema = columns_of_statement(session, parse_query(&text)?).await?;

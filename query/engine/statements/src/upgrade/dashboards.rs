@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use analyzer::{OldQuery, OldRules};
 use catalog::uses;
 use datafusion::arrow::array::AsArray;
 use futures::TryStreamExt;
@@ -11,9 +12,10 @@ use model::TenantId;
 use runtime::database::QueryRuntime;
 use serde_json::Value;
 use session::Session;
-use session::planning::upgrade::upgraded_in_part;
+use session::planning::upgrade::{rules_of, upgraded_in_part};
 use session::view_changes::DASHBOARDS_TABLE;
 use sql::fragment::Fragment;
+use sql::marks::Mark;
 use sql::written::{read, written};
 use values::error::Result;
 
@@ -27,12 +29,7 @@ const MACROS: [&str; 5] =
 /// Upgrades the dashboards of a tenant.
 pub(super) async fn store_all(runtime: &Arc<QueryRuntime>, tenant: TenantId) -> Result<()> {
     let catalog = runtime.catalog();
-    let has_old_rules = catalog.instance(tenant).is_none()
-        && catalog
-            .tenant_by_id(tenant)
-            .is_some_and(|it| it.dialect != Some(StoredDialect::Postgresql));
-    let homes =
-        catalog.databases(tenant).filter(|home| has_old_rules && has_dashboards(&catalog, home));
+    let homes = catalog.databases(tenant).filter(|home| has_dashboards(&catalog, home));
     let homes: Vec<_> = homes.collect();
     for home in homes {
         if let Err(error) = store_of_database(runtime, home).await {
@@ -95,6 +92,16 @@ async fn store_of_database(runtime: &Arc<QueryRuntime>, home: &Database) -> Resu
     Ok(())
 }
 
+/// Their queries have no marks, and ran with the default rules of their tenant.
+fn rules_of_dashboards(session: &Session) -> OldRules {
+    let catalog = session.catalog();
+    let dialect = catalog.tenant_by_id(session.identity().tenant).and_then(|it| it.dialect);
+    match rules_of(session, Mark::Postgresql) {
+        OldRules::Postgresql if dialect != Some(StoredDialect::Postgresql) => OldRules::Cnosdb,
+        rules => rules,
+    }
+}
+
 /// Returns the query of a chart or a variable with the present rules, if it is SQL and needs a change.
 fn upgraded_text(
     runtime: &Arc<QueryRuntime>,
@@ -112,6 +119,7 @@ fn upgraded_text(
     let old =
         read(&spellings.iter().fold(text.to_owned(), |text, (own, sql)| text.replace(own, sql)))?;
     let session = Session::of_administrator(runtime, database).ok()?;
-    let new = upgraded_in_part(&session, &old).ok().filter(|new| **new != old)?;
+    let new = upgraded_in_part(&session, OldQuery::new(&old, rules_of_dashboards(&session)));
+    let new = new.ok().filter(|new| **new != old)?;
     Some(spellings.iter().fold(written(&new).ok()?, |text, (own, sql)| text.replace(sql, own)))
 }

@@ -408,40 +408,30 @@ impl Analyzer<'_> {
         Ok(value)
     }
 
-    /// `last(time, value)`, and TimescaleDB's `last(value, time)`. The second argument orders the rows if it alone is a
-    /// timestamp, or else alone a date. Beside a hypertable it does unless the first alone is a timestamp.
-    /// In PostgreSQL mode it always does. Rows in which the ordering argument is NULL do not count.
+    /// TimescaleDB's `last(value, key)`. Over a series table it may be `last(time, value)`, if only
+    /// the first argument is a timestamp. Rows whose key is NULL do not count.
     fn first_or_last(
         &mut self,
         name: &str,
         mut arguments: Vec<Typed>,
         clauses: &Clauses,
     ) -> Result<Typed> {
-        let is_time = |value: &Typed| matches!(value.ty.form, DataType::Timestamp(..));
-        let is_called_time =
-            arguments[0].expr.try_as_col().is_some_and(|column| column.name == "time");
-        let is_date = |value: &Typed| value.ty.form == DataType::Date32;
-        let is_second = match (is_time(&arguments[0]), is_time(&arguments[1])) {
-            _ if self.follows_timescale() => true,
-            (true, false) => false,
-            (false, true) => self.reads_hypertable || !is_called_time,
-            (false, false) if is_date(&arguments[1]) && !is_date(&arguments[0]) => {
-                self.reads_hypertable || !is_called_time
-            }
-            _ => self.reads_hypertable,
-        };
-        let key = arguments.remove(usize::from(is_second));
+        let is_time = |at: usize| matches!(arguments[at].ty.form, DataType::Timestamp(..));
+        let is_of_series = self.own_sources().has_series_table;
+        let is_key_first = is_of_series && is_time(0) && !is_time(1);
+        let key = arguments.remove(usize::from(!is_key_first));
         if clauses.window.is_some() {
             return self.end_of_frame(name, key, arguments.remove(0), clauses);
         }
         let mut clauses = without_nulls(clauses, &key);
         // Of rows with the same key, TimescaleDB's `last` also takes the one that it reads first.
-        let is_reversed = name == "last" && self.follows_timescale();
+        // Series have no such order, so their window states and statistics may answer any call.
+        let is_reversed = name == "last" && !is_of_series;
         let key = SortKey { value: key, is_ascending: !is_reversed, has_nulls_first: is_reversed };
         clauses.order.insert(0, key);
         let name = if is_reversed { "first" } else { name };
         let mut value = self.aggregate(&format!("{name}_value"), arguments, &clauses)?;
-        if let (true, Expr::AggregateFunction(call)) = (self.follows_timescale(), &mut value.expr)
+        if let (false, Expr::AggregateFunction(call)) = (is_of_series, &mut value.expr)
             && call.func.name() == "first_value"
         {
             call.func = expressions::functions::first_read();

@@ -1,13 +1,14 @@
-//! The types of the arguments and results of `time_bucket` and of the calls that fill gaps.
-//!
-//! PostgreSQL mode chooses them as TimescaleDB's overloads do. Elsewhere timestamps have the narrow form, integers give
-//! a `bigint`, gaps lie between instants, and no parameter gets its type here.
+//! The types of the arguments and results of `time_bucket` and of the calls that fill gaps, which
+//! are chosen as TimescaleDB's overloads do. [`bins`] has the calls that only CnosDB has.
 
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+mod bins;
+
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit, when};
+use expressions::functions::as_number;
 use expressions::functions::time_bucket::{self, TIME_BUCKET};
-use expressions::functions::{as_number, session_time_type, time_type};
+use expressions::functions::time_window::DATE_BIN_GAPFILL;
 use expressions::gap_fill::{INTERPOLATE, LOCF, TIME_BUCKET_GAPFILL, marker};
 use expressions::rules::timestamps::name_of_zone;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
@@ -17,6 +18,7 @@ use values::moment::{is_wide, is_zoned, narrow_form};
 use values::numeric::arrays::can_cast;
 use values::pg_type as pg;
 
+use self::bins::DATE_BIN;
 use super::implementations::unfit;
 use super::times::is_zone;
 use crate::analyzer::Analyzer;
@@ -40,6 +42,8 @@ fn misuse(name: &str) -> Error {
     let arguments = match name {
         TIME_BUCKET => "width, time [, zone | origin | offset]",
         TIME_BUCKET_GAPFILL => "width, time [, zone] [, start, finish]",
+        DATE_BIN => "width, time [, origin] [, zone [, offset]]",
+        DATE_BIN_GAPFILL => "width, time [, origin] [, zone [, start, finish]]",
         LOCF => {
             "value [, prev | lookback => interval] [, treat_null_as_missing] [, max_gap => interval] [, backward => true]"
         }
@@ -91,6 +95,11 @@ impl Analyzer<'_> {
             (TIME_BUCKET_GAPFILL, [width, time, rest @ ..]) if rest.len() <= 3 => {
                 self.filled_bucket(width, time, rest)
             }
+            (DATE_BIN_GAPFILL, [width, time, rest @ ..])
+                if rest.len() == 4 || counts_integers(width, time) =>
+            {
+                self.filled_bin(width, time, rest)
+            }
             (LOCF, [value, rest @ ..]) if rest.len() <= 5 => self.carried(value, rest),
             (INTERPOLATE, [value, rest @ ..]) if rest.len() <= 4 => self.interpolated(value, rest),
             (TIME_BUCKET | TIME_BUCKET_GAPFILL | LOCF | INTERPOLATE, _) => Err(misuse(name)),
@@ -104,10 +113,10 @@ impl Analyzer<'_> {
         if value.ty.form != *form && !value.ty.is_free() && !can_cast(&value.ty.form, form) {
             return Err(misuse(name));
         }
-        if self.follows_timescale() && value.ty.form != *form {
-            return Ok(self.convert(value.clone(), &SqlType::of_form(form.clone()))?.expr);
+        if value.ty.form == *form {
+            return Ok(value.expr.clone());
         }
-        Ok(plain_cast(value.clone(), form))
+        Ok(self.convert(value.clone(), &SqlType::of_form(form.clone()))?.expr)
     }
 
     fn width(&mut self, name: &str, width: &Typed) -> Result<Expr> {
@@ -118,14 +127,13 @@ impl Analyzer<'_> {
     }
 
     fn integer(&mut self, name: &str, value: &Typed) -> Result<Expr> {
-        let needs_integer = self.follows_timescale() && !self.catalog.has_released_signatures();
-        if needs_integer && !is_text(value) && !value.ty.form.is_integer() {
+        if !is_text(value) && !value.ty.form.is_integer() {
             return Err(misuse(name));
         }
         self.argument_as(name, value, &DataType::Int64)
     }
 
-    /// Returns the form that a value has as a date or a timestamp of some type, in PostgreSQL mode.
+    /// Returns the form that a value has as a date or a timestamp of some type.
     fn time_form(&self, value: &Typed, oid: i32) -> DataType {
         match &value.ty.form {
             wide if value.ty.is(oid) && is_wide(wide) => wide.clone(),
@@ -134,9 +142,10 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Returns the type of the windows of some integers.
-    fn integer_type<'t>(&self, values: impl IntoIterator<Item = &'t Typed>) -> SqlType {
-        self.usual(if self.follows_timescale() { widest(INTEGERS, values) } else { pg::INT8 })
+    /// Returns the type of the windows of some integers. Those of unsigned ones are `bigint`.
+    fn integer_type<'t>(&self, values: impl Iterator<Item = &'t Typed> + Clone) -> SqlType {
+        let is_unsigned = values.clone().any(|one| one.ty.form == DataType::UInt64);
+        self.usual(if is_unsigned { pg::INT8 } else { widest(INTEGERS, values) })
     }
 
     fn bucket_of_integer(&mut self, width: &Typed, time: &Typed, rest: &[Typed]) -> Result<Typed> {
@@ -147,18 +156,12 @@ impl Analyzer<'_> {
         };
         let ty = self.integer_type([width, time].into_iter().chain(offset));
         let mut integer = |value: &Typed| {
-            let value = if self.follows_timescale() {
-                self.infer(value.clone(), &ty)
-            } else {
-                value.clone()
-            };
+            let value = self.infer(value.clone(), &ty);
             self.integer(TIME_BUCKET, &value)
         };
-        let (mut width, time) = (integer(width)?, integer(time)?);
+        let (width, time) = (integer(width)?, integer(time)?);
         let offset = offset.map(integer).transpose()?;
-        if self.follows_timescale() {
-            width = strict_in(width, offset.as_ref())?;
-        }
+        let width = strict_in(width, offset.as_ref())?;
         let call =
             time_bucket::of_integers().call([width, time].into_iter().chain(offset).collect());
         let bucket = Typed::of_form(call, DataType::Int64);
@@ -178,37 +181,24 @@ impl Analyzer<'_> {
             }
             _ => return Err(misuse(TIME_BUCKET)),
         };
-        let zone = zone.filter(|zone| self.follows_timescale() || !zone.is_null());
         Ok(Options { zone: zone.cloned(), origin: origin.cloned(), offset: offset.cloned() })
     }
 
-    /// Returns the forms of the time and of the origin.
-    fn bucket_forms(&self, time: &Typed, options: &Options) -> [DataType; 2] {
-        let origin = options.origin.as_ref();
-        if self.follows_timescale() {
-            let all = std::iter::once(time).chain(origin);
-            let oid = if options.zone.is_some() { pg::TIMESTAMPTZ } else { widest(TIMES, all) };
-            return [time, origin.unwrap_or(time)].map(|value| self.time_form(value, oid));
+    /// Returns the argument that is cut into windows: a time, or that of a UUID.
+    fn windowed_time(&mut self, name: &str, time: &Typed) -> Result<Typed> {
+        match time.ty.is(pg::UUID) {
+            true => self.time_of_uuid("__uuid_required_millisecond", time),
+            false if is_time(time) || is_text(time) => Ok(time.clone()),
+            false => Err(misuse(name)),
         }
-        let form = match &time.ty.form {
-            _ if is_text(time) => time_type(),
-            own if options.zone.is_some() && !is_zoned(own) => self.usual(pg::TIMESTAMPTZ).form,
-            DataType::Date32 => {
-                return [DataType::Date32, DataType::Timestamp(TimeUnit::Nanosecond, None)];
-            }
-            own => narrow_form(own),
-        };
-        [form.clone(), form]
     }
 
     fn bucket_of_time(&mut self, width: &Typed, time: &Typed, rest: &[Typed]) -> Result<Typed> {
-        let time = match time.ty.is(pg::UUID) {
-            true => self.time_of_uuid("__uuid_required_millisecond", time)?,
-            false if is_time(time) || is_text(time) => time.clone(),
-            false => return Err(misuse(TIME_BUCKET)),
-        };
+        let time = self.windowed_time(TIME_BUCKET, time)?;
         let (width, options) = (self.width(TIME_BUCKET, width)?, self.bucket_options(rest)?);
-        let [form, origin_form] = self.bucket_forms(&time, &options);
+        let times = [&time, options.origin.as_ref().unwrap_or(&time)];
+        let oid = if options.zone.is_some() { pg::TIMESTAMPTZ } else { widest(TIMES, times) };
+        let [form, origin_form] = times.map(|value| self.time_form(value, oid));
         let interval = self.usual(pg::INTERVAL).form;
         let mut as_form = |value: Option<&Typed>, form: &DataType| {
             value.map(|value| self.argument_as(TIME_BUCKET, value, form)).transpose()
@@ -224,26 +214,13 @@ impl Analyzer<'_> {
             _ => true,
         });
         let (width, zone) = match zone {
-            None if self.follows_timescale() => {
-                (strict_in(strict_in(width, origin.as_ref())?, offset.as_ref())?, lit("UTC"))
-            }
-            // Here a constant that is NULL means no zone.
-            Some(zone)
-                if !self.follows_timescale()
-                    && !zone.any_column_refs()
-                    && zone.as_literal().is_none() =>
-            {
-                (width, when(zone.clone().is_null(), lit("UTC")).otherwise(zone)?)
-            }
-            zone => (width, zone.unwrap_or_else(|| lit("UTC"))),
+            Some(zone) => (width, zone),
+            None => (strict_in(strict_in(width, origin.as_ref())?, offset.as_ref())?, lit("UTC")),
         };
         let origin = origin.unwrap_or(lit(ScalarValue::try_new_null(&origin_form)?));
         let offset = offset.unwrap_or(lit(ScalarValue::IntervalMonthDayNano(None)));
-        let mut shape = vec![width, zone, origin, offset];
-        if self.follows_timescale() {
-            let own_zone = (has_days && is_zoned(&form)).then(|| name_of_zone(&self.zone));
-            shape.push(lit(ScalarValue::Utf8(own_zone)));
-        }
+        let own_zone = (has_days && is_zoned(&form)).then(|| name_of_zone(&self.zone));
+        let shape = vec![width, zone, origin, offset, lit(ScalarValue::Utf8(own_zone))];
         Ok(Typed::of_form(time_bucket::call(time, shape), form))
     }
 
@@ -259,7 +236,7 @@ impl Analyzer<'_> {
             _ => false,
         };
         let (zone, range) = rest.split_at(usize::from(has_zone));
-        let zone = if self.follows_timescale() { zone.first() } else { given(zone, 0) };
+        let zone = zone.first();
         let range = [given(range, 0), given(range, 1)];
         let bounds = || range.into_iter().flatten();
         let fits = |one: &Typed| is_text(one) || is_time(one);
@@ -270,38 +247,30 @@ impl Analyzer<'_> {
                 let own = if is_text(time) { self.integer(NAME, time)? } else { time.expr.clone() };
                 (self.integer(NAME, width)?, own, ty.form)
             }
-            false if fits(time) && zone.is_none_or(is_text) && self.follows_timescale() => {
+            false if fits(time) && zone.is_none_or(is_text) => {
                 let all = std::iter::once(time).chain(bounds());
                 let oid = if zone.is_some() { pg::TIMESTAMPTZ } else { widest(TIMES, all) };
                 let form = self.time_form(time, oid);
                 (self.width(NAME, width)?, self.argument_as(NAME, time, &form)?, form)
-            }
-            false if fits(time) && zone.is_none_or(is_text) => {
-                let form = session_time_type(self.state.config_options());
-                (self.width(NAME, width)?, plain_cast(time.clone(), &time_type()), form)
             }
             _ => return Err(misuse(NAME)),
         };
         let zone = zone.map(|zone| self.argument_as(NAME, zone, &DataType::Utf8)).transpose()?;
         let mut all = vec![width, operand, zone.unwrap_or_default()];
         for bound in range {
-            let bound = bound.map(|bound| self.range_end(bound, time, &form)).transpose()?;
+            let bound = bound.map(|bound| self.range_end(bound, &form)).transpose()?;
             all.push(bound.unwrap_or_default());
         }
         Ok(Typed::of_form(marker(NAME, form.clone()).call(all), form))
     }
 
     /// Returns the start or the finish of gap filling, whose windows have a form.
-    fn range_end(&mut self, bound: &Typed, time: &Typed, form: &DataType) -> Result<Expr> {
+    fn range_end(&mut self, bound: &Typed, form: &DataType) -> Result<Expr> {
         if form.is_integer() {
             return self.integer(TIME_BUCKET_GAPFILL, bound);
         }
-        if self.follows_timescale() {
-            let own = self.time_form(bound, SqlType::of_form(form.clone()).base);
-            return self.argument_as(TIME_BUCKET_GAPFILL, bound, &own);
-        }
-        let cast = if time.ty.is(pg::TIMESTAMP) { "$1::timestamp" } else { "$1::timestamptz" };
-        Ok(plain_cast(self.expand(cast, vec![bound.clone()])?, &time_type()))
+        let own = self.time_form(bound, SqlType::of_form(form.clone()).base);
+        self.argument_as(TIME_BUCKET_GAPFILL, bound, &own)
     }
 
     /// Returns the lookback of `locf` or `interpolate`. It takes the place of their first `point_count` options.
@@ -358,7 +327,7 @@ impl Analyzer<'_> {
                 let flag = self.convert(flag.clone(), &self.usual(pg::BOOL))?.expr;
                 self.evaluated(&flag)?.map_or(flag, lit)
             }
-            None => lit(!self.follows_timescale()),
+            None => lit(self.has_own_windows()),
         };
         let form = value.ty.form.clone();
         let mut all = vec![value.expr.clone(), earlier.expr, fills_nulls];
@@ -379,7 +348,7 @@ impl Analyzer<'_> {
         if as_number(&value.ty.form).is_none() && !value.ty.is_free() {
             return Err(misuse(INTERPOLATE));
         }
-        let keeps_type = self.follows_timescale()
+        let keeps_type = !self.has_own_windows()
             && INTEGERS.into_iter().chain([pg::FLOAT4]).any(|oid| value.ty.is(oid));
         let ty = self.usual(if keeps_type { value.ty.base } else { pg::FLOAT8 });
         let form = if ty.form.is_integer() { DataType::Int64 } else { ty.form.clone() };

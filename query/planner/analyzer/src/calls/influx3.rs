@@ -22,7 +22,7 @@ use crate::typed::Typed;
 
 const SELECTORS: [&str; 4] = ["selector_first", "selector_last", "selector_min", "selector_max"];
 const BIN: &str = "date_bin_wallclock";
-const FILLED_BIN: &str = "date_bin_wallclock_gapfill";
+pub(crate) const FILLED_BIN: &str = "date_bin_wallclock_gapfill";
 const HOUR_NS: i64 = 3_600_000_000_000;
 
 /// The instant at which the clocks of zone `$1` show `$2`, for a window of width `$3` with the time `$4`. Where they

@@ -66,7 +66,6 @@ impl Analyzer<'_> {
             self.argument_names(called).into_iter().map(|name| (name, None)).collect()
         });
         let lacks_zone = called == TIME_BUCKET_GAPFILL
-            && self.follows_timescale()
             && values.len() <= 2
             && named.iter().all(|(name, _)| name != "timezone");
         // Its default would be taken for a zone that is given as NULL.

@@ -48,8 +48,9 @@ const LONG_UNITS: [(&[&str], i64, i64); 3] = [
     (&["millennium", "millennia"], 1, 1000),
 ];
 
-const TAKE_A_ZONE: [&str; 6] = [
+const TAKE_A_ZONE: [&str; 7] = [
     "timezone",
+    "date_bin",
     "generate_series",
     "date_trunc",
     "time_bucket",

@@ -9,6 +9,7 @@ mod fills;
 mod lookback;
 mod unfilled;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
@@ -19,10 +20,12 @@ use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, Extension, LogicalPlan, LogicalPlanBuilder, Operator,
     Volatility,
 };
+use datafusion::sql::sqlparser::ast;
 use expressions::functions::time_window::{DATE_BIN_GAPFILL, Stride, TIME_WINDOW_GAPFILL};
 use expressions::gap_fill::{Bounds, GapFill, Role, TIME_BUCKET_GAPFILL, Windows, null_argument};
 use expressions::walk::Walk;
 use model::sqlstate::INVALID_PARAMETER_VALUE;
+use sql::visit::visit_expressions;
 use values::error::{Error, Result};
 
 use self::bounds::{Derived, is_computable};
@@ -31,14 +34,17 @@ use self::lookback::Lookback;
 use super::extended;
 use super::select::Block;
 use crate::analyzer::Analyzer;
+use crate::calls::{FILLED_WALL_CLOCK_BIN, function_name};
 use crate::scope::subquery_of;
 
 /// What a user is told whose conditions may state a bound that the windows do not get.
 const UNKNOWN_BOUND: &str = "gap filling cannot derive its range from a condition on the time, so it begins or ends \
-    with the data: compare the time itself with constants, or give time_bucket_gapfill a start and a finish";
+    with the data: compare the time itself with constants, or give the call a start and a finish";
 
 /// The arguments of a call that asks for gap filling.
 struct Arguments<'e> {
+    /// Whether the call has TimescaleDB's rules instead of CnosDB's.
+    is_timescale: bool,
     time: &'e Expr,
     width: &'e Expr,
     slide: Option<&'e Expr>,
@@ -55,9 +61,11 @@ impl<'e> Arguments<'e> {
             return Err(Error::internal("gap filling has a time and a width"));
         };
         let (time, width) = (second, first);
-        let plain = Self { time, width, slide: None, origin: None, zone: None, range: [None; 2] };
+        let (is_timescale, range) = (call.name() == TIME_BUCKET_GAPFILL, [None; 2]);
+        let plain =
+            Self { is_timescale, time, width, slide: None, origin: None, zone: None, range };
         Ok(match call.name() {
-            DATE_BIN_GAPFILL => Self { origin: at(2), zone: at(3), ..plain },
+            DATE_BIN_GAPFILL => Self { origin: at(2), zone: at(3), range: [at(4), at(5)], ..plain },
             TIME_BUCKET_GAPFILL => Self { zone: at(2), range: [at(3), at(4)], ..plain },
             _ => Self { time: first, width: second, slide: at(2), origin: at(3), ..plain },
         })
@@ -79,6 +87,27 @@ pub(super) fn gap_fill_call(key: &Expr) -> Option<&ScalarFunction> {
         Expr::ScalarFunction(call) if NAMES.contains(&call.name()) => Some(call),
         _ => None,
     }
+}
+
+/// Returns whether a SELECT fills gaps by CnosDB's rules. The type of `interpolate` depends on that,
+/// and it may stand before the call that decides.
+pub(super) fn has_own_windows(select: &ast::Select) -> bool {
+    const NAMES: [&str; 3] = [TIME_WINDOW_GAPFILL, DATE_BIN_GAPFILL, FILLED_WALL_CLOCK_BIN];
+    let keys = match &select.group_by {
+        ast::GroupByExpr::Expressions(keys, _) if keys.is_empty() => return false,
+        ast::GroupByExpr::Expressions(keys, _) => keys.as_slice(),
+        ast::GroupByExpr::All(_) => &[],
+    };
+    let find = |part: &ast::Expr| match part {
+        ast::Expr::Function(call)
+            if function_name(&call.name).is_ok_and(|name| NAMES.contains(&name.as_str())) =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    };
+    select.projection.iter().any(|item| visit_expressions(item, find).is_break())
+        || keys.iter().any(|key| visit_expressions(key, find).is_break())
 }
 
 /// Returns the value of a subquery that has only a select list, or else the expression itself.
@@ -147,6 +176,11 @@ fn with_end(bounds: Bounds, given: Operator, value: Expr) -> Bounds {
 }
 
 impl Analyzer<'_> {
+    /// Returns whether `locf` and `interpolate` have CnosDB's rules here, instead of TimescaleDB's.
+    pub(crate) fn has_own_windows(&self) -> bool {
+        self.context.levels.last().is_some_and(|level| level.has_own_windows)
+    }
+
     /// Fills the gaps of an aggregation, if one of its keys asks for that.
     pub(super) fn with_gaps_filled(
         &mut self,
@@ -168,13 +202,14 @@ impl Analyzer<'_> {
             return Ok(plan);
         }
         let field = node.schema.field(at);
-        let windows = self.filled_windows(call.name(), &arguments, field.data_type().clone())?;
+        let windows = self.filled_windows(&arguments, field.data_type().clone())?;
         let (bounds, warning) = self.filled_range(&node.input, &arguments)?;
         let lacks_end = !(bounds.is_closed() || (warning.is_some() && may_hide_bound(&node.input)));
-        if lacks_end && call.name() == TIME_BUCKET_GAPFILL && self.follows_timescale() {
+        if lacks_end && arguments.is_timescale {
             let message = "time_bucket_gapfill cannot infer its start or its finish from WHERE";
-            return Err(Error::new(INVALID_PARAMETER_VALUE, message)
-                .hint("bound the time itself on both sides, or give it a start and a finish"));
+            let hint = "bound the time itself on both sides, give it a start and a finish, or use \
+                date_bin_gapfill, which takes a missing end from the data";
+            return Err(Error::new(INVALID_PARAMETER_VALUE, message).hint(hint));
         }
         let mut keys = node.group_expr.clone();
         keys[at] = windows.start_of(arguments.time.clone()).alias(field.name());
@@ -190,7 +225,7 @@ impl Analyzer<'_> {
         roles.resize(keys.len() + node.aggr_expr.len(), Role::Null);
         let groups = Aggregate::try_new(rows, keys, node.aggr_expr.clone())?;
         let mut input = LogicalPlan::Aggregate(groups);
-        let mut fills = Fills::new(input.schema(), at, self.follows_timescale());
+        let mut fills = Fills::new(input.schema(), at, arguments.is_timescale);
         fills.has_empty_windows = super::timelines::has_timelines(node);
         fills.replace_calls(block)?;
         let (filled_roles, values) = fills.into_columns();
@@ -202,12 +237,7 @@ impl Analyzer<'_> {
         Ok(LogicalPlan::Extension(Extension { node }))
     }
 
-    fn filled_windows(
-        &self,
-        function: &str,
-        arguments: &Arguments<'_>,
-        shown: DataType,
-    ) -> Result<Windows> {
+    fn filled_windows(&self, arguments: &Arguments<'_>, shown: DataType) -> Result<Windows> {
         let constant = |expr: &Expr| {
             let bare = expr
                 .clone()
@@ -217,8 +247,7 @@ impl Analyzer<'_> {
                     .hint("compute them first, and pass them as parameters")
             })
         };
-        let is_bucket = function == TIME_BUCKET_GAPFILL;
-        let is_timescale = is_bucket && self.follows_timescale();
+        let is_timescale = arguments.is_timescale;
         let width = constant(arguments.width)?;
         if shown.is_integer() {
             return Ok(Windows::new(vec![width], shown, is_timescale)?);
@@ -243,7 +272,7 @@ impl Analyzer<'_> {
             Some(_) if zone.is_none() => {
                 return Err(Error::syntax("a window's origin is a constant"));
             }
-            _ if is_bucket => ScalarValue::TimestampNanosecond(None, None),
+            _ if is_timescale => ScalarValue::TimestampNanosecond(None, None),
             // 1970 begins one window, by the clocks of the zone.
             _ => ScalarValue::TimestampNanosecond(Some(0), None),
         };
@@ -261,7 +290,7 @@ impl Analyzer<'_> {
         arguments: &Arguments<'_>,
     ) -> Result<(Bounds, Option<String>)> {
         let Derived { mut bounds, is_complete } =
-            bounds::derive(input, arguments.time, &self.zone, self.follows_timescale(), &|expr| {
+            bounds::derive(input, arguments.time, &self.zone, arguments.is_timescale, &|expr| {
                 self.truth_of(expr)
             });
         for (given, op) in arguments.range.into_iter().zip([Operator::GtEq, Operator::Lt]) {
@@ -272,7 +301,7 @@ impl Analyzer<'_> {
                 ));
             }
             // In TimescaleDB only a constant NULL stands for a missing argument.
-            if (self.follows_timescale() && varies(given))
+            if (arguments.is_timescale && varies(given))
                 || !self.evaluated(given)?.is_some_and(|value| value.is_null())
             {
                 bounds = with_end(bounds, op, given.clone());

@@ -9,7 +9,7 @@ use values::error::{Error, Result};
 
 use super::list::Item;
 use super::order::{SortKey, Sorting};
-use super::{Rows, latest, set_returning};
+use super::{Rows, gap_fill, latest, set_returning};
 use crate::analyzer::Analyzer;
 use crate::calls::named_windows;
 use crate::errors::refuse;
@@ -131,10 +131,12 @@ impl Analyzer<'_> {
         has_limit: bool,
     ) -> Result<Rows> {
         let written = Written::of(select)?;
-        let Source { plan, scope } = self.from(written.from)?;
+        let (Source { plan, scope }, sources) =
+            self.noting_sources(|own| own.from(written.from))?;
         let has_latest = scope.entries.iter().any(|entry| entry.name() == "latest");
         let windows = named_windows(written.windows)?;
-        let level = Level { windows, ..Level::of(scope, Clause::List) };
+        let has_own_windows = gap_fill::has_own_windows(select);
+        let level = Level { windows, sources, has_own_windows, ..Level::of(scope, Clause::List) };
         let unqualified =
             (written.latest.is_some() && !has_latest).then(|| latest::without_qualifier(order));
         let order = unqualified.as_deref().unwrap_or(order);

@@ -26,7 +26,7 @@ use super::set_operations::{renamed, values_of};
 use super::{Rows, opaque, order};
 use crate::analyzer::Analyzer;
 use crate::errors::{DUPLICATE_ALIAS, INVALID_RECURSION, Located, refuse};
-use crate::scope::means;
+use crate::scope::{Sources, means};
 
 /// How many recursive terms a statement analyzes again. Within each other, they would double the work at each level.
 const REPEATED_TERMS_MAX: usize = 64;
@@ -39,6 +39,7 @@ pub(crate) struct NamedQuery {
     rows: Readable,
     /// How many relations it reads.
     relations: usize,
+    sources: Sources,
     /// How many nodes its plan has.
     nodes: usize,
     /// How often it has been read.
@@ -114,14 +115,13 @@ impl Analyzer<'_> {
                 ))
                 .at(alias);
             }
-            let rows = if let Some(traversal) = Traversal::of(query) {
-                self.traversed(alias, &traversal)
-            } else if *recursive {
-                self.recursive(alias, query)
-            } else {
-                self.query(query).and_then(|rows| with_names(rows, alias))
-            };
-            let mut rows = rows.at(alias)?.into_relation();
+            let analyzed = self.noting_sources(|own| match Traversal::of(query) {
+                Some(traversal) => own.traversed(alias, &traversal),
+                None if *recursive => own.recursive(alias, query),
+                None => own.query(query).and_then(|rows| with_names(rows, alias)),
+            });
+            let (rows, sources) = analyzed.at(alias)?;
+            let mut rows = rows.into_relation();
             let is_counted;
             (rows.plan, is_counted) = self.for_readers(with, named, rows.plan)?;
             let relations = std::mem::replace(&mut self.relations, before) - before;
@@ -129,6 +129,7 @@ impl Analyzer<'_> {
                 name,
                 rows: Some(rows),
                 relations: relations.max(1),
+                sources,
                 nodes: std::mem::replace(&mut self.nodes, nodes_before) - nodes_before,
                 readers: 0,
                 is_counted,
@@ -154,6 +155,7 @@ impl Analyzer<'_> {
             self.queries_read_again.insert(name.clone());
         }
         named.readers += 1;
+        self.sources.add(named.sources);
         let (relations, nodes) = (named.relations, named.nodes);
         self.count_relations(relations)?;
         self.repeat_nodes(nodes)?;
@@ -172,6 +174,7 @@ impl Analyzer<'_> {
             name: name.to_owned(),
             rows,
             relations: 1,
+            sources: Sources::default(),
             nodes: 0,
             readers: 0,
             is_counted: false,

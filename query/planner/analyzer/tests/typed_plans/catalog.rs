@@ -105,7 +105,7 @@ impl Catalog for Tables {
                 path,
                 query,
                 columns,
-                is_old,
+                old_mark: is_old.then_some(sql::marks::Mark::Old),
                 reader,
                 routines: Vec::new(),
                 materialized: None,

@@ -24,12 +24,13 @@ pub fn with_mark(expression: Expr, mark: Option<Mark>) -> Expr {
     }
 }
 
-/// Undoes [`with_mark`].
+/// Undoes [`with_mark`]. [`Mark::Postgresql`] counts as current: its rules depend on the tenant,
+/// which the readers of an index do not know, and they must agree with its writers.
 pub fn split_mark(expression: &Expr) -> (Option<Mark>, &Expr) {
     if let Expr::Prefixed { prefix, value } = expression
         && let (Some(mark), _) = split_comment(&prefix.value)
     {
-        return (Some(mark), value);
+        return (Some(if mark == Mark::Old { mark } else { Mark::Current }), value);
     }
     (None, expression)
 }

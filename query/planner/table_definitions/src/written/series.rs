@@ -2,7 +2,7 @@
 
 use model::time::MICROSECOND_NS;
 use model::{Codec, Column, ColumnKind, TableSchema};
-use sql::marks::Mark;
+use sql::marks::{is_old, unmarked};
 use values::quoting;
 
 use super::dump::{valid_checks, with_type_schema};
@@ -103,7 +103,7 @@ pub fn type_name(column: &Column) -> String {
 /// Returns the default of a column as clients get it. Without a mark, it has the current rules.
 pub fn shown_default(column: &Column) -> Option<&str> {
     let stored = column.default.as_deref()?;
-    Some(stored.strip_prefix(Mark::Current.comment()).unwrap_or(stored))
+    Some(if is_old(stored) { stored } else { unmarked(stored) })
 }
 
 /// Writes what stands behind a column's type; `time` is never NULL without a word.

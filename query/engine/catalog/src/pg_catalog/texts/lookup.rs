@@ -87,7 +87,7 @@ fn built_in(row: &FunctionRow) -> Function {
     }
 }
 
-/// Returns the forms of `time_bucket` in PostgreSQL mode that take only a width and a time.
+/// Returns the forms of `time_bucket` that take only a width and a time.
 fn time_buckets() -> Vec<Function> {
     let of_integers = [pg::INT2, pg::INT4, pg::INT8].map(|oid| [oid, oid]);
     let of_times = [pg::DATE, pg::TIMESTAMP, pg::TIMESTAMPTZ].map(|oid| [pg::INTERVAL, oid]);
@@ -135,7 +135,7 @@ impl<'a> Lookup<'a> {
             return known.clone();
         }
         let query = marks::unmarked(&view.definition);
-        if marks::is_old(&view.definition) || self.depth == VIEW_DEPTH_MAX {
+        if marks::is_outdated(&view.definition) || self.depth == VIEW_DEPTH_MAX {
             return None;
         }
         let below = Lookup { depth: self.depth + 1, ..Lookup::of_view(self.texts, view) };
@@ -188,9 +188,7 @@ impl Catalog for Lookup<'_> {
 
     fn functions(&self, path: &[String]) -> Vec<Function> {
         let (schemas, name): (Vec<&str>, _) = match path {
-            [name] if name == "time_bucket" && self.texts.names.system.is_postgres_mode => {
-                return time_buckets();
-            }
+            [name] if name == "time_bucket" => return time_buckets(),
             [name] if self.texts.is_built_in(name) => (vec![PG_CATALOG], name),
             [name] => (
                 self.schema

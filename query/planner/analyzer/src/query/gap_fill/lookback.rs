@@ -104,7 +104,8 @@ impl Analyzer<'_> {
             return Err(Error::unsupported("more than one lookback in a query")
                 .hint("give all calls the same"));
         }
-        let Terms { range, ends, others: mut wider } = self.terms(filter, &time.expr)?;
+        let Terms { range, ends, others: mut wider } =
+            self.terms(filter, &time.expr, arguments.is_timescale)?;
         let mut has_started = lit(true);
         for (op, end) in ends {
             let operands = vec![time.clone(), typed(end)?, typed(lookback.reaches[0].clone())?];
@@ -125,11 +126,11 @@ impl Analyzer<'_> {
         Ok((filtered(filter.input.as_ref().clone(), conjunction(wider))?, side))
     }
 
-    fn terms(&self, filter: &Filter, time: &Expr) -> Result<Terms> {
+    fn terms(&self, filter: &Filter, time: &Expr, takes_far_times: bool) -> Result<Terms> {
         let bounds_in = |rows: &LogicalPlan, terms: &[Expr]| {
             let rows = filtered(rows.clone(), conjunction(terms.to_vec()))?;
             Ok::<_, Error>(
-                bounds::derive(&rows, time, &self.zone, self.follows_timescale(), &|expr| {
+                bounds::derive(&rows, time, &self.zone, takes_far_times, &|expr| {
                     self.truth_of(expr)
                 })
                 .bounds,

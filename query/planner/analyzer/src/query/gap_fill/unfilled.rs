@@ -1,7 +1,5 @@
 //! The calls of gap filling in a query that fills no gaps. As in TimescaleDB, `locf` and
 //! `interpolate` then give their value, and `time_bucket_gapfill` its bucket.
-//!
-//! Outside of PostgreSQL mode the calls remain, and fail.
 
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
@@ -26,7 +24,7 @@ impl Analyzer<'_> {
         condition: Expr,
     ) -> Result<Expr> {
         let is_call = |part: &Expr| Ok(super::gap_fill_call(part).is_some());
-        if !(self.follows_timescale() && condition.exists(is_call)?) {
+        if !condition.exists(is_call)? {
             return Ok(condition);
         }
         // No bucket of a condition becomes a key.
@@ -42,9 +40,6 @@ impl Analyzer<'_> {
         schema: &DFSchema,
         block: &mut Block<'_>,
     ) -> Result<()> {
-        if !self.follows_timescale() {
-            return Ok(());
-        }
         for expr in block.exprs() {
             *expr = self.without_calls(schema, std::mem::take(expr))?;
         }
@@ -81,7 +76,7 @@ impl Analyzer<'_> {
                     return Ok(None);
                 }
                 self.unfilled_forms.insert(form.clone());
-                let windows = self.filled_windows(call.name(), &arguments, form.clone())?;
+                let windows = self.filled_windows(&arguments, form.clone())?;
                 let start = windows.start_of(arguments.time.clone());
                 let own = start.get_type(schema)?;
                 Ok(Some(plain_cast(Typed::of_form(start, own), &form)))
