@@ -144,7 +144,7 @@ impl Authenticator {
         let tenant =
             parameters.tenant.clone().or_else(|| self.organization(head, parameters, &user));
         let tenant = tenant.as_deref().unwrap_or("cnosdb");
-        let session = Arc::new(Session::connect(&self.database, &user, tenant, None)?);
+        let session = Arc::new(Session::of_request(&self.database, &user, tenant)?);
         if let Some(database) = parameters.database() {
             let is_missing = use_database(&session, database).is_err()
                 || session.user_database(&session.database_name()).is_err();

@@ -100,7 +100,7 @@ async fn connection(
     config: &TelnetConfig,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    let session = Session::connect(database, &config.user, &config.tenant, None).map(Arc::new);
+    let session = Session::of_request(database, &config.user, &config.tenant).map(Arc::new);
     let session = session.and_then(|session| {
         crate::auth::use_database(&session, &config.database)?;
         Ok(session)

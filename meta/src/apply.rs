@@ -6,6 +6,7 @@ mod acls;
 mod buckets;
 mod cold;
 mod comments;
+mod conversion;
 mod databases;
 mod enums;
 pub(crate) mod expiry;
@@ -44,6 +45,7 @@ use crate::error::{Error, Result};
 use crate::limits::{ObjectLimits, Rates};
 pub use buckets::pause_before_bucket;
 use buckets::{begin_end, create_bucket, create_table_set, end_bucket, reset_replica_set};
+pub use conversion::RENAMED_ROLE;
 pub use databases::{SHARDS_MAX, SYSTEM_DATABASES};
 use databases::{define_database, new_database, options_within};
 pub use instances::POSTGRES;
@@ -96,10 +98,11 @@ impl Changes {
 /// Returns what `command` does to `catalog`.
 pub(crate) fn apply(catalog: &Catalog, command: Command) -> Result<(Vec<Change>, Reply)> {
     let is_of_primary = matches!(command, Command::Role(_));
-    let (changes, reply) = apply_unlimited(catalog, command)?;
+    let (mut changes, reply) = apply_unlimited(catalog, command)?;
     if !is_of_primary {
         catalog.check_added_tables(&changes)?;
     }
+    conversion::follow(catalog, &mut changes);
     Ok((changes, reply))
 }
 

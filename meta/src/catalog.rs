@@ -14,6 +14,7 @@ mod logged_rows;
 mod lookups;
 mod nodes;
 mod object_ids;
+mod old_roles;
 mod ownership;
 mod partitions;
 mod privileges;
@@ -54,6 +55,7 @@ pub(crate) use counters::Counters;
 pub use credentials::{ApiToken, LoginMethod};
 pub use downsampling::{Downsample, Expiry, Retained, StateLayers, States, Tier};
 pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
+pub(crate) use instances::free_name;
 pub use instances::{
     DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
     PredefinedRole, StoredSettings,
@@ -63,8 +65,9 @@ pub(crate) use log_state::LogState;
 pub use log_state::{ClusterRole, LogScope, Standby};
 pub use logged_rows::CatalogRow;
 pub use nodes::{Node, NodeRoles, NodeState, PlacementPolicy, PlacementRule, PlacementTerms};
+pub use old_roles::{CustomRole, Grant, GrantObject, Role, SystemRole};
 pub use ownership::DataDirectory;
-pub use privileges::{Privileges, SecurableKind};
+pub use privileges::{Level, Privileges, SecurableKind};
 pub use publications::{Operation, Publication, PublicationChange, PublishedPart};
 pub use replica_counts::ReplicaMode;
 pub use retention::{FIRST_POLICY, Retention, RetentionPolicy};
@@ -90,10 +93,10 @@ pub struct Tenant {
     pub name: String,
     /// What people say of it.
     pub comment: String,
-    /// Who may enter, and as what.
+    /// Its members, until they are converted.
     #[serde(with = "shared_maps")]
     pub members: OrdMap<UserId, Role>,
-    /// Its own roles, by name.
+    /// Its roles by name, until they are converted.
     #[serde(default, with = "shared_maps")]
     pub roles: OrdMap<String, CustomRole>,
     /// How long a dropped tenant is kept where DROP says nothing, nanoseconds.
@@ -123,111 +126,22 @@ pub struct Tenant {
     /// The last tables that were rewritten, each with the table that took its place.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replacements: Vec<(TableId, TableId)>,
-    /// Present in PostgreSQL mode, where it takes the place of `members` and `roles`.
+    /// Its roles and settings. It is missing until `members` and `roles` are converted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub postgres: Option<Box<PostgresMode>>,
 }
 
-/// What a member of a tenant may do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
-    /// Everything in the tenant.
-    Owner,
-    /// Enter, and see what there is.
-    Member,
-    /// What the tenant's role of that name may.
-    Custom(String),
-}
-
-/// A role every tenant has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SystemRole {
-    /// Everything in the tenant.
-    Owner,
-    /// Enter, and see what there is.
-    Member,
-}
-
-impl SystemRole {
-    /// Returns the name SQL gives it.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Owner => "owner",
-            Self::Member => "member",
-        }
-    }
-}
-
-impl Role {
-    /// Returns the name SQL gives it.
-    pub fn name(&self) -> &str {
-        match self {
-            Self::Owner => SystemRole::Owner.name(),
-            Self::Member => SystemRole::Member.name(),
-            Self::Custom(name) => name,
-        }
-    }
-}
-
-/// A role of a tenant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CustomRole {
-    /// What it may do at least.
-    pub inherits: SystemRole,
-    /// What it may do beyond, one for each object.
-    pub grants: Vec<Grant>,
-    /// The tables on which it had a grant when they were dropped, the last one first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub dropped_tables: Vec<TableId>,
-}
-
-/// What a role may do with an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Grant {
-    /// With what.
-    pub object: GrantObject,
-    /// What.
-    pub level: Level,
-}
-
-/// What is granted on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantObject {
-    /// A database with all its tables.
-    Database(DatabaseId),
-    /// A table.
-    Table(TableId),
-}
-
-/// What may be done with an object; each level is one more than the one before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Level {
-    /// Read rows.
-    Read,
-    /// Write and delete rows.
-    Write,
-    /// Change the object itself.
-    All,
-}
-
-impl Level {
-    /// Returns the word SQL has for it.
-    pub fn sql(self) -> &'static str {
-        match self {
-            Self::Read => "READ",
-            Self::Write => "WRITE",
-            Self::All => "ALL",
-        }
-    }
-}
-
-/// A user of the whole installation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A user of the whole installation, or a role of one instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// Its id.
     pub id: UserId,
-    /// Its name, unique.
+    /// Its name, unique within its scope.
     pub name: String,
+    /// The first tenant of the instance in which alone it has its name. Such a role cannot log in.
+    // FORMAT: docs/formats/meta.md, version 8
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<TenantId>,
     /// SCRAM-SHA-256 verifier in PostgreSQL's form; `None`: cannot log in by password.
     pub verifier: Option<String>,
     /// Whether it may do everything everywhere.
@@ -549,13 +463,18 @@ impl Catalog {
         self.tenants.values()
     }
 
-    /// Returns a user by id.
+    /// Returns a user or a role by id. That includes `owner` and `member`, which a session can act as.
     pub fn user_by_id(&self, id: UserId) -> Option<&Arc<User>> {
-        self.users.get(&id)
+        self.users.get(&id).or_else(|| instances::predefined_user(id))
     }
 
-    /// Returns all users.
+    /// Returns the users of the whole installation.
     pub fn users(&self) -> impl Iterator<Item = &Arc<User>> {
+        self.users_and_roles().filter(|user| user.scope.is_none())
+    }
+
+    /// Returns those, and the roles that are named within an instance.
+    pub fn users_and_roles(&self) -> impl Iterator<Item = &Arc<User>> {
         self.users.values()
     }
 

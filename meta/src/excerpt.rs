@@ -36,7 +36,7 @@ pub struct Excerpt {
     pub buckets: Vec<Bucket>,
     /// Schedules.
     pub schedules: Vec<Schedule>,
-    /// The owners and grants of PostgreSQL mode.
+    /// The owners and grants.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub acls: Vec<(Securable, Acl)>,
     /// The names of the roles in these, and of the owners of schedules.
@@ -58,7 +58,7 @@ impl Catalog {
         let mut all = self.excerpt_of(cloned(self.all_databases()));
         all.acls.extend(self.stored_acls(self.tenants().map(|one| Securable::Database(one.id))));
         Excerpt {
-            users: cloned(self.users()),
+            users: cloned(self.users_and_roles()),
             tenants: cloned(self.tenants()),
             policies: cloned(self.policies()),
             schedules: cloned(self.schedules().filter(|one| !one.is_local())),

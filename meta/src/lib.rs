@@ -66,7 +66,7 @@ pub use apply::scheduled_jobs::ScheduledJobCommand;
 pub use apply::standby::RoleCommand;
 pub use apply::uses::UsesCommand;
 pub use apply::{
-    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, POSTGRES, SHARDS_MAX, cluster_number,
+    FIRST_DATABASE, FIRST_TENANT, FIRST_USER, POSTGRES, RENAMED_ROLE, SHARDS_MAX, cluster_number,
     pause_before_bucket,
 };
 pub use apply::{SYSTEM_DATABASES, TEMPORARY_SCHEMA, TemporaryObjects};

@@ -61,7 +61,7 @@ pub use session::write::copy::{CopyFormat, CopyIn, CopyOut};
 pub use session::write::lines::{BatchRows, Written};
 pub use sql::compound::tag as compound_tag;
 pub use sql::fragment::Fragment;
-pub use sql::parser::{Grammar, parse_by as parse_without_session};
+pub use sql::parser::parse as parse_without_session;
 pub use sql::position::located;
 pub use sql::statement::{ChannelAction, FetchCount, Statement};
 pub use statements::alerts;

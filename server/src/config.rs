@@ -44,7 +44,7 @@ pub(crate) struct Flags {
     /// File of SQL that is run once for a cluster.
     #[arg(long, env = "CNOSDB_INIT_SQL")]
     init_sql: Option<String>,
-    /// Founds a new cluster in PostgreSQL mode, with the administrator and the database `postgres`.
+    /// Founds a new cluster with a second administrator, `postgres`.
     #[arg(long, env = "CNOSDB_POSTGRES")]
     postgres: bool,
     /// Another name of that administrator.

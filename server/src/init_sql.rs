@@ -44,8 +44,8 @@ impl InitSql {
         if file.is_empty() {
             return Ok(None);
         }
-        let statements = parse(Path::new(&file), config.postgres)
-            .map_err(|error| format!("init_sql: {file}: {error}"))?;
+        let statements =
+            parse(Path::new(&file)).map_err(|error| format!("init_sql: {file}: {error}"))?;
         let postgres_user = config.postgres.then(|| config.postgres_user.clone());
         Ok(Some(Self {
             file,
@@ -137,15 +137,9 @@ impl InitSql {
     }
 }
 
-fn parse(
-    file: &Path,
-    is_postgres_mode: bool,
-) -> Result<Vec<Statement>, Box<dyn std::error::Error>> {
+fn parse(file: &Path) -> Result<Vec<Statement>, Box<dyn std::error::Error>> {
     let bytes = std::fs::read(file)?;
-    let grammar =
-        if is_postgres_mode { query::Grammar::PostgresMode } else { query::Grammar::Cnosdb };
-    let statements =
-        query::parse_without_session(query::utf8(&query::clean_text(&bytes)?)?, grammar)?;
+    let statements = query::parse_without_session(query::utf8(&query::clean_text(&bytes)?)?)?;
     if statements.iter().any(|statement| matches!(statement, Statement::Copy(_))) {
         return Err("COPY needs a client; use INSERT or COPY INTO".into());
     }

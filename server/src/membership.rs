@@ -316,7 +316,7 @@ async fn bootstrap(client: &MetaClient, config: &Config) -> Result<(), String> {
     }
     let verifier = crate::config::root_password()?.as_deref().map(query::make_verifier).transpose();
     let verifier = verifier.map_err(|error| error.to_string())?;
-    let first = Command::Bootstrap { verifier };
-    let mode = Command::Instance(meta::InstanceCommand::Found(config.postgres_user.clone()));
-    submit(client, if config.postgres { Command::All(vec![first, mode]) } else { first }).await
+    let founder = if config.postgres { &config.postgres_user } else { meta::FIRST_USER };
+    let postgres = Command::Instance(meta::InstanceCommand::Found(founder.to_owned()));
+    submit(client, Command::All(vec![Command::Bootstrap { verifier }, postgres])).await
 }

@@ -123,9 +123,9 @@ impl Node {
         );
         let database = database.map_err(|error| error.to_string())?;
         membership.mount_stages(&database);
-        if config.postgres && database.catalog().tenants().all(|one| one.postgres.is_none()) {
+        if config.postgres && database.catalog().user(&config.postgres_user).is_none() {
             tracing::warn!(
-                "--postgres only founds a cluster: here, CREATE TENANT postgres WITH mode = 'postgresql'"
+                "--postgres adds its administrator only to a new cluster: here, use CREATE USER"
             );
         }
         if let Some(init_sql) = init_sql {
@@ -601,11 +601,11 @@ fn cluster_config(
     }
 }
 
-/// Returns the options of psql for the founder of PostgreSQL mode, or else for `root`.
+/// Returns the options of psql for the administrator of `--postgres`, or else for `root`.
 fn first_login(catalog: &meta::Catalog) -> String {
     let founded = catalog.tenants().find_map(|tenant| {
         let founder = catalog.user_by_id(tenant.postgres.as_ref()?.founder?)?;
-        Some((founder.name.as_str(), tenant.name.as_str()))
+        (founder.id != meta::FIRST_USER_ID).then_some((founder.name.as_str(), tenant.name.as_str()))
     });
     let (user, database) = founded.unwrap_or((meta::FIRST_USER, meta::FIRST_TENANT));
     format!("-U {user} -d {database}")

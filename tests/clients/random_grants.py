@@ -2,7 +2,8 @@
 
 random_grants.py CNOSDB_BINARY [SEEDS [FIRST_SEED]]
 
-Each seed has 250 steps. CNOSDB_JUDGE may name the directory of another PostgreSQL's programs.
+Each seed has 250 steps. Odd seeds run in a tenant without separate databases.
+CNOSDB_JUDGE may name the directory of another PostgreSQL's programs.
 """
 
 import collections
@@ -150,15 +151,18 @@ def lists(db):
 
 
 @contextlib.contextmanager
-def sessions(url):
-    """Yields a session of each role in a new database."""
+def sessions(url, is_tenant=False):
+    """Yields a session of each role in a new database or tenant."""
+    kind, first = ("TENANT", "cnosdb") if is_tenant else ("DATABASE", "postgres")
     with contextlib.ExitStack() as stack:
-        admin = stack.enter_context(psycopg.connect(url, dbname="postgres", autocommit=True))
+        admin = stack.enter_context(psycopg.connect(url, dbname=first, autocommit=True))
         for role in ROLES:
-            admin.execute(f"CREATE USER {role} {'NOINHERIT' if role == 'dee' else 'CREATEDB'}")
             stack.callback(admin.execute, f"DROP ROLE {role}")
-        admin.execute("CREATE DATABASE trial")
-        stack.callback(admin.execute, "DROP DATABASE trial")
+        admin.execute(f"CREATE {kind} trial")
+        stack.callback(admin.execute, f"DROP {kind} trial")
+        with psycopg.connect(url, dbname="trial", autocommit=True) as root:
+            for role in ROLES:
+                root.execute(f"CREATE USER {role} {'NOINHERIT' if role == 'dee' else 'CREATEDB'}")
         # PostgreSQL does not check the schemas of a prepared statement again.
         options = {"dbname": "trial", "autocommit": True, "prepare_threshold": None}
         own = {role: stack.enter_context(psycopg.connect(url, user=role, **options)) for role in ["root", *ROLES]}
@@ -169,7 +173,7 @@ def sessions(url):
 def play(seed, own_url, judge_url, counts):
     """Returns the first difference of a seed, after the changes that led to it."""
     draw, changes = random.Random(seed), []
-    with sessions(own_url) as own, sessions(judge_url) as judge:
+    with sessions(own_url, seed % 2 == 1) as own, sessions(judge_url) as judge:
         own["root"].execute("SELECT create_hypertable('s.hyper', 'at', create_default_indexes => false)")
         for step in range(1, STEPS + 1):
             is_change = step < 20 or draw.random() < 0.35
@@ -188,7 +192,7 @@ def play(seed, own_url, judge_url, counts):
 
 def main(binary, seeds="2", first="1"):
     counts = collections.Counter()
-    with node.started(binary, "postgres = true") as own, servers.postgres(binaries=os.environ.get("CNOSDB_JUDGE")) as judge:
+    with node.started(binary) as own, servers.postgres(binaries=os.environ.get("CNOSDB_JUDGE")) as judge:
         lines = [line for seed in range(int(seeds)) for line in play(int(first) + seed, own.url, judge, counts)]
     if lines:
         sys.exit("\n".join(lines))

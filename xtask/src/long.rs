@@ -142,6 +142,7 @@ const RELEASES: &[Release] = &[
             "health/mixed_releases.py",
             "locks/row_locks.py Upgrade",
             "locks/table_locks.py Upgrade",
+            "privileges/levels.py Upgrade",
             "rewrites/table_identity.py Upgrade",
         ],
     },

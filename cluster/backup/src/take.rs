@@ -116,7 +116,8 @@ async fn take_under(lease: &Lease, job: &Job, store: &Store, wanted: &Wanted) ->
         time_ns,
         cluster,
         primary: job.meta.readers().await?.primary,
-        tenant_id: tenant.filter(|id| catalog.instance(*id).is_some()),
+        tenant_id: tenant
+            .filter(|id| catalog.tenant_by_id(*id).is_some_and(|it| it.has_separate_databases())),
         schedule: wanted.schedule.clone(),
         files: contents.sets.values().map(|image| image.files.len() as u64).sum(),
         bytes: bytes_of(contents.chunks()),

@@ -87,7 +87,7 @@ fn session_in(
     let (runtime, user) = (&call.shared.database, call.session.user_name());
     let organization = organization.filter(|_| call.parameters.tenant.is_none());
     Ok(match organization.and_then(|id| organizations::tenant_of(&runtime.catalog(), user, id)) {
-        Some(tenant) => Arc::new(Session::connect(runtime, user, &tenant, None)?),
+        Some(tenant) => Arc::new(Session::of_request(runtime, user, &tenant)?),
         None => Arc::clone(&call.session),
     })
 }

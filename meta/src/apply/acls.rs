@@ -1,4 +1,4 @@
-//! Owners and grants in PostgreSQL mode. Invariant: a list goes with its object, and names only roles that exist.
+//! Owners and grants. Invariant: a list goes with its object, and names only roles that exist.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;

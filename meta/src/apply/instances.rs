@@ -1,26 +1,25 @@
-//! The databases and the roles of PostgreSQL mode.
+//! The roles of instances, and their separate databases.
 
 use model::{DatabaseId, ErrorKind, TenantId, UserId};
 
 use super::acls::check_roles;
 use super::databases::{check_count, check_limits, check_options, check_wal_sync, options_within};
 use super::tenants::tenant_of;
-use super::users::{create_user, user_of};
+use super::users::{create_within, user_of};
 use super::{Changes, FIRST_DATABASE, apply_all, check_free, check_limit, check_name};
 use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
-    Acl, AclChange, AclItem, Catalog, Database, DefaultPrivileges, Entity, FIRST_USER_ID,
-    InstanceRole, PUBLIC_ROLE, PostgresMode, PredefinedRole, Privileges, Securable, SecurableKind,
-    StoredSettings, Tenant,
+    Acl, AclChange, Catalog, Database, DefaultPrivileges, Entity, FIRST_USER_ID, InstanceRole,
+    PostgresMode, Securable, SecurableKind, StoredSettings, Tenant, User,
 };
 use crate::command::{
     Command, Formats, InstanceCommand, ModeChange, NewUser, RoleChange, SettingChange,
 };
 use crate::error::{Error, Result};
 
-/// The database that `cnosdb run --postgres` begins with, and the usual name of its administrator.
+/// The tenant with separate databases that a server begins with, and the usual name of its administrator.
 pub const POSTGRES: &str = "postgres";
-/// The most roles of an instance, and the most databases.
+/// The most roles that an instance creates, and the most databases.
 const ROLES_MAX: usize = 1_000;
 const DATABASES_MAX: usize = 1_000;
 /// The most bytes of the roles, settings and default privileges of a tenant. Each change logs them all.
@@ -47,11 +46,19 @@ pub(super) fn apply(
             alter(catalog, &mut tenant, change)?;
             put(tenant, changes)
         }
-        InstanceCommand::CreateRole { tenant, name, creator } => {
-            create_user(catalog, NewUser { name, no_login: true, ..NewUser::default() }, changes)?;
+        InstanceCommand::CreateRole { tenant, name, creator, is_scoped } => {
             let mut first = tenant_of(catalog, catalog.quota_id(tenant))?.clone();
-            admit(&mut first, UserId(changes.counters.user))?.creator = Some(creator);
-            put(first, changes)
+            let (scope, new) = (is_scoped.then_some(first.id), NewUser::default());
+            let role = NewUser { name: name.clone(), no_login: true, ..new };
+            create_within(catalog, scope, role, changes)?;
+            let user = User { id: UserId(changes.counters.user), name, scope, ..User::default() };
+            let created = mode_of(&mut first)?.roles.values().filter(|one| one.creator.is_some());
+            if created.count() >= ROLES_MAX {
+                return Err(too_many(ROLES_MAX, "roles"));
+            }
+            admit(catalog, &mut first, &user)?.creator = Some(creator);
+            changes.put(Entity::Tenant(first));
+            Ok(())
         }
         InstanceCommand::AlterRole(tenant, role, change) => {
             alter_role(catalog, tenant, role, change, changes)
@@ -90,7 +97,7 @@ fn found(catalog: &Catalog, name: String, changes: &mut Changes) -> Result<()> {
     put(tenant, changes)
 }
 
-/// Gives a new tenant its owner, and its schema `public` the options and the grants of the mode.
+/// Gives a new tenant its owner, and its schema `public` its options and its grants.
 fn begin(
     catalog: &Catalog,
     mut tenant: Tenant,
@@ -98,9 +105,9 @@ fn begin(
     changes: &mut Changes,
 ) -> Result<()> {
     let first = tenant_of(catalog, tenant.first())?;
-    user_of(catalog, owner)?;
+    let user = user_of(catalog, owner)?;
     if first.id == tenant.id {
-        admit(&mut tenant, owner)?;
+        admit(catalog, &mut tenant, user)?;
     } else if catalog.tenants_beside(first.id).count() >= DATABASES_MAX {
         return Err(too_many(DATABASES_MAX, "databases"));
     } else {
@@ -116,15 +123,7 @@ fn begin(
         .database(tenant.id, FIRST_DATABASE)
         .ok_or_else(|| Error::not_found("database", FIRST_DATABASE))?;
     changes.put(Entity::Database(Database { options, ..Database::clone(public) }));
-    let grantor = PredefinedRole::DatabaseOwner.id();
-    let mut acl = Acl::new(SecurableKind::Schema, grantor);
-    acl.add(AclItem {
-        grantee: PUBLIC_ROLE,
-        grantor,
-        privileges: Privileges::USAGE,
-        options: Privileges::NONE,
-    });
-    changes.put(Entity::Acl(Securable::Schema(public.id), acl));
+    changes.put(Entity::Acl(Securable::Schema(public.id), Acl::of_public()));
     changes
         .put(Entity::Acl(Securable::Database(tenant.id), Acl::new(SecurableKind::Database, owner)));
     put(tenant, changes)
@@ -186,7 +185,10 @@ fn alter_role(
     changes: &mut Changes,
 ) -> Result<()> {
     let mut first = tenant_of(catalog, catalog.quota_id(tenant))?.clone();
-    let role = admit(&mut first, user_of(catalog, id)?.id)?;
+    let (role, is_setting) = (
+        admit(catalog, &mut first, user_of(catalog, id)?)?,
+        matches!(change, RoleChange::Setting(_)),
+    );
     match change {
         RoleChange::Admit => {}
         RoleChange::Remove => forget_role(&mut first, id),
@@ -203,7 +205,11 @@ fn alter_role(
         }
         RoleChange::Setting(change) => change_setting(&mut role.settings, change)?,
     }
-    put(first, changes)
+    if is_setting {
+        return put(first, changes);
+    }
+    changes.put(Entity::Tenant(first));
+    Ok(())
 }
 
 /// Removes a role from a tenant, with its members and its settings.
@@ -229,15 +235,25 @@ pub(super) fn forget_schemas(catalog: &Catalog, tenant: TenantId, changes: &mut 
         .put(Entity::Tenant(Tenant { postgres: Some(Box::new(mode)), ..instance.tenant.clone() }));
 }
 
-fn admit(first: &mut Tenant, user: UserId) -> Result<&mut InstanceRole> {
-    let (most, roles) = (first.limits.users, &mut mode_of(first)?.roles);
-    if !roles.contains_key(&user) {
-        check_limit("max_users_number", most, roles.len() + 1)?;
-        if roles.len() >= ROLES_MAX {
-            return Err(too_many(ROLES_MAX, "roles"));
+fn admit<'a>(
+    catalog: &Catalog,
+    first: &'a mut Tenant,
+    user: &User,
+) -> Result<&'a mut InstanceRole> {
+    if !mode_of(first)?.roles.contains_key(&user.id) && user.scope != Some(first.id) {
+        if user.scope.is_some() || catalog.scoped_role(first.id, &user.name).is_some() {
+            return Err(Error::exists("role", &user.name));
         }
+        check_room_for_login(catalog, first)?;
     }
-    Ok(roles.entry(user).or_default())
+    Ok(mode_of(first)?.roles.entry(user.id).or_default())
+}
+
+/// Refuses one more user in an instance. The roles that are named within it do not count.
+pub(super) fn check_room_for_login(catalog: &Catalog, first: &Tenant) -> Result<()> {
+    let Some((mode, most)) = first.postgres.as_ref().zip(first.limits.users) else { return Ok(()) };
+    let count = mode.roles.len().saturating_sub(catalog.scoped_roles(first.id).count());
+    check_limit("max_users_number", Some(most), count + 1)
 }
 
 fn change_setting(settings: &mut StoredSettings, change: SettingChange) -> Result<()> {
@@ -255,7 +271,7 @@ fn change_setting(settings: &mut StoredSettings, change: SettingChange) -> Resul
 }
 
 fn mode_of(tenant: &mut Tenant) -> Result<&mut PostgresMode> {
-    let message = format!("tenant \"{}\" is not in PostgreSQL mode", tenant.name);
+    let message = format!("tenant \"{}\" still has the roles of an older release", tenant.name);
     tenant.postgres.as_deref_mut().ok_or_else(|| Error::refused(ErrorKind::InvalidInput, message))
 }
 
@@ -268,5 +284,5 @@ fn put(tenant: Tenant, changes: &mut Changes) -> Result<()> {
 }
 
 fn too_many(most: usize, what: &str) -> Error {
-    Error::refused(ErrorKind::LimitReached, format!("PostgreSQL mode allows at most {most} {what}"))
+    Error::refused(ErrorKind::LimitReached, format!("a tenant has at most {most} {what}"))
 }

@@ -13,7 +13,7 @@ use model::{
 };
 
 use super::databases::{check_limits, check_options, define_database};
-use super::tenants::tenant_of;
+use super::tenants::{drop_tenant, tenant_of};
 use super::{Changes, FIRST_DATABASE, scheduled_jobs, schedules};
 use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
@@ -203,8 +203,10 @@ pub(super) fn check_cluster_is_empty(catalog: &Catalog) -> Result<()> {
     let is_used =
         |one: &&std::sync::Arc<Database>| one.name != FIRST_DATABASE || !is_empty(catalog, one);
     let roles = catalog.tenants().flat_map(|tenant| tenant.roles.keys());
-    let found = (catalog.tenants().nth(1).map(|one| ("tenant", &one.name)))
+    let mut tenants = catalog.tenants().filter(|one| !catalog.is_unused_postgres(one));
+    let found = (tenants.nth(1).map(|one| ("tenant", &one.name)))
         .or(catalog.users().nth(1).map(|one| ("user", &one.name)))
+        .or(catalog.users_and_roles().nth(1).map(|one| ("role", &one.name)))
         .or(roles.map(|name| ("role", name)).next())
         .or(catalog.policies().next().map(|one| ("placement policy", &one.name)))
         .or(catalog.schedules().next().map(|one| ("schedule", &one.definition.name)))
@@ -256,6 +258,10 @@ fn restore_cluster(
     changes: &mut Changes,
 ) -> Result<DatabaseIds> {
     check_cluster_is_empty(catalog)?;
+    // The backup has its own, or comes from a server on which that name means the first tenant.
+    for unused in catalog.tenants().filter(|one| catalog.is_unused_postgres(one)) {
+        drop_tenant(catalog, unused.id, changes)?;
+    }
     let before = catalog.counters;
     let user_id = |id: UserId| restored_user(catalog, id);
     let tenant_id = |id: TenantId| restored_tenant(catalog, id);
@@ -263,7 +269,7 @@ fn restore_cluster(
     for user in &excerpt.users {
         let id = user_id(user.id);
         changes.counters.user = changes.counters.user.max(id.0);
-        let restored = User { id, ..user.clone() };
+        let restored = User { id, scope: user.scope.map(tenant_id), ..user.clone() };
         changes.put(Entity::User(match catalog.user_by_id(id) {
             Some(own) => merge_first_user(own, restored, excerpt),
             None => restored,

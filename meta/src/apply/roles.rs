@@ -1,4 +1,5 @@
-//! What concerns a tenant's members, its roles and what these may do.
+//! The commands about old roles and grants, which a log of an older release has, and which its nodes
+//! propose during a rolling upgrade.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

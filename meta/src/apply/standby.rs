@@ -150,7 +150,7 @@ fn load(catalog: &Catalog, rows: Vec<CatalogRow>, changes: &mut Changes) -> Resu
         check_cluster_is_empty(catalog)?;
         // Sessions and caches may still know dropped objects, whose ids the primary uses too.
         let Counters { user, tenant, table, .. } = catalog.counters;
-        if user > 1 || tenant > 1 || table > 0 {
+        if user > 1 || tenant as usize > catalog.tenants().count() || table > 0 {
             let message =
                 "a standby needs a new cluster, and this one has had users, tenants or tables";
             return Err(Error::refused(ErrorKind::Conflict, message));

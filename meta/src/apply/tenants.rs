@@ -128,9 +128,9 @@ fn alter_tenant(
                     || rates.as_ref().is_some_and(|rates| !rates.is_empty()))
             {
                 let first = &tenant_of(catalog, tenant.first())?.name;
-                let message = match tenant.postgres {
-                    Some(_) => format!("this database shares the limits of tenant \"{first}\""),
-                    None => format!("tenant \"{FIRST_TENANT}\" cannot be limited"),
+                let message = match tenant.first() != id {
+                    true => format!("this database shares the limits of tenant \"{first}\""),
+                    false => format!("tenant \"{FIRST_TENANT}\" cannot be limited"),
                 };
                 return Err(Error::refused(ErrorKind::Conflict, message));
             }
@@ -187,12 +187,13 @@ fn droppable_tenant(catalog: &Catalog, id: TenantId) -> Result<&Tenant> {
     Ok(tenant)
 }
 
-fn drop_tenant(catalog: &Catalog, id: TenantId, changes: &mut Changes) -> Result<()> {
+pub(super) fn drop_tenant(catalog: &Catalog, id: TenantId, changes: &mut Changes) -> Result<()> {
     droppable_tenant(catalog, id)?;
     for database in catalog.named_databases(id) {
         remove_database(catalog, database, changes);
     }
     drop_schedules(catalog, (id, None), changes);
+    catalog.scoped_roles(id).for_each(|role| changes.delete(Key::User(role.id)));
     changes.delete(Key::Tenant(id));
     Ok(())
 }

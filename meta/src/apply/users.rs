@@ -1,22 +1,30 @@
 //! What concerns users.
 
-use model::{ErrorKind, UserId};
+use model::{ErrorKind, TenantId, UserId};
 
-use crate::catalog::{ApiToken, Catalog, Entity, Key, Tenant, User};
+use crate::catalog::{ApiToken, Catalog, Entity, Key, PredefinedRole, Tenant, User};
 use crate::command::{NewUser, UserChange};
 use crate::error::{Error, Result};
 
 use super::schedules::check_owns_no_schedule;
+use super::tenants::tenant_of;
 use super::{Changes, FIRST_USER, check_name};
 
 /// Bounds the size of a user's row, which each change of a token rewrites.
 const TOKENS_MAX: usize = 1_000;
 
 pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Changes) -> Result<()> {
-    check_name("user", &user.name)?;
-    if catalog.user(&user.name).is_some() {
-        return Err(Error::exists("user", &user.name));
-    }
+    create_within(catalog, None, user, changes)
+}
+
+/// Creates a user, or a role that is named within the instance of a first tenant.
+pub(super) fn create_within(
+    catalog: &Catalog,
+    scope: Option<TenantId>,
+    user: NewUser,
+    changes: &mut Changes,
+) -> Result<()> {
+    check_is_free(catalog, scope, &user.name)?;
     changes.counters.user += 1;
     let id = UserId(changes.counters.user);
     let NewUser {
@@ -33,6 +41,7 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
     let user = User {
         id,
         name,
+        scope,
         verifier,
         admin,
         comment,
@@ -49,8 +58,18 @@ pub(super) fn create_user(catalog: &Catalog, user: NewUser, changes: &mut Change
     Ok(())
 }
 
+fn check_is_free(catalog: &Catalog, scope: Option<TenantId>, name: &str) -> Result<()> {
+    check_name("user", name)?;
+    let instance = scope.and_then(|first| catalog.instance(first));
+    match instance.and_then(|instance| instance.role_named(name)) {
+        Some(_) => Err(Error::exists("role", name)),
+        None if catalog.user_within(scope, name).is_some() => Err(Error::exists("user", name)),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn user_of(catalog: &Catalog, id: UserId) -> Result<&User> {
-    let user = catalog.user_by_id(id);
+    let user = catalog.user_by_id(id).filter(|_| PredefinedRole::of(id).is_none());
     user.map(AsRef::as_ref).ok_or_else(|| Error::not_found("user", &id.to_string()))
 }
 
@@ -62,11 +81,18 @@ pub(super) fn alter_user(
 ) -> Result<()> {
     let mut user = user_of(catalog, id)?.clone();
     let is_first = user.name == FIRST_USER;
+    // A user is found by its name alone.
+    if matches!(change, UserChange::NoLogin(false) | UserChange::Admin(true))
+        && let Some(first) = user.scope.take()
+    {
+        check_is_free(catalog, None, &user.name)?;
+        super::instances::check_room_for_login(catalog, tenant_of(catalog, first)?)?;
+    }
     match change {
         UserChange::Rename(name) => {
-            check_name("user", &name)?;
-            if catalog.user(&name).is_some() {
-                return Err(Error::exists("user", &name));
+            check_is_free(catalog, user.scope, &name)?;
+            if catalog.tenants_naming(id).any(|one| catalog.scoped_role(one.id, &name).is_some()) {
+                return Err(Error::exists("role", &name));
             }
             if is_first {
                 return Err(protected());
@@ -104,7 +130,7 @@ pub(super) fn alter_user(
     Ok(())
 }
 
-/// Returns the other of the two administrators that a cluster in PostgreSQL mode begins with, while
+/// Returns the other of the two administrators that a cluster with `--postgres` begins with, while
 /// neither has a password. Who knows only one of them must not leave the other open.
 fn unprotected_founder<'a>(catalog: &'a Catalog, user: &User) -> Option<&'a User> {
     let is_open = |one: &User| one.admin && one.verifier.is_none() && one.rsa_public_key.is_none();

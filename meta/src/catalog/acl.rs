@@ -41,6 +41,13 @@ pub struct AclItem {
     pub options: Privileges,
 }
 
+impl AclItem {
+    /// Returns a grant without the grant option.
+    pub fn plain(grantee: UserId, grantor: UserId, privileges: Privileges) -> Self {
+        Self { grantee, grantor, privileges, options: Privileges::NONE }
+    }
+}
+
 /// GRANT or REVOKE for one grantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclChange {
@@ -74,7 +81,7 @@ impl Acl {
     pub fn new(kind: SecurableKind, owner: UserId) -> Self {
         let mut acl = Self::empty(owner);
         for (grantee, privileges) in [(PUBLIC_ROLE, kind.public()), (owner, kind.all())] {
-            acl.add(AclItem { grantee, grantor: owner, privileges, options: Privileges::NONE });
+            acl.add(AclItem::plain(grantee, owner, privileges));
         }
         acl
     }
@@ -185,7 +192,8 @@ impl Acl {
         Self { owner, items: mapped(&self.items), columns, rows }
     }
 
-    pub(crate) fn add(&mut self, new: AclItem) {
+    /// Adds privileges and options, without a check of the grantor.
+    pub fn add(&mut self, new: AclItem) {
         match self.find(new) {
             Some(old) => {
                 old.privileges = old.privileges | new.privileges;

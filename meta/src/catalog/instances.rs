@@ -1,16 +1,19 @@
-//! Tenants in PostgreSQL mode, and their roles.
+//! The roles of tenants.
 //!
-//! Such a tenant and the databases that were created from within it are one *instance*. They share the
-//! roles and the quotas of that first tenant. A role is a user, so its name is unique in the cluster.
+//! A tenant and the separate databases that were created from within it are one *instance*. They share
+//! the roles and the quotas of that first tenant. A role is a user. If it can log in, its name is
+//! unique in the cluster, and otherwise in its instance.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use imbl::OrdMap;
 use model::{DatabaseId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
 
-use super::{Acl, Catalog, DatabaseOptions, Securable, SecurableKind, Tenant, User};
+use super::{
+    Acl, AclItem, Catalog, DatabaseOptions, Privileges, Securable, SecurableKind, Tenant, User,
+};
 
 /// Stands for all roles of an instance.
 pub const PUBLIC_ROLE: UserId = UserId(0);
@@ -20,11 +23,15 @@ pub const FIRST_USER_ID: UserId = UserId(1);
 /// The values that new sessions give some settings.
 pub type StoredSettings = BTreeMap<String, String>;
 
-/// What a tenant in PostgreSQL mode has beyond others.
+/// The roles, the stored settings and the default privileges of a tenant.
 // FORMAT: docs/formats/meta.md, version 6
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PostgresMode {
+    /// Whether `DATABASE` means a schema in it. Otherwise it has separate databases.
+    // FORMAT: docs/formats/meta.md, version 8
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub databases_are_schemas: bool,
     /// The first tenant of its instance; `None` if it is that one.
     pub first: Option<TenantId>,
     /// The roles of the instance. Only its first tenant has them.
@@ -79,9 +86,9 @@ pub struct DefaultPrivileges {
     pub acl: Acl,
 }
 
-/// A role that every instance has. Its number is PostgreSQL's OID.
+/// A role that nobody creates. Its number is its OID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "they have PostgreSQL's names")]
+#[allow(missing_docs, reason = "they have the names of SQL")]
 pub enum PredefinedRole {
     Monitor = 3373,
     ReadAllSettings = 3374,
@@ -91,11 +98,13 @@ pub enum PredefinedRole {
     DatabaseOwner = 6171,
     ReadAllData = 6181,
     WriteAllData = 6182,
+    Owner = 9001,
+    Member = 9002,
 }
 
 impl PredefinedRole {
-    /// Each with its name.
-    pub const ALL: [(Self, &str); 8] = [
+    /// Each with its name. A tenant with separate databases lacks the last two.
+    pub const ALL: [(Self, &str); 10] = [
         (Self::Monitor, "pg_monitor"),
         (Self::ReadAllSettings, "pg_read_all_settings"),
         (Self::ReadAllStats, "pg_read_all_stats"),
@@ -104,6 +113,8 @@ impl PredefinedRole {
         (Self::DatabaseOwner, "pg_database_owner"),
         (Self::ReadAllData, "pg_read_all_data"),
         (Self::WriteAllData, "pg_write_all_data"),
+        (Self::Owner, "owner"),
+        (Self::Member, "member"),
     ];
 
     /// Returns its id, which no user has.
@@ -118,8 +129,38 @@ impl PredefinedRole {
     }
 }
 
+/// Returns `owner` or `member` as a user, which no row stores.
+pub(super) fn predefined_user(id: UserId) -> Option<&'static Arc<User>> {
+    static USERS: LazyLock<Vec<Arc<User>>> = LazyLock::new(|| {
+        let own = PredefinedRole::ALL.into_iter().filter(|(_, name)| !name.starts_with("pg_"));
+        let user = |(role, name): (PredefinedRole, &str)| User {
+            id: role.id(),
+            name: name.to_owned(),
+            no_login: true,
+            ..User::default()
+        };
+        own.map(user).map(Arc::new).collect()
+    });
+    USERS.iter().find(|user| user.id == id)
+}
+
+impl Acl {
+    /// Returns the list that the schema `public` begins with.
+    pub fn of_public() -> Self {
+        let grantor = PredefinedRole::DatabaseOwner.id();
+        let mut acl = Self::new(SecurableKind::Schema, grantor);
+        acl.add(AclItem::plain(PUBLIC_ROLE, grantor, Privileges::USAGE));
+        acl
+    }
+}
+
 impl Tenant {
-    /// Returns the first tenant of its instance, whose quotas it shares. Outside of PostgreSQL mode that is itself.
+    /// Returns whether `DATABASE` means PostgreSQL's database in it, and not a schema.
+    pub fn has_separate_databases(&self) -> bool {
+        self.postgres.as_ref().is_some_and(|mode| !mode.databases_are_schemas)
+    }
+
+    /// Returns the first tenant of its instance, whose quotas it shares.
     pub fn first(&self) -> TenantId {
         self.postgres.as_ref().and_then(|mode| mode.first).unwrap_or(self.id)
     }
@@ -139,12 +180,30 @@ pub struct Instance<'a> {
 }
 
 impl Catalog {
-    /// Returns the instance of a tenant, if that is in PostgreSQL mode.
+    /// Returns the instance of a tenant, unless that was dropped or its old roles are not converted.
     pub fn instance(&self, tenant: TenantId) -> Option<Instance<'_>> {
         let tenant = self.tenant_by_id(tenant)?;
         let mode = tenant.postgres.as_deref()?;
         let roles = &self.tenant_by_id(tenant.first())?.postgres.as_ref()?.roles;
         Some(Instance { catalog: self, tenant, mode, roles })
+    }
+
+    /// Returns whether a tenant is the `postgres` that a server begins with, and has nothing yet.
+    pub fn is_unused_postgres(&self, tenant: &Tenant) -> bool {
+        let is_new = |mode: &PostgresMode| {
+            let roles = OrdMap::unit(FIRST_USER_ID, InstanceRole::default());
+            *mode == PostgresMode { founder: Some(FIRST_USER_ID), roles, ..PostgresMode::default() }
+        };
+        let is_empty = |schema: &Arc<super::Database>| {
+            schema.name == crate::FIRST_DATABASE
+                && schema.options.ttl == model::time::Span::Infinite
+                && self.securables(schema).count() == 1
+        };
+        tenant.postgres.as_deref().is_some_and(is_new)
+            && (tenant.limits, tenant.rates.len()) == Default::default()
+            && tenant.extensions.is_empty()
+            && self.tenants_beside(tenant.id).count() == 1
+            && self.named_databases(tenant.id).all(is_empty)
     }
 
     /// Returns the tenant whose limits and rates hold for a tenant.
@@ -165,10 +224,27 @@ impl Catalog {
     }
 }
 
+/// Returns the name that a role gets if its own is taken.
+pub(crate) fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let mut free = format!("role_{name}");
+    while is_taken(&free) {
+        free.push('_');
+    }
+    free
+}
+
 impl<'a> Instance<'a> {
     /// Returns whether a user is among its roles.
     pub fn has(self, user: &User) -> bool {
-        user.admin || self.roles.contains_key(&user.id)
+        user.admin
+            || self.roles.contains_key(&user.id)
+            || self.predefined().any(|(role, _)| role.id() == user.id)
+    }
+
+    /// Returns its predefined roles, with their names.
+    pub fn predefined(self) -> impl Iterator<Item = (PredefinedRole, &'static str)> {
+        let has_own = self.mode.databases_are_schemas;
+        PredefinedRole::ALL.into_iter().filter(move |(_, name)| has_own || name.starts_with("pg_"))
     }
 
     /// Returns whether a role passes all checks within it. Each administrator of the server does.
@@ -182,11 +258,21 @@ impl<'a> Instance<'a> {
         self.catalog.users_of(self.tenant.id)
     }
 
-    /// Finds one of its roles.
+    /// Finds one of its roles. A user that is called `owner` or `member` hides that role.
     pub fn role_named(self, name: &str) -> Option<UserId> {
-        let predefined = PredefinedRole::ALL.into_iter().find(|(_, own)| *own == name);
-        let user = || self.catalog.user(name).filter(|user| self.has(user)).map(|user| user.id);
-        predefined.map(|(role, _)| role.id()).or_else(user)
+        let user = self.catalog.scoped_role(self.tenant.first(), name);
+        let user = user.or_else(|| self.catalog.user(name).filter(|user| self.has(user)));
+        user.map(|user| user.id).or_else(|| self.predefined_named(name))
+    }
+
+    /// Finds one of its predefined roles.
+    pub fn predefined_named(self, name: &str) -> Option<UserId> {
+        self.predefined().find(|(_, own)| *own == name).map(|(role, _)| role.id())
+    }
+
+    /// Returns a name like the given one that none of its roles has.
+    pub fn free_name(self, name: &str) -> String {
+        free_name(name, |name| self.role_named(name).is_some())
     }
 
     /// Returns its databases.
@@ -219,7 +305,8 @@ impl<'a> Instance<'a> {
 
     fn reached(self, role: UserId, only_inherited: bool) -> Vec<UserId> {
         use PredefinedRole::{
-            DatabaseOwner, Monitor, ReadAllSettings, ReadAllStats, StatScanTables,
+            DatabaseOwner, Monitor, Owner, ReadAllSettings, ReadAllStats, SignalBackend,
+            StatScanTables,
         };
         let owner = self.catalog.acl(Securable::Database(self.tenant.id)).owner;
         let (mut all, mut done) = (vec![role], 0);
@@ -229,6 +316,7 @@ impl<'a> Instance<'a> {
                 self.roles.get(&member).filter(|own| !(only_inherited && own.inherits_nothing));
             let implied: &[_] = match member {
                 _ if member == Monitor.id() => &[ReadAllSettings, ReadAllStats, StatScanTables],
+                _ if member == Owner.id() => &[ReadAllStats, SignalBackend],
                 _ if member == owner => &[DatabaseOwner],
                 _ => &[],
             };

@@ -15,7 +15,10 @@ pub(super) struct Lookups {
     tenant_names: OrdSet<(String, TenantId)>,
     /// Each tenant, after the first tenant of its instance.
     instance_tenants: OrdSet<(TenantId, TenantId)>,
-    user_names: OrdSet<(String, UserId)>,
+    /// The tenants whose old roles are not converted.
+    unconverted: OrdSet<TenantId>,
+    /// Each user and role, after its scope and its name.
+    user_names: OrdSet<(Option<TenantId>, String, UserId)>,
     administrators: OrdSet<UserId>,
     /// The rows that name each user: tenants, views, schedules and lists of grants.
     user_rows: OrdSet<(UserId, Key)>,
@@ -65,19 +68,43 @@ impl Catalog {
         self.lookups.instance_tenants.range(entries).filter_map(|(_, id)| self.tenants.get(id))
     }
 
-    /// Returns a user by name.
-    pub fn user(&self, name: &str) -> Option<&Arc<User>> {
-        let (found, id) = self.lookups.user_names.get_next(&(name.to_owned(), UserId(0)))?;
-        self.users.get(id).filter(|_| found == name)
+    /// Returns the tenants whose old roles are not converted.
+    pub(crate) fn unconverted_tenants(&self) -> impl Iterator<Item = &Arc<Tenant>> {
+        self.lookups.unconverted.iter().filter_map(|id| self.tenants.get(id))
     }
 
-    /// Returns the users who may enter a tenant: administrators, and its members or roles.
+    /// Returns whether there are such tenants.
+    pub fn has_old_roles(&self) -> bool {
+        !self.lookups.unconverted.is_empty()
+    }
+
+    /// Returns a user of the whole installation by name.
+    pub fn user(&self, name: &str) -> Option<&Arc<User>> {
+        self.user_within(None, name)
+    }
+
+    /// Returns a role that is named within the instance of a first tenant.
+    pub fn scoped_role(&self, first: TenantId, name: &str) -> Option<&Arc<User>> {
+        self.user_within(Some(first), name)
+    }
+
+    /// Returns all such roles, by name.
+    pub fn scoped_roles(&self, first: TenantId) -> impl Iterator<Item = &Arc<User>> {
+        let entries = self.lookups.user_names.range((Some(first), String::new(), UserId(0))..);
+        let own = entries.take_while(move |(scope, ..)| *scope == Some(first));
+        own.filter_map(|(.., id)| self.users.get(id))
+    }
+
+    pub(crate) fn user_within(&self, scope: Option<TenantId>, name: &str) -> Option<&Arc<User>> {
+        let (.., id) = self.lookups.user_names.get_next(&(scope, name.to_owned(), UserId(0)))?;
+        self.users.get(id).filter(|user| user.scope == scope && user.name == name)
+    }
+
+    /// Returns the administrators, and the roles of a tenant's instance.
     pub fn users_of(&self, tenant: TenantId) -> impl Iterator<Item = &Arc<User>> {
-        let mut ids: Vec<UserId> = self.lookups.administrators.iter().copied().collect();
-        match (self.instance(tenant), self.tenants.get(&tenant)) {
-            (Some(instance), _) => ids.extend(instance.roles.keys()),
-            (None, Some(tenant)) => ids.extend(tenant.members.keys()),
-            (None, None) => ids.clear(),
+        let mut ids = Vec::new();
+        if let Some(instance) = self.instance(tenant) {
+            ids.extend(self.lookups.administrators.iter().chain(instance.roles.keys()).copied());
         }
         ids.sort_unstable();
         ids.dedup();
@@ -236,10 +263,13 @@ impl Catalog {
                 let Some(tenant) = self.tenants.get(&id) else { return };
                 change.apply(&mut lookups.tenant_names, (tenant.name.clone(), id));
                 change.apply(&mut lookups.instance_tenants, (tenant.first(), id));
+                if tenant.postgres.is_none() {
+                    change.apply(&mut lookups.unconverted, id);
+                }
             }
             Key::User(id) => {
                 let Some(user) = self.users.get(&id) else { return };
-                change.apply(&mut lookups.user_names, (user.name.clone(), id));
+                change.apply(&mut lookups.user_names, (user.scope, user.name.clone(), id));
                 if user.admin {
                     change.apply(&mut lookups.administrators, id);
                 }

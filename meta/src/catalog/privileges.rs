@@ -1,4 +1,4 @@
-//! Sets of PostgreSQL's privileges, and the kinds of objects that have them.
+//! Sets of privileges, their shorthand, and the kinds of objects that have them.
 
 use std::ops::{BitAnd, BitOr, Sub};
 
@@ -24,6 +24,12 @@ impl Privileges {
     pub const CREATE: Self = Self(1 << 9);
     pub const TEMPORARY: Self = Self(1 << 10);
     pub const CONNECT: Self = Self(1 << 11);
+    /// Lets new rows add their table or their columns.
+    pub const EXTEND: Self = Self(1 << 14);
+    /// The rights of the owner, except to grant.
+    pub const ALTER: Self = Self(1 << 15);
+    /// The two that PostgreSQL lacks.
+    pub const NONSTANDARD: Self = Self(Self::EXTEND.0 | Self::ALTER.0);
     /// INSERT, UPDATE and DELETE.
     pub const WRITE: Self = Self(Self::INSERT.0 | Self::UPDATE.0 | Self::DELETE.0);
     /// Those that can be granted on a column.
@@ -31,7 +37,7 @@ impl Privileges {
         Self(Self::SELECT.0 | Self::INSERT.0 | Self::UPDATE.0 | Self::REFERENCES.0);
 
     /// The letter and the name of each, in the order in which PostgreSQL writes them.
-    pub const NAMES: [(char, &str); 14] = [
+    pub const NAMES: [(char, &str); 16] = [
         ('a', "INSERT"),
         ('r', "SELECT"),
         ('w', "UPDATE"),
@@ -46,6 +52,8 @@ impl Privileges {
         ('c', "CONNECT"),
         ('s', "SET"),
         ('A', "ALTER_SYSTEM"),
+        ('E', "EXTEND"),
+        ('O', "ALTER"),
     ];
 
     /// Finds a privilege by its name in any case.
@@ -73,6 +81,19 @@ impl Privileges {
 
     pub fn intersects(self, other: Self) -> bool {
         !(self & other).is_empty()
+    }
+
+    /// Returns those of a schema or a tenant that hold for all its relations.
+    #[must_use]
+    pub fn on_relations(self) -> Self {
+        self & Level::All.on(SecurableKind::Table)
+    }
+
+    /// Returns the privileges on sequences that go with these on tables.
+    #[must_use]
+    pub fn on_sequences(self) -> Self {
+        let usage = if self.contains(Self::INSERT) { Self::USAGE } else { Self::NONE };
+        (self & (Self::SELECT | Self::UPDATE)) | usage
     }
 }
 
@@ -103,6 +124,53 @@ impl Sub for Privileges {
 impl FromIterator<Self> for Privileges {
     fn from_iter<I: IntoIterator<Item = Self>>(all: I) -> Self {
         all.into_iter().fold(Self::NONE, BitOr::bitor)
+    }
+}
+
+/// Shorthand for a set of privileges. Each level includes the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Level {
+    /// To read rows.
+    Read,
+    /// To write and delete rows.
+    Write,
+    /// To create, change and drop objects.
+    All,
+}
+
+impl Level {
+    /// Returns its name in SQL.
+    pub fn sql(self) -> &'static str {
+        match self {
+            Self::Read => "READ",
+            Self::Write => "WRITE",
+            Self::All => "ALL",
+        }
+    }
+
+    /// Returns the privileges that it stands for on a kind of object.
+    pub fn on(self, kind: SecurableKind) -> Privileges {
+        use Privileges as P;
+        let on_tables = match self {
+            Self::Read => P::SELECT,
+            Self::Write => P::SELECT | P::WRITE | P::TRUNCATE | P::EXTEND,
+            Self::All => SecurableKind::Table.all() | P::NONSTANDARD,
+        };
+        match (kind, self) {
+            (SecurableKind::Table, _) => on_tables,
+            (SecurableKind::Schema, Self::All) => on_tables | kind.all(),
+            (SecurableKind::Schema, _) => on_tables | P::USAGE,
+            (SecurableKind::Database, _) => (on_tables - P::ALTER) | P::CONNECT,
+            (SecurableKind::Sequence, _) => on_tables.on_sequences() | (on_tables & P::ALTER),
+            (SecurableKind::Function | SecurableKind::Type, _) => P::NONE,
+        }
+    }
+
+    /// Returns the highest level that some privileges on a kind of object include.
+    pub fn within(privileges: Privileges, kind: SecurableKind) -> Option<Self> {
+        [Self::All, Self::Write, Self::Read]
+            .into_iter()
+            .find(|one| !one.on(kind).is_empty() && privileges.contains(one.on(kind)))
     }
 }
 

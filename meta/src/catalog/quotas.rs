@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use model::{DatabaseId, ErrorKind, Reason, TenantId, TimeRange};
+use model::{DatabaseId, ErrorKind, Reason, TimeRange};
 
 use super::{Catalog, Change, Database, Entity, TableRole, Tenant};
 use crate::error::{Error, Result};
@@ -19,11 +19,8 @@ impl Catalog {
 
     /// Returns the databases that share the limits of a tenant, also those that wait to be dropped.
     pub fn limited_databases(&self, tenant: &Tenant) -> Vec<DatabaseId> {
-        let sharing: Vec<TenantId> = match tenant.postgres {
-            Some(_) => self.tenants_beside(tenant.id).map(|other| other.id).collect(),
-            None => vec![tenant.id],
-        };
-        let databases = sharing.into_iter().flat_map(|id| self.named_databases(id));
+        let sharing = self.tenants_beside(tenant.id);
+        let databases = sharing.flat_map(|other| self.named_databases(other.id));
         databases.map(|database| database.id).filter(|id| *id != DatabaseId::TEMPORARY).collect()
     }
 

@@ -1,5 +1,5 @@
-//! The tables that foreign keys join. In PostgreSQL mode, two ordinary tables may be in different
-//! databases of their tenant.
+//! The tables that foreign keys join. Two ordinary tables may be in different databases of their
+//! tenant.
 
 use std::sync::Arc;
 

@@ -119,8 +119,7 @@ impl Catalog {
 
     /// Returns the relations of a tenant that have policies.
     pub fn relations_with_policies(&self, tenant: TenantId) -> impl Iterator<Item = TableId> {
-        let schemas = self.instance(tenant).into_iter().flat_map(move |_| self.databases(tenant));
-        let ids = schemas.flat_map(move |schema| {
+        let ids = self.databases(tenant).flat_map(move |schema| {
             let views = self.views(schema.id).map(|view| view.id);
             self.relations(schema.id).map(|table| table.id).chain(views)
         });

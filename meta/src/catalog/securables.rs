@@ -1,6 +1,7 @@
-//! The objects that have an owner in PostgreSQL mode, and where their lists are found.
+//! The objects that have an owner, and where their lists are found.
 //!
-//! Invariant: an object without a stored list belongs to the first user, so a missing one grants nothing.
+//! Invariant: an object without a stored list grants nothing, and belongs to the first user. A view
+//! belongs to the user that it names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -95,7 +96,34 @@ impl Catalog {
             self.acls.get(&Securable::Relation(self.relation(job.database, &job.table)?.id))
         };
         let stored = self.acls.get(&object).or_else(of_original).cloned();
-        stored.unwrap_or_else(|| Arc::new(Acl::new(self.kind_of(object), FIRST_USER_ID)))
+        stored.unwrap_or_else(|| {
+            let owner = self.named_owner(object).unwrap_or(FIRST_USER_ID);
+            Arc::new(Acl::new(self.kind_of(object), owner))
+        })
+    }
+
+    /// Returns the owner that a view names, unless that user was dropped.
+    pub(crate) fn named_owner(&self, object: Securable) -> Option<UserId> {
+        let Securable::Relation(id) = object else { return None };
+        self.views.get(&id)?.owner.filter(|owner| self.user_by_id(*owner).is_some())
+    }
+
+    /// Returns the lists that may hold privileges for all relations of a schema: its own, that of
+    /// the database whose retention policy it is, and that of its tenant.
+    pub fn lists_over(&self, schema: DatabaseId) -> impl Iterator<Item = &Arc<Acl>> {
+        let own = self.database_by_id(schema).filter(|own| own.id != DatabaseId::TEMPORARY);
+        let objects = own.into_iter().flat_map(|own| {
+            let parent = self.parent_database(own).map(|parent| Securable::Schema(parent.id));
+            [Securable::Schema(own.id), Securable::Database(own.tenant)].into_iter().chain(parent)
+        });
+        objects.filter_map(|object| self.acls.get(&object))
+    }
+
+    /// Returns the sequences that number the rows of a table.
+    pub fn sequences_of(&self, table: TableId) -> impl Iterator<Item = TableId> {
+        let definition = self.table_by_id(table).and_then(|table| table.definition());
+        let columns = definition.into_iter().flat_map(|own| &own.columns);
+        columns.filter_map(|column| column.default.as_ref()?.sequence())
     }
 
     /// Returns the kind of an object.

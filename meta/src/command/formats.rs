@@ -20,6 +20,8 @@ impl Formats {
     pub const AUTO_REPLICAS: u32 = 8;
     /// The first version in which a database is restored with its alerts and rules, and a new schedule can be paused.
     pub const RESTORED_SCHEDULES: u32 = 8;
+    /// The first version in which every tenant has PostgreSQL's roles, and a role can be named within one.
+    pub const TENANT_ROLES: u32 = 8;
     /// The version of 0.5.0, the oldest release whose nodes may run beside this one.
     pub(crate) const PREVIOUS_RELEASE: u32 = 7;
 }
@@ -58,7 +60,7 @@ impl Formats {
     pub(crate) const MIRRORS: u32 = 6;
     /// The first version in which expiry is an operation of its own, with a ledger.
     pub(crate) const EXPIRY: u32 = 6;
-    /// The first version with PostgreSQL mode, procedures, and the settings of functions.
+    /// The first version with separate databases, procedures, and the settings of functions.
     pub(crate) const POSTGRES_MODE: u32 = 6;
     /// The first version with more than 4,096 columns of a series table and 1,000 schedules.
     pub(crate) const HIGHER_LIMITS: u32 = 7;

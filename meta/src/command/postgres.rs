@@ -1,4 +1,4 @@
-//! The commands of PostgreSQL mode.
+//! The commands about owners, grants, roles and separate databases.
 
 use model::{DatabaseId, TenantId, UserId};
 use serde::{Deserialize, Serialize};
@@ -33,10 +33,10 @@ pub enum AclCommand {
 /// A change of an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceCommand {
-    /// Adds an administrator and the database `postgres`. It follows `Bootstrap`, and does nothing
-    /// in a cluster that has ever had a second user or tenant.
+    /// Adds the database `postgres`, and its administrator unless that is the first user. It follows
+    /// `Bootstrap`, and does nothing in a cluster that has ever had a second user or tenant.
     Found(String),
-    /// Puts a tenant into the mode. It follows that tenant's `CreateTenant`.
+    /// Gives a tenant separate databases. It follows that tenant's `CreateTenant`.
     Begin {
         /// The tenant.
         name: String,
@@ -57,12 +57,15 @@ pub enum InstanceCommand {
         name: String,
         /// The role that may manage it.
         creator: UserId,
+        /// Whether it is named within the instance. Needs [`crate::Formats::TENANT_ROLES`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_scoped: bool,
     },
     /// Changes a role. A user of other tenants becomes one by that.
     AlterRole(TenantId, UserId, RoleChange),
 }
 
-/// A change of a tenant in the mode.
+/// A change of a tenant as a database of PostgreSQL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ModeChange {
     /// Another name.

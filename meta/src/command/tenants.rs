@@ -26,7 +26,7 @@ pub enum TenantChange {
     },
     /// Another comment.
     Comment(String),
-    /// A new member; an old one gets the role.
+    /// A new member; an old one gets the role. Only older releases propose this and the next four.
     AddMember(UserId, Role),
     /// One member less.
     RemoveMember(UserId),

@@ -15,6 +15,7 @@ mod jobs;
 mod journal;
 mod mirror;
 mod object_ids;
+mod old_roles;
 mod postgres_mode;
 mod receipts;
 mod replica_counts;

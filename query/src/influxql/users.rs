@@ -1,16 +1,16 @@
-//! Users and their privileges. InfluxQL grants to users and SQL to roles, so each user gets a role of the same name.
+//! Users and their privileges on databases, by the statements of SQL.
 
 use std::sync::Arc;
 
 use influxql::{Privilege, Series, Value};
-use meta::{
-    Command, GrantChange, GrantObject, Level, Role, SystemRole, Tenant, TenantChange, User,
-};
+use meta::{Level, Securable, SecurableKind, User};
 use model::sqlstate;
 use runtime::access::Need;
+use runtime::access::postgres::Actor;
 use runtime::access::scram::Verifier;
 use session::Session;
-use sql::statement::definition::{Definition, UserAction, UserOptions};
+use sql::fragment::Fragment;
+use sql::statement::Statement;
 use values::error::{Error, Result};
 
 use super::{define, listing, policies};
@@ -24,23 +24,15 @@ pub(super) fn list(session: &Session) -> Result<Vec<Series>> {
     Ok(vec![listing("", &["user", "admin"], rows)])
 }
 
-/// Runs SHOW GRANTS: what the user's role may do with whole databases.
+/// Runs SHOW GRANTS: what the user may do with whole databases.
 pub(super) fn grants(session: &Session, name: &str) -> Result<Vec<Series>> {
     if name != session.user_name() {
         session.check(Need::Govern)?;
     }
-    let (user, tenant, catalog) = (user(session, name)?, tenant(session)?, session.catalog());
-    let level = |database| match tenant.members.get(&user.id)? {
-        Role::Owner => Some(Level::All),
-        Role::Member => None,
-        Role::Custom(role) => match tenant.roles.get(role)? {
-            role if role.inherits == SystemRole::Owner => Some(Level::All),
-            role => runtime::access::granted(role, runtime::access::Object::database(database)),
-        },
-    };
-    let databases = catalog.databases(tenant.id).filter(|one| !one.is_retention_policy());
-    let rows = databases.filter_map(|database| {
-        let privilege = match level(database.id)? {
+    let (user, catalog) = (user(session, name)?, session.catalog());
+    let databases = catalog.databases(session.identity().tenant);
+    let rows = databases.filter(|one| !one.is_retention_policy()).filter_map(|database| {
+        let privilege = match level_of(session, &user, database.id)? {
             Level::All => "ALL PRIVILEGES",
             level => level.sql(),
         };
@@ -63,123 +55,153 @@ pub(super) async fn create(
             return Err(Error::new("42710", "user already exists"));
         }
     } else {
-        let password = Some(password.to_owned());
-        let options = UserOptions { password, admin: Some(admin), ..UserOptions::default() };
-        let create =
-            Definition::CreateUser { name: name.to_owned(), if_not_exists: false, options };
-        define(session, create).await?;
+        let parts = [&Fragment::name(name), &Fragment::text(password), &truth(admin)];
+        run(session, Fragment::fill("CREATE USER {0} PASSWORD {1} granted_admin = {2}", &parts))
+            .await?;
     }
-    let (user, tenant) = (user(session, name)?, tenant(session)?);
-    if tenant.members.contains_key(&user.id) {
-        return Ok(());
-    }
-    let change = TenantChange::AddMember(user.id, Role::Member);
-    session.submit_all(vec![Command::AlterTenant { tenant: tenant.id, change }]).await
+    let tenant = Fragment::name(&statements::postgres::own_tenant(session)?.name);
+    let parts = [&tenant, &Fragment::name(name)];
+    run(session, Fragment::fill("ALTER TENANT {0} ADD USER {1} AS member", &parts)).await
 }
 
-/// Runs DROP USER. The user's own role goes too, or a later user of that name would get its grants.
-pub(super) async fn remove(session: &Session, name: &str) -> Result<()> {
+/// Runs DROP USER. Its grants on databases go with it.
+pub(super) async fn remove(session: &Arc<Session>, name: &str) -> Result<()> {
     session.check(Need::Administer)?;
-    let (user, tenant) = (user(session, name)?, tenant(session)?);
-    let mut commands = vec![Command::DropUser { user: user.id }];
-    if has_own_role(&tenant, &user) {
-        let change = TenantChange::DropRole(user.name.clone());
-        commands.push(Command::AlterTenant { tenant: tenant.id, change });
+    let (user, catalog) = (user(session, name)?, session.catalog());
+    let is_granted = |database: &&Arc<meta::Database>| {
+        let acl = catalog.acl(Securable::Schema(database.id));
+        acl.owner != user.id && acl.items.iter().any(|item| item.grantee == user.id)
+    };
+    for database in catalog.databases(session.identity().tenant).filter(is_granted) {
+        on_database(session, "REVOKE ALL ON SCHEMA {0} FROM {1}", &database.name, name).await?;
     }
-    session.submit_all(commands).await
+    run(session, Fragment::name(name).clause("DROP USER {0}")).await
 }
 
 /// Runs SET PASSWORD.
 pub(super) async fn set_password(session: &Arc<Session>, name: &str, password: &str) -> Result<()> {
-    let password = Some(password.to_owned());
-    alter(session, name, UserOptions { password, ..UserOptions::default() }).await
+    alter(session, name, Fragment::text(password).clause("PASSWORD {0}")).await
 }
 
 /// Runs GRANT and REVOKE without a database.
 pub(super) async fn set_admin(session: &Arc<Session>, name: &str, admin: bool) -> Result<()> {
-    alter(session, name, UserOptions { admin: Some(admin), ..UserOptions::default() }).await
+    alter(session, name, truth(admin).clause("granted_admin = {0}")).await
 }
 
 /// Runs GRANT on a database, which replaces what the user had there.
 pub(super) async fn grant(
-    session: &Session,
+    session: &Arc<Session>,
     name: &str,
     privilege: Privilege,
     database: &str,
 ) -> Result<()> {
-    change_grants(session, name, database, &[(Level::All, true), (level(privilege), false)]).await
+    let (level, templates): (_, &[_]) = match privilege {
+        Privilege::Read => (
+            Level::Read,
+            &["GRANT READ ON SCHEMA {0} TO {1}", "REVOKE WRITE ON SCHEMA {0} FROM {1}"],
+        ),
+        Privilege::Write => (
+            Level::Write,
+            &[
+                "GRANT WRITE ON SCHEMA {0} TO {1}",
+                "REVOKE CREATE ON SCHEMA {0} FROM {1}",
+                "REVOKE REFERENCES, TRIGGER, ALTER ON ALL RELATIONS IN SCHEMA {0} FROM {1}",
+            ],
+        ),
+        Privilege::All => {
+            (Level::All, &["GRANT WRITE, CREATE, REFERENCES, TRIGGER, ALTER ON SCHEMA {0} TO {1}"])
+        }
+    };
+    change_grants(session, name, database, templates, Some(level)).await
 }
 
 /// Runs REVOKE on a database.
 pub(super) async fn revoke(
-    session: &Session,
+    session: &Arc<Session>,
     name: &str,
     privilege: Privilege,
     database: &str,
 ) -> Result<()> {
-    change_grants(session, name, database, &[(level(privilege), true)]).await
+    let (left, template) = match privilege {
+        Privilege::Write => (Some(Level::Read), "REVOKE WRITE ON SCHEMA {0} FROM {1}"),
+        Privilege::Read | Privilege::All => (None, "REVOKE ALL ON SCHEMA {0} FROM {1}"),
+    };
+    change_grants(session, name, database, &[template], left).await
 }
 
-/// Grants levels to the user's own role, or revokes those that are marked; creates the role if it is missing.
+/// Runs statements after which a user is to have at most a level. Its roles must not give it more.
 async fn change_grants(
-    session: &Session,
+    session: &Arc<Session>,
     name: &str,
     database: &str,
-    levels: &[(Level, bool)],
+    templates: &[&'static str],
+    most: Option<Level>,
 ) -> Result<()> {
     session.check(Need::Govern)?;
-    let (user, tenant) = (user(session, name)?, tenant(session)?);
-    let object = GrantObject::Database(policies::database(session, database)?.id);
-    let mut changes = Vec::new();
-    if !has_own_role(&tenant, &user) {
-        let other = match tenant.members.get(&user.id) {
-            None | Some(Role::Member) => tenant.roles.contains_key(name).then_some(name),
-            Some(role) => Some(role.name()),
-        };
-        if let Some(other) = other {
-            let message = format!("role \"{other}\" does not belong to user \"{name}\" alone");
-            return Err(Error::new("55000", message).hint("use GRANT and REVOKE of SQL"));
-        }
-        changes.push(TenantChange::AddRole(name.to_owned(), SystemRole::Member));
-        changes.push(TenantChange::AddMember(user.id, Role::Custom(name.to_owned())));
+    let (user, database) = (user(session, name)?, policies::database(session, database)?);
+    let catalog = session.catalog();
+    let instance = catalog.instance(session.identity().tenant);
+    let roles = instance.map(|instance| instance.inherited(user.id)).unwrap_or_default();
+    let gives_more = |role: &&model::UserId| level_of_role(session, **role, database.id) > most;
+    if let Some(role) = roles.iter().skip(1).find(gives_more) {
+        let role = catalog.role_name(*role).unwrap_or_default();
+        let message = format!("user \"{name}\" has more than that through role \"{role}\"");
+        return Err(Error::new("55000", message).hint("use GRANT and REVOKE of SQL"));
     }
-    changes.extend(levels.iter().map(|&(level, revoke)| {
-        TenantChange::Grant(name.to_owned(), GrantChange { object, level, revoke })
-    }));
-    let commands =
-        changes.into_iter().map(|change| Command::AlterTenant { tenant: tenant.id, change });
-    session.submit_all(commands.collect()).await
+    for template in templates {
+        on_database(session, template, &database.name, name).await?;
+    }
+    Ok(())
 }
 
-/// Returns whether the user, and nobody else, has the role of the user's name.
-fn has_own_role(tenant: &Tenant, user: &User) -> bool {
-    let own = Role::Custom(user.name.clone());
-    let holders = tenant.members.iter().filter(|(_, role)| **role == own);
-    holders.map(|(holder, _)| *holder).eq([user.id])
+/// Returns the level that a user has on a database. That of an administrator is not listed.
+fn level_of(session: &Session, user: &User, database: model::DatabaseId) -> Option<Level> {
+    level_of_role(session, user.id, database).filter(|_| !user.admin)
 }
 
-async fn alter(session: &Arc<Session>, name: &str, options: UserOptions) -> Result<()> {
-    let alter = Definition::AlterUser { name: name.to_owned(), action: UserAction::Set(options) };
-    let outcome = define(session, alter).await;
-    outcome.map_err(|error| {
+fn level_of_role(
+    session: &Session,
+    role: model::UserId,
+    database: model::DatabaseId,
+) -> Option<Level> {
+    let catalog = session.catalog();
+    let actor = Actor::of(catalog.instance(session.identity().tenant)?, role);
+    if actor.governs() {
+        return Some(Level::All);
+    }
+    Level::within(actor.held(Securable::Schema(database)), SecurableKind::Schema)
+}
+
+async fn on_database(
+    session: &Arc<Session>,
+    template: &'static str,
+    database: &str,
+    user: &str,
+) -> Result<()> {
+    run(session, Fragment::fill(template, &[&Fragment::name(database), &Fragment::name(user)]))
+        .await
+}
+
+async fn alter(session: &Arc<Session>, name: &str, option: Fragment) -> Result<()> {
+    let alter = Fragment::fill("ALTER USER {0} WITH {1}", &[&Fragment::name(name), &option]);
+    run(session, alter).await.map_err(|error| {
         if error.sqlstate == sqlstate::UNDEFINED_OBJECT { user_not_found() } else { error }
     })
 }
 
-fn level(privilege: Privilege) -> Level {
-    match privilege {
-        Privilege::Read => Level::Read,
-        Privilege::Write => Level::Write,
-        Privilege::All => Level::All,
+async fn run(session: &Arc<Session>, statement: Fragment) -> Result<()> {
+    match statement.statement()? {
+        Statement::Definition(definition) => define(session, *definition).await,
+        _ => Err(Error::internal("a definition was expected")),
     }
+}
+
+fn truth(is_so: bool) -> Fragment {
+    Fragment::sql(if is_so { "true" } else { "false" })
 }
 
 fn user(session: &Session, name: &str) -> Result<Arc<User>> {
     session.catalog().user(name).cloned().ok_or_else(user_not_found)
-}
-
-fn tenant(session: &Session) -> Result<Arc<Tenant>> {
-    statements::roles::own_tenant(session)
 }
 
 fn user_not_found() -> Error {

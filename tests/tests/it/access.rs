@@ -58,11 +58,13 @@ async fn set_up(server: &Server) -> Client {
         "CREATE ROLE definer",
         "CREATE ROLE writer INHERIT member",
         "CREATE ROLE reader",
+        "CREATE ROLE spare",
+        "CREATE TYPE d.mood AS ENUM ('calm')",
         "CREATE ROLE table_reader",
         "GRANT ALL ON DATABASE d TO ROLE definer",
-        "GRANT SELECT, INSERT ON SCHEMA d TO writer",
+        "GRANT WRITE ON SCHEMA d TO writer",
         "GRANT READ ON DATABASE d TO reader",
-        "GRANT SELECT ON d.a TO table_reader",
+        "GRANT READ ON d.a TO table_reader",
         "GRANT definer TO the_definer",
         "GRANT writer TO the_writer",
         "GRANT reader TO the_reader",
@@ -144,7 +146,7 @@ async fn a_change_of_a_role_reaches_open_sessions_and_a_new_password_is_demanded
     run(&reader, "INSERT INTO d.b (time, v) VALUES (2, 2)").await.unwrap();
     run(&owner, "REVOKE WRITE ON DATABASE d FROM reader").await.unwrap();
     run(&reader, "SELECT v FROM d.b").await.unwrap();
-    assert_eq!(run(&owner, "DROP ROLE reader").await.err().as_deref(), Some("55006"));
+    assert_eq!(run(&owner, "DROP ROLE reader").await.err().as_deref(), Some("2BP01"));
 
     let root = connect(&server, "root", "cnosdb").await.unwrap();
     run(&root, "ALTER USER the_reader SET must_change_password = true").await.unwrap();

@@ -16,3 +16,8 @@ fn programs_of_an_earlier_release_go_on_with_its_views_and_indexes() {
 fn policies_columns_and_views_hide_what_postgresql_hides() {
     unittest("privileges/row_security.py", &[]);
 }
+
+#[test]
+fn every_tenant_has_one_model_of_privileges() {
+    unittest("privileges/levels.py", &["Grants", "Roles", "Databases"]);
+}

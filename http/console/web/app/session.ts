@@ -8,7 +8,7 @@ export interface TenantRights {
   name: string;
   is_owner: boolean;
   may_write: boolean;
-  is_postgres_mode: boolean;
+  has_separate_databases: boolean;
 }
 
 export interface Login {

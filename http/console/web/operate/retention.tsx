@@ -23,9 +23,9 @@ const KEPT: Field = {
   isOptional: true,
 };
 
-/** In PostgreSQL mode, what has a TTL is a schema. */
+/** In a tenant with separate databases, a TTL belongs to a schema. */
 function keyword(): string {
-  return rights.peek()?.is_postgres_mode ? "SCHEMA" : "DATABASE";
+  return rights.peek()?.has_separate_databases ? "SCHEMA" : "DATABASE";
 }
 
 function changeButton(of: string, statements: (kept: string) => string[]): JSX.Element {

@@ -91,12 +91,14 @@ export function roleOfUserForm(roles: string[], user?: string, role = "member"):
   return {
     title: user === undefined ? "Add a member" : `Role of ${user}`,
     verb: "Give role",
-    explanation: `A user has one role in the tenant ${tenant.peek()}.`,
+    explanation: `This replaces the user's other roles in the tenant ${tenant.peek()}.`,
     fields: {
       user: { label: "User", choices: user === undefined ? undefined : [user] },
       role: { label: "Role", initial: role, choices: roles },
     },
-    statements: (values) => [`GRANT ${name(values.role)} TO ${name(values.user)}`],
+    statements: (values) => [
+      `ALTER TENANT ${name(tenant.peek())} SET USER ${name(values.user)} AS ${name(values.role)}`,
+    ],
     done: "The role is given",
     after: isAdmin.peek() ? undefined : identify,
   };
@@ -126,9 +128,11 @@ export function grantForm(
       database: { label: "Database", choices: databases },
       table: { label: "Table", isOptional: true, help: "Empty means the whole database." },
     },
-    statements: ({ role, level, database, table }) => [
-      `GRANT ${level} ON ${objectOf(database, table)} TO ${name(role)}`,
-    ],
+    statements: ({ role, level, database, table }) => {
+      // On a table, ALL is only what PostgreSQL has.
+      const privileges = level === "ALL" && table ? "WRITE, REFERENCES, TRIGGER, ALTER" : level;
+      return [`GRANT ${privileges} ON ${objectOf(database, table)} TO ${name(role)}`];
+    },
     done: "The privilege is granted",
   };
 }

@@ -2,6 +2,7 @@
 
 mod constraints;
 mod materialized;
+mod roles;
 mod routines;
 mod standard;
 mod usage;
@@ -17,7 +18,7 @@ use datafusion::logical_expr::{Documentation, Expr};
 use futures::future::BoxFuture;
 use values::pg_type::VARCHAR;
 
-use crate::descriptions::{self, OPTIONS, options_in_words};
+use crate::descriptions::{self, OPTIONS, option_values};
 use crate::information_schema::standard::Source;
 use crate::pg_catalog::exported::exported;
 use crate::pg_catalog::lookup::allowed_names;
@@ -132,14 +133,11 @@ impl InformationSchema {
         if name == "routines" {
             self.routines(&mut rows);
         }
-        let catalog = self.0.system.catalog();
-        let user = catalog.user_by_id(self.0.identity.user);
         let source = Source {
             system: &self.0.system,
             texts,
             objects: &self.0.system.objects(),
             exported,
-            user: user.map_or("", |user| &user.name),
             own: &OWN,
             table_names: allowed_names(&table.schema, filters, "table_name")
                 .filter(|_| BY_TABLE_NAME.contains(&name)),
@@ -184,7 +182,7 @@ impl InformationSchema {
         let catalog = self.0.system.catalog();
         let row = |database: &Arc<meta::Database>| {
             let mut row = vec![self.tenant_name(), database.name.clone()];
-            row.extend(options_in_words(&catalog, database, self.0.system.is_postgres_mode));
+            row.extend(option_values(&catalog, database));
             row
         };
         let rows: Vec<Vec<String>> = catalog.databases(self.0.identity.tenant).map(row).collect();
@@ -222,53 +220,6 @@ impl InformationSchema {
             );
         }
         texts(&["time", "name", "action", "try_count", "status", "comment"], &rows)
-    }
-
-    fn tenant(&self) -> Option<Arc<meta::Tenant>> {
-        self.0.system.catalog().tenant_by_id(self.0.identity.tenant).cloned()
-    }
-
-    fn roles(&self) -> Result<RecordBatch> {
-        let row = |name: &str, kind: &str, inherits: &str| {
-            [name, kind, inherits].map(str::to_owned).to_vec()
-        };
-        let mut rows = vec![row("owner", "system", ""), row("member", "system", "")];
-        if let Some(tenant) = self.tenant() {
-            let custom = tenant.roles.iter();
-            rows.extend(custom.map(|(name, role)| row(name, "custom", role.inherits.name())));
-        }
-        texts(&["role_name", "role_type", "inherit_role"], &rows)
-    }
-
-    /// The role of who asks; an administrator who is no member has none.
-    fn enabled_roles(&self) -> Vec<Vec<String>> {
-        let tenant = self.tenant();
-        let role = tenant.as_ref().and_then(|one| one.members.get(&self.0.identity.user));
-        role.map(|role| vec![role.name().to_owned()]).into_iter().collect()
-    }
-
-    fn members(&self) -> Result<RecordBatch> {
-        let catalog = self.0.system.catalog();
-        let mut rows = Vec::new();
-        for (user, role) in self.tenant().iter().flat_map(|tenant| &tenant.members) {
-            if let Some(user) = catalog.user_by_id(*user) {
-                rows.push(vec![user.name.clone(), role.name().to_owned()]);
-            }
-        }
-        texts(&["user_name", "role_name"], &rows)
-    }
-
-    fn database_privileges(&self) -> Result<RecordBatch> {
-        let catalog = self.0.system.catalog();
-        let grants = self.tenant().map(|tenant| descriptions::grants(&catalog, &tenant));
-        let row =
-            |(database, table, level, role): (String, Option<String>, meta::Level, String)| {
-                let table = table.unwrap_or_default();
-                vec![self.tenant_name(), database, table, level.sql().to_owned(), role]
-            };
-        let rows: Vec<Vec<String>> = grants.unwrap_or_default().into_iter().map(row).collect();
-        let names = ["tenant_name", "database_name", "table_name", "privilege_type", "role_name"];
-        texts(&names, &rows)
     }
 
     fn find_table<'a>(

@@ -10,7 +10,7 @@
 //! | `definitions` | ordinary tables and sequences as relations                             |
 //! | `dumped_types` | the types of columns with the comments that `pg_dump` gets            |
 //! | `acl`       | roles and their grants, as access control lists                          |
-//! | `instance`  | the roles, databases and default privileges of PostgreSQL mode           |
+//! | `instance`  | the roles, databases and default privileges of an instance               |
 //! | `rows`      | rows of system tables, and how they become columns                       |
 //! | `relations` | the tenant's rows of `pg_class`, `pg_attribute` …                        |
 //! | `dependencies` | those of `pg_depend`                                                |
@@ -133,8 +133,8 @@ pub struct SystemCatalog {
     pub temporary: Arc<Temporary>,
     /// Counts what the session keeps.
     pub memory: SessionMemory,
-    /// Whether the tenant is in PostgreSQL mode.
-    pub is_postgres_mode: bool,
+    /// Whether `DATABASE` means PostgreSQL's database in the tenant, and not a schema.
+    pub has_separate_databases: bool,
     pub(crate) role: Mutex<CurrentRole>,
     pub prepared: prepared::PreparedTexts,
     pub transaction: Mutex<CurrentTransaction>,
@@ -158,7 +158,8 @@ impl SystemCatalog {
     ) -> Self {
         Self {
             memory: SessionMemory::new(&database, identity.tenant),
-            is_postgres_mode: database.catalog().instance(identity.tenant).is_some(),
+            has_separate_databases: (database.catalog().tenant_by_id(identity.tenant))
+                .is_some_and(|tenant| tenant.has_separate_databases()),
             statistics: database.statistics().of(&database.catalog(), identity.tenant),
             measurements: Mutex::default(),
             database,
@@ -186,11 +187,6 @@ impl SystemCatalog {
     /// Returns the user with the role that it has assumed.
     pub fn acting(&self) -> Identity {
         self.role.lock().applied_to(self.identity)
-    }
-
-    /// Returns who asks to see other sessions. Outside of PostgreSQL mode, SET ROLE hides none.
-    pub fn watcher(&self) -> Identity {
-        Identity { role: None, ..self.acting() }
     }
 
     pub fn loan(&self) -> Loan {
@@ -238,7 +234,7 @@ impl SystemCatalog {
         let (mut path, catalog) = (self.settings.search_path(), self.lasting_catalog());
         let is_usable = |schema: &Arc<meta::Database>| {
             let need = Need::Use(meta::Securable::Schema(schema.id), meta::Privileges::USAGE);
-            !self.is_postgres_mode || check(&catalog, self.acting(), need).is_ok()
+            check(&catalog, self.acting(), need).is_ok()
         };
         path.retain(|name| {
             catalog.database(self.identity.tenant, name).is_some_and(is_usable)
@@ -270,35 +266,23 @@ impl SystemCatalog {
         own.chain(objects.namespaces.iter().map(|one| (one.oid, one.name.clone()))).collect()
     }
 
-    /// Returns the users who may enter the tenant: OID, name, whether it is an administrator.
-    pub fn users(&self) -> Vec<(i32, String, bool)> {
-        let catalog = self.catalog();
-        let users = catalog.users_of(self.identity.tenant);
-        users.map(|user| (user_oid(user.id), user.name.clone(), user.admin)).collect()
-    }
-
+    /// Returns the name of a role of the tenant.
     pub fn role(&self, oid: i32) -> Option<String> {
         let catalog = self.catalog();
-        let user = user_id(oid).and_then(|id| catalog.user_by_id(id));
-        let user = user.filter(|user| self.has_user(&catalog, user)).map(|user| user.name.clone());
-        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.oid == oid)?.name.clone()))
+        let instance = catalog.instance(self.identity.tenant)?;
+        let predefined = instance.predefined().find(|(role, _)| user_oid(role.id()) == oid);
+        let user = || catalog.user_by_id(user_id(oid)?).filter(|user| instance.has(user));
+        predefined.map(|(_, name)| name.to_owned()).or_else(|| Some(user()?.name.clone()))
     }
 
+    /// Returns the OID of a role of the tenant.
     pub fn role_named(&self, name: &str) -> Option<i32> {
-        let catalog = self.catalog();
-        let user = catalog.user(name).filter(|user| self.has_user(&catalog, user));
-        let user = user.map(|user| user_oid(user.id));
-        user.or_else(|| Some(self.objects().roles.iter().find(|one| one.name == name)?.oid))
+        self.catalog().instance(self.identity.tenant)?.role_named(name).map(user_oid)
     }
 
-    /// Returns whether a user is among [`Self::users`].
-    fn has_user(&self, catalog: &Catalog, user: &meta::User) -> bool {
-        let tenant = self.identity.tenant;
-        let is_member =
-            || catalog.tenant_by_id(tenant).is_some_and(|one| one.members.contains_key(&user.id));
-        let instance = catalog.instance(tenant);
-        user.admin
-            || instance.map_or_else(is_member, |instance| instance.roles.contains_key(&user.id))
+    /// Returns the name of a database of the instance, as the session knows it.
+    pub(crate) fn shown_name<'a>(&'a self, tenant: &'a meta::Tenant) -> &'a String {
+        if tenant.id == self.identity.tenant { &self.name } else { &tenant.name }
     }
 
     /// Returns whether the tenant answers to a name.

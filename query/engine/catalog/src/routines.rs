@@ -180,11 +180,7 @@ impl Callee {
                 if routine.returns == VOID { "text" } else { &routine.returns }.to_owned(),
             ));
         }
-        // Elsewhere a dump creates functions before tables, and an enum may have a table's name.
-        let takes_rows = catalog
-            .database_by_id(database)
-            .is_some_and(|one| catalog.instance(one.tenant).is_some());
-        let inputs = routine.arguments.iter().filter(|one| takes_rows && one.mode == Mode::In);
+        let inputs = routine.arguments.iter().filter(|one| one.mode == Mode::In);
         let row_types = inputs.filter_map(|one| {
             Some((one.type_name.clone(), row_type(catalog, database, &one.type_name)?))
         });

@@ -84,14 +84,12 @@ pub(crate) fn missing_nodes(census: &Census) -> Option<String> {
     (!nodes.is_empty()).then(|| nodes.join(", "))
 }
 
-/// Outside of PostgreSQL mode it measures only this node, because programs there add up the nodes.
 fn census(system: &SystemCatalog, database: DatabaseId) -> Result<Arc<Census>> {
     if let Some(census) = system.measurements.lock().databases.get(&database) {
         return Ok(Arc::clone(census));
     }
     let cluster = Arc::clone(system.database.cluster());
-    let measure = if system.is_postgres_mode { Census::of_cluster } else { Census::of_node };
-    let work = Box::pin(async move { measure(&cluster, &[database]).await });
+    let work = Box::pin(async move { Census::of_cluster(&cluster, &[database]).await });
     let census = Arc::new(wait_for(system.database.query_threads(), work)?);
     if let Some(nodes) = missing_nodes(&census).filter(|_| census.lacks_rows) {
         let message =

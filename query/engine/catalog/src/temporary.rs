@@ -43,7 +43,7 @@ struct State {
 struct Definitions {
     objects: Option<Arc<TemporaryObjects>>,
     on_commit: BTreeMap<TableId, OnCommit>,
-    /// The owners and grants of the relations, in PostgreSQL mode.
+    /// The owners and grants of the relations.
     acls: Arc<BTreeMap<TableId, Arc<Acl>>>,
 }
 
@@ -149,9 +149,6 @@ impl Temporary {
         grants: Vec<Command>,
         owner: Option<UserId>,
     ) -> Result<BTreeMap<TableId, Arc<Acl>>> {
-        if catalog.instance(self.tenant).is_none() {
-            return Ok(BTreeMap::new());
-        }
         let old = Arc::clone(&self.state.lock().definitions.acls);
         let views = objects.views().iter().map(|view| (view.id, &view.name));
         let all = objects.relations().iter().map(|one| (one.id, &one.name)).chain(views);

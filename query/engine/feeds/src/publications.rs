@@ -20,7 +20,11 @@ pub(crate) async fn create(
     objects: &[PublishedObject],
     options: &[(String, String)],
 ) -> Result<()> {
-    if objects.is_empty() || session.is_postgres_mode() {
+    // ALL on a database includes its publications.
+    let (catalog, tenant) = (session.catalog(), session.identity().tenant);
+    let alters =
+        |id| session.check(Need::Use(meta::Securable::Schema(id), meta::Privileges::ALTER));
+    if objects.is_empty() || !catalog.databases(tenant).any(|one| alters(one.id).is_ok()) {
         session.check(Need::Extend)?;
     }
     let mut new = Publication {
@@ -70,7 +74,7 @@ pub(crate) async fn alter(session: &Session, name: &str, action: &PublicationAct
         Set(options) => set_options(&mut new, options)?,
         Owner(user) => {
             let user = user.as_deref().unwrap_or(session.user_name());
-            new.owner = catalog.user(user).ok_or_else(|| missing("role", user))?.id;
+            new.owner = session.role_or_user(user).ok_or_else(|| missing("role", user))?;
         }
         Rename(to) => {
             return session

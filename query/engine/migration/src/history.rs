@@ -90,18 +90,16 @@ impl Windows<'_> {
             }
             return Ok(last);
         };
-        let [first, count] = match self
-            .values(DIFFERING, &[&self.compared(), &Fragment::text(&next)])
-            .await
-        {
-            // A value is beyond the range of `real`. In doubt the stored window is kept.
-            Err(error) if error.sqlstate.starts_with("22") => [Some(next.clone()), None],
-            Err(error) if error.sqlstate == DATATYPE_MISMATCH => {
-                let message = "its columns have other types than its stored windows, as after last(time, value) outside of PostgreSQL mode";
-                return Err(Error::new(DATATYPE_MISMATCH, message));
-            }
-            found => found?,
-        };
+        let [first, count] =
+            match self.values(DIFFERING, &[&self.compared(), &Fragment::text(&next)]).await {
+                // A value is beyond the range of `real`. In doubt the stored window is kept.
+                Err(error) if error.sqlstate.starts_with("22") => [Some(next.clone()), None],
+                Err(error) if error.sqlstate == DATATYPE_MISMATCH => {
+                    let message = "its columns have other types than its stored windows";
+                    return Err(Error::new(DATATYPE_MISMATCH, message));
+                }
+                found => found?,
+            };
         let mut differing_count: u64 = count.and_then(|count| count.parse().ok()).unwrap_or(1);
         let view = name(self.name);
         if first.as_ref() == Some(&next) {

@@ -19,8 +19,6 @@ pub struct Options {
     pub(crate) verify: bool,
     /// The receiving database.
     pub(crate) destination: String,
-    /// Whether its tenant is in PostgreSQL mode, and so has roles and owners.
-    pub(crate) is_postgres_mode: bool,
 }
 
 /// What makes a table a hypertable.
@@ -35,9 +33,9 @@ pub(crate) struct Series {
 }
 
 impl Options {
-    /// Returns the defaults of a copy into a database, whose tenant may be in PostgreSQL mode.
-    pub fn for_database(name: &str, is_postgres_mode: bool) -> Self {
-        Self { destination: name.to_owned(), is_postgres_mode, ..Self::default() }
+    /// Returns the defaults of a copy into a database.
+    pub fn for_database(name: &str) -> Self {
+        Self { destination: name.to_owned(), ..Self::default() }
     }
 
     /// Takes one option.
@@ -63,12 +61,6 @@ impl Options {
             }
         }
         Ok(())
-    }
-
-    /// Returns whether continuous aggregates, retention policies and integer times come along.
-    /// Scripts of 0.3.0 create the first two themselves, or rely on their absence.
-    pub(crate) fn brings_timescale(&self) -> bool {
-        self.everything || self.is_postgres_mode
     }
 
     pub(crate) fn selects(&self, schema: &str, name: &str) -> bool {

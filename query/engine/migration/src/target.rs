@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use model::TableSchema;
 use sql::fragment::Fragment;
-use sql::parser::{Grammar, at_most_one, parse_by};
+use sql::parser::parse_one;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -26,8 +26,6 @@ pub struct View {
 pub trait Target: Send + Sync {
     /// Opens another such session.
     fn another(&self) -> Result<Arc<dyn Target>>;
-    /// Returns how it reads the statements about roles and grants.
-    fn grammar(&self) -> Grammar;
     /// Runs a statement, and returns its rows.
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>>;
     /// Runs `COPY … FROM STDIN`, and returns the number of rows.
@@ -70,7 +68,7 @@ impl dyn Target {
     /// Like [`Self::define`], and returns the rows.
     pub(crate) fn query<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Vec<Row>>> {
         Box::pin(async move {
-            let outcome = match parse_by(text, self.grammar()).and_then(at_most_one) {
+            let outcome = match parse_one(text) {
                 Ok(Some(statement)) => self.execute(statement).await,
                 Ok(None) => Err(Error::internal("a definition is empty")),
                 Err(error) => Err(error),

@@ -60,10 +60,6 @@ impl TimeColumn {
         Some(Self { name: column.name.clone(), kind })
     }
 
-    pub(crate) fn is_integer(&self) -> bool {
-        self.kind == Kind::Integer
-    }
-
     /// Reads a value as PostgreSQL writes it in UTC.
     pub(crate) fn parse(&self, text: &str) -> Option<i64> {
         if self.kind == Kind::Integer {

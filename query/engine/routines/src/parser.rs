@@ -11,7 +11,7 @@ use model::sqlstate;
 use session::Session;
 use sql::ast::quoted;
 use sql::dialect::Postgres;
-use sql::parser::{Grammar, fold, parse_tokens};
+use sql::parser::{fold, parse_tokens};
 use sql::statement::Statement;
 use sql::tree::Tree;
 use values::error::{Error, Result};
@@ -36,7 +36,6 @@ struct Reader {
     cursors: Vec<cursors::Known>,
     /// Whether the function takes or returns a cursor.
     shares_cursors: bool,
-    grammar: Grammar,
     may_end_transaction: bool,
 }
 
@@ -49,7 +48,6 @@ pub(crate) fn parse(session: &Session, body: &str, routine: Option<&Routine>) ->
         labels: Vec::new(),
         cursors: Vec::new(),
         shares_cursors: false,
-        grammar: session.grammar(),
         may_end_transaction: false,
     };
     if let Some(routine) = routine {
@@ -117,13 +115,13 @@ fn between(before: &'static str, tokens: Tokens, after: &'static str) -> Tokens 
     of(before).chain(tokens).chain(of(after)).collect()
 }
 
-fn statement(tokens: Tokens, grammar: Grammar) -> Result<Statement> {
-    parse_tokens(tokens, "", grammar)?.pop().ok_or_else(|| Error::syntax("a statement is missing"))
+fn statement(tokens: Tokens) -> Result<Statement> {
+    parse_tokens(tokens, "")?.pop().ok_or_else(|| Error::syntax("a statement is missing"))
 }
 
-fn written(tokens: Tokens, grammar: Grammar) -> Result<Source> {
+fn written(tokens: Tokens) -> Result<Source> {
     let lacking = unsupported::in_statement(&tokens);
-    match statement(tokens, grammar) {
+    match statement(tokens) {
         Err(error) if error.sqlstate != sqlstate::FEATURE_NOT_SUPPORTED => {
             lacking.map(|lacking| Source::Written(Err(lacking))).ok_or(error)
         }
@@ -155,8 +153,8 @@ fn loop_of(label: Label, repetition: Repetition, body: Vec<Step>) -> Step {
 /// Reads what could follow SELECT.
 fn expression(tokens: Tokens) -> Result<Tree<Expr>> {
     // Without parentheses, a leading `NEW.*` would be read as a select list.
-    let statement = statement(between("SELECT (", tokens.clone(), ")"), Grammar::Cnosdb)
-        .or_else(|_| statement(between("SELECT ", tokens, ""), Grammar::Cnosdb))?;
+    let statement = statement(between("SELECT (", tokens.clone(), ")"))
+        .or_else(|_| statement(between("SELECT ", tokens, "")))?;
     let query =
         sql::locking::tree(&statement).ok_or_else(|| Error::syntax("an expression is expected"))?;
     Ok(Tree::from(
@@ -429,7 +427,7 @@ impl Reader {
             "raise" => self.raise().map(Step::Raise),
             "assert" => self.assertion(),
             "perform" => Ok(Step::Run(
-                written(between("SELECT ", self.until(&[]), ""), self.grammar)?,
+                written(between("SELECT ", self.until(&[]), ""))?,
                 Destination::Discarded,
             )),
             "execute" => {
@@ -453,7 +451,7 @@ impl Reader {
 
     fn sql(&mut self) -> Result<Step> {
         let (before, into, after) = (self.until(&["into"]), self.destination()?, self.until(&[]));
-        let source = written([before, after].concat(), self.grammar)?;
+        let source = written([before, after].concat())?;
         if let Source::Written(Ok(statement)) = &source {
             let statement = statement.as_ref();
             self.may_end_transaction |=
@@ -489,7 +487,7 @@ impl Reader {
     fn source(&mut self) -> Result<Source> {
         match self.expression_after("execute", &["using", "loop"])? {
             Some(text) => Ok(Source::Computed(text, self.expressions_after("using")?)),
-            None => written(self.until(&["loop"]), self.grammar),
+            None => written(self.until(&["loop"])),
         }
     }
 
@@ -538,10 +536,7 @@ impl Reader {
                     self.expect("array")?;
                     Repetition::Rows(
                         targets,
-                        written(
-                            between("SELECT unnest(", self.until(&["loop"]), ")"),
-                            self.grammar,
-                        )?,
+                        written(between("SELECT unnest(", self.until(&["loop"]), ")"))?,
                     )
                 } else if self.peek(1) == "loop" && !self.cursors.is_empty() {
                     Repetition::Rows(targets, self.cursor_query()?)
@@ -557,7 +552,7 @@ impl Reader {
                             by: self.expression_after("by", &["loop"])?,
                             is_reverse,
                         },
-                        None => Repetition::Rows(targets, written(first, self.grammar)?),
+                        None => Repetition::Rows(targets, written(first)?),
                     }
                 }
             }

@@ -1,11 +1,8 @@
 //! Who may do what: the only place that decides. Front ends and statements ask, none compares roles.
 //!
-//! An administrator may do everything. In a tenant an owner may do everything, a member may enter and see
-//! what there is; a role of the tenant may do what it inherits and what was granted to it.
-//! A tenant in PostgreSQL mode has the rules of [`postgres`] instead.
+//! An administrator may do everything. All others have the roles, owners and grants of [`postgres`].
 
 pub mod api_token;
-pub mod assumed_role;
 pub mod client_certificate;
 pub mod jwt;
 pub(crate) mod login_delay;
@@ -16,27 +13,22 @@ pub mod public_key;
 pub mod row_security;
 pub mod scram;
 
-use meta::{
-    Catalog, CustomRole, GrantObject, Level, PredefinedRole, Privileges, Role, Securable,
-    SystemRole, Tenant, User, View,
-};
+use meta::{Catalog, PredefinedRole, Privileges, Securable, Tenant, User, View};
 use model::{DatabaseId, TableId, TableSchema, TenantId, UserId};
 use values::error::{Error, Result};
 
-use crate::access::assumed_role::{RoleKey, Standing, standing};
+use crate::access::postgres::{Actor, denied};
 
 /// Who asks, and in which tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
     pub user: UserId,
     pub tenant: TenantId,
-    /// The role that SET ROLE has chosen.
-    pub role: Option<RoleKey>,
     /// Whether the user has logged in. If not, a view or a schedule only uses its privileges.
     pub is_client: bool,
     /// Whether a view reads with it. That takes no USAGE on schemas.
     pub is_view: bool,
-    /// Whether it runs a routine or has borrowed its user in PostgreSQL mode. Then an administrator
+    /// Whether it runs a routine or has borrowed its user. Then an administrator
     /// is only a superuser, because the superusers of an instance can change all code in it.
     pub is_confined: bool,
     /// A table that the statement may read and write as it needs, because its clauses were checked before.
@@ -52,7 +44,6 @@ impl Identity {
         Self {
             user,
             tenant,
-            role: None,
             is_client: false,
             is_view: false,
             is_confined: false,
@@ -67,12 +58,12 @@ impl Identity {
     }
 }
 
-/// What is asked for. The needs after `See` are those that only PostgreSQL mode tells apart.
+/// What is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
     /// To change users, tenants and nodes.
     Administer,
-    /// To change members and roles of the tenant, and to use its files.
+    /// To change the tenant, and to use its files.
     Govern,
     /// To change an object itself.
     Define(Object),
@@ -95,7 +86,7 @@ pub enum Need {
     Filtered(Object, Privileges),
     /// The same for at least one column. The caller also checks the columns.
     Columns(Object, Privileges),
-    /// To have any of some privileges that all members of other tenants have, such as EXECUTE.
+    /// To have any of some privileges on an object, such as EXECUTE.
     Use(Securable, Privileges),
 }
 
@@ -115,23 +106,17 @@ impl Need {
         Self::Own(id, Securable::Schema(id))
     }
 
-    /// Returns the grant that it takes outside of PostgreSQL mode.
-    fn level(self) -> Option<(Object, Level)> {
-        Some(match self {
-            Self::Administer | Self::Govern | Self::Extend | Self::See | Self::Use(..) => {
-                return None;
+    /// Returns the table whose rows it changes.
+    fn written_table(self) -> Option<TableId> {
+        match self {
+            Self::Write(object) => object.table,
+            Self::Hold(object, wanted)
+            | Self::Filtered(object, wanted)
+            | Self::Columns(object, wanted) => {
+                object.table.filter(|_| wanted.intersects(Privileges::WRITE | Privileges::TRUNCATE))
             }
-            Self::Filtered(object, wanted) | Self::Columns(object, wanted) => {
-                return Self::Hold(object, wanted).level();
-            }
-            Self::Create(id) | Self::Own(id, _) => (Object::database(id), Level::All),
-            Self::Define(object)
-            | Self::Hold(object, Privileges::REFERENCES | Privileges::TRIGGER) => {
-                (object, Level::All)
-            }
-            Self::Read(object) | Self::Hold(object, Privileges::SELECT) => (object, Level::Read),
-            Self::Write(object) | Self::Hold(object, _) => (object, Level::Write),
-        })
+            _ => None,
+        }
     }
 }
 
@@ -163,44 +148,30 @@ pub fn check(catalog: &Catalog, who: Identity, need: Need) -> Result<()> {
     if hidden && need != Need::Administer {
         return Err(Error::new("3D000", "the tenant of this session was dropped"));
     }
-    if let Some((Object { table: Some(id), .. }, Level::Write)) = need.level()
-        && let Some(view) = catalog.snapshot(id)
-    {
+    if let Some(view) = need.written_table().and_then(|id| catalog.snapshot(id)) {
         let message = format!("cannot change materialized view \"{}\"", view.name);
         return Err(Error::new(model::sqlstate::WRONG_OBJECT_TYPE, message)
             .hint("change its tables, and run REFRESH MATERIALIZED VIEW"));
     }
-    let Standing { is_admin, role } = standing(catalog, user, who);
-    if is_admin {
-        if need == Need::Administer
-            && (who.is_confined || (who.is_view && catalog.instance(who.tenant).is_some()))
-        {
-            return Err(denied(catalog, need)
-                .hint("log in as an administrator, and do it outside of routines and views"));
-        }
+    if need == Need::Administer {
+        let refusal = || denied("to administer users, tenants and nodes");
+        return match user.admin {
+            true if who.is_confined || who.is_view => Err(refusal()
+                .hint("log in as an administrator, and do it outside of routines and views")),
+            true => Ok(()),
+            false => Err(refusal()),
+        };
+    }
+    if user.admin {
         return Ok(());
     }
-    if let Some(instance) = catalog.instance(who.tenant).filter(|one| one.has(user))
-        && need != Need::Administer
-    {
-        return postgres::Actor::of(instance, who.user).check(who, need);
-    }
-    let is_temporary =
-        need.level().is_some_and(|(object, _)| object.database == DatabaseId::TEMPORARY);
-    let need = if is_temporary { Need::See } else { need };
-    let role = catalog
-        .tenant_by_id(who.tenant)
-        .filter(|tenant| tenant.drop_at.is_none())
-        .zip(role.as_deref());
-    let allowed = match (role, need) {
-        (_, Need::Administer) | (None, _) => false,
-        (Some((_, Role::Owner)), _) | (Some(_), Need::See | Need::Use(..)) => true,
-        (Some((_, Role::Member)), _) => false,
-        (Some((tenant, Role::Custom(name))), need) => {
-            tenant.roles.get(name).is_some_and(|role| role_may(catalog, role, need))
-        }
-    };
-    if allowed { Ok(()) } else { Err(denied(catalog, need)) }
+    let instance = catalog.instance(who.tenant).filter(|one| one.has(user));
+    Actor::of(instance.ok_or_else(|| denied("to see this tenant"))?, who.user).check(who, need)
+}
+
+/// Returns whether a session is an administrator, or a superuser of its instance, in its present role.
+pub fn acts_as_superuser(catalog: &Catalog, who: Identity) -> bool {
+    catalog.instance(who.tenant).is_some_and(|instance| instance.is_superuser(who.user))
 }
 
 /// Refuses a client that must change its password first. [`check`] does this for every need.
@@ -216,81 +187,11 @@ fn check_password_of(user: &User, who: Identity) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a user's role had a grant on a table when that was dropped.
-pub fn was_granted(catalog: &Catalog, who: Identity, table: TableId) -> bool {
-    let role = catalog.user_by_id(who.user).and_then(|user| standing(catalog, user, who).role);
-    let Some(Role::Custom(name)) = role.as_deref() else { return false };
-    let role = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.roles.get(name));
-    role.is_some_and(|role| role.dropped_tables.contains(&table))
-}
-
-fn role_may(catalog: &Catalog, role: &CustomRole, need: Need) -> bool {
-    role.inherits == SystemRole::Owner
-        || need.level().is_some_and(|(object, level)| {
-            // What is granted on a database covers its retention policies.
-            let parent = catalog
-                .database_by_id(object.database)
-                .and_then(|one| catalog.parent_database(one));
-            let on_parent = || granted(role, Object::database(parent?.id));
-            granted(role, object) >= Some(level) || on_parent() >= Some(level)
-        })
-}
-
-/// Returns the most that was granted on an object, or on the database it is in.
-pub fn granted(role: &CustomRole, object: Object) -> Option<Level> {
-    let covers = |granted: GrantObject| match granted {
-        GrantObject::Database(database) => database == object.database,
-        GrantObject::Table(table) => Some(table) == object.table,
-    };
-    let grants = role.grants.iter().filter(|grant| covers(grant.object));
-    grants.map(|grant| grant.level).max()
-}
-
-/// Returns the owner of a view, if the view itself was granted to who asks. A grant on its database does not count:
-/// the view may read other databases.
-pub fn owner_reading_for(catalog: &Catalog, who: Identity, view: &View) -> Option<UserId> {
-    let tenant = catalog.tenant_by_id(who.tenant)?;
-    let role = standing(catalog, catalog.user_by_id(who.user)?, who).role?;
-    let Role::Custom(role) = role.as_ref() else { return None };
-    let is_granted = is_granted_itself(tenant.roles.get(role)?, view.id);
-    view.owner.filter(|owner| is_granted && catalog.user_by_id(*owner).is_some())
-}
-
-/// Returns whether the owner of a view was dropped, so that a grant on it lends no privileges.
-pub fn has_lost_owner(catalog: &Catalog, view: &View) -> bool {
-    view.owner.is_some_and(|owner| catalog.user_by_id(owner).is_none())
-}
-
-/// Returns whether a role has a grant on a relation, apart from those on its database.
-pub fn is_granted_itself(role: &CustomRole, relation: TableId) -> bool {
-    role.grants.iter().any(|grant| grant.object == GrantObject::Table(relation))
-}
-
-fn denied(catalog: &Catalog, need: Need) -> Error {
-    let name = |object: Object| match object.table.and_then(|id| catalog.table_by_id(id)) {
-        Some(table) => format!("table \"{}\"", table.name),
-        None => match catalog.database_by_id(object.database) {
-            Some(database) => format!("database \"{}\"", database.name),
-            None => "this object".to_owned(),
-        },
-    };
-    let error = |what: &str| {
-        Error::new(model::sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied {what}"))
-    };
-    match (need, need.level()) {
-        (_, Some((object, level))) => error(&format!("for {}", name(object)))
-            .hint(format!("this takes {} on it", level.sql())),
-        (Need::Administer, _) => error("to administer users, tenants and nodes"),
-        (Need::Govern | Need::Extend, _) => error("to change this tenant"),
-        _ => error("to see this tenant"),
-    }
-}
-
 /// Refuses a user who may not use replication slots.
 pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
     check(catalog, who, Need::See)?;
     if catalog.user_by_id(who.user).is_some_and(|user| user.admin || user.replication)
-        || assumed_role::acts_as_superuser(catalog, who)
+        || acts_as_superuser(catalog, who)
     {
         return Ok(());
     }
@@ -301,71 +202,27 @@ pub fn check_replicates(catalog: &Catalog, who: Identity) -> Result<()> {
     Err(error.hint("an administrator allows it by ALTER USER name REPLICATION"))
 }
 
-/// Refuses a command that makes the role of an instance a member of another tenant, unless an
-/// administrator sends it. The instance could no longer alter or drop that role.
-pub fn check_new_member(catalog: &Catalog, who: Identity, command: &meta::Command) -> Result<()> {
-    if let meta::Command::AlterTenant { tenant, change: meta::TenantChange::AddMember(id, _) } =
-        command
-        && catalog.tenant_by_id(*tenant).is_some_and(|tenant| !tenant.members.contains_key(id))
-        && let Some(user) = catalog.user_by_id(*id)
-        && postgres::instance_of_role(catalog, user).is_some()
-        && check(catalog, who, Need::Administer).is_err()
-    {
-        return Err(postgres::denied(format_args!(
-            "to add \"{}\", which is a role of another tenant",
-            user.name
-        ))
-        .hint("choose another user, or ask an administrator for ALTER TENANT … ADD USER"));
-    }
-    Ok(())
-}
-
 /// Returns whether a user may enter a tenant at all.
 pub fn may_enter(catalog: &Catalog, user: &User, tenant: &Tenant) -> bool {
-    match catalog.instance(tenant.id) {
-        Some(instance) => instance.has(user),
-        None => user.admin || tenant.members.contains_key(&user.id),
-    }
+    catalog.instance(tenant.id).is_some_and(|instance| instance.has(user))
 }
 
-/// Refuses who has none of some privileges on a sequence. Outside of PostgreSQL mode, that of a
-/// column has the privileges of its table.
+/// Refuses who has none of some privileges on a sequence.
 pub fn check_sequence(
     catalog: &Catalog,
     who: Identity,
     sequence: &TableSchema,
     any_of: Privileges,
 ) -> Result<()> {
-    if catalog.instance(who.tenant).is_some() {
-        if !who.is_view {
-            check(
-                catalog,
-                who,
-                Need::Use(Securable::Schema(sequence.database), Privileges::USAGE),
-            )?;
-        }
-        return check(catalog, who, Need::Use(Securable::Relation(sequence.id), any_of));
+    if !who.is_view {
+        check(catalog, who, Need::Use(Securable::Schema(sequence.database), Privileges::USAGE))?;
     }
-    let object =
-        Object::table(sequence.database, catalog.owned_with(sequence.id).unwrap_or(sequence.id));
-    check(
-        catalog,
-        who,
-        if any_of.contains(Privileges::SELECT) { Need::Read(object) } else { Need::Write(object) },
-    )
+    check(catalog, who, Need::Use(Securable::Relation(sequence.id), any_of))
 }
 
 /// Returns whether a user may see the session of another, with its statements.
 pub fn may_watch(catalog: &Catalog, who: Identity, other: Identity) -> bool {
-    match catalog.instance(who.tenant) {
-        Some(instance) => {
-            postgres::Actor::of(instance, who.user).reaches(other, PredefinedRole::ReadAllStats)
-        }
-        None => {
-            other.tenant == who.tenant
-                && (other.user == who.user || check(catalog, who, Need::Govern).is_ok())
-        }
-    }
+    Actor::acting(catalog, who).is_some_and(|it| it.reaches(other, PredefinedRole::ReadAllStats))
 }
 
 /// Returns whether a user may end the session of another. Only administrators may end those of administrators.
@@ -375,14 +232,10 @@ pub(crate) fn may_signal(catalog: &Catalog, who: Identity, other: Identity) -> b
         let who = Identity { is_confined: who.is_confined && !is_beside, ..who };
         return check(catalog, who, Need::Administer).is_ok();
     }
-    match catalog.instance(who.tenant) {
-        Some(instance) => {
-            let actor = postgres::Actor::of(instance, who.user);
-            actor.reaches(other, PredefinedRole::SignalBackend)
-                && (actor.is_superuser || !instance.is_superuser(other.user))
-        }
-        None => may_watch(catalog, who, other),
-    }
+    Actor::acting(catalog, who).is_some_and(|actor| {
+        actor.reaches(other, PredefinedRole::SignalBackend)
+            && (actor.is_superuser || !actor.instance.is_superuser(other.user))
+    })
 }
 
 #[cfg(test)]
@@ -454,16 +307,10 @@ mod tests {
             Definition::CreateAlert(_) => "create alert",
             Definition::DropAlert { .. } => "drop alert",
             Definition::DropSchedule { .. } => "drop schedule",
-            Definition::CreateUser { .. } => "create user",
-            Definition::AlterUser { .. } => "alter user",
-            Definition::DropUser { .. } => "drop user",
             Definition::CreateToken(_) => "create token",
             Definition::DropToken { .. } => "drop token",
-            Definition::CreateRole { .. } => "create role",
-            Definition::DropRole { .. } => "drop role",
-            Definition::Grant(_) => "grant",
-            Definition::Membership(_) => "membership",
-            Definition::Postgres(_) => "of PostgreSQL mode",
+            Definition::Postgres(_) => "roles and privileges",
+            Definition::Database(readings) => defined(readings.meant(false).unwrap()),
             Definition::CreateDatabase { .. } => "create database",
             Definition::AlterDatabase { .. } => "alter database",
             Definition::DropDatabase { .. } => "drop database",
@@ -473,7 +320,7 @@ mod tests {
             Definition::DropView { .. } => "drop view",
             Definition::Materialized(view) => view.tag(),
             Definition::CreateTable { .. } | Definition::CreateTableLike { .. } => "create table",
-            Definition::AlterTable { .. } | Definition::Owner { .. } => "alter table",
+            Definition::AlterTable { .. } => "alter table",
             Definition::RenameDatabase { tag, .. } => tag,
             Definition::SetSchema(_) => "set schema",
             Definition::Enum { action, .. } => action.tag(),
@@ -484,7 +331,7 @@ mod tests {
     }
 
     /// As many as the two functions above name.
-    const KINDS: usize = 94;
+    const KINDS: usize = 87;
 
     #[test]
     fn every_kind_of_statement_has_a_row_in_the_table_of_privileges() {

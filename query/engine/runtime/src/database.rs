@@ -141,6 +141,8 @@ pub struct QueryRuntime {
     pub tracking: Tracking,
     pub transaction_ids: transaction_ids::TransactionIds,
     meta: MetaClient,
+    /// The last stored catalog that had old roles, and its conversion.
+    converted: parking_lot::Mutex<Option<[Arc<Catalog>; 2]>>,
     cluster: Arc<Cluster>,
     cold: Arc<ColdTier>,
     clock: Arc<dyn Clock>,
@@ -215,6 +217,7 @@ impl QueryRuntime {
             messages::receive(cluster.relay(), &meta, &running, Arc::clone(&sequences), folder);
         Ok(Arc::new(Self {
             meta,
+            converted: Default::default(),
             cluster,
             started_ns: clock.now_ns(),
             clock,
@@ -365,8 +368,16 @@ impl QueryRuntime {
         &self.meta
     }
 
+    /// Returns the newest catalog. Old roles are converted in it, even while that cannot be stored.
     pub fn catalog(&self) -> Arc<Catalog> {
-        self.meta.catalog()
+        let stored = self.meta.catalog();
+        if !stored.has_old_roles() {
+            return stored;
+        }
+        let mut last = self.converted.lock();
+        last.take_if(|[from, _]| !Arc::ptr_eq(from, &stored));
+        let convert = || [Arc::clone(&stored), Arc::new(stored.with_converted_roles())];
+        Arc::clone(&last.get_or_insert_with(convert)[1])
     }
 
     pub fn cluster(&self) -> &Arc<Cluster> {

@@ -74,6 +74,8 @@ pub struct Session {
     pub user: String,
     /// The name the tenant was entered by.
     tenant: String,
+    /// The database that the client took for one of PostgreSQL's, until it runs USE.
+    mistaken_database: Mutex<Option<String>>,
     pub settings: Arc<Mutex<Settings>>,
     pub system: Arc<SystemCatalog>,
     pub temporary: Arc<Temporary>,
@@ -110,20 +112,18 @@ pub(crate) struct Entry {
     pub identity: Identity,
     pub user: String,
     pub tenant: String,
-    pub database: String,
+    /// `None` if the client has named only the tenant.
+    pub database: Option<String>,
 }
 
 impl Session {
     pub(crate) fn new(database: Arc<QueryRuntime>, entry: Entry) -> Result<Self> {
         let Entry { identity, user, tenant, database: schema } = entry;
-        let is_superuser =
-            runtime::access::assumed_role::acts_as_superuser(&database.catalog(), identity);
+        let is_superuser = runtime::access::acts_as_superuser(&database.catalog(), identity);
         let mut settings = Settings::of(&user, is_superuser);
         settings.set_hot_standby(database.catalog().is_read_only());
-        let is_usual = database.catalog().instance(identity.tenant).is_some()
-            && schema == meta::FIRST_DATABASE;
         let path =
-            if is_usual { "\"$user\", public".to_owned() } else { values::quoting::name(&schema) };
+            schema.as_deref().map_or_else(|| "\"$user\", public".into(), values::quoting::name);
         settings.set("search_path", Some(&path))?;
         settings.keep_initial_path();
         let settings = Arc::new(Mutex::new(settings));
@@ -137,6 +137,7 @@ impl Session {
             identity,
             user,
             tenant,
+            mistaken_database: Mutex::default(),
             settings,
             temporary: Arc::clone(&system.temporary),
             held_rows: Arc::default(),
@@ -361,12 +362,10 @@ impl Session {
     pub fn check(&self, need: Need) -> Result<()> {
         let who = self.identity();
         check(&self.catalog(), who, need)?;
-        if matches!(need, Need::Create(_) | Need::Extend) {
-            self.check_is_no_stand_in()?;
-        }
-        // In PostgreSQL mode, a privilege on an object is checked once, and may come from the transaction itself.
-        if !self.is_postgres_mode() || need == Need::Administer {
-            self.transaction.lock().note_need(Identity { role: None, ..who }, need);
+        self.check_place_is_meant(need)?;
+        // A privilege on an object is checked once, and may come from the transaction itself.
+        if need == Need::Administer {
+            self.transaction.lock().note_need(who, need);
         }
         Ok(())
     }
@@ -376,13 +375,9 @@ impl Session {
         self.check(need).or_else(|error| self.check(Need::own_schema(database)).map_err(|_| error))
     }
 
-    pub fn is_postgres_mode(&self) -> bool {
-        self.system.is_postgres_mode
-    }
-
     /// Returns whether `DATABASE` means PostgreSQL's database in this tenant, and not a schema.
     pub fn has_separate_databases(&self) -> bool {
-        self.system.is_postgres_mode
+        self.system.has_separate_databases
     }
 
     /// Returns the tenant whose limits hold for the session.
@@ -393,7 +388,7 @@ impl Session {
     /// Returns the tenant that a connection of the settings must be open to. Others of its instance choose their own names.
     pub fn configured_tenant(&self) -> String {
         let catalog = self.catalog();
-        let first = catalog.quota_tenant(self.identity.tenant).filter(|_| self.is_postgres_mode());
+        let first = catalog.quota_tenant(self.identity.tenant);
         first.map_or(&self.tenant, |first| &first.name).clone()
     }
 

@@ -8,7 +8,7 @@ pub use dashboards::DASHBOARDS_TABLE;
 use std::sync::Arc;
 
 use catalog::uses::{self, names::renamed};
-use meta::{Catalog, Command, Dependent, GrantObject, Part, Renamed, Used, View, ViewChange};
+use meta::{Catalog, Command, Dependent, Part, Renamed, Used, View, ViewChange};
 use model::{Column, DatabaseId, TableId, TableSchema};
 use sql::policy_queries::{self, Renaming};
 use sql::view_sources::later_columns::{has_inner_wildcard, hidden_name, is_hidden};
@@ -252,17 +252,10 @@ impl Session {
 
     /// Returns the command that makes the user the owner of a view that is being defined.
     pub fn ownership(&self, database: DatabaseId, name: &str) -> Result<Command> {
-        let replaced = self.catalog().view(database, name).and_then(|old| self.owner_of(old.id));
+        let replaced = self.catalog().view(database, name).map(|old| old.id);
+        let replaced = replaced.map(|id| self.owner_after_change(meta::Securable::Relation(id)));
         let owner = replaced.map_or_else(|| self.new_owner(), Ok)?;
         Ok(Command::AlterView { database, name: name.to_owned(), change: ViewChange::Owner(owner) })
-    }
-
-    /// Returns the command that makes the user the owner of a view that is granted and has none.
-    pub fn ownership_for_grant(&self, object: GrantObject) -> Option<Command> {
-        let (catalog, GrantObject::Table(id)) = (self.catalog(), object) else { return None };
-        let has_owner = |view: &View| view.owner.and_then(|id| catalog.user_by_id(id)).is_some();
-        let view = catalog.view_by_id(id).filter(|view| !view.external && !has_owner(view))?;
-        Some(view.altered(ViewChange::Owner(self.identity().user)))
     }
 
     /// Returns a warning for each view that loses its history, and each that goes back to a name that commands give.

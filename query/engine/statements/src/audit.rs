@@ -4,8 +4,7 @@ use migration::Endpoint;
 use sql::statement::backups::Promotion;
 use sql::statement::definition::CommentedOn;
 use sql::statement::definition::{
-    AlertQuery, AlterDatabaseOption, Definition, GrantStatement, GrantedOn, MaterializedView,
-    NewAlert, TenantAction, UserAction, UserOptions,
+    AlertQuery, AlterDatabaseOption, Definition, MaterializedView, NewAlert, TenantAction,
 };
 use sql::statement::{CopyIntoWhat, NodeStatement, Statement};
 use values::error::Result;
@@ -62,8 +61,9 @@ fn defined(definition: &Definition) -> String {
                 TenantAction::Set(_) => "SET options".to_owned(),
                 TenantAction::UnsetLimits => "UNSET OBJECT_CONFIG".to_owned(),
                 TenantAction::UnsetDropAfter => "UNSET DROP_AFTER".to_owned(),
-                TenantAction::AddUser(user, role) => {
-                    format!("ADD USER {} AS {}", name(user), name(role))
+                TenantAction::AddUser { user, role, replaces_roles } => {
+                    let verb = if *replaces_roles { "SET" } else { "ADD" };
+                    format!("{verb} USER {} AS {}", name(user), name(role))
                 }
                 TenantAction::RemoveUser(user) => format!("REMOVE USER {}", name(user)),
             };
@@ -73,14 +73,6 @@ fn defined(definition: &Definition) -> String {
         Definition::RecoverTenant { name: tenant, .. } => {
             format!("RECOVER TENANT {}", name(tenant))
         }
-        Definition::CreateUser { name: user, options, .. } => {
-            format!("CREATE USER {}{}", name(user), of_user(options))
-        }
-        Definition::AlterUser { name: user, action } => match action {
-            UserAction::Rename(to) => format!("ALTER USER {} RENAME TO {}", name(user), name(to)),
-            UserAction::Set(options) => format!("ALTER USER {}{}", name(user), of_user(options)),
-        },
-        Definition::DropUser { name: user, .. } => format!("DROP USER {}", name(user)),
         Definition::CreateToken(new) => {
             let end = new.valid_until.as_deref().map(quoting::text);
             let end = end.map(|end| format!(" VALID UNTIL {end}")).unwrap_or_default();
@@ -89,13 +81,9 @@ fn defined(definition: &Definition) -> String {
         Definition::DropToken { name: token, user, .. } => {
             format!("DROP TOKEN {}", of_token(token, user.as_deref()))
         }
-        Definition::CreateRole { name: role, .. } => format!("CREATE ROLE {}", name(role)),
-        Definition::DropRole { name: role, .. } => format!("DROP ROLE {}", name(role)),
         Definition::Postgres(own) => own.summary.clone(),
-        Definition::Grant(grant) => granted(grant),
-        Definition::Membership(change) => {
-            let (verb, to) = if change.revoke { ("REVOKE", "FROM") } else { ("GRANT", "TO") };
-            format!("{verb} {} {to} {}", name(&change.role), change.users.join(", "))
+        Definition::Database(both) => {
+            both.as_schema.as_ref().or(both.as_separate.as_ref()).map(defined).unwrap_or_default()
         }
         other => of_data(other),
     }
@@ -158,16 +146,6 @@ fn of_data(definition: &Definition) -> String {
         }
         Definition::Enum { names, action } => format!("{} {}", action.tag(), listed(names)),
         Definition::Comment { on, .. } => of_comment(on),
-        Definition::Owner { object, user } => {
-            let object = match object {
-                GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),
-                GrantedOn::Database(of) => format!("DATABASE {}", name(of)),
-            };
-            format!(
-                "ALTER {object} OWNER TO {}",
-                user.as_deref().map_or("CURRENT_USER".into(), name)
-            )
-        }
         _ => "a definition".to_owned(),
     }
 }
@@ -221,34 +199,6 @@ fn option_name(option: &AlterDatabaseOption) -> &'static str {
 
 fn of_token(name: &str, user: Option<&str>) -> String {
     format!("{} FOR {}", quoting::name(name), user.map_or("CURRENT_USER".into(), quoting::name))
-}
-
-/// Names the options of a user that are set.
-fn of_user(options: &UserOptions) -> String {
-    let set = [
-        ("password", options.password.is_some() || options.verifier.is_some()),
-        ("comment", options.comment.is_some()),
-        ("granted_admin", options.admin.is_some()),
-        ("must_change_password", options.must_change_password.is_some()),
-        ("replication", options.replication.is_some()),
-        ("rsa_public_key", options.rsa_public_key.is_some()),
-        ("login", options.login.is_some()),
-    ];
-    let set: Vec<&str> =
-        set.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect();
-    if set.is_empty() { String::new() } else { format!(" SET {}", set.join(", ")) }
-}
-
-fn granted(grant: &GrantStatement) -> String {
-    let (verb, to) = if grant.revoke { ("REVOKE", "FROM") } else { ("GRANT", "TO") };
-    let each = grant.grants.iter().map(|(level, on)| {
-        let on = match on {
-            GrantedOn::Database(of) => format!("DATABASE {}", quoting::name(of)),
-            GrantedOn::Table(table) => format!("TABLE {}", dotted(table)),
-        };
-        format!("{} ON {on}", format!("{level:?}").to_uppercase())
-    });
-    format!("{verb} {} {to} {}", each.collect::<Vec<_>>().join(", "), grant.roles.join(", "))
 }
 
 /// The URL of a database is refused if it has a password, but refusals are logged too.

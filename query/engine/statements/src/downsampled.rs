@@ -23,7 +23,6 @@ use session::write::ordinary::atomically;
 use session::write::state_rows;
 use session::{Session, planning};
 use sql::ast::parts;
-use sql::statement::definition::GrantedOn;
 use sql::statement::postgres::PostgresStatement;
 use sql::statement::{Definition, Statement};
 use tokio::sync::Mutex;
@@ -70,8 +69,7 @@ pub(crate) fn target(session: &Session, statement: &Statement) -> Option<Vec<Str
             {
                 new.table.name.clone()
             }
-            Definition::AlterTable { name, .. }
-            | Definition::Owner { object: GrantedOn::Table(name), .. } => name.clone(),
+            Definition::AlterTable { name, .. } => name.clone(),
             Definition::Postgres(own) => match &own.statement {
                 PostgresStatement::Owner { kind: SecurableKind::Table, object, .. } => {
                     object.name.clone()

@@ -11,7 +11,7 @@ use std::fmt::Write;
 use std::str::FromStr;
 
 use datafusion::arrow::datatypes::DataType;
-use meta::{Catalog, Database, Dependent, GrantObject, PlacementPolicy, Tenant, Used, View};
+use meta::{Catalog, Database, Dependent, PlacementPolicy, Tenant, Used, View};
 use model::time::{Span, exact_span};
 use model::{TableSchema, UserId};
 use session::owners::OWNER_SETTING;
@@ -29,7 +29,7 @@ use crate::external::sql_type_of;
 use catalog::external::{ExternalParts, external_parts};
 use catalog::pg_catalog::routines::functions;
 use catalog::uses::{self, in_order};
-use runtime::access::{Need, Object, has_lost_owner};
+use runtime::access::{Need, Object};
 use session::Session;
 use session::planning::files::CLAUSES;
 
@@ -46,6 +46,7 @@ pub(crate) async fn ddl_lines(session: &Session, named: &[String]) -> Result<Vec
     }
     let mut tenants: Vec<&Tenant> = catalog.tenants().map(AsRef::as_ref).collect();
     tenants.retain(|one| one.drop_at.is_none() && (named.is_empty() || named.contains(&one.name)));
+    tenants.retain(|one| !named.is_empty() || !catalog.is_unused_postgres(one));
     let databases = tenants.iter().flat_map(|tenant| catalog.databases(tenant.id));
     let relations = databases.flat_map(|one| catalog.relations(one.id));
     let sequences: Vec<_> = relations.filter(|one| one.sequence().is_some()).collect();
@@ -65,25 +66,25 @@ fn all_lines(
     numbers: &Numbers,
 ) -> Vec<String> {
     let instances = DumpedInstance::all(catalog, tenants, users);
-    // PostgreSQL mode reads the statements about users and tenants in another way.
-    let leave_mode = || (!instances.is_empty()).then(|| change_tenant(meta::FIRST_TENANT));
+    // With separate databases, a new user would enter the tenant of the session.
+    let enter_first = || change_tenant(meta::FIRST_TENANT);
     let mut lines = vec![HEADER.to_owned()];
-    lines.extend(leave_mode());
+    lines.push(enter_first());
     lines.extend(users.creations());
     let policies =
         catalog.policies().filter(|one| users.is_whole() || follows_policy(catalog, tenants, one));
     lines.extend(policies.map(|policy| policy_line(policy)));
     instances.iter().for_each(|instance| instance.creation_lines(&mut lines));
-    lines.extend(leave_mode());
+    lines.push(enter_first());
     lines.extend(users.credentials());
     instances.iter().for_each(|instance| instance.role_lines(&mut lines));
     for tenant in tenants {
-        lines.extend(leave_mode());
+        lines.push(enter_first());
         tenant_lines(catalog, tenant, users, numbers, &mut lines);
     }
     // These come last, so that they do not change how the statements before them are read.
     instances.iter().for_each(|instance| instance.setting_lines(&mut lines));
-    lines.extend(leave_mode());
+    lines.push(enter_first());
     // Of several changes of the tenant in a row, only the last counts.
     lines.dedup_by(|next, last| {
         let is_needless = next.starts_with('\\') && last.starts_with('\\');
@@ -91,6 +92,10 @@ fn all_lines(
             std::mem::swap(next, last);
         }
         is_needless
+    });
+    let mut entered = String::new();
+    lines.retain(|line| {
+        !line.starts_with('\\') || std::mem::replace(&mut entered, line.clone()) != *line
     });
     lines
 }
@@ -176,14 +181,14 @@ fn tenant_lines(
         let parts = rate.named().map(|(name, value)| format!("{name} = {value}"));
         options.push(format!("{} {}", group.name(), parts.join(" ")));
     }
-    let is_mode = tenant.postgres.is_some();
-    lines.extend((!is_mode).then(|| format!("CREATE TENANT IF NOT EXISTS {name}")));
     lines.push(format!("ALTER TENANT {name} SET {}", options.join(", ")));
     lines.push(change_tenant(&tenant.name));
-    for (role, custom) in &tenant.roles {
-        let inherits = custom.inherits.name();
-        lines.push(format!("CREATE ROLE IF NOT EXISTS {} INHERIT {inherits}", quoting::name(role)));
-    }
+    // They own something or have a grant, and are members only while that is restored.
+    let former = users.former_members(tenant);
+    lines
+        .extend(former.iter().map(|user| format!("ALTER TENANT {name} ADD USER {user} AS member")));
+    // Later, a schema may have the name of its tenant.
+    lines.extend(grants::lines_of_tenant(catalog, tenant, users));
     // Extensions decide what the names in definitions mean.
     lines.extend(
         tenant
@@ -191,42 +196,25 @@ fn tenant_lines(
             .iter()
             .map(|name| format!("CREATE EXTENSION IF NOT EXISTS {}", quoting::name(name))),
     );
-    if is_mode && catalog.database(tenant.id, meta::FIRST_DATABASE).is_none() {
+    if catalog.database(tenant.id, meta::FIRST_DATABASE).is_none() {
         lines.push(format!("DROP SCHEMA IF EXISTS {}", meta::FIRST_DATABASE));
     }
-    object_lines(catalog, tenant, users, numbers, lines);
+    object_lines(catalog, tenant, numbers, lines);
     lines.extend(
         tenant.has_timescale.then(|| "CREATE EXTENSION IF NOT EXISTS timescaledb".to_owned()),
     );
     lines.extend(catalog.databases(tenant.id).flat_map(|one| comments::statements(catalog, one)));
-    match is_mode {
-        true => lines.extend(grants::lines(catalog, tenant, users)),
-        false => privilege_lines(catalog, tenant, users, lines),
-    }
+    lines.extend(grants::lines(catalog, tenant, users));
     // Their owners need their privileges first.
     for (owner, line) in schedule_lines(catalog, tenant) {
-        match users.heir(owner).filter(|_| is_mode) {
-            Some(owner) => {
-                let name = quoting::name(&owner.name);
-                lines.extend([format!("SET ROLE {name}"), line, "RESET ROLE".to_owned()]);
-            }
-            None => lines.extend(owned_by(users, Some(owner), vec![line])),
-        }
+        lines.extend(owned_by(users, owner, line));
     }
+    lines.extend(former.iter().map(|user| format!("ALTER TENANT {name} REMOVE USER {user}")));
 }
 
 /// Adds the databases and their objects, each after those that it uses.
-fn object_lines(
-    catalog: &Catalog,
-    tenant: &Tenant,
-    users: &DumpedUsers<'_>,
-    numbers: &Numbers,
-    lines: &mut Vec<String>,
-) {
-    // In PostgreSQL mode the owners follow.
-    let is_mode = tenant.postgres.is_some();
-    let owned_by = |owner: Option<UserId>, own| owned_by(users, owner.filter(|_| !is_mode), own);
-    lines.extend(is_mode.then(|| "SET check_function_bodies = off".to_owned()));
+fn object_lines(catalog: &Catalog, tenant: &Tenant, numbers: &Numbers, lines: &mut Vec<String>) {
+    lines.push("SET check_function_bodies = off".to_owned());
     let databases = || catalog.databases(tenant.id);
     let used =
         |id| uses::of(catalog, Dependent::Relation(id)).objects.clone().into_iter().map(|it| it.1);
@@ -239,7 +227,7 @@ fn object_lines(
             .flat_map(|one| functions(one))
             .flat_map(|one| [one.statement()].into_iter().chain(one.comment_statement())),
     );
-    lines.extend(is_mode.then(|| "RESET check_function_bodies".to_owned()));
+    lines.push("RESET check_function_bodies".to_owned());
     let needs = |id| {
         let tables = catalog.relations(id).filter(|one| catalog.snapshot(one.id).is_none());
         let relations = tables.flat_map(|one| used(one.id));
@@ -249,11 +237,7 @@ fn object_lines(
     for id in
         in_order(databases().map(|one| one.id).collect(), &needs).into_iter().filter(is_dumped)
     {
-        // The first table with a retention policy creates the schedule of all.
-        let kind = meta::ScheduleKind::Retention;
-        let retention = catalog.schedule(tenant.id, Some(id), kind, catalog::timescale::RETENTION);
-        let owner = retention.map(|schedule| schedule.definition.owner);
-        lines.extend(owned_by(owner, statements(catalog, id, numbers)));
+        lines.extend(statements(catalog, id, numbers));
     }
     lines.extend(instances::partition_lines(catalog, tenant));
     let mut views: Vec<_> =
@@ -263,35 +247,8 @@ fn object_lines(
     for view in
         views.iter().filter_map(|id| catalog.view_by_id(*id)).filter(|it| is_dumped(&it.database))
     {
-        lines.extend(owned_by(view.owner, Vec::from_iter(view_line(catalog, view))));
+        lines.extend(view_line(catalog, view));
         lines.extend(statements_of_snapshot(catalog, view.id));
-    }
-}
-
-fn privilege_lines(
-    catalog: &Catalog,
-    tenant: &Tenant,
-    users: &DumpedUsers<'_>,
-    lines: &mut Vec<String>,
-) {
-    // A grant would make whoever restores the owner of such a view, and lend that user's privileges.
-    let is_orphan = |object| {
-        matches!(object, GrantObject::Table(id)
-        if catalog.view_by_id(id).is_some_and(|view| has_lost_owner(catalog, view)))
-    };
-    for (role, custom) in &tenant.roles {
-        let grants = custom.grants.iter().filter(|grant| !is_orphan(grant.object));
-        lines.extend(grants.filter_map(|grant| {
-            let object = object_name(catalog, grant.object)?;
-            Some(format!("GRANT {} ON {object} TO ROLE {}", grant.level.sql(), quoting::name(role)))
-        }));
-    }
-    let name = quoting::name(&tenant.name);
-    for (user, role) in &tenant.members {
-        if let Some(user) = users.name(*user) {
-            let role = quoting::name(role.name());
-            lines.push(format!("ALTER TENANT {name} ADD USER {user} AS {role}"));
-        }
     }
 }
 
@@ -315,14 +272,12 @@ fn schedule_lines(catalog: &Catalog, tenant: &Tenant) -> Vec<(UserId, String)> {
     lines
 }
 
-/// Returns statements so that what they create belongs to a user. What the first user owns goes to
+/// Returns a statement so that what it creates belongs to a user. What the first user owns goes to
 /// whoever restores, who is an administrator too.
-fn owned_by(users: &DumpedUsers<'_>, owner: Option<UserId>, mut lines: Vec<String>) -> Vec<String> {
-    if let Some(owner) = owner.and_then(|id| users.heir(id)) {
-        lines.insert(0, format!("SET {OWNER_SETTING} = {}", quoting::text(&owner.name)));
-        lines.push(format!("RESET {OWNER_SETTING}"));
-    }
-    lines
+fn owned_by(users: &DumpedUsers<'_>, owner: UserId, line: String) -> Vec<String> {
+    let Some(owner) = users.heir(owner) else { return vec![line] };
+    let set = format!("SET {OWNER_SETTING} = {}", quoting::text(&owner.name));
+    vec![set, line, format!("RESET {OWNER_SETTING}")]
 }
 
 /// Returns the command of `cnosdb-cli` that enters a tenant. A name that would not be read as it is
@@ -338,23 +293,12 @@ fn change_tenant(name: &str) -> String {
     format!("\\change_tenant {}", serde_json::Value::from(name))
 }
 
-fn object_name(catalog: &Catalog, object: GrantObject) -> Option<String> {
-    Some(match object {
-        GrantObject::Database(id) => {
-            format!("DATABASE {}", quoting::name(&catalog.database_by_id(id)?.name))
-        }
-        GrantObject::Table(id) => {
-            let (database, name) = catalog.relation_name(id)?;
-            let database = catalog.database_by_id(database)?;
-            format!("TABLE {}.{}", quoting::name(&database.name), quoting::name(name))
-        }
-    })
-}
-
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {
     let (name, options) = (quoting::name(&database.name), &database.options);
     let duration = exact_span(Span::Ns(options.vnode_duration_ns));
-    let kind = if catalog.instance(database.tenant).is_some() { "SCHEMA" } else { "DATABASE" };
+    let tenant = catalog.tenant_by_id(database.tenant);
+    let kind =
+        if tenant.is_some_and(|it| it.has_separate_databases()) { "SCHEMA" } else { "DATABASE" };
     lines.push(format!(
         "CREATE {kind} IF NOT EXISTS {name} WITH {}",
         database_options(catalog, options)

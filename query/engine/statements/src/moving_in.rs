@@ -21,7 +21,6 @@ use runtime::database::running::CopyProgress;
 use session::Session;
 use session::state::notice::Notice;
 use sql::fragment::Fragment;
-use sql::parser::Grammar;
 use sql::statement::{CopyInto, Statement};
 use values::error::{Error, Result};
 
@@ -78,7 +77,7 @@ pub(crate) fn copy<'a>(
         client.check(
             database.as_ref().map_or(Need::Govern, |one| Need::Define(Object::database(one.id))),
         )?;
-        let mut options = Options::for_database(name, client.is_postgres_mode());
+        let mut options = Options::for_database(name);
         for (name, value) in
             copy.options.iter().filter(|(name, _)| name != "preview").chain(&copy.format)
         {
@@ -107,7 +106,7 @@ pub(crate) fn copy<'a>(
         if database.is_none() {
             target
                 .execute(
-                    Fragment::name(name).clause("CREATE DATABASE IF NOT EXISTS {0}").statement()?,
+                    Fragment::name(name).clause("CREATE SCHEMA IF NOT EXISTS {0}").statement()?,
                 )
                 .await?;
         }
@@ -165,15 +164,10 @@ async fn endpoint(session: &Session, copy: &CopyInto) -> Result<Endpoint> {
     Endpoint::of_connection(connection(session, &copy.url)?).await
 }
 
-/// Returns the options of a subscription that gives none. It grants nothing, so it needs no database's name.
-fn defaults(session: &Session) -> Options {
-    Options::for_database("", session.is_postgres_mode())
-}
-
 /// Checks a subscription's options, and its publisher unless it is disabled.
 pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Result<()> {
     let connection = connection(session, &source.connection)?;
-    let subscription = Subscription::new(name, source, connection, defaults(session)).await?;
+    let subscription = Subscription::new(name, source, connection, Options::default()).await?;
     if source.is_enabled {
         let findings = subscription.check().await?;
         findings.notices.into_iter().for_each(|notice| session.notice(Notice::plain(notice)));
@@ -185,7 +179,7 @@ pub(crate) async fn check(session: &Session, name: &str, source: &Source) -> Res
 /// Follows PostgreSQL until something fails.
 pub fn follow(run: &SourceRun) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
-        let (connection, options) = (Arc::clone(&run.connection), defaults(&run.session));
+        let (connection, options) = (Arc::clone(&run.connection), Options::default());
         let subscription = Subscription::new(&run.name, &run.source, connection, options).await?;
         let target = TargetSession::open(&run.session, None, None)?;
         let mut position = run.position.clone();
@@ -227,10 +221,6 @@ impl Target for TargetSession {
     fn another(&self) -> Result<Arc<dyn Target>> {
         let session = session_in(&self.session, &self.session.database_name())?;
         Self::open(&session, self.client.clone(), self.progress.clone())
-    }
-
-    fn grammar(&self) -> Grammar {
-        self.session.grammar()
     }
 
     fn execute(&self, statement: Statement) -> BoxFuture<'_, Result<Vec<Row>>> {

@@ -1,31 +1,39 @@
-//! The statements of PostgreSQL mode: they find roles and objects, ask `access::postgres`, and submit commands.
+//! The statements about roles, privileges and separate databases: they find roles and objects, ask
+//! `access::postgres`, and submit commands.
 //!
-//! | module      | holds                                             |
-//! |-------------|---------------------------------------------------|
-//! | `roles`     | CREATE, ALTER and DROP ROLE, and grants of roles  |
-//! | `grants`    | GRANT, REVOKE and ALTER DEFAULT PRIVILEGES        |
-//! | `policies`  | row-level security, and the options of views      |
-//! | `owners`    | OWNER TO, REASSIGN OWNED and DROP OWNED           |
-//! | `databases` | databases, their settings, and schemas            |
-//! | `templates` | a database that is the copy of another            |
+//! | module        | holds                                              |
+//! |---------------|----------------------------------------------------|
+//! | `roles`       | CREATE, ALTER and DROP ROLE, and grants of roles   |
+//! | `credentials` | passwords and the other options of users           |
+//! | `members`     | how users enter and leave a tenant                 |
+//! | `grants`      | GRANT, REVOKE and ALTER DEFAULT PRIVILEGES         |
+//! | `shorthand`   | the privileges that READ, WRITE and ALL stand for  |
+//! | `policies`    | row-level security, and the options of views       |
+//! | `owners`      | OWNER TO, REASSIGN OWNED and DROP OWNED            |
+//! | `databases`   | databases, their settings, and schemas             |
+//! | `templates`   | a database that is the copy of another             |
 
+mod credentials;
 mod databases;
 mod grants;
+mod members;
 mod owners;
 mod policies;
 mod roles;
+mod shorthand;
 mod templates;
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meta::{
-    Catalog, Command, InstanceCommand, RoleChange, Securable, SecurableKind, SecurableName, Tenant,
+    Catalog, Command, Formats, InstanceCommand, RoleChange, Securable, SecurableKind,
+    SecurableName, Tenant,
 };
 use model::sqlstate::{INVALID_CATALOG_NAME, UNDEFINED_OBJECT, WRONG_OBJECT_TYPE};
 use model::{DatabaseId, TenantId, UserId};
 use runtime::access::Need;
-use runtime::access::postgres::{Actor, instance_of_role};
+use runtime::access::postgres::Actor;
 use session::Session;
 use session::write::ordinary::atomically;
 use sql::statement::postgres::{PostgresDefinition, PostgresStatement, RoleName};
@@ -33,7 +41,8 @@ use sql::statement::routines::Signature;
 use values::error::{Error, Result};
 
 use crate::output::Output;
-pub(crate) use databases::{change_member, create_tenant};
+pub(crate) use databases::create_tenant;
+pub(crate) use members::change_member;
 pub(crate) use policies::{options_of_view, restore_policies};
 
 pub(crate) fn define<'a>(
@@ -58,14 +67,16 @@ pub(crate) fn define<'a>(
 /// Returns whether a role that must change its password may run a statement.
 pub(crate) fn sets_own_password(session: &Session, definition: &PostgresDefinition) -> bool {
     matches!(&definition.statement, PostgresStatement::AlterRole(role, options)
-        if options.are_personal() && options.user.password.is_some() && !matches!(role, RoleName::Named(name) if *name != session.user))
+        if options.are_personal() && options.user.password.is_some() && role.written().is_none_or(|name| name == session.user))
 }
 
 /// Returns whether the statements before this one in its message are committed first. A role's name is free only after that.
 pub(crate) fn divides_message(session: &Session, statement: &PostgresStatement) -> bool {
     let exists = |catalog: &Catalog| match statement {
-        PostgresStatement::CreateRole { name, .. } => catalog.user(name).is_some(),
-
+        PostgresStatement::CreateRole { name, .. } => {
+            let first = catalog.quota_id(session.identity().tenant);
+            catalog.user(name).or_else(|| catalog.scoped_role(first, name)).is_some()
+        }
         _ => false,
     };
     statement.commits_by_itself()
@@ -75,16 +86,17 @@ pub(crate) fn divides_message(session: &Session, statement: &PostgresStatement) 
 /// Runs a statement in the open transaction.
 pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement) -> Result<()> {
     use PostgresStatement as Sql;
-    if let (Sql::CreateDatabase(new), false) = (statement, session.is_postgres_mode()) {
+    if let (Sql::CreateDatabase(new), false) = (statement, session.has_separate_databases()) {
         return Box::pin(databases::create_instance(session, new)).await;
     }
+    store_conversion(session).await;
     let catalog = session.catalog();
     let mut draft = Draft::new(session, &catalog)?;
     match statement {
         Sql::CreateRole { name, if_not_exists, options, grants } => {
             Box::pin(draft.create_role(name, *if_not_exists, options, grants)).await?
         }
-        Sql::AlterRole(role, options) => Box::pin(draft.alter_role(role, options)).await?,
+        Sql::AlterRole(role, options) => draft.alter_role(role, options)?,
         Sql::RenameRole(role, name) => draft.rename_role(role, name)?,
         Sql::DropRoles { names, if_exists } => {
             names.iter().try_for_each(|name| draft.drop_role(name, *if_exists))?
@@ -95,13 +107,22 @@ pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement)
         Sql::Setting { role, database, change } => {
             draft.store_setting(role.as_ref(), database.as_deref(), change)?
         }
-        Sql::Grant(objects, grant) => draft.grant(objects, grant)?,
+        Sql::Grant(parts) => {
+            parts.iter().try_for_each(|(objects, grant)| draft.grant(objects, grant))?
+        }
         Sql::DefaultPrivileges { roles, schemas, grant } => {
             draft.grant_by_default(roles, schemas, grant)?
         }
         Sql::Owner { kind, object, if_exists, role } => match draft.find(*kind, object) {
             Err(error) if *if_exists && error.names_unknown() => {
                 draft.skip("relation", &object.name.join("."), "does not exist")
+            }
+            Err(error) if *kind == SecurableKind::Database => {
+                // As `pg_dump --create` writes it of the database that it has just created.
+                let other = catalog.tenant(&object.name.concat()).filter(|_| draft.actor.is_admin);
+                let other = other.ok_or(error)?.id;
+                draft = Draft::within(session, &catalog, other)?;
+                draft.alter_owner(Securable::Database(other), role)?
             }
             found => draft.alter_owner(found?, role)?,
         },
@@ -126,6 +147,19 @@ pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement)
     draft.submit().await
 }
 
+/// Has old roles converted for good, if all nodes read the result by now. They get other ids by that.
+async fn store_conversion(session: &Session) {
+    if session.database().meta().catalog().has_old_roles() {
+        session.database().cluster().enable_formats(Formats::TENANT_ROLES).await;
+    }
+}
+
+/// Returns the tenant of a session.
+pub fn own_tenant(session: &Session) -> Result<Arc<Tenant>> {
+    let tenant = session.catalog().tenant_by_id(session.identity().tenant).cloned();
+    tenant.ok_or_else(|| Error::new(INVALID_CATALOG_NAME, "the tenant of this session was dropped"))
+}
+
 /// The commands of one statement, as they are gathered.
 struct Draft<'a> {
     session: &'a Arc<Session>,
@@ -138,13 +172,22 @@ struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     fn new(session: &'a Arc<Session>, catalog: &'a Catalog) -> Result<Self> {
-        let who = session.identity();
+        Self::within(session, catalog, session.identity().tenant)
+    }
+
+    /// Only an administrator may name another tenant than its own.
+    fn within(session: &'a Arc<Session>, catalog: &'a Catalog, tenant: TenantId) -> Result<Self> {
         let instance =
-            catalog.instance(who.tenant).ok_or_else(|| no_database(&session.tenant_name()))?;
-        let mut actor = Actor::of(instance, who.user);
+            catalog.instance(tenant).ok_or_else(|| no_database(&session.tenant_name()))?;
+        let mut actor = Actor::of(instance, session.identity().user);
         // It may be confined. After this check, COMMIT also notices if it is no administrator any more.
         actor.is_admin = actor.is_admin && session.check(Need::Administer).is_ok();
-        Ok(Self { session, catalog, tenant: who.tenant, actor, commands: Vec::new() })
+        Ok(Self { session, catalog, tenant, actor, commands: Vec::new() })
+    }
+
+    /// Returns whether `DATABASE` means a schema, and new users enter only with a first grant.
+    fn databases_are_schemas(&self) -> bool {
+        self.actor.instance.mode.databases_are_schemas
     }
 
     async fn submit(&mut self) -> Result<()> {
@@ -169,32 +212,27 @@ impl<'a> Draft<'a> {
             RoleName::Current => return Ok(self.actor.id),
             RoleName::Public => return Err(no_role("public")),
             RoleName::Session => self.session.settings.lock().session_user().to_owned(),
-            RoleName::Named(name) => name.clone(),
+            RoleName::Named(name) | RoleName::User(name) => name.clone(),
         };
         self.actor.instance.role_named(&name).ok_or_else(|| no_role(&name))
     }
 
-    /// Finds a role that gets a database or a privilege on one. An administrator may name another user, who joins the instance.
-    fn admitted(&mut self, role: &RoleName) -> Result<UserId> {
-        let found = self.role(role);
-        let (Err(_), RoleName::Named(name), true) = (&found, role, self.actor.is_admin) else {
-            return found;
-        };
-        let user = self.catalog.user(name).ok_or_else(|| no_role(name))?.id;
-        check_is_of_no_instance(self.catalog, user)?;
-        self.change_role(user, RoleChange::Admit);
-        Ok(user)
-    }
-
     fn database(&self, name: &str) -> Result<&'a Tenant> {
-        let found = self.actor.instance.databases().find(|one| one.name == name);
-        found.map(AsRef::as_ref).ok_or_else(|| no_database(name))
+        let own = self.actor.instance.tenant;
+        let found = self.actor.instance.databases().find(|one| one.name == name).map(AsRef::as_ref);
+        let is_alias = || self.databases_are_schemas() && self.session.tenant_name() == name;
+        found.or_else(|| is_alias().then_some(own)).ok_or_else(|| no_database(name))
     }
 
     /// Finds an object. One in a schema takes USAGE on that.
     fn find(&self, kind: SecurableKind, object: &Signature) -> Result<Securable> {
         let (session, name) = (self.session, object.name.join("."));
         let found = match kind {
+            SecurableKind::Database if self.databases_are_schemas() => {
+                let schema = session.user_database(&name).map(|one| Securable::Schema(one.id));
+                let tenant = self.database(&name).map(|one| Securable::Database(one.id));
+                return schema.or_else(|error| tenant.map_err(|_| error));
+            }
             SecurableKind::Database => return Ok(Securable::Database(self.database(&name)?.id)),
             SecurableKind::Schema => {
                 return Ok(Securable::Schema(session.user_database(&name)?.id));
@@ -227,15 +265,6 @@ impl<'a> Draft<'a> {
         }
         Ok(found)
     }
-}
-
-/// Refuses the role of another instance. A script whose CREATE ROLE has failed would give it a customer's data.
-fn check_is_of_no_instance(catalog: &Catalog, user: UserId) -> Result<()> {
-    let Some(role) = catalog.user_by_id(user) else { return Ok(()) };
-    let Some(other) = instance_of_role(catalog, role) else { return Ok(()) };
-    let message =
-        format!("role \"{}\" belongs to the instance of database \"{}\"", role.name, other.name);
-    Err(Error::new(UNDEFINED_OBJECT, message).hint("connect to that database, choose another role, or share this one by ALTER TENANT … ADD USER"))
 }
 
 fn no_role(name: &str) -> Error {

@@ -131,22 +131,10 @@ async fn with_types(session: &Session, mut table: NewTable) -> Result<NewTable> 
                     ast::DataType::BigIntUnsigned(_) => ColumnType::Native(DataType::UInt64),
                     _ => temporary_type(cast.field(0)),
                 };
-                if !session.is_postgres_mode() {
-                    addresses_as_texts(&mut column.column_type);
-                }
             }
         }
     }
     Ok(table)
-}
-
-/// Outside of PostgreSQL mode, a temporary table holds and sends addresses as texts.
-fn addresses_as_texts(declared: &mut ColumnType) {
-    match declared {
-        ColumnType::Inet | ColumnType::Cidr => *declared = ColumnType::Text,
-        ColumnType::Array(element) => addresses_as_texts(element),
-        _ => {}
-    }
 }
 
 async fn like(session: &Session, name: &[String], like: &TableLike) -> Result<Vec<Ddl>> {

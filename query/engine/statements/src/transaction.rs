@@ -138,24 +138,25 @@ pub(crate) fn commits_by_itself(session: &Session, statement: &Statement) -> boo
         Statement::Compact(_) | Statement::Nodes(_) | Statement::DiscardAll => true,
         Statement::Backup(backup) => !backup.action.only_reads(),
         Statement::CopyInto(copy) => !matches!(copy.what, CopyIntoWhat::Table { .. }),
-        Statement::Definition(definition) => match definition.as_ref() {
-            Definition::AlterDatabase { .. }
-            | Definition::DropDatabase { .. }
-            | Definition::RecoverDatabase { .. }
-            | Definition::DropTenant { .. }
-            | Definition::RecoverTenant { .. } => true,
-            Definition::ApplyRejects(_) => true,
-            Definition::Postgres(own) => crate::postgres::divides_message(session, &own.statement),
-            Definition::CreateTenant { options, .. } => options.is_postgres_mode,
-            Definition::Feed(feed) => feed.changes_readers(),
-            Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
-            // Its name is free only once the DROP USER before it is committed.
-            Definition::CreateUser { name, .. } => {
-                session.catalog().user(name).is_none()
-                    && session.database().catalog().user(name).is_some()
-            }
-            _ => false,
-        },
+        Statement::Definition(definition) => defines_by_itself(session, definition),
+        _ => false,
+    }
+}
+
+fn defines_by_itself(session: &Session, definition: &Definition) -> bool {
+    match definition {
+        Definition::AlterDatabase { .. }
+        | Definition::DropDatabase { .. }
+        | Definition::RecoverDatabase { .. }
+        | Definition::DropTenant { .. }
+        | Definition::RecoverTenant { .. }
+        | Definition::ApplyRejects(_) => true,
+        Definition::Database(both) => (both.meant(session.has_separate_databases()))
+            .is_ok_and(|meant| defines_by_itself(session, meant)),
+        Definition::Postgres(own) => crate::postgres::divides_message(session, &own.statement),
+        Definition::CreateTenant { options, .. } => options.has_separate_databases,
+        Definition::Feed(feed) => feed.changes_readers(),
+        Definition::Source(source) => matches!(source.action, SourceAction::Drop { .. }),
         _ => false,
     }
 }

@@ -132,11 +132,7 @@ impl Fragment {
                 Piece::Text(text) => tokens.push(Token::SingleQuotedString(text.clone())),
             }
         }
-        let statements = parse_tokens(
-            tokens.into_iter().map(TokenWithSpan::wrap).collect(),
-            "",
-            crate::parser::Grammar::Cnosdb,
-        )?;
+        let statements = parse_tokens(tokens.into_iter().map(TokenWithSpan::wrap).collect(), "")?;
         let [statement] = <[Statement; 1]>::try_from(statements)
             .map_err(|_| Error::internal("a generated statement is not one statement"))?;
         Ok(statement)

@@ -31,7 +31,6 @@ mod prepared;
 mod qualified;
 mod removed_setting;
 mod rewrites;
-mod roles;
 mod routines;
 mod schedules;
 mod series;
@@ -72,28 +71,12 @@ pub(crate) const RECURSION_MAX: usize = 200;
 /// # Errors
 /// 42601 with its position, 54000 and 54001 for what is too large.
 pub fn parse(text: &str) -> Result<Vec<Statement>> {
-    parse_by(text, Grammar::Cnosdb)
-}
-
-/// The same by a grammar.
-pub fn parse_by(text: &str, grammar: Grammar) -> Result<Vec<Statement>> {
-    parse_tokens(tokens(text)?, text, grammar)
-}
-
-/// What the statements about roles, grants, owners and databases mean.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Grammar {
-    Cnosdb,
-    PostgresMode,
+    parse_tokens(tokens(text)?, text)
 }
 
 /// Reads all statements of some tokens. Errors point into `text`.
-pub fn parse_tokens(
-    tokens: Vec<TokenWithSpan>,
-    text: &str,
-    grammar: Grammar,
-) -> Result<Vec<Statement>> {
-    let tokens = rewrites::rewritten(tokens, text, grammar)?;
+pub fn parse_tokens(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<Statement>> {
+    let tokens = rewrites::rewritten(tokens, text)?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&DIALECT);
     let mut parser = parser.with_recursion_limit(RECURSION_MAX).build().map_err(Error::from)?;
     let mut statements = Vec::new();
@@ -102,10 +85,8 @@ pub fn parse_tokens(
         if parser.parser.peek_token_ref().token == Token::EOF {
             break;
         }
-        let of_mode =
-            (grammar == Grammar::PostgresMode).then(|| postgres::statement(&mut parser.parser));
-        let statement =
-            of_mode.and_then(Parsed::transpose).unwrap_or_else(|| statement(&mut parser));
+        let of_roles = postgres::statement(&mut parser.parser, text).transpose();
+        let statement = of_roles.unwrap_or_else(|| statement(&mut parser));
         let statement = statement.map_err(|failure| failure.into_error(text))?;
         from_items::check_target(&statement)?;
         statements.push(statement);
@@ -234,14 +215,16 @@ fn take(parser: &mut Parser<'_>, wanted: &str) -> bool {
 /// Reads, and goes back to where it began if that fails.
 fn attempt<T>(p: &mut Parser<'_>, read: impl FnOnce(&mut Parser<'_>) -> Parsed<T>) -> Parsed<T> {
     let start = p.index();
-    read(p).inspect_err(|_| {
-        while p.index() > start {
-            p.prev_token();
-        }
-        while p.index() < start {
-            p.next_token_no_skip();
-        }
-    })
+    read(p).inspect_err(|_| go_to(p, start))
+}
+
+fn go_to(p: &mut Parser<'_>, index: usize) {
+    while p.index() > index {
+        p.prev_token();
+    }
+    while p.index() < index {
+        p.next_token_no_skip();
+    }
 }
 
 /// Passes over a token that may be left out.
@@ -319,9 +302,6 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("SHOW", "RESTORE") if word(p, 2) == "POINTS" => backups::statement(p),
         ("SELECT", "PG_PROMOTE") if nodes::is_call(p) => nodes::promote_call(p),
         ("SHOW", "BACKUPS") | ("DROP", "BACKUP") => backups::statement(p),
-        ("CREATE", "DATABASE") => {
-            postgres::database_with_owner(p).map_or_else(|| definition::create(p), Ok)
-        }
         ("CREATE", _) => definition::create(p),
         ("ALTER", "NODE" | "SYSTEM") => nodes::alter(p),
         ("REMOVE", _) => nodes::remove(p),
@@ -331,7 +311,6 @@ fn statement(parser: &mut DFParser<'_>) -> Parsed<Statement> {
         ("REPLICA", _) => nodes::replica(p),
         ("CHECKSUM", _) => nodes::checksum(p),
         ("TRUNCATE", "SHARDS") => nodes::truncate_shards(p),
-        ("GRANT" | "REVOKE", _) => roles::grant(p),
         ("ALTER", _) => definition::alter(p),
         ("DROP", _) => definition::drop_object(p),
         ("RECOVER", _) => definition::recover(p),
@@ -574,11 +553,14 @@ mod tests {
     fn options_stand_with_blanks_or_commas_with_or_without_equals() {
         let texts = [
             "CREATE DATABASE d WITH TTL '30d' SHARD 4 VNODE_DURATION '1d' REPLICA 1 PRECISION 'ms'",
-            "create schema D with ttl = '30d', shard = 4, vnode_duration = 1, replica 1, precision='ms';",
+            "create database D with ttl = '30d', shard = 4, vnode_duration = 1, replica 1, precision='ms';",
         ];
         for text in texts {
             let Statement::Definition(definition) = one(text) else { panic!("{text}") };
-            let Definition::CreateDatabase { name, options, .. } = *definition else { panic!() };
+            let Definition::Database(readings) = *definition else { panic!("{text}") };
+            let Ok(Definition::CreateDatabase { name, options, .. }) = readings.as_schema else {
+                panic!("{text}")
+            };
             assert_eq!(name, "d");
             assert_eq!(options.len(), 5, "{text}");
             assert_eq!(options[1], AlterDatabaseOption::Shard(4));

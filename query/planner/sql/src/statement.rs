@@ -20,8 +20,8 @@ use datafusion::sql::sqlparser::ast;
 use crate::tree::Tree;
 
 pub use definition::{
-    AlterDatabaseOption, Definition, GrantStatement, GrantedOn, Membership, NewExternal, TableLike,
-    TenantAction, TenantOptions, UserAction, UserOptions,
+    AlterDatabaseOption, Definition, NewExternal, TableLike, TenantAction, TenantOptions,
+    UserOptions,
 };
 
 /// What is done with a savepoint, by its name.

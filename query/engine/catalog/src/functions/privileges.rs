@@ -12,7 +12,7 @@ use crate::functions::lookups::{Answer, Call, Lookup};
 use crate::pg_catalog::acl;
 use crate::pg_catalog::objects::tenant_oid;
 use crate::pg_catalog::rows::text_array;
-use runtime::access::{Identity, Need, Object, check};
+use runtime::access::{Identity, Need, check};
 
 pub(super) const LOOKUPS: &[Lookup] = &[
     Lookup::new("has_table_privilege", (2, 3), BOOL, |call| of_relation(call, 1)),
@@ -43,28 +43,29 @@ fn who(call: &Call<'_>, rest: usize) -> Result<(Identity, usize)> {
         None => call.text(0).into_owned(),
     };
     let catalog = system.catalog();
-    let known = match catalog.instance(asked.tenant) {
-        Some(_) if name == "public" => Some(meta::PUBLIC_ROLE),
-        Some(instance) => instance.role_named(&name),
-        // As far as who asks may know of users.
-        None => system.role_named(&name).and_then(|_| catalog.user(&name)).map(|user| user.id),
+    let known = match name.as_str() {
+        "public" => Some(meta::PUBLIC_ROLE),
+        _ => catalog.instance(asked.tenant).and_then(|instance| instance.role_named(&name)),
     };
+    // An administrator also knows the users that have not entered the tenant.
+    let knows_all = || check(&catalog, asked, Need::Administer).is_ok();
+    let known = known.or_else(|| catalog.user(&name).filter(|_| knows_all()).map(|user| user.id));
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
     Ok((Identity::of(known.ok_or_else(missing)?, asked.tenant), 1))
 }
 
-/// Answers by the list of an object, if the tenant is in PostgreSQL mode.
-fn by_acl(call: &Call<'_>, who: Identity, object: Securable) -> Option<Answer> {
+/// Answers by the list of an object.
+fn by_acl(call: &Call<'_>, who: Identity, object: Securable) -> Answer {
     let catalog = call.session.names.system.catalog();
-    let actor = Actor::of(catalog.instance(who.tenant)?, who.user);
+    let Some(actor) = Actor::acting(&catalog, who) else { return Ok(None) };
     let of_tables = matches!(object, Securable::Relation(_)).then_some(SecurableKind::Table);
     let valid: Privileges =
         of_tables.into_iter().chain([catalog.kind_of(object)]).map(SecurableKind::all).collect();
-    Some(any_named(call, |name, with_option| {
+    any_named(call, |name, with_option| {
         let wanted = Privileges::named(name).filter(|one| valid.contains(*one))?;
         let own = if with_option { actor.grantable(object) } else { actor.held(object) };
         Some(actor.is_superuser || own.contains(wanted))
-    }))
+    })
 }
 
 /// Returns whether one of the privileges in the last argument is held. `has` is told whether an option is asked for.
@@ -99,17 +100,7 @@ fn of_relation(call: &Call<'_>, rest: usize) -> Answer {
         let reads = |one: &str| Some(if one == "SELECT" { Need::See } else { Need::Administer });
         return if is_system { holds(call, who, reads) } else { Ok(None) };
     };
-    if let Some(answer) = by_acl(call, who, found.securable()) {
-        return answer;
-    }
-    holds(call, who, |one| match one {
-        "SELECT" => Some(found.object.map_or(Need::See, Need::Read)),
-        "INSERT" | "UPDATE" | "DELETE" | "TRUNCATE" => {
-            Some(found.object.map_or(Need::See, Need::Write))
-        }
-        "REFERENCES" | "TRIGGER" => Some(found.object.map_or(Need::See, Need::Define)),
-        _ => None,
-    })
+    by_acl(call, who, found.securable())
 }
 
 /// Answers for the column that follows the relation, or else for any column.
@@ -159,18 +150,11 @@ fn of_sequence(call: &Call<'_>) -> Answer {
     let (oid, names) = (call.relation(at)?, &call.session.names);
     let objects = names.system.objects();
     let found = objects.by_oid(oid).filter(|found| found.parts.sequence.is_some());
-    let Some(object) = found.and_then(|found| found.object) else {
+    let Some(found) = found else {
         let Some((_, name)) = names.relation_name(oid) else { return Ok(None) };
         return Err(Error::new("42809", format!("\"{name}\" is not a sequence")));
     };
-    if let Some(answer) = found.and_then(|found| by_acl(call, who, found.securable())) {
-        return answer;
-    }
-    holds(call, who, |one| match one {
-        "SELECT" => Some(Need::Read(object)),
-        "USAGE" | "UPDATE" => Some(Need::Write(object)),
-        _ => None,
-    })
+    by_acl(call, who, found.securable())
 }
 
 fn of_schema(call: &Call<'_>) -> Answer {
@@ -188,15 +172,12 @@ fn of_schema(call: &Call<'_>) -> Answer {
     };
     let objects = system.objects();
     let own = objects.namespaces.iter().find(|one| one.oid == *oid);
-    if let Some(answer) = own.and_then(|own| by_acl(call, who, Securable::Schema(own.database?))) {
-        return answer;
+    if let Some(database) = own.and_then(|own| own.database) {
+        return by_acl(call, who, Securable::Schema(database));
     }
     holds(call, who, |one| match one {
         "USAGE" => Some(Need::See),
-        "CREATE" => Some(match own {
-            Some(own) => own.database.map(Object::database).map_or(Need::See, Need::Define),
-            None => Need::Administer,
-        }),
+        "CREATE" => Some(if own.is_some() { Need::See } else { Need::Administer }),
         _ => None,
     })
 }
@@ -209,24 +190,14 @@ fn of_database(call: &Call<'_>) -> Answer {
     let found = catalog
         .tenants_beside(who.tenant)
         .find(|one| oid.map_or(one.name == name, |oid| oid == tenant_oid(one.id)));
-    if let Some(answer) = found.and_then(|one| by_acl(call, who, Securable::Database(one.id))) {
-        return answer;
-    }
-    if call.is_text(at) && !call.session.names.system.is_named(&name) {
+    if found.is_none() && call.is_text(at) && !call.session.names.system.is_named(&name) {
         return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
     }
-    holds(call, who, |one| match one {
-        "CONNECT" | "TEMP" | "TEMPORARY" => Some(Need::See),
-        "CREATE" => Some(Need::Govern),
-        _ => None,
-    })
+    by_acl(call, who, Securable::Database(found.map_or(who.tenant, |one| one.id)))
 }
 
 fn of_function(call: &Call<'_>) -> Answer {
     let ((who, at), names) = (who(call, 1)?, &call.session.names);
-    if !names.system.is_postgres_mode {
-        return of_own(call);
-    }
     let oid = if call.is_text(at) {
         let missing = || {
             Error::new(
@@ -245,7 +216,7 @@ fn of_function(call: &Call<'_>) -> Answer {
         .iter()
         .find(|one| Some(one.oid) == oid)
         .map(|one| one.object);
-    found.and_then(|object| by_acl(call, who, object)).unwrap_or_else(|| of_own(call))
+    found.map_or_else(|| of_own(call), |object| by_acl(call, who, object))
 }
 
 /// PostgreSQL's own functions, types and the like may be used by all.
@@ -258,7 +229,6 @@ fn of_own(call: &Call<'_>) -> Answer {
     })
 }
 
-/// A user is a member of itself and of its role; an administrator may do what any can.
 fn of_role(call: &Call<'_>) -> Answer {
     let (who, at) = who(call, 1)?;
     let system = &call.session.names.system;
@@ -270,20 +240,14 @@ fn of_role(call: &Call<'_>) -> Answer {
     let missing = || Error::new("42704", format!("role \"{name}\" does not exist"));
     let role = role.ok_or_else(missing)?;
     let catalog = system.catalog();
-    if let Some(instance) = catalog.instance(who.tenant) {
-        let (actor, role) =
-            (Actor::of(instance, who.user), instance.role_named(&role).ok_or_else(missing)?);
-        return any_named(call, |name, with_option| match name {
-            "MEMBER" | "SET" | "USAGE" if with_option => Some(actor.administers(role)),
-            "MEMBER" | "SET" => Some(actor.is_member(role)),
-            "USAGE" => Some(actor.inherits(role)),
-            _ => None,
-        });
-    }
-    let user = catalog.user_by_id(who.user);
-    let own = catalog.tenant_by_id(who.tenant).and_then(|tenant| tenant.members.get(&who.user));
-    let is_member = matches!(own, Some(meta::Role::Custom(own)) if *own == role);
-    Ok(Some(truth(is_member || user.is_some_and(|user| user.admin || user.name == role))))
+    let actor = Actor::acting(&catalog, who).ok_or_else(missing)?;
+    let role = actor.instance.role_named(&role).ok_or_else(missing)?;
+    any_named(call, |name, with_option| match name {
+        "MEMBER" | "SET" | "USAGE" if with_option => Some(actor.administers(role)),
+        "MEMBER" | "SET" => Some(actor.is_member(role)),
+        "USAGE" => Some(actor.inherits(role)),
+        _ => None,
+    })
 }
 
 fn default_acl(call: &Call<'_>) -> Answer {

@@ -37,13 +37,13 @@ fn tenant_size(call: &Call<'_>) -> Answer {
     Ok(Some(sizes::of_tenant(system, system.identity.tenant)?.to_string()))
 }
 
-/// A name means the tenant, or else one of its databases; in PostgreSQL mode, a tenant of the instance.
+/// A name means the tenant or another of its instance. Without separate databases it may mean a schema.
 fn database_size(call: &Call<'_>) -> Answer {
     let (system, oid) = (&call.session.names.system, call.number(0));
     let (catalog, tenant) = (system.catalog(), system.identity.tenant);
     let alias = system.alias.get().filter(|_| oid == Some(ALIAS_OID));
     let name = alias.map_or_else(|| call.text(0), Into::into);
-    if !system.is_postgres_mode
+    if !system.has_separate_databases
         && name != system.name
         && let Some(database) = catalog.database(tenant, &name)
     {
@@ -70,12 +70,12 @@ fn database_size(call: &Call<'_>) -> Answer {
     Ok(Some(sizes::of_tenant(system, id)?.to_string()))
 }
 
-/// In PostgreSQL mode an ordinary table has none, so that a sum over all tables counts the hypertables.
+/// An ordinary table has none, so that a sum over all tables counts the hypertables.
 fn hypertable_size(call: &Call<'_>) -> Answer {
     let (oid, system) = (call.relation(0)?, &call.session.names.system);
     let table = system.objects().owning(oid).and_then(|found| found.object?.table);
     let is_ordinary = |id| system.catalog().table_by_id(id).is_some_and(|one| !one.is_series());
-    if system.is_postgres_mode && table.is_some_and(is_ordinary) {
+    if table.is_some_and(is_ordinary) {
         return Ok(None);
     }
     relation_size(call, TableSize::total_bytes)

@@ -14,10 +14,7 @@ use crate::pg_catalog::objects::{Attribute, Objects, Relation, RelationKind};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::types;
-use runtime::access::{Identity, Need, check};
-
-/// What may be done with a table, as PostgreSQL calls it, in the order it lists it.
-const PRIVILEGES: [&str; 4] = ["INSERT", "SELECT", "UPDATE", "DELETE"];
+use runtime::access::Identity;
 
 /// What the rows are made of.
 pub(super) struct Source<'a> {
@@ -25,7 +22,6 @@ pub(super) struct Source<'a> {
     pub(super) texts: &'a Texts<'a>,
     pub(super) objects: &'a Objects,
     pub(super) exported: &'a Exported,
-    pub(super) user: &'a str,
     /// The tables of information_schema that are no views of the standard.
     pub(super) own: &'a [&'a str],
     /// The only relations whose rows are needed, if the query names some.
@@ -83,17 +79,13 @@ impl Source<'_> {
     pub(super) fn readable_with_sequences(&self) -> impl Iterator<Item = &Relation> {
         let catalog = self.system.catalog();
         let who: Identity = self.system.acting();
-        let reads = move |one: &&Relation| match catalog
-            .instance(who.tenant)
-            .filter(|_| !one.is_temporary())
-        {
-            Some(instance) => {
-                let actor = Actor::of(instance, who.user);
+        let reads = move |one: &&Relation| {
+            let is_granted = |actor: Actor<'_>| {
                 let of_columns = actor.held_on_any_column(&catalog.acl(one.securable()));
                 !(actor.held(one.securable()) | actor.grantable(one.securable()) | of_columns)
                     .is_empty()
-            }
-            None => check(&catalog, who, one.object.map_or(Need::See, Need::Read)).is_ok(),
+            };
+            one.is_temporary() || Actor::acting(&catalog, who).is_some_and(is_granted)
         };
         let relations = match &self.table_names {
             Some(names) => self.objects.relations_named(names),
@@ -369,15 +361,10 @@ impl Source<'_> {
                 ],
             )
         };
-        let Some(instance) = catalog.instance(who.tenant) else {
-            let writes = one.takes_rows()
-                && check(&catalog, who, one.object.map_or(Need::See, Need::Write)).is_ok();
-            let held = PRIVILEGES.into_iter().filter(|privilege| writes || *privilege == "SELECT");
-            return held.map(|privilege| grant(OWNER, self.user, privilege, false)).collect();
-        };
+        let Some(instance) = catalog.instance(who.tenant) else { return Vec::new() };
         let (actor, acl, mut all) = (
             Actor::of(instance, who.user),
-            runtime::access::postgres::effective_acl(instance.catalog, one.securable()),
+            runtime::access::postgres::shown_acl(instance.catalog, one.securable()),
             Vec::new(),
         );
         let name = |role| catalog.role_name(role).unwrap_or("PUBLIC");

@@ -1,8 +1,8 @@
-//! What pg_catalog says in PostgreSQL mode of roles, databases, stored settings and default privileges.
+//! What pg_catalog says of roles, databases, stored settings and default privileges.
 
 use meta::{
-    FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PredefinedRole, Securable, SecurableKind,
-    StoredSettings, User,
+    FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, Securable, SecurableKind, StoredSettings,
+    User,
 };
 use model::UserId;
 use runtime::access::postgres::{Actor, denied};
@@ -10,17 +10,25 @@ use values::error::Result;
 
 use super::SystemCatalog;
 use super::acl::{Ownership, items_of};
-use super::objects::{schema_oid, tenant_oid, user_oid};
+use super::objects::{ALIAS_OID, schema_oid, tenant_oid, user_oid};
 use super::rows::{Cell, Rows};
-use super::server::{DATABASE_FACTS, instant};
+use super::server::instant;
 
+/// What `pg_database` says of all databases: UTF-8, the order of bytes, the tablespace `pg_default`.
+const DATABASE_FACTS: [(&str, &str); 5] = [
+    ("encoding", "6"),
+    ("datlocprovider", "c"),
+    ("dattablespace", "1663"),
+    ("datcollate", "C.UTF-8"),
+    ("datctype", "C.UTF-8"),
+];
 /// Where the OIDs of default privileges begin.
 const DEFAULT_ACL_OID: i32 = 1 << 26;
 /// The system table that comments on databases refer to, and that of roles.
 const PG_DATABASE: i32 = 1_262;
 const PG_AUTHID: i32 = 1_260;
 
-/// Adds the rows of one of these tables. Returns whether it is one of them, in that mode.
+/// Adds the rows of one of these tables. Returns whether it is one of them.
 pub(super) fn add(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) -> Result<bool> {
     let catalog = system.catalog();
     let Some(instance) = catalog.instance(system.identity.tenant) else { return Ok(false) };
@@ -34,7 +42,7 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) -> Re
         "pg_roles" | "pg_authid" => roles(rows, &reader, name == "pg_authid"),
         "pg_user" | "pg_shadow" => users(rows, &reader, name == "pg_shadow"),
         "pg_auth_members" => members(rows, instance),
-        "pg_database" => databases(rows, instance),
+        "pg_database" => databases(rows, instance, system),
         "pg_db_role_setting" => settings(rows, instance),
         "pg_default_acl" => default_privileges(rows, instance),
         "pg_shdescription" => {
@@ -84,7 +92,7 @@ fn roles(rows: &mut Rows<'_>, reader: &Actor<'_>, shows_secrets: bool) {
                 .chain((!shows_secrets).then(|| ("rolconfig", config(&role.settings)))),
         );
     }
-    for (role, name) in PredefinedRole::ALL {
+    for (role, name) in instance.predefined() {
         let flags = [
             "rolsuper",
             "rolcreaterole",
@@ -166,13 +174,20 @@ fn members(rows: &mut Rows<'_>, instance: Instance<'_>) {
     }
 }
 
-fn databases(rows: &mut Rows<'_>, instance: Instance<'_>) {
-    for (tenant, mode) in instance.databases().filter_map(|one| Some((one, one.postgres.as_ref()?)))
-    {
+fn databases(rows: &mut Rows<'_>, instance: Instance<'_>, system: &SystemCatalog) {
+    let mut all: Vec<_> =
+        instance.databases().map(|one| (tenant_oid(one.id), &one.name, one.as_ref())).collect();
+    // Drivers look for the name of their connection.
+    if instance.mode.databases_are_schemas {
+        all = vec![(tenant_oid(instance.tenant.id), &system.name, instance.tenant)];
+        all.extend(system.alias.get().map(|name| (ALIAS_OID, name, instance.tenant)));
+    }
+    for (oid, name, tenant) in all {
+        let Some(mode) = &tenant.postgres else { continue };
         let ownership = Ownership::of(instance.catalog, Securable::Database(tenant.id));
         let own = [
-            ("oid", tenant_oid(tenant.id).into()),
-            ("datname", (&tenant.name).into()),
+            ("oid", oid.into()),
+            ("datname", name.into()),
             ("datdba", ownership.oid.into()),
             ("datallowconn", (!mode.is_closed).into()),
             ("datconnlimit", limit(mode.connections_max)),

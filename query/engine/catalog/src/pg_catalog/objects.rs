@@ -36,7 +36,7 @@ pub const TEMPORARY_OID: i32 = 2_000_000_000;
 pub const ALIAS_OID: i32 = i32::MAX;
 /// The database that PostgreSQL's tools expect to exist.
 pub(super) const PUBLIC: &str = "public";
-/// The first user, who owns everything outside of PostgreSQL mode.
+/// The first user, who owns the built-in objects.
 pub(crate) const OWNER_OID: i32 = 10;
 
 /// Returns the OID for an object id. The id of a view or an index is one.
@@ -256,7 +256,6 @@ pub struct Namespace {
 pub struct Objects {
     pub namespaces: Vec<Namespace>,
     pub relations: Vec<Relation>,
-    pub roles: Vec<acl::Role>,
     pub(crate) descriptions: Descriptions,
     pub(crate) parents: super::partitions::Parents,
     pub(crate) enums: Vec<Enum>,
@@ -274,13 +273,9 @@ pub struct Objects {
 
 impl Objects {
     pub fn of(catalog: &Catalog, who: Identity) -> Self {
-        let is_postgres_mode = catalog.instance(who.tenant).is_some();
-        let mut made = Self { roles: acl::roles(catalog, who), ..Self::default() };
+        let mut made = Self::default();
         for database in catalog.schemas(who.tenant) {
-            let mut ownership = acl::Ownership::of(catalog, Securable::Schema(database.id));
-            if !is_postgres_mode {
-                ownership.acl = acl::of_schema(&made.roles, database);
-            }
+            let ownership = acl::Ownership::of(catalog, Securable::Schema(database.id));
             made.namespaces.push(Namespace {
                 oid: schema_oid(database.id),
                 name: database.name.clone(),
@@ -321,13 +316,11 @@ impl Objects {
             }
             made.owners.extend(one.parts.constraints.iter().map(|part| (part.oid, one.oid)));
         }
-        if is_postgres_mode {
-            for one in &mut made.functions {
-                let relations = made.oids.get(&one.schema_name);
-                one.qualify_types(&made.enums, |name| {
-                    relations.is_some_and(|all| all.contains_key(name))
-                });
-            }
+        for one in &mut made.functions {
+            let relations = made.oids.get(&one.schema_name);
+            one.qualify_types(&made.enums, |name| {
+                relations.is_some_and(|all| all.contains_key(name))
+            });
         }
         made.descriptions = descriptions(catalog, &made);
         made.parents = super::partitions::parents(catalog, &made);

@@ -9,13 +9,12 @@ use values::pg_type::{OID, TEXT, TEXT_ARRAY, VARCHAR, VARCHAR_ARRAY};
 use crate::pg_catalog::dumped_types::DumpedTypes;
 use crate::pg_catalog::exported::{Exported, exported};
 use crate::pg_catalog::objects::{
-    Attribute, OWNER_OID, Objects, Relation, RelationKind, object_oid, storage_id,
+    Attribute, Objects, Relation, RelationKind, object_oid, storage_id,
 };
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::{acl, constraints, enums, partitions, policies, sequences};
 use meta::Catalog;
-use runtime::access::has_lost_owner;
 
 /// The access methods of tables and of indexes.
 const HEAP: i32 = 2;
@@ -97,14 +96,6 @@ pub(super) fn add(
         "pg_rewrite" => objects.relations.iter().for_each(|one| rule(rows, one)),
         "pg_depend" => super::dependencies::add(rows, catalog, objects),
         "pg_description" => descriptions(rows, objects),
-        "pg_auth_members" => {
-            for role in &objects.roles {
-                for member in &role.members {
-                    let grantor = ("grantor", OWNER_OID.into());
-                    rows.add([("roleid", role.oid.into()), ("member", (*member).into()), grantor]);
-                }
-            }
-        }
         _ => return Ok(false),
     }
     Ok(true)
@@ -147,15 +138,10 @@ fn classes(
     };
     let is_view = one.definition.is_some();
     let (is_table, parts) = (one.letter() == "r" || one.kind == RelationKind::Snapshot, &one.parts);
-    // A restored grant would lend the privileges of whoever restores it.
-    let is_orphan = is_dump && one.view.as_ref().is_some_and(|view| has_lost_owner(catalog, view));
-    let acl = one.object.filter(|_| (is_table || is_view) && !is_orphan);
-    let acl =
-        acl.and_then(|table| acl::of_table(&objects.roles, table, !is_table)).or(ownership.acl);
     let security = one.row_security(catalog);
     let checks = parts.constraints.iter().filter(|constraint| constraint.condition().is_some());
     let own = [
-        ("relacl", Cell::texts(acl.as_deref())),
+        ("relacl", Cell::texts(ownership.acl.as_deref())),
         ("reltype", if parts.sequence.is_some() { 0 } else { one.row_type() }.into()),
         ("relam", if is_table && !parts.is_partitioned { HEAP } else { 0 }.into()),
         ("relhasindex", (!parts.indexes.is_empty()).into()),

@@ -1,4 +1,4 @@
-//! What pg_catalog says of the server rather than of tables: users, settings, what runs, time zones.
+//! What pg_catalog says of the server rather than of tables: settings, what runs, time zones.
 
 use std::sync::Arc;
 
@@ -8,20 +8,11 @@ use std::sync::atomic::Ordering;
 use values::zone_rules;
 
 use crate::pg_catalog::exported::Exported;
-use crate::pg_catalog::objects::{ALIAS_OID, OWNER_OID, tenant_oid, user_oid};
+use crate::pg_catalog::objects::{tenant_oid, user_oid};
 use crate::pg_catalog::rows::{Cell, Rows};
 use crate::pg_catalog::{SystemCatalog, extensions};
 use crate::settings::definition::Definition;
 use runtime::database::running;
-
-/// What `pg_database` says of all databases: UTF-8, the order of bytes, the tablespace `pg_default`.
-pub(super) const DATABASE_FACTS: [(&str, &str); 5] = [
-    ("encoding", "6"),
-    ("datlocprovider", "c"),
-    ("dattablespace", "1663"),
-    ("datcollate", "C.UTF-8"),
-    ("datctype", "C.UTF-8"),
-];
 
 /// Adds the rows of one of these tables as they are now. Returns whether it is one of them.
 pub(super) fn add(
@@ -37,9 +28,6 @@ pub(super) fn add(
         _ if name.starts_with("pg_publication") => {
             super::replication::publications(rows, name, system)
         }
-        "pg_database" => databases(rows, system),
-        "pg_roles" | "pg_authid" => roles(rows, name, system),
-        "pg_user" | "pg_shadow" => users(rows, name, system),
         "pg_stat_activity" => activity(rows, system),
         "pg_stat_progress_copy" => copies(rows, system),
         "pg_timezone_names" => zones(rows, system.database.now_ns()),
@@ -65,66 +53,9 @@ pub(super) fn add(
     true
 }
 
-/// The tenant, and nothing else: others do not exist for who is here.
-fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
-    let own = (tenant_oid(system.identity.tenant), &system.name);
-    for (oid, name) in std::iter::once(own).chain(system.alias.get().map(|name| (ALIAS_OID, name)))
-    {
-        let own = [
-            ("oid", oid.into()),
-            ("datname", name.into()),
-            ("datdba", OWNER_OID.into()),
-            ("datallowconn", true.into()),
-            ("datconnlimit", (-1_i32).into()),
-        ];
-        rows.add(own.into_iter().chain(DATABASE_FACTS.map(|(name, value)| (name, value.into()))));
-    }
-}
-
-fn roles(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
-    let password = if name == "pg_roles" { "********".into() } else { Cell::NULL };
-    let (users, objects) = (system.users(), system.objects());
-    // Names are unique here, but a user and a role may share one.
-    let roles = objects.roles.iter().filter(|role| users.iter().all(|user| user.1 != role.name));
-    let roles = roles.map(|role| ((role.oid, role.name.clone(), false), false));
-    for ((oid, name, admin), logs_in) in users.iter().map(|user| (user.clone(), true)).chain(roles)
-    {
-        let flags = ["rolsuper", "rolcreaterole", "rolcreatedb", "rolbypassrls"];
-        let always = [
-            ("rolinherit", true),
-            ("rolcanlogin", logs_in),
-            ("rolreplication", replicates(system, &name)),
-        ];
-        let flags = flags.map(|flag| (flag, admin)).into_iter().chain(always);
-        rows.add(flags.map(|(flag, value)| (flag, value.into())).chain([
-            ("oid", oid.into()),
-            ("rolname", name.into()),
-            ("rolconnlimit", (-1_i32).into()),
-            ("rolpassword", password.clone()),
-        ]));
-    }
-}
-
-fn replicates(system: &SystemCatalog, user: &str) -> bool {
-    system.catalog().user(user).is_some_and(|user| user.admin || user.replication)
-}
-
-fn users(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) {
-    let password = if name == "pg_user" { "********".into() } else { Cell::NULL };
-    for (oid, name, admin) in system.users() {
-        let flags = ["usecreatedb", "usesuper", "usebypassrls"].map(|flag| (flag, admin.into()));
-        rows.add(flags.into_iter().chain([
-            ("userepl", replicates(system, &name).into()),
-            ("usename", name.into()),
-            ("usesysid", oid.into()),
-            ("passwd", password.clone()),
-        ]));
-    }
-}
-
 /// The statements that run, as far as who is here may see them.
 fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
-    let active = running::visible(&system.database, system.watcher());
+    let active = running::visible(&system.database, system.acting());
     super::sessions::idle(rows, system, &active.iter().map(|one| one.pid).collect());
     for one in active {
         let since = i64::try_from(one.since.elapsed().as_nanos()).unwrap_or(i64::MAX);

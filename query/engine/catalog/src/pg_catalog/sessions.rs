@@ -79,11 +79,11 @@ pub(super) async fn locks(system: &SystemCatalog) -> Result<MemTable> {
 /// Adds to `pg_stat_activity` this node's connections that are not `active`.
 pub(super) fn idle(rows: &mut Rows<'_>, system: &SystemCatalog, active: &BTreeSet<i32>) {
     let catalog = system.database.catalog();
-    let visible = system.database.backends().visible(&catalog, system.watcher());
+    let visible = system.database.backends().visible(&catalog, system.acting());
     for backend in visible.iter().filter(|backend| !active.contains(&backend.pid())) {
         let user = catalog.user_by_id(backend.who.user).map_or("", |user| &user.name);
-        let tenant =
-            catalog.instance(backend.who.tenant).map_or(&system.name, |one| &one.tenant.name);
+        let tenant = catalog.tenant_by_id(backend.who.tenant);
+        let tenant = tenant.map_or(&system.name, |one| system.shown_name(one));
         rows.add([
             ("datid", tenant_oid(backend.who.tenant).into()),
             ("datname", tenant.into()),

@@ -109,18 +109,14 @@ pub(super) fn add(rows: &mut Rows<'_>, name: &str, system: &SystemCatalog) -> bo
     true
 }
 
-/// Returns the session's tenant; in PostgreSQL mode, all databases of its instance.
+/// Returns the databases of the session's instance.
 pub(crate) fn tenants<'a>(catalog: &'a Catalog, system: &SystemCatalog) -> Vec<&'a Tenant> {
-    match catalog.instance(system.identity.tenant) {
-        Some(instance) => instance.databases().map(|one| &**one).collect(),
-        None => {
-            catalog.tenant_by_id(system.identity.tenant).map(|one| &**one).into_iter().collect()
-        }
-    }
+    let instance = catalog.instance(system.identity.tenant);
+    instance.into_iter().flat_map(meta::Instance::databases).map(|one| &**one).collect()
 }
 
 fn statements(rows: &mut Rows<'_>, system: &SystemCatalog) {
-    let (catalog, watcher) = (system.catalog(), system.watcher());
+    let (catalog, watcher) = (system.catalog(), system.acting());
     for tenant in tenants(&catalog, system) {
         let is_shown = |one: &&StatementTotals| {
             may_watch(&catalog, watcher, Identity::of(one.user, tenant.id))
@@ -164,7 +160,7 @@ fn databases(rows: &mut Rows<'_>, system: &SystemCatalog) {
         let counts = system.database.statistics().of(&catalog, one.id).counts();
         let own = [
             ("datid", tenant_oid(one.id).into()),
-            ("datname", if system.is_postgres_mode { &one.name } else { &system.name }.into()),
+            ("datname", system.shown_name(one).into()),
             ("numbackends", connected.into()),
             ("stats_reset", instant(system.database.started_ns()).into()),
         ];

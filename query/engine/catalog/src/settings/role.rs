@@ -1,14 +1,13 @@
 //! The settings `role` and `session_authorization`, which privileges are checked by without a lock on the settings.
 //!
-//! In PostgreSQL mode they make the session another user. Elsewhere a role only narrows what its user may do.
+//! They make the session another user.
 
 use std::sync::{Arc, Weak};
 
 use model::sqlstate::{INSUFFICIENT_PRIVILEGE, INVALID_PARAMETER_VALUE};
 use model::{TableId, UserId};
-use runtime::access::Identity;
-use runtime::access::assumed_role::{RoleKey, acts_as_superuser, check_may_assume};
 use runtime::access::postgres::{Actor, denied};
+use runtime::access::{Identity, acts_as_superuser};
 use sql::access_marks::RestrictedWrite;
 use values::error::{Error, Result};
 
@@ -22,12 +21,11 @@ pub(super) const IS_SUPERUSER: &str = "is_superuser";
 /// Whose privileges a session has now, if not those of its login.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CurrentRole {
-    key: Option<RoleKey>,
     user: Option<UserId>,
     pub(crate) loan: Loan,
 }
 
-/// The privileges that a part of a statement borrows in PostgreSQL mode. No rollback brings them back.
+/// The privileges that a part of a statement borrows. No rollback brings them back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loan {
     /// The owner of the SECURITY DEFINER function that runs.
@@ -61,7 +59,7 @@ impl CurrentRole {
         let is_client = login.is_client && user == login.user;
         let is_confined = self.loan.is_in_routine || user != login.user;
         let Loan { target, is_maintaining, .. } = self.loan;
-        Identity { user, role: self.key, target, is_client, is_confined, is_maintaining, ..login }
+        Identity { user, target, is_client, is_confined, is_maintaining, ..login }
     }
 }
 
@@ -131,16 +129,15 @@ impl Settings {
         let refusal = || denied(format_args!("to set {} \"{name}\"", setting.replace('_', " ")));
         let system = system.ok_or_else(refusal)?;
         let (catalog, login) = (system.catalog(), system.identity);
-        let Some(instance) = catalog.instance(login.tenant) else {
-            return match is_role {
-                true => check_may_assume(&catalog, login, name).map(|()| Some(name.to_owned())),
-                false => Err(refusal().hint("connect as that user")),
-            };
-        };
+        let instance = catalog.instance(login.tenant).ok_or_else(refusal)?;
         runtime::access::check_password(&catalog, login)?;
         let missing =
             || Error::new(INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"));
-        let id = instance.role_named(name).ok_or_else(missing)?;
+        // An administrator also knows the users that have not entered the tenant.
+        let knows_all = instance.mode.databases_are_schemas
+            && catalog.user_by_id(login.user).is_some_and(|user| user.admin);
+        let outsider = || catalog.user(name).filter(|_| knows_all).map(|user| user.id);
+        let id = instance.role_named(name).or_else(outsider).ok_or_else(missing)?;
         catalog
             .user_by_id(id)
             .ok_or_else(|| Error::unsupported("SET ROLE to a predefined role"))?;
@@ -159,8 +156,6 @@ impl Settings {
         if let Some(system) = Weak::upgrade(&self.system) {
             let mut current = system.role.lock();
             current.user = self.chosen().and_then(|name| self.role_ids.get(name)).copied();
-            current.key =
-                self.chosen().filter(|_| current.user.is_none()).map(|name| RoleKey::of(name));
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::pg_catalog::server::instant;
 
 /// Lists the slow statements of the users whose sessions this one may see.
 pub(super) fn own_statements(session: &SessionCatalogs) -> Result<RecordBatch> {
-    let (catalog, watcher) = (session.system.catalog(), session.system.watcher());
+    let (catalog, watcher) = (session.system.catalog(), session.system.acting());
     let mut all = session.database.running().slow.all();
     all.retain(|one| {
         one.tenant_id == watcher.tenant

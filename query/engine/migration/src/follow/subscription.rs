@@ -103,11 +103,7 @@ impl Subscription {
             findings.notices.extend(catalog::large_objects(&mut client).await?);
             if plan.tables.iter().any(|table| table.is_hypertable) {
                 let notice = "continuous aggregates and retention policies come with the copy that ends the move";
-                let condition = match self.options.brings_timescale() {
-                    true => "",
-                    false => ", if it has the option everything",
-                };
-                findings.notices.push(format!("{notice}{condition}"));
+                findings.notices.push(notice.to_owned());
             }
             if has_all_tables {
                 let timescale = timescale::Catalog::read(&mut client).await?;

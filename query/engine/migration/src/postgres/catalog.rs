@@ -14,7 +14,6 @@ use crate::postgres::definitions::{Definition, Relation, Sequence, Translation};
 use crate::postgres::objects::Selection;
 use crate::postgres::roles::Securable;
 use crate::postgres::{revision, timescale};
-use crate::times::TimeColumn;
 
 const TABLE: &str = include_str!("table.sql");
 /// Relations and functions, without those of the system and of extensions.
@@ -195,22 +194,8 @@ impl<'a> Inventory<'a> {
         hypertable: &timescale::Hypertable,
         plan: &mut Plan,
     ) {
-        let is_named_series = table.series.is_some();
         hypertable.describe(table);
         let retention = self.timescale.retention(&[table.oid], &table.name);
-        if !self.options.brings_timescale() {
-            if !is_named_series && table.time.as_ref().is_some_and(TimeColumn::is_integer) {
-                table.series = None;
-                let notice = "it becomes an ordinary table, because its time is an integer";
-                table
-                    .notices
-                    .push(format!("{notice}; the option everything keeps it a hypertable"));
-            }
-            if let Some(Ok(Step { subject, .. })) = retention {
-                plan.notices.push(format!("{subject} is left out without the option everything"));
-            }
-            return;
-        }
         let own = name(&table.name);
         if let Some(function) = &hypertable.integer_now {
             let (relation, function) = (text(&own), text(&name(function)));

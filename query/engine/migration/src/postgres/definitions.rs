@@ -189,7 +189,7 @@ impl Attribute {
 
     /// Here its expression could neither call a user's function nor have a type that becomes text.
     fn stays_generated(&self, options: &Options, table: &str) -> bool {
-        let keeps_type = self.enumeration.is_some() || built_in_type(self, options) == self.base;
+        let keeps_type = self.enumeration.is_some() || built_in_type(self) == self.base;
         let is_possible = keeps_type
             && (self.base != "tsvector" || self.has_known_languages())
             && !self.calls_function
@@ -313,7 +313,7 @@ impl Translation<'_> {
                 }
                 name(&own.name)
             }
-            _ => built_in_type(column, self.options),
+            _ => built_in_type(column),
         };
         if ours != column.declared {
             table.note_type(&column.name, &column.declared, &ours);
@@ -373,12 +373,12 @@ impl Translation<'_> {
     }
 }
 
-fn built_in_type(column: &Attribute, options: &Options) -> String {
+fn built_in_type(column: &Attribute) -> String {
     let digits = column.base_modifier.saturating_sub(4);
     let (precision, scale) = (digits >> 16, digits & 0xffff);
     let element = match column.element.as_str() {
         same if SAME_TYPES.contains(&same) => return column.base.clone(),
-        "tsvector" | "tsquery" if options.is_postgres_mode => return column.base.clone(),
+        "tsvector" | "tsquery" => return column.base.clone(),
         "bpchar" if digits > 0 => return column.base.clone(),
         "numeric" if precision <= 38 && scale <= precision => return column.base.clone(),
         unbounded @ ("numeric" | "interval") => unbounded,

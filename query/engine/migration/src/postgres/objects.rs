@@ -1,6 +1,6 @@
-//! Plans what a copy brings beside tables. In PostgreSQL mode these are continuous aggregates with
-//! their windows, retention policies and the functions that these need. `everything` brings them in
-//! any tenant, and also the other functions, views, triggers and jobs.
+//! Plans what a copy brings besides tables: continuous aggregates with their windows, retention
+//! policies and the functions that these need. `everything` also brings the other functions, views,
+//! triggers and jobs.
 //!
 //! All schemas share one database here, so definitions are read with a search path that has them all.
 
@@ -29,7 +29,6 @@ pub(super) struct Selection<'a> {
     views: Vec<&'a Relation>,
     aggregates: Vec<(&'a Relation, &'a timescale::Aggregate)>,
     /// The aggregates of copied tables that nobody has asked for.
-    left_out: Vec<&'a Relation>,
     /// The names of the functions that tell a hypertable's present as an integer.
     clocks: Vec<&'a String>,
     search_path: Vec<String>,
@@ -57,17 +56,14 @@ impl<'a> Selection<'a> {
             let view = objects.iter().find(|one| one.kind == 'v' && one.oid == aggregate.oid);
             if let Some(view) = view.filter(|_| sources.contains(&aggregate.source_oid)) {
                 sources.push(aggregate.stored_oid);
-                match options.brings_timescale() {
-                    true => chosen.aggregates.push((view, aggregate)),
-                    false => chosen.left_out.push(view),
-                }
+                chosen.aggregates.push((view, aggregate));
             }
         }
         let queries: Vec<_> = chosen.aggregates.iter().map(|(_, one)| one.query_oid).collect();
         let called = called_by(client, &queries).await?;
         let clocks =
             tables.iter().filter_map(|one| timescale.hypertable(one.oid)?.integer_now.as_ref());
-        let clocks: Vec<_> = clocks.filter(|_| options.brings_timescale()).collect();
+        let clocks: Vec<_> = clocks.collect();
         for one in objects {
             let is_asked_for = options.everything && options.selects(&one.schema, &one.name);
             let is_aggregate = timescale.aggregates.iter().any(|other| other.oid == one.oid);
@@ -91,7 +87,7 @@ impl<'a> Selection<'a> {
 
     /// Returns whether it plans an object, or warns of it.
     pub(super) fn contains(&self, object: &Relation) -> bool {
-        let mut all = self.relations().chain(self.left_out.iter().copied());
+        let mut all = self.relations();
         all.any(|one| (one.kind, one.oid) == (object.kind, object.oid))
     }
 
@@ -146,12 +142,6 @@ impl<'a> Selection<'a> {
         translation: &mut Translation<'_>,
         plan: &mut Plan,
     ) -> Result<()> {
-        plan.warnings.extend(self.left_out.iter().map(|view| {
-            format!(
-                "continuous aggregate {} is left out, although it may hold the only history of dropped chunks; the option everything brings it",
-                view.qualified
-            )
-        }));
         let oids: Vec<_> = self.aggregates.iter().map(|(_, one)| one.query_oid).collect();
         let queries = self.texts(client, "pg_get_viewdef(o)", &oids).await?;
         for ((view, aggregate), query) in self.aggregates.iter().zip(queries) {
@@ -231,10 +221,10 @@ impl<'a> Selection<'a> {
         }
         self.plan_triggers(client, plan).await?;
         let job_owners = jobs.iter().filter_map(|job| job.role.clone()).collect();
-        roles::plan(client, options, &securables, job_owners, plan).await?;
+        roles::plan(client, &securables, job_owners, plan).await?;
         for (at, job) in jobs.iter().enumerate() {
             let mut step = Step::optional(format!("job \"{}\"", job.application_name), job.call());
-            if let Some(role) = job.role.as_ref().filter(|_| options.is_postgres_mode) {
+            if let Some(role) = &job.role {
                 step.statements.insert(0, format!("SET LOCAL ROLE {}", name(role)));
             }
             let earlier_count =

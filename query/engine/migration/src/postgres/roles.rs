@@ -9,7 +9,6 @@ use serde::Deserialize;
 use values::error::Result;
 use values::quoting::{name, text};
 
-use crate::options::Options;
 use crate::plan::{Plan, Step};
 use crate::postgres::client::Client;
 use crate::postgres::{name_array, oid_array};
@@ -165,17 +164,10 @@ impl Role {
 /// Plans the owners and privileges of some objects, and the roles that these and `others` name.
 pub(super) async fn plan(
     client: &mut Client,
-    options: &Options,
     securables: &[Securable],
     mut others: BTreeSet<String>,
     plan: &mut Plan,
 ) -> Result<()> {
-    if !options.is_postgres_mode {
-        let notice =
-            "roles, owners and privileges are left out: the tenant is not in PostgreSQL mode";
-        plan.notices.push(notice.to_owned());
-        return Ok(());
-    }
     let oids = oid_array(&securables.iter().map(|one| one.oid).collect::<Vec<_>>());
     let mut all: Vec<Privileges> = client.records(&format!("{PRIVILEGES} ({oids})")).await?;
     let database_owner = client.value(DATABASE_OWNER).await?;

@@ -52,7 +52,7 @@ impl Reader {
             if !self.take("for") && !self.take("is") {
                 return Err(Error::unsupported("a cursor with arguments").hint("use variables"));
             }
-            Some(Tree::from(statement(self.until(&[]), self.grammar)?))
+            Some(Tree::from(statement(self.until(&[]))?))
         } else if self.take("refcursor") {
             None
         } else {

@@ -1,6 +1,6 @@
 //! A summary of a user's privileges, by which a client hides what would be refused. It decides nothing.
 
-use meta::{Catalog, Level, Role, Tenant, User};
+use meta::{Catalog, Tenant, User};
 use serde::Serialize;
 
 use crate::access::{Identity, Need, check, may_enter};
@@ -23,7 +23,7 @@ pub struct TenantProfile {
     pub is_owner: bool,
     /// Whether the user may write to at least one table or database.
     pub may_write: bool,
-    pub is_postgres_mode: bool,
+    pub has_separate_databases: bool,
 }
 
 impl Profile {
@@ -47,12 +47,6 @@ impl TenantProfile {
     fn of(catalog: &Catalog, user: &User, tenant: &Tenant) -> Self {
         let who = Identity::of(user.id, tenant.id);
         let is_owner = check(catalog, who, Need::Govern).is_ok();
-        let role = match tenant.members.get(&user.id) {
-            Some(Role::Custom(name)) => tenant.roles.get(name),
-            _ => None,
-        };
-        let has_grant =
-            role.is_some_and(|role| role.grants.iter().any(|grant| grant.level >= Level::Write));
         let takes_rows = |schema: &std::sync::Arc<meta::Database>| {
             let mut tables = catalog.relations(schema.id).map(|one| Some(one.id)).chain([None]);
             tables.any(|table| {
@@ -60,9 +54,11 @@ impl TenantProfile {
                     .is_ok()
             })
         };
-        let has_grant = has_grant
-            || (tenant.postgres.is_some() && catalog.databases(tenant.id).any(takes_rows));
-        let (name, is_postgres_mode) = (tenant.name.clone(), tenant.postgres.is_some());
-        Self { name, is_owner, may_write: is_owner || has_grant, is_postgres_mode }
+        Self {
+            name: tenant.name.clone(),
+            is_owner,
+            may_write: is_owner || catalog.databases(tenant.id).any(takes_rows),
+            has_separate_databases: tenant.has_separate_databases(),
+        }
     }
 }

@@ -10,7 +10,7 @@ use super::postgres::{Actor, denied, effective_acl};
 /// Returns whether the policies of a relation limit the rows of an identity.
 pub fn policies_apply(catalog: &Catalog, who: Identity, relation: TableId) -> bool {
     catalog.row_security(relation).is_some()
-        && actor(catalog, who).is_some_and(|actor| actor.is_limited(who, relation))
+        && Actor::acting(catalog, who).is_some_and(|actor| actor.is_limited(who, relation))
 }
 
 /// Returns the policies of a relation that are for the roles of a user and for a command.
@@ -20,7 +20,7 @@ pub fn policies_for(
     relation: TableId,
     command: Privileges,
 ) -> Vec<&RowPolicy> {
-    let roles = actor(catalog, who).map(|actor| actor.roles).unwrap_or_default();
+    let roles = Actor::acting(catalog, who).map(|actor| actor.roles).unwrap_or_default();
     let counts = |policy: &&RowPolicy| {
         policy.command.is_none_or(|own| own == command)
             && policy.roles.iter().any(|role| *role == PUBLIC_ROLE || roles.contains(role))
@@ -35,7 +35,7 @@ pub fn granted_columns(
     relation: TableId,
     privilege: Privileges,
 ) -> Option<Vec<String>> {
-    let (actor, object) = (actor(catalog, who)?, Securable::Relation(relation));
+    let (actor, object) = (Actor::acting(catalog, who)?, Securable::Relation(relation));
     if actor.held(object).contains(privilege) {
         return None;
     }
@@ -60,10 +60,6 @@ pub fn check_columns(
         "this takes {} on its column \"{column}\"",
         verb.map_or("", |(.., verb)| verb)
     )))
-}
-
-fn actor(catalog: &Catalog, who: Identity) -> Option<Actor<'_>> {
-    Some(Actor::of(catalog.instance(who.tenant)?, who.user))
 }
 
 impl Actor<'_> {
@@ -91,7 +87,7 @@ impl Actor<'_> {
     ) -> Result<(UserId, Privileges)> {
         let object = Securable::Relation(relation);
         let acl = self.instance.catalog.acl(object);
-        if self.is_superuser {
+        if self.governs() {
             return Ok((acl.owner, wanted));
         }
         let own = acl.of_column(column);
@@ -131,9 +127,10 @@ impl Actor<'_> {
     }
 
     fn is_limited(&self, who: Identity, relation: TableId) -> bool {
-        let acl = effective_acl(self.instance.catalog, Securable::Relation(relation));
+        let object = Securable::Relation(relation);
+        let acl = effective_acl(self.instance.catalog, object);
         acl.rows.is_enabled
             && !self.has(|role| role.bypasses_policies)
-            && (!self.inherits(acl.owner) || (acl.rows.is_forced && !who.is_maintaining))
+            && (!self.owns(object) || (acl.rows.is_forced && !who.is_maintaining))
     }
 }

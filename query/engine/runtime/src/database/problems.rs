@@ -173,6 +173,17 @@ fn of_catalog(catalog: &Catalog, now_ns: i64) -> Vec<Problem> {
             all.push(Problem { tenant: Some(it.tenant), ..problem.within(it.database) });
         }
     }
+    for role in catalog.users_and_roles().filter(|it| it.comment.starts_with(meta::RENAMED_ROLE)) {
+        let detail = format!(
+            "it was {}, because that name is taken: change your scripts, and then remove its \
+             comment with COMMENT ON ROLE",
+            role.comment
+        );
+        all.push(Problem {
+            tenant: role.scope,
+            ..Problem::new("role", &role.name, State::Held, detail)
+        });
+    }
     if let Some(standby) = catalog.standby() {
         let failure = standby.error.clone().map(|error| (State::Failing, error));
         let trouble = failure.or_else(|| lag(now_ns, standby.time_ns));
@@ -238,7 +249,7 @@ fn of_database(catalog: &Catalog, database: &Database) -> Vec<Problem> {
 /// Returns the views and snapshots whose query has the old rules.
 fn old_views<'a>(catalog: &'a Catalog, database: &Database) -> impl Iterator<Item = &'a View> {
     let views = catalog.views_and_snapshots(database.id).map(|view| &**view);
-    views.filter(|view| !view.external && sql::marks::is_old(&view.definition))
+    views.filter(|view| !view.external && sql::marks::is_outdated(&view.definition))
 }
 
 async fn of_nodes(runtime: &QueryRuntime) -> cluster::Result<Vec<Problem>> {

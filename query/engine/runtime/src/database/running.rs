@@ -227,10 +227,8 @@ impl AllRunning {
     /// Cancels a statement that a user may see. Returns whether there is one with that id.
     pub fn kill(&self, catalog: &Catalog, who: Identity, id: u64) -> bool {
         let found = self.visible(catalog, who).into_iter().find(|one| one.id == id);
-        // In PostgreSQL mode, a monitor sees statements that it may not cancel.
-        let found = found.filter(|one| {
-            catalog.instance(who.tenant).is_none() || may_signal(catalog, who, one.who)
-        });
+        // A monitor sees statements that it may not cancel.
+        let found = found.filter(|one| may_signal(catalog, who, one.who));
         found.inspect(|one| one.token.cancel()).is_some()
     }
 

@@ -131,10 +131,10 @@ pub(crate) fn folder_of(tenant: &Tenant) -> String {
     if tenant.name == meta::FIRST_TENANT {
         return tenant.name.clone();
     }
-    // A database of PostgreSQL mode can be renamed.
+    // A separate database can be renamed.
     format!(
         "{}.{}",
-        if tenant.postgres.is_some() { meta::POSTGRES } else { &tenant.name },
+        if tenant.has_separate_databases() { meta::POSTGRES } else { &tenant.name },
         tenant.id
     )
 }

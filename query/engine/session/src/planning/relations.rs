@@ -18,13 +18,14 @@ use datafusion::sql::sqlparser::ast;
 use execution::table::TskvTable;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meta::View;
+use meta::{Privileges, View};
 use model::routine::Routine;
 use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
 use model::{DatabaseId, UserId};
 use ordinary_tables::read::OrdinaryRows;
 use parking_lot::Mutex;
-use runtime::access::{Identity, Need, Object, check, owner_reading_for};
+use runtime::access::postgres::Actor;
+use runtime::access::{Identity, Need, Object, check};
 use sql::parser::{PG_CATALOG, fold};
 use stored_views::ViewRows;
 use values::error::{Error, Result};
@@ -62,23 +63,6 @@ pub(super) struct Relations<'a> {
     pub(super) report: Option<Mutex<Report>>,
     /// Present if the rows of the outermost materialized view are asked for.
     pub(super) view_rows: Option<Mutex<Option<Arc<ViewRows>>>>,
-}
-
-/// Returns whose rights a view reads with below one that has a lender's: no more than its own owner's too.
-/// Who may define in its database gets none, because another view could be put in its place.
-fn rights_passed_on(
-    catalog: &meta::Catalog,
-    who: Identity,
-    lender: UserId,
-    view: &View,
-) -> Option<UserId> {
-    let governs = |user| check(catalog, Identity::of(user, who.tenant), Need::Govern).is_ok();
-    let user = match view.owner {
-        Some(owner) if governs(lender) => owner,
-        Some(owner) if owner != lender && !governs(owner) => return None,
-        _ => lender,
-    };
-    check(catalog, who, Need::Define(Object::database(view.database))).is_err().then_some(user)
 }
 
 /// Returns a name with only its ASCII letters folded, and with all.
@@ -160,7 +144,7 @@ impl<'a> Relations<'a> {
         }
         let ([tenant, database, name], reader) = key.clone();
         let mut database = catalog::read_by(self.database(&tenant, &database)?, reader);
-        if reader.is_some() && self.report.is_none() && self.session.is_postgres_mode() {
+        if reader.is_some() && self.report.is_none() {
             database = catalog::confined(database);
         }
         if !database.table_exist(&name) {
@@ -182,18 +166,15 @@ impl<'a> Relations<'a> {
     fn reader_within(&self, view: &View, reader: Option<UserId>) -> Result<Option<UserId>> {
         let (catalog, own) = (self.session.catalog(), self.session.identity());
         let asking = reader.map_or(own, |user| Identity::of_view(user, own.tenant));
-        if let Some(owner) = self.session.owner_of(view.id) {
-            if self.report.is_none() {
-                check(&catalog, asking, Need::Read(Object::table(view.database, view.id)))?;
-            }
-            return Ok(Some(if catalog.view_security(view.id).is_invoker() {
-                own.user
-            } else {
-                owner
-            }));
+        if self.report.is_none() {
+            check(&catalog, asking, Need::Read(Object::table(view.database, view.id)))?;
         }
-        let lent = || reader.and_then(|lender| rights_passed_on(&catalog, own, lender, view));
-        Ok(owner_reading_for(&catalog, asking, view).or_else(lent))
+        let unlent = Actor::acting(&catalog, asking).map(|it| it.held_without_loan(view.id));
+        Ok(Some(match unlent {
+            _ if catalog.view_security(view.id).is_invoker() => own.user,
+            Some(held) if held.contains(Privileges::SELECT) => asking.user,
+            _ => self.session.owner_of(view.id),
+        }))
     }
 
     fn callable(&self, database: DatabaseId, routine: Routine, is_in_from: bool) -> Callable {
@@ -300,7 +281,7 @@ impl Catalog for Relations<'_> {
 
     fn restricted(&self, name: &[ast::Ident], usage: Usage) -> Result<Option<Restricted>> {
         let session = self.session;
-        if self.report.is_some() || !session.is_postgres_mode() {
+        if self.report.is_some() {
             return Ok(None);
         }
         let (exact, folded) = spellings(name);
@@ -395,13 +376,16 @@ impl Catalog for Relations<'_> {
         {
             return self.session.held_row_type(name);
         }
-        let table =
-            self.session.relation_named(path).filter(|_| self.session.is_postgres_mode())?;
+        let table = self.session.relation_named(path)?;
         Some(catalog::pg_catalog::objects::row_type_oid(&table))
     }
 
-    fn is_postgres_mode(&self) -> bool {
-        self.session.is_postgres_mode()
+    fn may_be_stored(&self) -> bool {
+        self.session.may_run_stored_sql()
+    }
+
+    fn old_rules(&self, mark: sql::marks::Mark) -> analyzer::OldRules {
+        super::upgrade::rules_of(self.session, mark)
     }
 
     fn has_extension(&self, name: &str) -> bool {

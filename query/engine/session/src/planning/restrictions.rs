@@ -91,7 +91,7 @@ pub(super) fn restriction_of(
 
 /// Returns a locking query with marks, if policies may apply to the rows that it locks.
 pub(super) fn with_marks_of_locks(session: &Session, query: &Statement) -> Option<Statement> {
-    let catalog = session.is_postgres_mode().then(|| session.catalog())?;
+    let catalog = session.catalog();
     let has_policies = |id: &TableId| catalog.row_security(*id).is_some_and(|rows| rows.is_enabled);
     let mut locked =
         locked_relations(query).into_iter().filter_map(|name| relation_id(session, &name));

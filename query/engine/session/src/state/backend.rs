@@ -1,7 +1,6 @@
 //! A session as its connection sees it among others: its process id, its termination, the locks it released.
 
-use runtime::access::Identity;
-use runtime::access::assumed_role::acts_as_superuser;
+use runtime::access::{Identity, acts_as_superuser};
 use values::error::{Error, Result};
 
 use crate::state::Session;

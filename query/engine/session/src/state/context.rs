@@ -167,7 +167,7 @@ fn plan_scope(
         return None;
     }
     // A plan with policies must not run where they are an error.
-    if session.is_postgres_mode() && !session.settings.lock().applies_policies() {
+    if !session.settings.lock().applies_policies() {
         return None;
     }
     let has_own_catalog = !std::ptr::eq(catalog, Arc::as_ptr(&session.database.catalog()));

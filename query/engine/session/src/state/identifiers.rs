@@ -10,7 +10,6 @@ use std::collections::HashSet;
 use datafusion::sql::sqlparser::tokenizer::TokenWithSpan;
 use meta::View;
 use model::TableSchema;
-use sql::parser::Grammar;
 use sql::parser::lexical::{check_numbers, shorten_identifiers};
 use sql::statement::Statement;
 use values::error::Result;
@@ -24,11 +23,7 @@ const NAME_TOO_LONG: &str = "42622";
 impl Session {
     /// Reads all statements of a text.
     pub fn parse(&self, text: &str) -> Result<Vec<Statement>> {
-        sql::parser::parse_tokens(self.tokens(text)?, text, self.grammar())
-    }
-
-    pub fn grammar(&self) -> Grammar {
-        if self.is_postgres_mode() { Grammar::PostgresMode } else { Grammar::Cnosdb }
+        sql::parser::parse_tokens(self.tokens(text)?, text)
     }
 
     /// Splits a text into tokens.

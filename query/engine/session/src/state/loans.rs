@@ -1,7 +1,8 @@
-//! The privileges that a part of a statement borrows in PostgreSQL mode.
+//! The privileges that a part of a statement borrows.
 
 use catalog::settings::role::Loan;
 use model::TableId;
+use runtime::access::postgres::is_altered_by_others;
 use sql::access_marks::RestrictedWrite;
 
 use crate::state::Session;
@@ -22,9 +23,7 @@ impl Drop for Borrowing<'_> {
 impl Session {
     pub fn borrow_privileges(&self, loan: Loan) -> Borrowing<'_> {
         let before = self.system.loan();
-        if self.is_postgres_mode() {
-            self.system.set_loan(loan);
-        }
+        self.system.set_loan(loan);
         Borrowing { session: self, before }
     }
 
@@ -37,10 +36,12 @@ impl Session {
         })
     }
 
-    /// Does [`Self::open_table`], and runs the table's defaults, checks and BEFORE triggers as its owner.
+    /// Does [`Self::open_table`], and runs the table's defaults, checks and BEFORE triggers as its
+    /// owner, unless others could have written these.
     pub fn open_as_owner(&self, table: TableId) -> Borrowing<'_> {
         let loan = self.system.loan();
-        let table_owner = self.owner_of(table).or(loan.table_owner);
+        let is_trusted = !is_altered_by_others(&self.catalog(), table);
+        let table_owner = is_trusted.then(|| self.owner_of(table)).or(loan.table_owner);
         self.borrow_privileges(Loan {
             target: Some(table),
             table_owner,

@@ -124,27 +124,22 @@ impl Session {
         }
     }
 
+    /// Returns what messages call the tenant, and a database in it.
+    pub fn database_words(&self) -> (&'static str, &'static str) {
+        if self.has_separate_databases() { ("database", "schema") } else { ("tenant", "database") }
+    }
+
     /// Finds a database of the tenant.
     pub fn user_database(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.catalog();
         if let Some(found) = catalog.database(self.identity.tenant, name) {
             return Ok(Arc::clone(found));
         }
-        let error = Error::new(
-            "3F000",
-            format!(
-                "{} \"{name}\" does not exist",
-                if self.is_postgres_mode() { "schema" } else { "database" }
-            ),
-        );
+        let (outer, inner) = self.database_words();
+        let error = Error::new("3F000", format!("{inner} \"{name}\" does not exist"));
         let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
         Err(match nearest(name, names) {
             _ if name == self.tenant_name() => {
-                let (outer, inner) = if self.is_postgres_mode() {
-                    ("database", "schema")
-                } else {
-                    ("tenant", "database")
-                };
                 let own = self.database_name();
                 error.hint(format!(
                     "\"{name}\" is the {outer}; the current {inner} within it is \"{own}\""

@@ -259,7 +259,7 @@ impl Session {
         routine: &Routine,
         is_named: bool,
     ) -> Result<()> {
-        if !self.is_postgres_mode() || database == DatabaseId::TEMPORARY {
+        if database == DatabaseId::TEMPORARY {
             return Ok(());
         }
         if is_named {

@@ -482,7 +482,7 @@ impl Session {
 
 impl Transaction {
     pub(super) fn note_need(&mut self, who: Identity, need: Need) {
-        if self.held.is_some() && !matches!(need, Need::Read(_) | Need::See) {
+        if self.held.is_some() {
             self.needs.insert((who, need));
         }
     }

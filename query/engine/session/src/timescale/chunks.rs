@@ -277,11 +277,7 @@ pub async fn integer_now(session: &Arc<Session>, name: &[String]) -> Result<i64>
 ///
 /// # Errors
 /// Those of the catalog.
-pub async fn schedule_retention(
-    session: &Session,
-    database: DatabaseId,
-    every_ns: Option<i64>,
-) -> Result<()> {
+pub async fn schedule_retention(session: &Session, database: DatabaseId) -> Result<()> {
     let (who, kind) = (session.identity(), ScheduleKind::Retention);
     if session.catalog().schedule(who.tenant, Some(database), kind, RETENTION).is_some() {
         return Ok(());
@@ -294,7 +290,7 @@ pub async fn schedule_retention(
             owner: meta::FIRST_USER_ID,
             kind,
             text: "the retention policies of hypertables".to_owned(),
-            every_ns: every_ns.unwrap_or(RETENTION_PERIOD_NS),
+            every_ns: RETENTION_PERIOD_NS,
             offset_ns: 0,
             delay_ns: 0,
             missed: Vec::new(),

@@ -10,7 +10,6 @@ use cluster::Consistency;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::Points;
-use runtime::access::Need;
 use runtime::database::commit_groups::{self, Outcome};
 use runtime::database::row_changes::points_of;
 use values::error::Result;
@@ -92,7 +91,6 @@ fn may_join(session: &Session, target: &Target, proposed: &Points) -> bool {
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)
-        && (session.is_postgres_mode() || session.check(Need::Read(target.object())).is_ok())
 }
 
 /// Returns whether the statement's transaction leaves nothing to its own COMMIT.

@@ -1,4 +1,4 @@
-//! The privileges that an INSERT, UPDATE, DELETE or MERGE takes in PostgreSQL mode.
+//! The privileges that an INSERT, UPDATE, DELETE or MERGE takes.
 //!
 //! A change reads its table with a query, but takes SELECT only if its own clauses read columns. A
 //! change of a view takes the user's privileges on the view, and its owner's on what it selects from.
@@ -11,6 +11,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{Catalog, Privileges, Securable};
 use model::ordinary::ColumnDefault;
 use model::{TableId, TableSchema, TenantId};
+use runtime::access::postgres::Actor;
 use runtime::access::{Identity, Need, Object, check};
 use sql::relations::each_source;
 use sql::statement::Statement;
@@ -66,13 +67,17 @@ pub fn permit<'a>(
     written: &Statement,
     of_table: &Statement,
 ) -> Result<Permit<'a>> {
-    let is_change = session.is_postgres_mode() && sql::ast::target_name(written).is_some();
+    let is_change = sql::ast::target_name(written).is_some();
     let Some(table) = is_change.then(|| session.relation_named(&name_of(of_table).ok()?)).flatten()
     else {
         return Ok(Permit::default());
     };
     let (name, object) = (name_of(written)?, Object::table(table.database, table.id));
     let view = session.relation_named(&name).is_none().then(|| session.view_named(&name)).flatten();
+    if let Some(view) = &view {
+        let wanted = of_statement(written) | Privileges::SELECT;
+        check_unlent(&session.catalog(), session.identity(), view.id, table.id, wanted)?;
+    }
     let partition = session.relation_named(&name).filter(|one| one.is_partition());
     if partition.is_none()
         && let Some(permit) =
@@ -178,9 +183,6 @@ fn check_mentions_of_lent(
 
 /// Refuses the numbers of a `serial` column's sequence to who may not use it. Those of an identity column are free.
 pub(super) fn check_numbers(session: &Session, sequence: &TableSchema) -> Result<()> {
-    if !session.is_postgres_mode() {
-        return Ok(());
-    }
     let catalog = session.catalog();
     let table =
         catalog.owned_with(sequence.id).and_then(|id| catalog.table_by_id(id)?.definition());
@@ -190,6 +192,38 @@ pub(super) fn check_numbers(session: &Session, sequence: &TableSchema) -> Result
     }
     session
         .check(Need::Use(Securable::Relation(sequence.id), Privileges::USAGE | Privileges::UPDATE))
+}
+
+/// Checks the relations below a view for those privileges that the view does not lend, because they
+/// were granted on its whole schema.
+fn check_unlent(
+    catalog: &Catalog,
+    asking: Identity,
+    view: TableId,
+    table: TableId,
+    wanted: Privileges,
+) -> Result<()> {
+    let unlent = Actor::acting(catalog, asking).map(|actor| actor.held_without_loan(view) & wanted);
+    let (unlent, reader) =
+        (unlent.unwrap_or(wanted), Identity::of_view(asking.user, asking.tenant));
+    let lender = match catalog.view_security(view).is_invoker() {
+        true => reader,
+        false => owner_of(catalog, view, asking.tenant),
+    };
+    for lower in read_by(catalog, view) {
+        let is_written = read_through(catalog, lower).contains(&table);
+        let used = if is_written { wanted } else { Privileges::SELECT };
+        let (own, database) = (unlent & used, catalog.relation_name(lower).map(|(id, _)| id));
+        if let Some(database) = database.filter(|_| !own.is_empty()) {
+            check(catalog, reader, Need::Hold(Object::table(database, lower), own))?;
+        }
+        for (who, held) in [(reader, own), (lender, used - own)] {
+            if catalog.table_by_id(lower).is_none() && !held.is_empty() {
+                check_unlent(catalog, who, lower, table, held)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Checks the privileges of each view's owner, on the way down to the table.

@@ -76,12 +76,8 @@ impl Reader {
         let message = format!(
             "only its owner can fill materialized view \"{name}\" after changes in the same transaction"
         );
-        let error = Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message);
-        if !session.is_postgres_mode() {
-            return Err(error.hint("COMMIT first"));
-        }
-        let error =
-            error.hint("it calls a user's function: COMMIT first, or SET ROLE to its owner");
+        let error = Error::new(sqlstate::ACTIVE_SQL_TRANSACTION, message)
+            .hint("it calls a user's function: COMMIT first, or SET ROLE to its owner");
         Ok(Self { session: Arc::clone(session), borrowed: Some((owner.id, error)) })
     }
 

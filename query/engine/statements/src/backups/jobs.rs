@@ -10,10 +10,7 @@ use session::Session;
 /// Makes the jobs of a database that is restored under a name fit this cluster. Returns the notices.
 pub(super) fn adapt(session: &Session, excerpt: &mut Excerpt, old: &str, new: &str) -> Vec<String> {
     let (catalog, who) = (session.catalog(), session.identity());
-    let user_named = |name: &String| match catalog.instance(who.tenant) {
-        Some(instance) => instance.role_named(name),
-        None => catalog.user(name).map(|user| user.id),
-    };
+    let user_named = |name: &String| catalog.instance(who.tenant)?.role_named(name);
     let (mut notices, mut waiting_count) = (Vec::new(), 0_usize);
     for schedule in &mut excerpt.schedules {
         let Some(job) = schedule.job.as_deref_mut() else { continue };

@@ -1,4 +1,4 @@
-//! The owners of what a restore brings into a database in PostgreSQL mode. They are found by their names.
+//! The owners of the objects that a restore brings into a database. They are found by their names.
 
 use meta::{AclCommand, Command, Database, Excerpt, Securable};
 use model::TableId;

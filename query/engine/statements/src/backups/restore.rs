@@ -134,12 +134,13 @@ impl Source<'_> {
     async fn database(&self, old: &str, new: &str) -> Result<(Backup, Restore)> {
         [old, new].into_iter().try_for_each(check_is_no_policy)?;
         let holds = |backup: &Backup| self.saved_database(backup, old).is_some();
-        let is_schema = self.session.is_postgres_mode();
-        let what = format!("{} \"{old}\"", if is_schema { "schema" } else { "database" });
+        let kind = self.session.database_words().1;
+        let what = format!("{kind} \"{old}\"");
         let backup = self.find(&what, Some(old), &holds).await.map_err(|error| {
-            match is_schema && old == self.session.tenant_name() {
-                true => error
-                    .hint("in PostgreSQL mode, RESTORE DATABASE takes a schema, such as public"),
+            match old == self.session.tenant_name() {
+                true => {
+                    error.hint(format!("RESTORE DATABASE takes a {kind} within it, such as public"))
+                }
                 false => error,
             }
         })?;

@@ -76,7 +76,7 @@ impl Origin<'_> {
         let listed = self.saved.users.iter().find(|user| user.id == former).map(|user| &user.name);
         let user = match self.saved.role_names.get(&former).or(listed) {
             _ if former == meta::FIRST_USER_ID => catalog.user_by_id(former),
-            Some(name) => catalog.user(name),
+            Some(name) => session.role_or_user(name).and_then(|id| catalog.user_by_id(id)),
             None => catalog.user_by_id(former).filter(|_| self.is_own_cluster),
         };
         let instance = catalog.instance(session.identity().tenant);

@@ -19,10 +19,6 @@ pub(super) fn check(session: &Session, saved: &Excerpt, table: &Table) -> Result
     let Some(rows) = security_of(saved, table).filter(|rows| rows.is_enabled) else {
         return Ok(());
     };
-    if !session.is_postgres_mode() {
-        let what = format!("the row-level security of table \"{}\" in this tenant", table.name);
-        return Err(Error::unsupported(what).hint("restore it in a tenant in PostgreSQL mode"));
-    }
     // Such a role could be created later, and would then not be restricted.
     for policy in rows.policies.iter().filter(|policy| !policy.is_permissive) {
         let lost = policy.roles.iter().find(|role| role_here(session, saved, **role).is_none());
@@ -45,7 +41,7 @@ pub(super) fn restore(
     new: &NewTable,
 ) -> Result<Option<Command>> {
     check(session, saved, old)?;
-    let rows = security_of(saved, old).filter(|_| session.is_postgres_mode());
+    let rows = security_of(saved, old);
     let catalog = session.catalog();
     let from = saved.databases.iter().find(|one| one.id == old.database);
     let (Some(mut rows), Some(from), Some(into)) =

@@ -89,6 +89,11 @@ pub(super) async fn define_database(
             match session.user_database(name) {
                 Ok(database) => {
                     session.check(Need::own_schema(database.id))?;
+                    if name == meta::FIRST_DATABASE && *spelling == DropSpelling::Database {
+                        let message = format!("database \"{name}\" cannot be dropped");
+                        return Err(Error::new(model::sqlstate::OBJECT_IN_USE, message)
+                            .hint("drop its tables, or use DROP SCHEMA"));
+                    }
                     restore::check_restricted_drop(session, &database, *spelling)?;
                     drop_database(session, database.id, *spelling, *after).await
                 }
@@ -192,9 +197,9 @@ async fn alter_database(
         AlterDatabaseOption::MemcachePartitions(_) => return Err(fixed("MEMCACHE_PARTITIONS")),
         AlterDatabaseOption::MaxCacheReaders(_) => return Err(fixed("MAX_CACHE_READERS")),
     };
-    let mut commands = vec![Command::AlterDatabase { database, change }];
+    let commands = vec![Command::AlterDatabase { database, change }];
     warn_of_shown_chunks(session, database, &commands[0]);
-    check_hidden_rows(session, database, &mut commands).await?;
+    check_hidden_rows(session, database, &commands).await?;
     session.submit_all(commands).await.map(|()| Output::Done("ALTER DATABASE"))
 }
 

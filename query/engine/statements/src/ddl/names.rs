@@ -16,7 +16,7 @@ use meta::{
 };
 use model::routine::Routine;
 use model::{DatabaseId, sqlstate};
-use runtime::access::{Need, Object};
+use runtime::access::Need;
 use session::Session;
 use session::planning::uses::{bind, keep_overloads, submit_record};
 use session::write::ordinary::atomically;
@@ -102,13 +102,6 @@ pub(super) async fn set_schema(session: &Arc<Session>, statement: &SetSchema) ->
         })
     };
     let database = session.schema(&session.locate(&statement.name)?.0).map(|one| one.id);
-    // Before the lookup, which would tell what a database of others has.
-    if let (Ok(named), [_, _, ..]) = (&database, statement.name.as_slice())
-        && *named != DatabaseId::TEMPORARY
-        && !session.is_postgres_mode()
-    {
-        session.check(Need::Define(Object::database(*named)))?;
-    }
     atomically(session, database.unwrap_or_default(), work).await
 }
 
@@ -320,7 +313,7 @@ fn check_move(session: &Session, object: Used, from: DatabaseId, to: DatabaseId)
 
 /// Lets a function or a type that some commands create again keep its owner and its grants.
 fn with_grants(session: &Session, object: Used, mut commands: Vec<Command>) -> Vec<Command> {
-    let moved = commands.iter().find_map(Command::created).filter(|_| session.is_postgres_mode());
+    let moved = commands.iter().find_map(Command::created);
     let acl = || meta::Acl::clone(&session.catalog().acl(securable(object)));
     commands.extend(moved.map(|name| Command::Acl(name, meta::AclCommand::Restore(acl()))));
     commands

@@ -17,7 +17,7 @@ use session::state::notice::Notice;
 
 /// Refuses to take a user of this cluster for the one of that name in a dump, whose tokens and
 /// memberships it would get. The administrators of two clusters may have different passwords.
-pub(super) fn check_same_user(
+pub(crate) fn check_same_user(
     session: &Session,
     user: &meta::User,
     dumped: &sql::statement::definition::UserOptions,
@@ -36,14 +36,13 @@ pub(super) fn check_same_user(
         .hint("rename it here or in the dump; if it is the same user, remove its CREATE USER"))
 }
 
-/// While it lives, what the session creates belongs to the user that a dump names.
+/// While it lives, what the session creates belongs to the user that an old dump names.
 pub(crate) struct NotedOwner<'a>(&'a Session, SavedSettings);
 
 impl<'a> NotedOwner<'a> {
     /// If the session cannot give objects to that user, it only warns: the dump may go to another installation.
     pub(crate) fn begin(session: &'a Session, name: Option<&str>) -> Result<Option<Self>> {
-        // In PostgreSQL mode, OWNER TO follows.
-        let Some(name) = name.filter(|_| !session.is_postgres_mode()) else { return Ok(None) };
+        let Some(name) = name.filter(|_| session.restores_old_dump()) else { return Ok(None) };
         let noted = Self(session, session.settings.lock().save());
         session.set(OWNER_SETTING, Some(name))?;
         let Err(error) = session.new_owner() else { return Ok(Some(noted)) };

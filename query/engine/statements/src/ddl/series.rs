@@ -52,7 +52,7 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
     {
         let source = session.catalog().view_kept_in(&new).map_or(new.id, |view| view.id);
         aggregates_of(session, source).await?;
-        schedule_retention(session, new.database, None).await?;
+        schedule_retention(session, new.database).await?;
         expiry::tell_of_downsampling(session, &new);
     }
     let Some(old) = old else {

@@ -1,5 +1,7 @@
 //! Tenants: made, changed, dropped at once or after a while, brought back.
 
+use std::sync::Arc;
+
 use execution::storage_error::storage_error;
 use meta::{Command, ObjectLimits, Rates, TenantChange};
 use model::sqlstate;
@@ -10,10 +12,8 @@ use values::quoting;
 use crate::backups::log::wait_for_archives;
 use crate::ddl::skip;
 use crate::ddl::submit;
-use crate::ddl::user_id;
 use crate::ddl::{check_removed_setting, missing, not_dropped};
 use crate::output::Output;
-use crate::roles::role_named;
 use runtime::access::Need;
 use runtime::database::tenant_folders::TenantFolder;
 use session::Session;
@@ -28,7 +28,10 @@ pub(crate) enum Files {
     Delete,
 }
 
-pub(super) async fn define_tenant(session: &Session, definition: &Definition) -> Result<Output> {
+pub(super) async fn define_tenant(
+    session: &Arc<Session>,
+    definition: &Definition,
+) -> Result<Output> {
     match definition {
         Definition::CreateTenant { name, if_not_exists, options } => {
             session.check(Need::Administer)?;
@@ -44,7 +47,7 @@ pub(super) async fn define_tenant(session: &Session, definition: &Definition) ->
                 limits: options.limits.unwrap_or_default(),
                 rates: options.rates.clone().unwrap_or_default(),
             };
-            if options.is_postgres_mode {
+            if options.has_separate_databases {
                 return crate::postgres::create_tenant(session, name, create).await;
             }
             submit(session, create, "CREATE TENANT").await
@@ -76,7 +79,7 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
-async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> Result<Output> {
+async fn alter_tenant(session: &Arc<Session>, name: &str, action: &TenantAction) -> Result<Output> {
     let catalog = session.catalog();
     let own = catalog.tenant(name).filter(|tenant| tenant.id == session.identity().tenant);
     // An owner changes its own tenant, an administrator any; limits are set to it, not by it.
@@ -85,7 +88,7 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
             options.limits.is_none() && options.rates.is_none() && options.drop_after.is_none()
         }
         TenantAction::UnsetLimits | TenantAction::UnsetDropAfter => false,
-        TenantAction::AddUser(..) | TenantAction::RemoveUser(_) => !session.is_postgres_mode(),
+        TenantAction::AddUser { .. } | TenantAction::RemoveUser(_) => true,
     };
     session.check(if own.is_some() && by_owner { Need::Govern } else { Need::Administer })?;
     let tenant = catalog.tenant(name).ok_or_else(|| missing("tenant", name))?;
@@ -97,21 +100,12 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
         rates: options.rates,
     };
     let change = match action {
-        TenantAction::Set(set) if set.is_postgres_mode => {
+        TenantAction::Set(set) if set.has_separate_databases => {
             return Err(Error::unsupported("a change of a tenant's mode")
                 .hint("create another tenant, and copy with pg_dump"));
         }
-        TenantAction::AddUser(user, role) if tenant.postgres.is_some() => {
-            return crate::postgres::change_member(
-                session,
-                tenant,
-                user,
-                Some(role_named(tenant, role)?),
-            )
-            .await;
-        }
-        TenantAction::RemoveUser(user) if tenant.postgres.is_some() => {
-            return crate::postgres::change_member(session, tenant, user, None).await;
+        TenantAction::AddUser { .. } | TenantAction::RemoveUser(_) => {
+            return Box::pin(crate::postgres::change_member(session, tenant.id, action)).await;
         }
         TenantAction::Set(set) => options(set.clone(), false),
         TenantAction::UnsetLimits => {
@@ -120,10 +114,6 @@ async fn alter_tenant(session: &Session, name: &str, action: &TenantAction) -> R
             options(TenantOptions { limits, rates, ..TenantOptions::default() }, false)
         }
         TenantAction::UnsetDropAfter => options(TenantOptions::default(), true),
-        TenantAction::AddUser(user, role) => {
-            TenantChange::AddMember(user_id(session, user)?, role_named(tenant, role)?)
-        }
-        TenantAction::RemoveUser(user) => TenantChange::RemoveMember(user_id(session, user)?),
     };
     let (tenant, old_limits) = (tenant.id, tenant.limits);
     if let TenantAction::Set(options) = action {

@@ -1,12 +1,12 @@
-//! The statements that give the objects of PostgreSQL mode their owners, grants and policies.
+//! The statements that give objects their owners, grants and policies.
 //!
 //! They follow the objects, which belong to whoever restores until then.
 
 use catalog::pg_catalog::policies;
 use catalog::pg_catalog::routines::functions;
 use meta::{
-    Acl, AclItem, Catalog, Database, FIRST_USER, PUBLIC_ROLE, Privileges, Securable, SecurableKind,
-    SecurableName, Tenant,
+    Acl, AclItem, Catalog, Database, FIRST_USER, FIRST_USER_ID, Level, PUBLIC_ROLE, Privileges,
+    Securable, SecurableKind, SecurableName, Tenant,
 };
 use model::{TableId, UserId};
 use values::quoting;
@@ -20,15 +20,34 @@ struct GrantWriter<'a> {
     lines: Vec<String>,
 }
 
-/// Returns the statements for a database and all objects in it.
-pub(super) fn lines(catalog: &Catalog, tenant: &Tenant, users: &DumpedUsers<'_>) -> Vec<String> {
+/// Returns the statements for a tenant itself.
+pub(super) fn lines_of_tenant(
+    catalog: &Catalog,
+    tenant: &Tenant,
+    users: &DumpedUsers<'_>,
+) -> Vec<String> {
     let mut writer = GrantWriter { catalog, users, lines: Vec::new() };
     let name = format!("DATABASE {}", quoting::name(&tenant.name));
     writer.add_object(Securable::Database(tenant.id), &name);
+    writer.lines
+}
+
+/// Returns the statements for all objects in it.
+pub(super) fn lines(catalog: &Catalog, tenant: &Tenant, users: &DumpedUsers<'_>) -> Vec<String> {
+    let mut writer = GrantWriter { catalog, users, lines: Vec::new() };
     // A role that passes a privilege on needs the schema of the object.
     for schema in catalog.databases(tenant.id) {
         let name = format!("SCHEMA {}", quoting::name(&schema.name));
-        writer.add_object(Securable::Schema(schema.id), &name);
+        let object = Securable::Schema(schema.id);
+        match schema.name == meta::FIRST_DATABASE {
+            true if *catalog.acl(object) == Acl::of_public() => {}
+            // It begins with another owner and other grants than a new schema.
+            true => {
+                writer.add_owner(object, &name);
+                writer.add_all_grants(object, &name);
+            }
+            false => writer.add_object(object, &name),
+        }
     }
     catalog.databases(tenant.id).for_each(|schema| writer.add_contents(schema));
     for defaults in tenant.postgres.iter().flat_map(|mode| &mode.default_privileges) {
@@ -82,31 +101,46 @@ impl GrantWriter<'_> {
         self.add_object(object, &format!("{kind} {name}"));
     }
 
-    /// `name` begins with the kind of the object.
+    /// `name` begins with the kind of the object. What the first user owns stays with whoever restores.
     fn add_object(&mut self, object: Securable, name: &str) {
+        if self.catalog.acl(object).owner != FIRST_USER_ID {
+            self.add_owner(object, name);
+        }
+        self.add_grants(object, name);
+    }
+
+    fn add_owner(&mut self, object: Securable, name: &str) {
         let owner = self.owner_name(self.catalog.acl(object).owner);
         self.lines.push(format!("ALTER {name} OWNER TO {owner}"));
-        self.add_grants(object, name);
     }
 
     fn add_grants(&mut self, object: Securable, name: &str) {
         let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
-        // The schema `public` begins with other grants than a new one.
-        let is_usual = kind != SecurableKind::Schema
-            && acl.items == Acl::new(kind, acl.owner).items
-            && acl.columns.is_empty();
-        if is_usual {
-            return;
+        let usual = Acl::new(kind, acl.owner).items;
+        match acl.items.starts_with(&usual) {
+            true => self.add_items(object, name, usual.len()),
+            false => self.add_all_grants(object, name),
         }
+    }
+
+    fn add_all_grants(&mut self, object: Securable, name: &str) {
+        let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
         let holders = self.first_holders(kind, acl.owner);
         self.lines.push(format!("REVOKE ALL ON {name} FROM {holders} CASCADE"));
+        self.add_items(object, name, 0);
+    }
+
+    /// Adds the grants of a list, without so many at its start.
+    fn add_items(&mut self, object: Securable, name: &str, skipped_count: usize) {
+        let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
+        let own = acl.items.iter().skip(skipped_count).map(|item| (None, item));
         let of_columns = acl
             .columns
             .iter()
             .flat_map(|(name, items)| items.iter().map(move |it| (Some(name), it)));
-        for (column, item) in acl.items.iter().map(|item| (None, item)).chain(of_columns) {
+        for (column, item) in own.chain(of_columns) {
             let column = column.map(|name| format!(" ({})", quoting::name(name)));
-            let grants = self.grants(item, acl.owner, &column.unwrap_or_default(), name);
+            let grants = self.grants(item, (kind, acl.owner), &column.unwrap_or_default(), name);
             // An administrator grants in the name of the owner.
             match self.users.heir(item.grantor).filter(|_| item.grantor != acl.owner) {
                 Some(grantor) if !grants.is_empty() => {
@@ -125,27 +159,45 @@ impl GrantWriter<'_> {
         let objects = format!("{}S", kind.name().to_uppercase());
         let holders = self.first_holders(kind, acl.owner);
         let revoke = schema.is_none().then(|| format!("REVOKE ALL ON {objects} FROM {holders}"));
-        let grants = acl.items.iter().flat_map(|item| self.grants(item, acl.owner, "", &objects));
+        let grants =
+            acl.items.iter().flat_map(|item| self.grants(item, (kind, acl.owner), "", &objects));
         let changes: Vec<_> = revoke.into_iter().chain(grants).collect();
         let line = |change| format!("ALTER DEFAULT PRIVILEGES FOR ROLE {owner}{within} {change}");
         self.lines.extend(changes.into_iter().map(line));
     }
 
     /// Returns the GRANT of the privileges without the grant option, and that of the others.
-    fn grants(&self, item: &AclItem, owner: UserId, column: &str, objects: &str) -> Vec<String> {
+    fn grants(
+        &self,
+        item: &AclItem,
+        (kind, owner): (SecurableKind, UserId),
+        column: &str,
+        objects: &str,
+    ) -> Vec<String> {
         let grantee = match item.grantee {
             PUBLIC_ROLE => Some("PUBLIC".to_owned()),
             role if role == owner => Some(self.owner_name(owner)),
             role => self.users.name(role),
         };
         let Some(grantee) = grantee else { return Vec::new() };
-        let line = |(privileges, option): (Privileges, &str)| {
+        let line = |(privileges, place, option): (Privileges, &str, &str)| {
             let names: Vec<_> =
                 privileges.each().map(|(.., name)| format!("{name}{column}")).collect();
-            let line = format!("GRANT {} ON {objects} TO {grantee}{option}", names.join(", "));
-            (!names.is_empty()).then_some(line)
+            let names = Some(names.join(", ")).filter(|names| !names.is_empty())?;
+            Some(format!("GRANT {names} ON {place}{objects} TO {grantee}{option}"))
         };
-        let parts = [(item.privileges - item.options, ""), (item.options, " WITH GRANT OPTION")];
+        let has_relations = matches!(kind, SecurableKind::Schema | SecurableKind::Database);
+        let shared = if has_relations { item.privileges.on_relations() } else { Privileges::NONE };
+        let level =
+            [Level::Read, Level::Write].into_iter().find(|it| it.on(kind) == item.privileges);
+        if let Some(level) = level.filter(|_| has_relations && item.options.is_empty()) {
+            return vec![format!("GRANT {} ON {objects} TO {grantee}", level.sql())];
+        }
+        let parts = [
+            (item.privileges - item.options - shared, "", ""),
+            (item.options, "", " WITH GRANT OPTION"),
+            (shared, "ALL RELATIONS IN ", ""),
+        ];
         parts.into_iter().filter_map(line).collect()
     }
 

@@ -1,7 +1,8 @@
-//! The statements that make the instances of PostgreSQL mode: their roles, databases and settings.
+//! The statements that make instances: their roles, databases and settings.
 //!
-//! An administrator runs them. The objects of a database are written as in any tenant, and `grants`
-//! gives them their owners.
+//! An administrator runs them. The objects of their tenants follow, and `grants` gives them their owners.
+
+use std::collections::BTreeSet;
 
 use catalog::descriptions::time_text;
 use catalog::search_path;
@@ -15,7 +16,7 @@ use model::partitions::{BoundValue, Bounds};
 use model::{TableId, TenantId};
 use values::quoting;
 
-use super::users::DumpedUsers;
+use super::users::{DumpedUsers, has_login_limits};
 use super::{change_tenant, database_options};
 
 /// An instance, with those of its databases that a dump has.
@@ -52,7 +53,10 @@ impl<'a> DumpedInstance<'a> {
                 let owner = quoting::name(meta::FIRST_USER);
                 format!("CREATE DATABASE IF NOT EXISTS {name} WITH OWNER {owner} {defaults}")
             }
-            None => format!("CREATE TENANT IF NOT EXISTS {name} WITH mode = 'postgresql'"),
+            None if first.has_separate_databases() => {
+                format!("CREATE TENANT IF NOT EXISTS {name} WITH mode = 'postgresql'")
+            }
+            None => format!("CREATE TENANT IF NOT EXISTS {name}"),
         });
         lines.extend(self.admissions(|id| !self.users.is_instance_role(id)));
         lines.push(change_tenant(&first.name));
@@ -64,7 +68,9 @@ impl<'a> DumpedInstance<'a> {
         // In the order of ids, each creator exists before its roles.
         for (user, role) in self.roles() {
             let Some(creator) = role.creator else { continue };
-            let create = format!("CREATE ROLE IF NOT EXISTS {}", quoting::name(&user.name));
+            let kind = if user.scope.is_some() { "ROLE" } else { "USER" };
+            let create =
+                format!("CREATE {kind} IF NOT EXISTS {} NOLOGIN", quoting::name(&user.name));
             let creator = self.users.heir(creator).filter(|one| self.first.has(one) && !one.admin);
             match creator.map(|one| quoting::name(&one.name)) {
                 Some(creator) => lines.extend([
@@ -83,9 +89,23 @@ impl<'a> DumpedInstance<'a> {
         lines.push(change_tenant(meta::FIRST_TENANT));
         lines.extend(self.admissions(|id| self.users.is_instance_role(id)));
         lines.push(change_tenant(&self.first.tenant.name));
+        let creators: BTreeSet<_> =
+            self.first.roles.values().filter_map(|one| one.creator).collect();
         for (user, role) in self.roles().filter(|(user, _)| user.id != FIRST_USER_ID) {
             let name = quoting::name(&user.name);
-            lines.push(format!("ALTER ROLE {name} WITH {}", attributes(user, role)));
+            let is_creator = creators.contains(&user.id);
+            let is_limited = has_login_limits(&User {
+                no_login: user.no_login && user.scope.is_none(),
+                ..user.clone()
+            });
+            let is_made_here = role.creator.is_some() && user.scope.is_none();
+            let InstanceRole { creator, member_of, settings, .. } = role.clone();
+            let is_plain =
+                *role == InstanceRole { creator, member_of, settings, ..Default::default() };
+            if !is_plain || is_made_here || is_creator || is_limited {
+                lines.push(format!("ALTER ROLE {name} WITH {}", attributes(user, role)));
+            }
+            lines.extend(self.users.options_of_scoped(user));
         }
         for (user, role) in self.roles() {
             for (group, is_admin) in &role.member_of {
@@ -130,11 +150,11 @@ impl<'a> DumpedInstance<'a> {
         roles.filter_map(|(id, role)| Some((self.first.catalog.user_by_id(*id)?.as_ref(), role)))
     }
 
-    /// Returns the statements that let in some of the users that it has not created.
+    /// Returns the statements that let in some of its users.
     fn admissions(&self, is_meant: impl Fn(UserId) -> bool) -> Vec<String> {
         let tenant = quoting::name(&self.first.tenant.name);
-        let guests = self.roles().filter(|(user, role)| {
-            role.creator.is_none() && user.id != FIRST_USER_ID && is_meant(user.id)
+        let guests = self.roles().filter(|(user, _)| {
+            user.scope.is_none() && user.id != FIRST_USER_ID && is_meant(user.id)
         });
         let names = guests.map(|(user, _)| quoting::name(&user.name));
         names.map(|user| format!("ALTER TENANT {tenant} ADD USER {user} AS member")).collect()

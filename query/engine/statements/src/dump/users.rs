@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meta::{Catalog, FIRST_USER, FIRST_USER_ID, Tenant, User};
+use meta::{Catalog, FIRST_USER, FIRST_USER_ID, PredefinedRole, Securable, Tenant, User};
 use model::UserId;
 use values::quoting;
 
@@ -30,20 +30,18 @@ impl<'a> DumpedUsers<'a> {
         let instances = || tenants.iter().filter_map(|one| catalog.instance(one.id));
         let roles: BTreeSet<UserId> =
             instances().flat_map(|one| one.roles.keys()).copied().collect();
-        let mut members = roles.clone();
-        members.extend(tenants.iter().flat_map(|one| one.members.keys()));
         let owners: BTreeSet<UserId> =
             tenants.iter().flat_map(|one| owners_in(catalog, one)).collect();
         let is_dumped = |user: &&User| {
-            !is_partial
-                || (!user.admin && (members.contains(&user.id) || owners.contains(&user.id)))
+            !is_partial || (!user.admin && (roles.contains(&user.id) || owners.contains(&user.id)))
         };
-        let users: BTreeMap<_, _> = (catalog.users().map(AsRef::as_ref).filter(is_dumped))
-            .map(|user| (user.id, user))
-            .collect();
+        let users: BTreeMap<_, _> =
+            (catalog.users_and_roles().map(AsRef::as_ref).filter(is_dumped))
+                .map(|user| (user.id, user))
+                .collect();
         // Only an instance can say that a user may not log in.
         let is_locked = |user: &&&User| {
-            (is_partial && !members.contains(&user.id))
+            (is_partial && !roles.contains(&user.id))
                 || (has_login_limits(user) && !roles.contains(&user.id))
         };
         let locked = users.values().filter(is_locked).map(|user| user.id).collect();
@@ -65,7 +63,7 @@ impl<'a> DumpedUsers<'a> {
     /// Returns the quoted name of a user or a predefined role that exists after the restore.
     pub(super) fn name(&self, id: UserId) -> Option<String> {
         let name = self.catalog.role_name(id)?;
-        let is_left_out = self.catalog.user_by_id(id).is_some() && !self.users.contains_key(&id);
+        let is_left_out = PredefinedRole::of(id).is_none() && !self.users.contains_key(&id);
         (id == FIRST_USER_ID || !is_left_out).then(|| quoting::name(name))
     }
 
@@ -95,12 +93,30 @@ impl<'a> DumpedUsers<'a> {
 
     /// Returns the statements that follow once all users exist.
     pub(super) fn credentials(&self) -> Vec<String> {
-        let roles = self.all().filter(|user| self.is_instance_role(user.id));
+        let roles =
+            self.all().filter(|user| self.is_instance_role(user.id) && user.scope.is_none());
         let line = |user: &User| {
             format!("ALTER USER {} SET {}", quoting::name(&user.name), self.options(user))
         };
         let tokens = self.all().filter(|user| !self.locked.contains(&user.id));
         roles.map(line).chain(tokens.flat_map(api_tokens::dump_lines)).collect()
+    }
+
+    /// Returns the statement for the comment and the credentials of a role that is named within its instance.
+    pub(super) fn options_of_scoped(&self, role: &User) -> Option<String> {
+        let User { id, name, scope, no_login, .. } = role.clone();
+        let is_plain = *role == User { id, name, scope, no_login, ..User::default() };
+        let line =
+            || format!("ALTER ROLE {} SET {}", quoting::name(&role.name), self.options(role));
+        (scope.is_some() && !is_plain).then(line)
+    }
+
+    /// Returns the quoted names of the users that have left a tenant, which still names them.
+    pub(super) fn former_members(&self, tenant: &Tenant) -> Vec<String> {
+        let Some(instance) = self.catalog.instance(tenant.id) else { return Vec::new() };
+        let named =
+            owners_in(self.catalog, tenant).into_iter().filter_map(|id| self.users.get(&id));
+        named.filter(|user| !instance.has(user)).map(|user| quoting::name(&user.name)).collect()
     }
 
     fn options(&self, user: &User) -> String {
@@ -124,14 +140,16 @@ impl<'a> DumpedUsers<'a> {
 }
 
 /// Returns whether a user has `NOLOGIN`, `VALID UNTIL` or `PASSWORD NULL`.
-fn has_login_limits(user: &User) -> bool {
+pub(super) fn has_login_limits(user: &User) -> bool {
     user.no_login || user.valid_until_us.is_some() || user.verifier.as_deref() == Some("")
 }
 
-/// Returns the owners of the views, schedules and publications of a tenant. They may have left it.
-fn owners_in(catalog: &Catalog, tenant: &Tenant) -> Vec<UserId> {
-    let views = catalog.databases(tenant.id).flat_map(|one| catalog.views_and_snapshots(one.id));
+/// Returns the roles that own something in a tenant, or have a grant there. They may have left it.
+fn owners_in(catalog: &Catalog, tenant: &Tenant) -> BTreeSet<UserId> {
+    let objects = catalog.databases(tenant.id).flat_map(|one| catalog.securables(one));
+    let lists = objects.chain([Securable::Database(tenant.id)]).map(|one| catalog.acl(one));
+    let listed = lists.flat_map(|acl| Vec::from_iter(acl.roles()));
     let schedules = catalog.schedules_of(tenant.id).map(|one| one.definition.owner);
     let publications = tenant.publications.values().map(|one| one.owner);
-    views.filter_map(|view| view.owner).chain(schedules).chain(publications).collect()
+    listed.chain(schedules).chain(publications).collect()
 }

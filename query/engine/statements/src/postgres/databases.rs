@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::settings::definition::is_retired;
 use meta::{
-    AclCommand, Catalog, Command, InstanceCommand, ModeChange, PUBLIC_ROLE, Role, RoleChange,
-    Securable, SecurableName, SettingChange, Tenant, TenantChange,
+    AclCommand, Catalog, Command, InstanceCommand, ModeChange, PUBLIC_ROLE, RoleChange, Securable,
+    SecurableName, SettingChange, Tenant, TenantChange,
 };
 use model::sqlstate::{
     ACTIVE_SQL_TRANSACTION, DUPLICATE_DATABASE, DUPLICATE_SCHEMA, OBJECT_IN_USE, RESERVED_NAME,
@@ -58,7 +59,7 @@ pub(crate) async fn create_tenant(
         .map(|()| Output::Done("CREATE TENANT"))
 }
 
-/// Runs `CREATE DATABASE … OWNER …` of a tenant that is not in the mode.
+/// Runs `CREATE DATABASE … OWNER …` in a tenant without separate databases.
 pub(super) async fn create_instance(session: &Session, new: &NewDatabase) -> Result<()> {
     session.check(Need::Administer)?;
     if let Some(template) = &new.template {
@@ -70,26 +71,8 @@ pub(super) async fn create_instance(session: &Session, new: &NewDatabase) -> Res
         Some(RoleName::Public) => return Err(no_role("public")),
         _ => session.identity().user,
     };
-    super::check_is_of_no_instance(&session.catalog(), owner)?;
+    super::members::check_is_of_no_instance(&session.catalog(), owner)?;
     session.submit_all(creation(session, new, None, owner).await?).await
-}
-
-/// Runs an administrator's `ALTER TENANT … ADD USER` or, without a role, `REMOVE USER`.
-pub(crate) async fn change_member(
-    session: &Session,
-    tenant: &Tenant,
-    user: &str,
-    role: Option<Role>,
-) -> Result<Output> {
-    let (catalog, user) = (session.catalog(), ddl::user_id(session, user)?);
-    let change = if role.is_some() { RoleChange::Admit } else { RoleChange::Remove };
-    let mut commands = vec![Command::Instance(InstanceCommand::AlterRole(tenant.id, user, change))];
-    if role == Some(Role::Owner) {
-        let old = catalog.acl(Securable::Database(tenant.id)).owner;
-        commands
-            .push(Command::Acl(SecurableName::Database(tenant.id), AclCommand::Owner(old, user)));
-    }
-    session.submit_all(commands).await.map(|()| Output::Done("ALTER TENANT"))
 }
 
 async fn creation(
@@ -266,6 +249,19 @@ impl<'a> Draft<'a> {
         if let Some(user) = user.filter(|user| user.id != self.actor.id) {
             self.actor.check_manages(user, "alter")?;
         }
+        match (&change, user.filter(|user| !self.actor.instance.has(user))) {
+            (SettingChange::One(name, _), _) if is_retired(name) => return Ok(()),
+            (SettingChange::One(_, Some(_)), Some(user)) => self.check_may_enter_unasked(user)?,
+            (_, Some(_)) => return Ok(()),
+            _ => {}
+        }
+        if let Some(name) = database
+            && self.database(name).is_err()
+            && self.catalog.database(self.tenant, name).is_some()
+        {
+            return Err(Error::unsupported(format!("a stored setting of schema \"{name}\""))
+                .hint("store it for a role, or for the whole tenant by its name"));
+        }
         self.commands.push(Command::Instance(match (user, database) {
             (Some(user), None) => {
                 InstanceCommand::AlterRole(self.tenant, user.id, RoleChange::Setting(change))
@@ -293,12 +289,12 @@ impl<'a> Draft<'a> {
         owner: Option<&RoleName>,
         options: &[AlterDatabaseOption],
     ) -> Result<()> {
-        let owner = self.role(owner.unwrap_or(&RoleName::Current))?;
+        let owner = self.grantee(owner.unwrap_or(&RoleName::Current))?;
         let name = name.or(self.catalog.role_name(owner)).unwrap_or_default().to_owned();
         self.session.check(Need::Extend)?;
         self.actor.check_member(owner)?;
-        // A slash would make it a retention policy of another schema.
-        if name.starts_with("pg_") || name.contains('/') {
+        // A slash makes it a retention policy of another schema.
+        if name.starts_with("pg_") || (name.contains('/') && !self.databases_are_schemas()) {
             return Err(Error::new(RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
                 .hint("leave out the prefix pg_ and slashes"));
         }

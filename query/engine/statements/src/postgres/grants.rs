@@ -2,7 +2,7 @@
 
 use meta::{
     Acl, AclChange, AclCommand, AclItem, AclRefusal, Command, InstanceCommand, ModeChange,
-    PUBLIC_ROLE, Privileges, Securable, SecurableKind,
+    PUBLIC_ROLE, PredefinedRole, Privileges, Securable, SecurableKind,
 };
 use model::UserId;
 use model::sqlstate::{
@@ -14,12 +14,14 @@ use sql::statement::postgres::{Grant, Granted, RoleName};
 use values::error::{Error, Result};
 
 use super::Draft;
+use super::shorthand::privileges_for;
 
 impl Draft<'_> {
     pub(super) fn grant(&mut self, objects: &Granted, grant: &Grant) -> Result<()> {
-        let (objects, grantees) = (self.objects(objects, grant)?, self.grantees(grant)?);
-        for object in objects {
-            let wanted = privileges_for(grant, self.catalog.kind_of(object))?;
+        let (found, grantees) = (self.objects(objects, grant)?, self.grantees(grant)?);
+        self.revoke_on_all_relations(objects, grant, &grantees)?;
+        for object in found {
+            let wanted = self.wanted(grant, object)?;
             if wanted.is_empty() && !grant.columns.is_empty() {
                 self.grant_columns(object, grant, &grantees, wanted)?;
                 continue;
@@ -37,13 +39,20 @@ impl Draft<'_> {
             // PostgreSQL revokes these from each column too, which takes one of them.
             let of_columns = Privileges::OF_COLUMNS;
             let own = self.actor.held(object) | self.actor.grantable(object);
-            if grant.revoke && wanted.intersects(of_columns) && !own.intersects(of_columns) {
+            let is_relation = matches!(object, Securable::Relation(_));
+            if grant.revoke
+                && is_relation
+                && wanted.intersects(of_columns)
+                && !own.intersects(of_columns)
+            {
                 return Err(denied(format_args!(
                     "for {}",
                     self.catalog.describe_securable(object)
                 )));
             }
-            if able.is_empty() || (able != wanted && grant.privileges.is_some()) {
+            if able.is_empty()
+                || (!able.contains(wanted - Privileges::NONSTANDARD) && grant.privileges.is_some())
+            {
                 let (some, done) = (
                     if able.is_empty() { "no" } else { "not all" },
                     if grant.revoke { "could be revoked" } else { "were granted" },
@@ -57,6 +66,7 @@ impl Draft<'_> {
             let changes = grantees.iter().map(|grantee| change_of(grant, grantor, *grantee, able));
             self.change_acl(object, changes.collect::<Result<_>>()?)?;
             self.grant_columns(object, grant, &grantees, wanted)?;
+            self.grant_what_it_needs(object, grant, &grantees, able)?;
         }
         Ok(())
     }
@@ -154,6 +164,11 @@ impl Draft<'_> {
             ));
         }
         let (grantees, privileges) = (self.grantees(grant)?, privileges_for(grant, grant.kind)?);
+        // Only who governs a tenant opens all relations of a schema.
+        let privileges = match grant.kind {
+            SecurableKind::Schema => privileges & grant.kind.all(),
+            _ => privileges,
+        };
         let schemas = schemas.iter().map(|name| Ok(Some(self.session.user_database(name)?.id)));
         let mut schemas = schemas.collect::<Result<Vec<_>>>()?;
         schemas.resize(schemas.len().max(1), None);
@@ -193,9 +208,25 @@ impl Draft<'_> {
         let grantee = |role| match role {
             &RoleName::Public => Ok(PUBLIC_ROLE),
             _ if grant.kind == SecurableKind::Database && !grant.revoke => self.admitted(role),
-            _ => self.role(role),
+            _ if grant.revoke => match self.outsider(role).filter(|_| self.databases_are_schemas())
+            {
+                Some(user) if self.actor.governs() => Ok(user.id),
+                _ => self.role(role),
+            },
+            _ => self.grantee(role),
         };
-        grant.grantees.iter().map(grantee).collect()
+        let all = grant.grantees.iter().map(grantee).collect::<Result<Vec<_>>>()?;
+        let fixed = [PredefinedRole::Owner, PredefinedRole::Member].map(PredefinedRole::id);
+        match all.iter().find(|id| {
+            fixed.contains(id) && !self.session.is_restoring() && !self.session.restores_ddl()
+        }) {
+            Some(id) => {
+                let name = self.catalog.role_name(*id).unwrap_or_default();
+                Err(Error::unsupported(format!("a change of role \"{name}\""))
+                    .hint("grant to another role, or to PUBLIC"))
+            }
+            None => Ok(all),
+        }
     }
 
     fn objects(&self, objects: &Granted, grant: &Grant) -> Result<Vec<Securable>> {
@@ -261,19 +292,7 @@ fn refused(refusal: AclRefusal) -> Error {
     }
 }
 
-fn privileges_for(grant: &Grant, kind: SecurableKind) -> Result<Privileges> {
-    let wanted = grant.privileges.unwrap_or(kind.all());
-    // A sequence that is named as a table gets those that it has.
-    match (wanted - kind.all() - grant.kind.all()).each().next() {
-        Some((.., name)) => Err(Error::new(
-            INVALID_GRANT_OPERATION,
-            format!("invalid privilege type {name} for {}", kind.name()),
-        )),
-        None => Ok(wanted & kind.all()),
-    }
-}
-
-fn change_of(
+pub(super) fn change_of(
     grant: &Grant,
     grantor: UserId,
     grantee: UserId,

@@ -20,8 +20,12 @@ impl Draft<'_> {
         let to = if matches!(object, Securable::Database(_)) {
             self.admitted(role)?
         } else {
-            self.role(role)?
+            self.grantee(role)?
         };
+        // Those dumps call the first user the owner of everything, and name that of a view in a note.
+        if to == meta::FIRST_USER_ID && self.session.restores_old_dump() {
+            return Ok(());
+        }
         if let Securable::Relation(id) = object {
             self.actor.check_owns(object)?;
             if let Some(main) = self.catalog.owned_with(id).map(Securable::Relation)
@@ -109,7 +113,7 @@ impl Draft<'_> {
         if from == to {
             return Ok(());
         }
-        actor.check_owns(object)?;
+        actor.check_controls(object)?;
         actor.check_member(to)?;
         match (object, self.catalog.schema_of(object)) {
             (Securable::Schema(_), _) => {
@@ -123,10 +127,8 @@ impl Draft<'_> {
             (_, None) if !actor.has(|own| own.creates_databases) => {
                 return Err(denied("to change owner of database").hint("this takes CREATEDB"));
             }
-            (_, Some(schema)) if checks_schema && !actor.is_superuser => {
-                Actor::of(actor.instance, to)
-                    .check_holds(Securable::Schema(schema), Privileges::CREATE)?
-            }
+            (_, Some(schema)) if checks_schema && !actor.governs() => Actor::of(actor.instance, to)
+                .check_holds(Securable::Schema(schema), Privileges::CREATE)?,
             _ => {}
         }
         self.commands.extend(
@@ -141,8 +143,8 @@ impl Draft<'_> {
     fn own_roles(&self, roles: &[RoleName]) -> Result<Vec<UserId>> {
         let own = |role| {
             let user = self.user(role)?;
-            self.actor
-                .inherits(user.id)
+            let is_governed = self.actor.governs() && !self.actor.instance.is_superuser(user.id);
+            (is_governed || self.actor.inherits(user.id))
                 .then_some(user.id)
                 .ok_or_else(|| denied(format_args!("for the objects of role \"{}\"", user.name)))
         };

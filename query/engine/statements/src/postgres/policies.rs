@@ -14,7 +14,7 @@ use model::sqlstate::{
 };
 use model::{TableId, UserId};
 use session::{Session, planning};
-use sql::parser::{Grammar, parse_by};
+use sql::parser::parse;
 use sql::policy_queries;
 use sql::statement::policies::{PolicyClauses, ProtectAction, ProtectRelation};
 use sql::statement::postgres::{PostgresStatement, RoleName};
@@ -40,9 +40,8 @@ pub(crate) async fn restore_policies(
     text: Option<&str>,
 ) -> Result<()> {
     let Some(text) = text else { return Ok(()) };
-    check_mode(session, "a policy")?;
     // One by one, so that the view stays closed if a policy fails.
-    for statement in parse_by(text, Grammar::PostgresMode)? {
+    for statement in parse(text)? {
         if let Statement::Definition(definition) = &statement
             && let Definition::Postgres(own) = definition.as_ref()
             && let PostgresStatement::Protect(one) = &own.statement
@@ -75,7 +74,6 @@ pub(crate) fn options_of_view(
     if options == ViewSecurity::default() && old.unwrap_or_default() == options {
         return Ok(None);
     }
-    check_mode(session, "security_barrier, security_invoker or CHECK OPTION")?;
     if let Ok(after) = catalog.with(&Command::All(commands.to_vec())).map(Box::new)
         && let Some(view) = after.view(*database, name)
     {
@@ -103,7 +101,7 @@ impl Draft<'_> {
             Ok(Securable::Relation(id)) => id,
             other => return other.map(drop),
         };
-        self.actor.check_owns(Securable::Relation(id))?;
+        self.actor.check_controls(Securable::Relation(id))?;
         let mut rows = self.catalog.acl(Securable::Relation(id)).rows.clone();
         for action in &statement.actions {
             self.check_kind(id, action)?;
@@ -308,14 +306,6 @@ fn stop_at_parameter(part: &Expr) -> ControlFlow<()> {
         }
         _ => ControlFlow::Continue(()),
     }
-}
-
-fn check_mode(session: &Session, what: &str) -> Result<()> {
-    let refusal = || {
-        Error::unsupported(format!("outside of PostgreSQL mode, {what}"))
-            .hint("use a database that CREATE DATABASE … OWNER has made")
-    };
-    session.is_postgres_mode().then_some(()).ok_or_else(refusal)
 }
 
 fn check_options(catalog: &Catalog, view: &View, options: ViewSecurity) -> Result<()> {

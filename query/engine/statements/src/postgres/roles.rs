@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use meta::{Command, InstanceCommand, PredefinedRole, RoleChange, User, UserChange};
+use meta::{
+    Command, Formats, InstanceCommand, NewUser, PredefinedRole, RoleChange, User, UserChange,
+};
 use model::UserId;
 use model::sqlstate::{
     DEPENDENT_OBJECTS_STILL_EXIST, DUPLICATE_OBJECT, INVALID_DATETIME_FORMAT,
@@ -10,12 +12,12 @@ use model::sqlstate::{
 };
 use runtime::access::postgres::denied;
 use session::state::notice::Notice;
-use sql::statement::UserAction;
 use sql::statement::postgres::{RoleGrant, RoleName, RoleOptions};
 use values::error::{Error, Result};
 use values::time_zone::{parse_any_date, parse_zoned_timestamp};
 
-use super::Draft;
+use super::{Draft, credentials};
+use crate::ddl::{check_removed_setting, restore};
 
 impl<'a> Draft<'a> {
     pub(super) async fn create_role(
@@ -25,10 +27,14 @@ impl<'a> Draft<'a> {
         options: &RoleOptions,
         grants: &[RoleGrant],
     ) -> Result<()> {
-        if !self.actor.has(|own| own.creates_roles) {
+        let is_scoped = self.is_scoped(options);
+        if !(self.actor.has(|own| own.creates_roles) || (is_scoped && self.actor.governs())) {
             return Err(denied("to create role").hint("this takes CREATEROLE"));
         }
         self.check_may_give(options, true)?;
+        if !is_scoped && self.actor.is_admin && self.databases_are_schemas() {
+            return Box::pin(self.create_user(name, if_not_exists, options, grants)).await;
+        }
         // The script of `pg_dumpall` creates the administrators that every server begins with.
         let is_dumped = |id| {
             self.actor.is_superuser
@@ -46,27 +52,68 @@ impl<'a> Draft<'a> {
             self.skip("role", name, "already exists");
             return Ok(());
         }
-        self.check_new_name(name)?;
+        self.check_new_name(name, is_scoped)?;
         // A superuser that becomes a plain role keeps no power over the roles that it has created.
-        let creator = if self.actor.is_superuser { meta::FIRST_USER_ID } else { self.actor.id };
+        let creator = if self.actor.governs() { meta::FIRST_USER_ID } else { self.actor.id };
         self.commands.push(Command::Instance(InstanceCommand::CreateRole {
             tenant: self.tenant,
             name: name.to_owned(),
             creator,
+            is_scoped,
         }));
+        self.finish_role(&RoleName::Named(name.to_owned()), options, grants).await
+    }
+
+    /// Returns whether a new role is named within the instance.
+    fn is_scoped(&self, options: &RoleOptions) -> bool {
+        // The dumps of 0.5.0 give such a role its password from another tenant.
+        let is_of_old_dump = self.session.restores_ddl() && options.count == 0;
+        let may_log_in = options.is_user || options.logs_in == Some(true);
+        !(may_log_in || options.user.admin == Some(true) || is_of_old_dump)
+            && self.catalog.uses_formats(Formats::TENANT_ROLES)
+    }
+
+    /// Creates a user of the server, which has entered no tenant yet.
+    async fn create_user(
+        &mut self,
+        name: &str,
+        if_not_exists: bool,
+        options: &RoleOptions,
+        grants: &[RoleGrant],
+    ) -> Result<()> {
+        if let Some(user) = self.catalog.user(name).filter(|_| if_not_exists) {
+            restore::check_same_user(self.session, user, &options.user)?;
+            self.skip("user", name, "already exists");
+            return Ok(());
+        }
+        if self.catalog.user(name).is_some() {
+            return Err(Error::new(DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
+        }
+        // A dump creates the users of all tenants in the first one.
+        if !self.session.restores_ddl() {
+            self.check_new_name(name, false)?;
+        }
+        let new = NewUser { name: name.to_owned(), no_login: true, ..NewUser::default() };
+        self.commands.push(Command::CreateUser(new));
+        self.finish_role(&RoleName::User(name.to_owned()), options, grants).await
+    }
+
+    /// Submits the creation of a role, and then gives it its options and its members.
+    async fn finish_role(
+        &mut self,
+        role: &RoleName,
+        options: &RoleOptions,
+        grants: &[RoleGrant],
+    ) -> Result<()> {
         self.submit().await?;
         let catalog = self.session.catalog();
         let mut after = Draft::new(self.session, &catalog)?;
-        after.set_options(after.user(&RoleName::Named(name.to_owned()))?, options).await?;
+        after.set_options(after.user(role)?, options)?;
         grants.iter().try_for_each(|grant| after.grant_roles(grant))?;
         after.submit().await
     }
 
-    pub(super) async fn alter_role(
-        &mut self,
-        role: &RoleName,
-        options: &RoleOptions,
-    ) -> Result<()> {
+    pub(super) fn alter_role(&mut self, role: &RoleName, options: &RoleOptions) -> Result<()> {
         let user = self.user(role)?;
         // Not after SET ROLE: the password of that role may open other tenants too.
         if !(options.are_personal()
@@ -77,7 +124,10 @@ impl<'a> Draft<'a> {
             self.actor.check_manages(user, "alter")?;
             self.check_may_give(options, false)?;
         }
-        self.set_options(user, options).await
+        if options.logs_in == Some(true) && user.scope.is_some() {
+            self.check_is_no_user(&user.name)?;
+        }
+        self.set_options(user, options)
     }
 
     pub(super) fn rename_role(&mut self, role: &RoleName, name: &str) -> Result<()> {
@@ -86,7 +136,7 @@ impl<'a> Draft<'a> {
             return Err(Error::unsupported("renaming the current user"));
         }
         self.actor.check_manages(user, "rename")?;
-        self.check_new_name(name)?;
+        self.check_new_name(name, user.scope.is_some())?;
         self.commands.push(Command::AlterUser {
             user: user.id,
             change: UserChange::Rename(name.to_owned()),
@@ -94,15 +144,17 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    pub(super) fn drop_role(&mut self, name: &str, if_exists: bool) -> Result<()> {
-        if !self.actor.has(|own| own.creates_roles) {
+    pub(super) fn drop_role(&mut self, role: &RoleName, if_exists: bool) -> Result<()> {
+        let (name, found) = (role.written().unwrap_or_default(), self.user(role));
+        let is_login = matches!(role, RoleName::User(_)) && found.is_err();
+        if !(self.actor.has(|own| own.creates_roles) || (self.actor.governs() && !is_login)) {
             return Err(denied("to drop role").hint("this takes CREATEROLE"));
         }
-        if if_exists && self.actor.instance.role_named(name).is_none() {
+        if if_exists && found.as_ref().is_err_and(|error| error.sqlstate != RESERVED_NAME) {
             self.skip("role", name, "does not exist");
             return Ok(());
         }
-        let user = self.user(&RoleName::Named(name.to_owned()))?;
+        let user = found?;
         if self.is_in_use(user.id) {
             return Err(Error::new(OBJECT_IN_USE, "current user cannot be dropped"));
         }
@@ -119,30 +171,49 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn grant_roles(&mut self, grant: &RoleGrant) -> Result<()> {
-        let members =
-            grant.members.iter().map(|member| self.user(member)).collect::<Result<Vec<_>>>()?;
+        let mut members = Vec::new();
+        for member in &grant.members {
+            let id = match self.outsider(member).filter(|_| grant.revoke && self.actor.governs()) {
+                Some(user) if self.databases_are_schemas() => user.id,
+                _ => self.grantee(member)?,
+            };
+            members.push(self.user_of(id)?);
+        }
         for role in &grant.roles {
-            let role = self.role(role)?;
-            if role == PredefinedRole::DatabaseOwner.id() {
-                return Err(Error::unsupported("an explicit member of pg_database_owner"));
-            }
-            if !self.actor.administers(role) {
-                let (verb, name) = (
-                    if grant.revoke { "revoke" } else { "grant" },
-                    self.catalog.role_name(role).unwrap_or_default(),
-                );
-                return Err(denied(format_args!("to {verb} role \"{name}\""))
-                    .hint("this takes the ADMIN option on it"));
-            }
+            let role = self.granted_role(role)?;
             members.iter().try_for_each(|member| self.grant_role(role, member, grant))?;
         }
         Ok(())
     }
 
-    fn grant_role(&mut self, role: UserId, member: &User, grant: &RoleGrant) -> Result<()> {
+    /// Finds a role that is granted or revoked. `owner` and `member` mean the roles here, even if users have these names.
+    pub(super) fn granted_role(&self, role: &RoleName) -> Result<UserId> {
+        let predefined = role.written().and_then(|name| self.actor.instance.predefined_named(name));
+        predefined.map_or_else(|| self.role(role), Ok)
+    }
+
+    pub(super) fn grant_role(
+        &mut self,
+        role: UserId,
+        member: &User,
+        grant: &RoleGrant,
+    ) -> Result<()> {
         let (instance, name) =
             (self.actor.instance, self.catalog.role_name(role).unwrap_or_default());
+        if role == PredefinedRole::DatabaseOwner.id() {
+            return Err(Error::unsupported("an explicit member of pg_database_owner"));
+        }
+        if !self.actor.administers(role) {
+            let verb = if grant.revoke { "revoke" } else { "grant" };
+            return Err(denied(format_args!("to {verb} role \"{name}\""))
+                .hint("this takes the ADMIN option on it"));
+        }
         let own = instance.roles.get(&member.id);
+        // All who have entered are members.
+        if role == PredefinedRole::Member.id() {
+            let leaves = grant.revoke && own.is_some() && member.scope.is_none();
+            return if leaves { self.remove_member(member.id) } else { Ok(()) };
+        }
         let had = own.and_then(|own| own.member_of.get(&role)).copied();
         if grant.inherits == Some(own.is_some_and(|own| own.inherits_nothing)) {
             return Err(Error::unsupported("INHERIT for a single grant")
@@ -168,29 +239,40 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Finds a role that is not predefined.
+    /// Finds a role that is not predefined. Without separate databases, an administrator finds any user.
     pub(super) fn user(&self, role: &RoleName) -> Result<&'a Arc<User>> {
-        let id = self.role(role)?;
-        self.catalog
-            .user_by_id(id)
-            .ok_or_else(|| reserved(self.catalog.role_name(id).unwrap_or_default()))
+        match self.outsider(role).filter(|_| self.databases_are_schemas()) {
+            Some(user) if self.actor.is_admin => Ok(user),
+            _ => self.user_of(self.role(role)?),
+        }
+    }
+
+    fn user_of(&self, id: UserId) -> Result<&'a Arc<User>> {
+        let user = self.catalog.user_by_id(id).filter(|_| PredefinedRole::of(id).is_none());
+        user.ok_or_else(|| reserved(self.catalog.role_name(id).unwrap_or_default()))
     }
 
     fn is_in_use(&self, role: UserId) -> bool {
         [self.actor.id, self.session.system.identity.user].contains(&role)
     }
 
-    fn check_new_name(&self, name: &str) -> Result<()> {
+    fn check_new_name(&self, name: &str, is_scoped: bool) -> Result<()> {
         if name.starts_with("pg_") || ["public", "none"].contains(&name) {
             return Err(reserved(name));
         }
-        let Some(other) = self.catalog.user(name) else { return Ok(()) };
-        let error = Error::new(DUPLICATE_OBJECT, format!("role \"{name}\" already exists"));
-        Err(if self.actor.instance.has(other) {
-            error
-        } else {
-            error.hint("all tenants share the names of roles: choose another")
-        })
+        let taken = self.actor.instance.role_named(name);
+        if taken.is_some_and(|id| is_scoped || PredefinedRole::of(id).is_none()) {
+            return Err(Error::new(DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
+        }
+        if is_scoped { Ok(()) } else { self.check_is_no_user(name) }
+    }
+
+    fn check_is_no_user(&self, name: &str) -> Result<()> {
+        let taken = || {
+            Error::new(DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))
+                .hint("all tenants share the names of roles that can log in: choose another")
+        };
+        self.catalog.user(name).map_or(Ok(()), |_| Err(taken()))
     }
 
     /// Refuses to change an attribute that the current role lacks. A new role lacks all to begin with.
@@ -202,12 +284,16 @@ impl<'a> Draft<'a> {
         let mut given = vec![
             ("an administrator of the server", options.user.admin, false),
             ("an administrator of the server", method, false),
+            ("CREATEROLE", options.logs_in.filter(|may| *may), actor.has(|own| own.creates_roles)),
             ("REPLICATION", options.user.replication, replicates || actor.is_superuser),
         ];
         given.extend(options.role.iter().filter_map(|change| match change {
             RoleChange::IsSuperuser(is_on) => Some(("SUPERUSER", Some(*is_on), actor.is_superuser)),
             RoleChange::CreatesDatabases(is_on) => {
                 Some(("CREATEDB", Some(*is_on), actor.has(|own| own.creates_databases)))
+            }
+            RoleChange::CreatesRoles(is_on) => {
+                Some(("CREATEROLE", Some(*is_on), actor.has(|own| own.creates_roles)))
             }
             RoleChange::BypassesPolicies(is_on) => {
                 Some(("BYPASSRLS", Some(*is_on), actor.has(|own| own.bypasses_policies)))
@@ -225,23 +311,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    async fn set_options(&mut self, user: &Arc<User>, options: &RoleOptions) -> Result<()> {
+    fn set_options(&mut self, user: &Arc<User>, options: &RoleOptions) -> Result<()> {
         let mut common = options.user.clone();
         // An administrator is a superuser everywhere.
         if options.role.contains(&RoleChange::IsSuperuser(false)) {
             common.admin.get_or_insert(false);
         }
         common.admin.take_if(|is_admin| *is_admin == user.admin);
-        let is_md5 = |text: &String| {
-            text.strip_prefix("md5").is_some_and(|hash| {
-                hash.len() == 32 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-            })
-        };
-        if common.password.as_ref().is_some_and(is_md5) {
-            return Err(Error::unsupported("a password as an MD5 hash")
-                .hint("give the password, or a SCRAM-SHA-256 verifier"));
-        }
-        crate::ddl::alter_user(self.session, user, &UserAction::Set(common)).await?;
+        check_removed_setting(self.session, common.removed_setting.as_deref())?;
         let end_us = options.valid_until.as_deref().map(|text| self.end_us(text)).transpose()?;
         let changes = [
             // Without any verifier, local clients would need no password.
@@ -249,13 +326,18 @@ impl<'a> Draft<'a> {
             options.logs_in.map(|may| UserChange::NoLogin(!may)),
             end_us.map(UserChange::ValidUntil),
         ];
-        self.commands.extend(
-            changes
-                .into_iter()
-                .flatten()
-                .map(|change| Command::AlterUser { user: user.id, change }),
-        );
-        options.role.iter().for_each(|change| self.change_role(user.id, change.clone()));
+        let changes =
+            credentials::changes(user, &common)?.into_iter().chain(changes.into_iter().flatten());
+        self.commands.extend(changes.map(|change| Command::AlterUser { user: user.id, change }));
+        for change in &options.role {
+            if !self.actor.instance.has(user) {
+                if is_default(change) {
+                    continue;
+                }
+                self.check_may_enter_unasked(user)?;
+            }
+            self.change_role(user.id, change.clone());
+        }
         Ok(())
     }
 
@@ -272,6 +354,20 @@ impl<'a> Draft<'a> {
             )),
         }
     }
+}
+
+/// Returns whether an attribute is that of a new role.
+fn is_default(change: &RoleChange) -> bool {
+    use RoleChange as C;
+    matches!(
+        change,
+        C::IsSuperuser(false)
+            | C::CreatesDatabases(false)
+            | C::CreatesRoles(false)
+            | C::InheritsNothing(false)
+            | C::BypassesPolicies(false)
+            | C::Connections(None)
+    )
 }
 
 fn reserved(name: &str) -> Error {

@@ -140,7 +140,7 @@ pub(crate) async fn restore(session: &Session, name: &[String], note: &str) -> R
 /// Returns a user, if the session may create a job that runs with its privileges.
 fn owner_named(session: &Session, name: &str) -> Option<UserId> {
     let (catalog, who) = (session.catalog(), session.identity());
-    let id = catalog.user(name)?.id;
+    let id = session.role_or_user(name)?;
     let is_member = |instance| Actor::of(instance, who.user).is_member(id);
     let is_own = id == who.user || catalog.instance(who.tenant).is_some_and(is_member);
     (is_own || session.check(Need::Administer).is_ok()).then_some(id)

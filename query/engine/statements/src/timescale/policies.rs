@@ -117,7 +117,7 @@ async fn add_retention(session: &Arc<Session>, arguments: &Arguments) -> Result<
     set_age(session, &table, Some(arguments.required(DROP_AFTER)?)).await?;
     // A restored table has this policy already.
     expiry::reset_policy(session, &table).await?;
-    schedule_retention(session, table.database, None).await?;
+    schedule_retention(session, table.database).await?;
     let work = (table.id, JobWork::Policy(policy, table.id));
     let job = policy_job(session, work, settings_of(session, policy, arguments)?, arguments)?;
     let number = job.number();

@@ -202,7 +202,7 @@ impl TimeWindow {
 
     fn usage(&self) -> &'static str {
         match self.kind {
-            Kind::DateBinGapFill => "(width, time [, origin] [, zone])",
+            Kind::DateBinGapFill => "(width, time [, origin] [, zone [, start, finish]])",
             _ => "(time, width [, slide [, origin]])",
         }
     }

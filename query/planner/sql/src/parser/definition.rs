@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use meta::{Downsample, Precision, SystemRole};
+use meta::{Downsample, Precision};
 use model::size::parse_bytes;
 use model::time::{Span, parse_span};
 use values::error::{Error, nearest};
@@ -15,8 +15,7 @@ use crate::parser::{
 };
 use crate::statement::Statement;
 use crate::statement::definition::{
-    AlterDatabaseOption, Definition, DropSpelling, GrantedOn, TenantAction, TenantOptions,
-    UserAction, UserOptions,
+    AlterDatabaseOption, Definition, DropSpelling, TenantAction, TenantOptions, UserOptions,
 };
 use crate::statement::ordinary::{Ddl, ObjectKind};
 
@@ -67,20 +66,9 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
             };
             definition(Definition::CreateTenant { name, if_not_exists, options })
         }
-        "USER" => {
+        "DATABASE" => {
             let if_not_exists = if_not_exists(p);
             let name = name(p)?;
-            let options = user_options(p)?;
-            definition(Definition::CreateUser { name, if_not_exists, options })
-        }
-        "ROLE" => create_role(p),
-        "DATABASE" | "SCHEMA" => {
-            let if_not_exists = if_not_exists(p);
-            let name = name(p)?;
-            if what == "DATABASE" && takes_template(p)? {
-                let options = TenantOptions::default();
-                return definition(Definition::CreateTenant { name, if_not_exists, options });
-            }
             let options = database_options(p)?;
             definition(Definition::CreateDatabase { name, if_not_exists, options })
         }
@@ -113,61 +101,21 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 }
 
-/// Reads CREATE ROLE: a role of the tenant, or a user where it says LOGIN or gives a password.
-fn create_role(p: &mut Parser<'_>) -> Parsed<Statement> {
-    let if_not_exists = if_not_exists(p);
-    let name = name(p)?;
-    take(p, "NOLOGIN");
-    let inherits = if take(p, "INHERIT") {
-        match word(p, 0).as_str() {
-            "OWNER" => SystemRole::Owner,
-            "MEMBER" | "" => SystemRole::Member,
-            _ => return Err(p.expected::<()>("owner or member", p.peek_token()).into()),
-        }
-    } else if matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-        SystemRole::Member
-    } else {
-        let options = user_options(p)?;
-        return definition(Definition::CreateUser { name, if_not_exists, options });
-    };
-    if !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-        p.advance_token();
-    }
-    definition(Definition::CreateRole { name, if_not_exists, inherits })
-}
-
-fn user_options(p: &mut Parser<'_>) -> Parsed<UserOptions> {
-    let mut options = UserOptions::default();
-    take(p, "WITH");
-    while !matches!(p.peek_token_ref().token, Token::EOF | Token::SemiColon) {
-        if removed_setting::take_name(p) {
-            options.removed_setting = removed_setting::value(p)?;
-        } else {
-            user_option(p, &mut options)?;
-        }
-        skip(p, &Token::Comma);
-    }
-    Ok(options)
-}
-
 pub(super) fn user_option(p: &mut Parser<'_>, options: &mut UserOptions) -> Parsed<()> {
+    if removed_setting::take_name(p) {
+        return removed_setting::value(p).map(|value| options.removed_setting = value);
+    }
     let option = word(p, 0);
     p.advance_token();
     let has_value = p.consume_token(&Token::Eq)
         || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
     match option.as_str() {
-        "PASSWORD" if take(p, "NULL") => {
-            return Err(Error::unsupported("PASSWORD NULL").into());
-        }
         "PASSWORD" => options.password = Some(p.parse_literal_string()?),
         "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
         "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
         "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
         "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
-        "ENCRYPTED" | "LOGIN" => {}
         "COMMENT" => options.comment = Some(p.parse_literal_string()?),
-        "SUPERUSER" => options.admin = Some(true),
-        "NOSUPERUSER" => options.admin = Some(false),
         "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
         "NOREPLICATION" => options.replication = Some(false),
         "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
@@ -176,49 +124,12 @@ pub(super) fn user_option(p: &mut Parser<'_>, options: &mut UserOptions) -> Pars
     Ok(())
 }
 
-/// Reads the setting after RESET or UNSET of a user.
-fn reset_setting(p: &mut Parser<'_>) -> Parsed<()> {
-    if take(p, "ALL") || removed_setting::take_name(p) {
-        return Ok(());
-    }
-    let what = format!("a stored default of \"{}\"", object_name(p)?.join("."));
-    Err(Error::unsupported(what).into())
-}
-
 pub(super) fn boolean(p: &mut Parser<'_>) -> Parsed<bool> {
     let found = p.next_token();
     match found.token.to_string().to_ascii_lowercase().trim_matches('\'') {
         "true" => Ok(true),
         "false" => Ok(false),
         _ => Err(p.expected::<()>("true or false", found).into()),
-    }
-}
-
-/// Takes `[WITH] TEMPLATE = template0` and the options after it, as `pg_dump --create` writes them. They ask for what
-/// PostgreSQL calls a database, which is a tenant.
-fn takes_template(p: &mut Parser<'_>) -> Parsed<bool> {
-    if !take(p, "TEMPLATE") && !take_all(p, &["WITH", "TEMPLATE"]) {
-        return Ok(false);
-    }
-    let mut option = "TEMPLATE".to_owned();
-    loop {
-        skip(p, &Token::Eq);
-        let value = p.parse_literal_string()?.to_ascii_lowercase();
-        let is_supported = match option.as_str() {
-            "TEMPLATE" => ["template0", "template1"].contains(&value.as_str()),
-            "ENCODING" => ["utf8", "utf-8", "unicode"].contains(&value.as_str()),
-            // Texts are compared by their bytes, whatever the locale.
-            "LOCALE" | "LOCALE_PROVIDER" | "LC_COLLATE" | "LC_CTYPE" | "ICU_LOCALE" => true,
-            _ => false,
-        };
-        if !is_supported {
-            return Err(Error::unsupported(format!("database option {option} {value}")).into());
-        }
-        option = word(p, 0);
-        if option.is_empty() {
-            return Ok(true);
-        }
-        p.advance_token();
     }
 }
 
@@ -432,24 +343,8 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
             let action = alter_tenant(p)?;
             definition(Definition::AlterTenant { name, action })
         }
-        "USER" | "ROLE" => {
-            let name = name(p)?;
-            let action = if take_all(p, &["RENAME", "TO"]) {
-                UserAction::Rename(self::name(p)?)
-            } else if take(p, "RESET") || take(p, "UNSET") {
-                reset_setting(p)?;
-                UserAction::Set(UserOptions::default())
-            } else {
-                take(p, "SET");
-                UserAction::Set(user_options(p)?)
-            };
-            definition(Definition::AlterUser { name, action })
-        }
         "DATABASE" | "SCHEMA" => {
             let name = name(p)?;
-            if take_all(p, &["OWNER", "TO"]) {
-                return owner(p, GrantedOn::Database(name));
-            }
             if take_all(p, &["RENAME", "TO"]) {
                 let tag = if what == "SCHEMA" { "ALTER SCHEMA" } else { "ALTER DATABASE" };
                 return definition(Definition::RenameDatabase { name, to: self::name(p)?, tag });
@@ -470,17 +365,12 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     }
 }
 
-/// Reads the user after OWNER TO.
-pub(super) fn owner(p: &mut Parser<'_>, object: GrantedOn) -> Parsed<Statement> {
-    let is_own = ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].iter().any(|word| take(p, word));
-    definition(Definition::Owner { object, user: if is_own { None } else { Some(name(p)?) } })
-}
-
 fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
-    if take_all(p, &["ADD", "USER"]) || take_all(p, &["SET", "USER"]) {
+    let replaces_roles = take_all(p, &["SET", "USER"]);
+    if replaces_roles || take_all(p, &["ADD", "USER"]) {
         let user = name(p)?;
         expect(p, "AS")?;
-        return Ok(TenantAction::AddUser(user, name(p)?));
+        return Ok(TenantAction::AddUser { user, role: name(p)?, replaces_roles });
     }
     if take_all(p, &["REMOVE", "USER"]) {
         return Ok(TenantAction::RemoveUser(name(p)?));
@@ -549,8 +439,6 @@ pub(super) fn drop_object(p: &mut Parser<'_>) -> Parsed<Statement> {
             Definition::DropTenant { name, if_exists, cascade, after }
         }
         "DOMAIN" | "TYPE" => return enums::drop_types(p, if_exists),
-        "USER" => Definition::DropUser { name: name(p)?, if_exists },
-        "ROLE" => Definition::DropRole { name: name(p)?, if_exists },
         "DATABASE" | "SCHEMA" => {
             let (name, after) = (name(p)?, after(p)?);
             let spelling = match word(p, 0).as_str() {

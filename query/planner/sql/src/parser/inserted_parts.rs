@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use values::error::{Error, Result};
 
 use super::elements::{MARK_QUOTE, check_part_count, nesting};
+use super::fold;
 use super::insert::{is, list_start, text_of};
-use super::{Grammar, fold};
 use crate::assignments::{is_default, numbered_column, select_of, width_of, with_part};
 use crate::ast::cast_to;
 use crate::written::read_expression;
@@ -20,12 +20,9 @@ struct Target {
     values: Vec<(Vec<ast::AccessExpr>, usize)>,
 }
 
-/// Marks the parts. Outside of PostgreSQL mode, `t.a` is the column `a`.
-pub(super) fn mark(tokens: &mut [TokenWithSpan], grammar: Grammar) {
-    let begins_part = |one: &TokenWithSpan| {
-        one.token == Token::LBracket
-            || (one.token == Token::Period && grammar == Grammar::PostgresMode)
-    };
+/// Marks the parts.
+pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
+    let begins_part = |one: &TokenWithSpan| matches!(one.token, Token::LBracket | Token::Period);
     for start in 0..tokens.len() {
         let Some(open) = list_start(&tokens[start..]) else { continue };
         let (list, mut depth) = (&mut tokens[start + open + 1..], 0);

@@ -1,4 +1,4 @@
-//! Reads the statements that have PostgreSQL's meaning only in its mode.
+//! Reads the statements about roles, grants, owners, policies, partitions, databases and schemas.
 
 mod databases;
 mod grants;
@@ -11,10 +11,11 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::SecurableKind;
 use values::error::Error;
 
-use super::definition::{cascade, definition, if_exists};
+use super::definition::{self, cascade, definition, if_exists};
 use super::routines::{list, signature};
-use super::upkeep::comment_text;
-use super::{Parsed, attempt, ends_with_name_after, expect, name, take, take_all, word};
+use super::upkeep::{self, comment_text};
+use super::{Parsed, ends_with_name_after, expect, go_to, name, take, take_all, word};
+use crate::statement::definition::DatabaseReadings;
 use crate::statement::postgres::{PostgresDefinition, PostgresStatement, RoleName, RoleOptions};
 use crate::statement::{Definition, Statement, UserOptions};
 
@@ -36,8 +37,11 @@ const OWNED: [(&str, SecurableKind, &str); 11] = [
 ];
 
 /// Reads the next statement if it is one of them.
-pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Option<Statement>> {
+pub(super) fn statement(p: &mut Parser<'_>, text: &str) -> Parsed<Option<Statement>> {
     let (first, second) = (word(p, 0), word(p, 1));
+    let of_database = |p: &mut Parser<'_>, as_schema, tag, as_separate| {
+        readings(p, text, as_schema, tag, as_separate).map(Some)
+    };
     let (tag, read): (_, Reader) = match (first.as_str(), second.as_str()) {
         ("ALTER", what)
             if let Some((.., tag)) = OWNED.iter().find(|one| one.0 == what)
@@ -69,28 +73,62 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Option<Statement>> {
         ("ALTER", "DEFAULT") => ("ALTER DEFAULT PRIVILEGES", grants::by_default),
         ("REASSIGN", "OWNED") => ("REASSIGN OWNED", owned),
         ("DROP", "OWNED") => ("DROP OWNED", owned),
-        ("CREATE", "DATABASE") => ("CREATE DATABASE", databases::create),
-        ("ALTER", "DATABASE") => ("ALTER DATABASE", databases::alter),
-        ("DROP", "DATABASE") => ("DROP DATABASE", databases::drop_database),
+        ("CREATE", "DATABASE") => {
+            return of_database(p, definition::create, "CREATE DATABASE", databases::create);
+        }
+        ("ALTER", "DATABASE") => {
+            return of_database(p, definition::alter, "ALTER DATABASE", databases::alter);
+        }
+        ("DROP", "DATABASE") => {
+            return of_database(
+                p,
+                definition::drop_object,
+                "DROP DATABASE",
+                databases::drop_database,
+            );
+        }
         ("CREATE", "SCHEMA") => ("CREATE SCHEMA", databases::create_schema),
         ("DROP", "SCHEMA") if !has_word(p, "AFTER") => ("DROP SCHEMA", databases::drop_schemas),
-        ("COMMENT", "ON") if ["DATABASE", "ROLE"].contains(&word(p, 2).as_str()) => {
-            ("COMMENT", comment)
+        ("COMMENT", "ON") if word(p, 2) == "DATABASE" => {
+            return of_database(p, upkeep::comment, "COMMENT", comment);
         }
+        ("COMMENT", "ON") if word(p, 2) == "ROLE" => ("COMMENT", comment),
         _ => return Ok(None),
     };
     tagged(p, tag, read).map(Some)
 }
 
-/// Reads a CREATE DATABASE of another tenant if it has an OWNER, by which it asks for the mode.
-pub(super) fn database_with_owner(p: &mut Parser<'_>) -> Option<Statement> {
-    let read: Reader = |p| match databases::create(p)? {
-        PostgresStatement::CreateDatabase(new) if new.owner.is_some() => {
-            Ok(PostgresStatement::CreateDatabase(new))
-        }
-        _ => Err(Error::syntax("OWNER is expected").into()),
+/// Reads a statement about a `DATABASE` in both ways, because only its tenant tells which is meant.
+/// With an option that only PostgreSQL's databases have, it means one of those in every tenant.
+fn readings(
+    p: &mut Parser<'_>,
+    text: &str,
+    as_schema: fn(&mut Parser<'_>) -> Parsed<Statement>,
+    tag: &'static str,
+    as_separate: Reader,
+) -> Parsed<Statement> {
+    let start = p.index();
+    let mut whole = |read: &dyn Fn(&mut Parser<'_>) -> Parsed<Statement>| {
+        go_to(p, start);
+        let outcome = read(p).and_then(|statement| match statement {
+            Statement::Definition(definition) if is_end(p) => Ok(*definition),
+            _ => Err(p.expected::<()>("end of statement", p.peek_token()).into()),
+        });
+        outcome.map_err(|failure| failure.into_error(text))
     };
-    attempt(p, |p| tagged(p, "CREATE DATABASE", read)).ok()
+    let (as_schema, as_separate) = (whole(&as_schema), whole(&|p| tagged(p, tag, as_separate)));
+    go_to(p, start);
+    let is_postgresql = databases::POSTGRESQL_OPTIONS.iter().any(|option| has_word(p, option))
+        || (word(p, 0) == "ALTER" && as_separate.is_ok());
+    let as_schema =
+        if is_postgresql { as_schema.or_else(|_| as_separate.clone()) } else { as_schema };
+    if let (Err(error), Err(_)) = (&as_schema, &as_separate) {
+        return Err(error.clone().into());
+    }
+    while !is_end(p) {
+        p.advance_token();
+    }
+    definition(Definition::Database(Box::new(DatabaseReadings { as_schema, as_separate })))
 }
 
 fn tagged(p: &mut Parser<'_>, tag: &'static str, read: Reader) -> Parsed<Statement> {
@@ -134,7 +172,12 @@ fn head(p: &mut Parser<'_>) -> String {
 }
 
 fn role_name(p: &mut Parser<'_>) -> Parsed<RoleName> {
-    take(p, "GROUP");
+    let ends = ["", "TO", "FROM", "WITH", "CASCADE", "RESTRICT", "GRANTED"];
+    let has_name = matches!(&p.peek_nth_token_ref(1).token, Token::Word(next) if next.quote_style.is_some())
+        || !ends.contains(&word(p, 1).as_str());
+    if has_name && ["GROUP", "ROLE", "USER"].contains(&word(p, 0).as_str()) {
+        p.advance_token();
+    }
     if take(p, "CURRENT_USER") || take(p, "CURRENT_ROLE") {
         return Ok(RoleName::Current);
     }

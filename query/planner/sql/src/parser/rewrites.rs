@@ -6,15 +6,11 @@ use values::error::{Error, Result};
 use values::quoting;
 
 use super::{
-    Grammar, elements, fetch_first, from_items, insert, inserted_parts, latest_on, limits, merge,
-    qualified, spellings, tolerance, traversals,
+    elements, fetch_first, from_items, insert, inserted_parts, latest_on, limits, merge, qualified,
+    spellings, tolerance, traversals,
 };
 
-pub(super) fn rewritten(
-    tokens: Vec<TokenWithSpan>,
-    text: &str,
-    grammar: Grammar,
-) -> Result<Vec<TokenWithSpan>> {
+pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = crate::dump_notes::applied(tokens)?;
     let tokens = match limits::check(&tokens) {
         Ok(()) => tokens,
@@ -25,7 +21,7 @@ pub(super) fn rewritten(
         }
     };
     let mut tokens = joined_texts(tokens, text)?;
-    inserted_parts::mark(&mut tokens, grammar);
+    inserted_parts::mark(&mut tokens);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
     values::token::check()?;
     let tokens = fetch_first::rewrite(names_alone(qualified::without_schema(tokens)));

@@ -8,11 +8,11 @@ use model::TableLockMode;
 use values::error::Error;
 
 use crate::ast::{all_rows, parts};
-use crate::parser::definition::{definition, if_exists, if_not_exists, names, owner};
+use crate::parser::definition::{definition, if_exists, if_not_exists, names};
 use crate::parser::hypertables::{self, Verb};
 use crate::parser::ordinary::{self, refused, storage};
 use crate::parser::{Parsed, attempt, expect, name, object_name, take, take_all, temporary, word};
-use crate::statement::definition::{Definition, GrantedOn, TableLike};
+use crate::statement::definition::{Definition, TableLike};
 use crate::statement::ordinary::{CreateTable, NewTable, TableKind};
 use crate::statement::{NewTemporary, OnCommit, Statement, TableAs, TableLock, TemporaryContents};
 
@@ -86,11 +86,11 @@ pub(super) fn with_storage(p: &mut Parser<'_>, table: NewTable) -> Parsed<Create
 pub(super) fn refuse_clauses(p: &Parser<'_>) -> Parsed<()> {
     match word(p, 0).as_str() {
         "PARTITION" => {
-            Err(refused("CREATE TABLE … PARTITION", "leave it out, or use PostgreSQL mode"))
+            Err(refused("CREATE TABLE … PARTITION", "put one PARTITION BY after the columns"))
         }
         "INHERITS" => Err(refused(
             "CREATE TABLE … INHERITS",
-            "use one hypertable, or PARTITION OF in PostgreSQL mode; LIKE copies columns",
+            "use one hypertable, or PARTITION OF; LIKE copies columns",
         )),
         what @ ("TABLESPACE" | "WITH") => {
             Err(refused(format!("CREATE TABLE … {what}"), "leave it out"))
@@ -240,9 +240,6 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let if_exists = if_exists(p);
     let has_only = crate::partitions::is_marked(p.peek_token_ref());
     let name = object_name(p)?;
-    if !if_exists && take_all(p, &["OWNER", "TO"]) {
-        return owner(p, GrantedOn::Table(name));
-    }
     definition(Definition::AlterTable { name, if_exists, has_only, actions: ordinary::actions(p)? })
 }
 

@@ -45,7 +45,7 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
         match option.as_str() {
             _ if is_removed => options.removed_setting = removed_setting::value(p)?,
             "mode" => match p.parse_literal_string()?.to_ascii_lowercase().as_str() {
-                "postgresql" => options.is_postgres_mode = true,
+                "postgresql" => options.has_separate_databases = true,
                 other => {
                     return Err(Error::unsupported(format!("the mode \"{other}\""))
                         .hint("write mode = 'postgresql', or leave it out")

@@ -50,33 +50,10 @@ pub enum Definition {
         name: String,
         if_exists: bool,
     },
-    CreateUser {
-        name: String,
-        if_not_exists: bool,
-        options: UserOptions,
-    },
-    AlterUser {
-        name: String,
-        action: UserAction,
-    },
     CreateToken(NewToken),
     DropToken {
         name: String,
         user: Option<String>,
-        if_exists: bool,
-    },
-    DropUser {
-        name: String,
-        if_exists: bool,
-    },
-    CreateRole {
-        name: String,
-        if_not_exists: bool,
-        inherits: meta::SystemRole,
-    },
-    /// A role of the tenant, else a user, as PostgreSQL calls both.
-    DropRole {
-        name: String,
         if_exists: bool,
     },
     CreateExternal(NewExternal),
@@ -97,9 +74,8 @@ pub enum Definition {
         cascade: bool,
     },
     Materialized(MaterializedView),
-    Grant(GrantStatement),
-    Membership(Membership),
     Postgres(Box<super::postgres::PostgresDefinition>),
+    Database(Box<DatabaseReadings>),
     CreateDatabase {
         name: String,
         if_not_exists: bool,
@@ -151,11 +127,6 @@ pub enum Definition {
     Comment {
         on: CommentedOn,
         text: Option<String>,
-    },
-    /// `ALTER … OWNER TO`; `None` is the user of the session.
-    Owner {
-        object: GrantedOn,
-        user: Option<String>,
     },
     DropTable {
         names: Vec<Vec<String>>,
@@ -276,27 +247,19 @@ pub struct NewExternal {
     pub options: Vec<(String, String)>,
 }
 
-/// What roles may do from now on, or no more.
+/// The two meanings of a statement about a `DATABASE`, or why it cannot have one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GrantStatement {
-    pub grants: Vec<(meta::Level, GrantedOn)>,
-    pub roles: Vec<String>,
-    pub revoke: bool,
+pub struct DatabaseReadings {
+    pub as_schema: Result<Definition, values::error::Error>,
+    pub as_separate: Result<Definition, values::error::Error>,
 }
 
-/// What is granted on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GrantedOn {
-    Database(String),
-    Table(Vec<String>),
-}
-
-/// Who has a role of the tenant from now on, or no more.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Membership {
-    pub role: String,
-    pub users: Vec<String>,
-    pub revoke: bool,
+impl DatabaseReadings {
+    /// Returns its meaning in a tenant.
+    pub fn meant(&self, has_separate_databases: bool) -> values::error::Result<&Definition> {
+        let meant = if has_separate_databases { &self.as_separate } else { &self.as_schema };
+        meant.as_ref().map_err(Clone::clone)
+    }
 }
 
 /// A change of a tenant.
@@ -306,7 +269,12 @@ pub enum TenantAction {
     /// Takes the limits and rates away.
     UnsetLimits,
     UnsetDropAfter,
-    AddUser(String, String),
+    AddUser {
+        user: String,
+        role: String,
+        /// `SET USER`: the user loses its other roles.
+        replaces_roles: bool,
+    },
     RemoveUser(String),
 }
 
@@ -320,7 +288,7 @@ pub struct TenantOptions {
     /// Rates to be set beside those there are; an empty map takes all away.
     pub rates: Option<meta::Rates>,
     /// `mode = 'postgresql'`.
-    pub is_postgres_mode: bool,
+    pub has_separate_databases: bool,
     /// A value for `cnosdb.dialect`, which is checked but not stored.
     pub removed_setting: Option<String>,
 }
@@ -335,13 +303,6 @@ pub struct NewToken {
     pub valid_until: Option<String>,
     /// The hash of a secret that exists already, as a dump has it.
     pub hash: Option<String>,
-}
-
-/// A change of a user.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UserAction {
-    Rename(String),
-    Set(UserOptions),
 }
 
 /// Options of a user; what is `None` stays as it is.

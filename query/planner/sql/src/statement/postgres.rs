@@ -1,6 +1,6 @@
-//! The statements of PostgreSQL mode about roles, grants, owners, databases and schemas, as parsed.
+//! PostgreSQL's statements about roles, grants, owners, databases and schemas, as parsed.
 
-use meta::{ModeChange, Privileges, RoleChange, SecurableKind, SettingChange};
+use meta::{Level, ModeChange, Privileges, RoleChange, SecurableKind, SettingChange};
 
 use super::routines::Signature;
 use super::{AlterDatabaseOption, UserOptions};
@@ -25,7 +25,7 @@ pub enum PostgresStatement {
     AlterRole(RoleName, RoleOptions),
     RenameRole(RoleName, String),
     DropRoles {
-        names: Vec<String>,
+        names: Vec<RoleName>,
         if_exists: bool,
     },
     GrantRole(RoleGrant),
@@ -37,7 +37,8 @@ pub enum PostgresStatement {
         database: Option<String>,
         change: SettingChange,
     },
-    Grant(Granted, Grant),
+    /// Several parts come from `GRANT READ ON a, WRITE ON b`.
+    Grant(Vec<(Granted, Grant)>),
     DefaultPrivileges {
         roles: Vec<RoleName>,
         schemas: Vec<String>,
@@ -80,6 +81,8 @@ pub enum PostgresStatement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleName {
     Named(String),
+    /// After the word USER: a user comes before a role of the same name.
+    User(String),
     Current,
     Session,
     Public,
@@ -93,11 +96,23 @@ pub struct RoleOptions {
     /// Those that hold within the instance.
     pub role: Vec<RoleChange>,
     pub logs_in: Option<bool>,
+    /// `CREATE USER`: even with NOLOGIN, its name is unique in the cluster.
+    pub is_user: bool,
     /// `PASSWORD NULL`.
     pub drops_password: bool,
     pub valid_until: Option<String>,
     /// How many were written.
     pub count: usize,
+}
+
+impl RoleName {
+    /// Returns the name, if the statement has one.
+    pub fn written(&self) -> Option<&str> {
+        match self {
+            Self::Named(name) | Self::User(name) => Some(name),
+            _ => None,
+        }
+    }
 }
 
 impl RoleOptions {
@@ -126,6 +141,10 @@ pub struct Grant {
     pub kind: SecurableKind,
     /// `None` is ALL.
     pub privileges: Option<Privileges>,
+    /// `READ` or `WRITE`, beside those.
+    pub level: Option<Level>,
+    /// `ON ALL RELATIONS IN` a schema or a database.
+    pub is_on_relations: bool,
     /// Those that are written with a list of columns.
     pub columns: Vec<(Privileges, Vec<String>)>,
     pub grantees: Vec<RoleName>,

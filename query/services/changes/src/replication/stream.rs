@@ -234,7 +234,7 @@ impl Decoder {
             .try_for_each(|one| Subscribed::of(&self.session, &one.name).map(drop))
     }
 
-    /// Refuses a table that the user may not read now, or might not when it was dropped.
+    /// Refuses a table that the user may not read now.
     /// Returns false if it is no longer published either.
     fn may_send(&self, table: &Table) -> Result<bool> {
         let (catalog, who) = (self.session.database().catalog(), self.session.identity());
@@ -247,22 +247,13 @@ impl Decoder {
         else {
             return Ok(true);
         };
-        let last_id =
-            catalog.tenant_by_id(who.tenant).map_or(schema.id, |it| it.successor(schema.id));
         match now {
-            None if access::was_granted(&catalog, who, last_id) => Ok(true),
             // Its grants have gone with it. As in PostgreSQL, REPLICATION is enough then.
-            None if self.session.is_postgres_mode() => Ok(true),
+            None => Ok(true),
             _ if (self.selection)(&catalog, schema).is_none() => Ok(false),
             Some(_) => Err(error.hint(
                 "grant READ on it, or take it out of the publication; the slot keeps its changes",
             )),
-            None => {
-                let message =
-                    format!("permission denied for the dropped table \"{}\"", schema.name);
-                Err(Error::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)
-                    .hint("grant READ on its database, or publish only the other tables"))
-            }
         }
     }
 
@@ -464,7 +455,7 @@ impl Decoder {
 
     fn present_parts(&self, table: &Table) -> Result<TableParts> {
         let (catalog, tenant) =
-            (self.session.catalog(), statements::roles::own_tenant(&self.session)?);
+            (self.session.catalog(), statements::postgres::own_tenant(&self.session)?);
         let schema = successor(&catalog, &table.schema).unwrap_or(&table.schema);
         Ok(TableParts::of(
             self.publications.iter().flat_map(|one| one.find(&tenant)),
@@ -482,7 +473,7 @@ impl Decoder {
 
 impl Subscribed {
     fn of(session: &Session, name: &str) -> Result<Self> {
-        let tenant = statements::roles::own_tenant(session)?;
+        let tenant = statements::postgres::own_tenant(session)?;
         let found = tenant.publications.get(name).ok_or_else(|| {
             Error::new(sqlstate::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"))
         })?;

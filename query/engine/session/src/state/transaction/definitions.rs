@@ -63,9 +63,6 @@ impl Session {
         Box::pin(async move {
             let (own, commands): (Vec<_>, Vec<_>) =
                 commands.into_iter().partition(Temporary::takes);
-            for command in &commands {
-                runtime::access::check_new_member(&self.catalog(), self.identity(), command)?;
-            }
             let warnings = self.warnings_of_views(&commands);
             let is_alone = commands.len() == 1;
             let commands = self.with_owners(self.with_pauses(commands).await?)?;
@@ -236,6 +233,12 @@ impl Created {
                 Self::Database(catalog.database(*tenant, name)?.id)
             }
             Command::CreateTenant { name, .. } => Self::Tenant(catalog.tenant(name)?.id),
+            Command::Instance(InstanceCommand::CreateRole {
+                tenant,
+                name,
+                is_scoped: true,
+                ..
+            }) => Self::User(catalog.scoped_role(catalog.quota_id(*tenant), name)?.id),
             Command::Instance(InstanceCommand::CreateRole { name, .. }) => {
                 Self::User(catalog.user(name)?.id)
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn};
+use meta::{AlterTable, COMMANDS_MAX, Catalog, Command, NewColumn, Privileges};
 use model::{Codec, ColumnKind, RowBatch, TableSchema};
 use values::error::{Error, Result};
 
@@ -80,10 +80,13 @@ pub(super) fn changes(
         }
         let mut columns = missing.remove(batch.table.as_str()).unwrap_or_default();
         add_missing(table, batch, catalog.series_columns_max(), &mut columns)?;
-        if table.is_some() && !columns.is_empty() && session.is_postgres_mode() {
-            session
-                .check(Need::Define(object))
-                .map_err(|error| error.hint("these rows would add columns to it"))?;
+        if table.is_some()
+            && !columns.is_empty()
+            && session.check(Need::Filtered(object, Privileges::EXTEND)).is_err()
+        {
+            session.check(Need::Define(object)).map_err(|error| {
+                error.hint("these rows would add columns to it, which WRITE allows too")
+            })?;
         }
         if database.options.strict_write {
             check_strict(table, &columns, batch)?;

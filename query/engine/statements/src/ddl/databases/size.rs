@@ -28,8 +28,8 @@ pub(super) async fn set_max_size(
             .hint(format!("drop schedule \"{}\", or use a TTL", copy.definition.name)));
     }
     let change = DatabaseChange::MaxSize(bytes);
-    let mut commands = vec![Command::AlterDatabase { database: database.id, change }];
-    check_hidden_rows(session, database.id, &mut commands).await?;
+    let commands = vec![Command::AlterDatabase { database: database.id, change }];
+    check_hidden_rows(session, database.id, &commands).await?;
     session.submit_all(commands).await?;
     if let Some(bytes) = bytes.filter(|bytes| before.is_none_or(|before| *bytes < before))
         && !catalog.database_buckets(database.id).is_empty()

@@ -23,7 +23,7 @@ const VIEWS_NAMED_MAX: usize = 10;
 
 /// Returns the statement of SQL that gives a database a TTL.
 pub(crate) fn set_ttl_statement(session: &Session, database: &Database, ttl: Span) -> String {
-    let kind = if session.is_postgres_mode() { "SCHEMA" } else { "DATABASE" };
+    let kind = session.database_words().1.to_uppercase();
     format!("ALTER {kind} {} SET TTL '{}'", quoting::name(&database.name), exact_span(ttl))
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn submit_with_ttl(
     undo: &str,
 ) -> Result<()> {
     let (catalog, now) = (session.catalog(), session.database().old_by_ns());
-    check_hidden_rows(session, database.id, &mut commands).await?;
+    check_hidden_rows(session, database.id, &commands).await?;
     if ttl >= database.options.ttl || catalog.buckets(database.id, TimeRange::ALL).is_empty() {
         return session.submit_all(commands).await;
     }

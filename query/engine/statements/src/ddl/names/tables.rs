@@ -61,7 +61,7 @@ pub(super) async fn move_table(
         let new = moved_table(old, to.id, &ids);
         Box::pin(replacement::replace(session, Rewrite { old, new: &new, using: &[] })).await?;
         if new.drop_after().is_some() {
-            schedule_retention(session, to.id, None).await?;
+            schedule_retention(session, to.id).await?;
         }
     }
     for (id, _) in &ids {

@@ -5,10 +5,10 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::Error;
 
 use super::{expected, types};
-use crate::parser::definition::{if_exists, if_not_exists, ordinary, owner};
+use crate::parser::definition::{if_exists, if_not_exists, ordinary};
 use crate::parser::{Parsed, name, object_name, skip, take, take_all};
+use crate::statement::Statement;
 use crate::statement::ordinary::{Ddl, SequenceOptions};
-use crate::statement::{GrantedOn, Statement};
 
 /// Reads what follows CREATE SEQUENCE.
 pub(in crate::parser) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -19,9 +19,6 @@ pub(in crate::parser) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
 /// Reads what follows ALTER SEQUENCE.
 pub(in crate::parser) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let (if_exists, sequence) = (if_exists(p), object_name(p)?);
-    if take_all(p, &["OWNER", "TO"]) {
-        return owner(p, GrantedOn::Table(sequence));
-    }
     if take_all(p, &["RENAME", "TO"]) {
         return ordinary(Ddl::RenameSequence { name: sequence, if_exists, to: name(p)? });
     }

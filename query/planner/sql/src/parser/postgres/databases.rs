@@ -13,6 +13,21 @@ use crate::parser::routines::{list, string};
 use crate::parser::{Parsed, expect, name, settings, skip, take, take_all, word};
 use crate::statement::postgres::{NewDatabase, PostgresStatement};
 
+/// The options that ask for a database of PostgreSQL, and not for a schema.
+pub(super) const POSTGRESQL_OPTIONS: [&str; 11] = [
+    "OWNER",
+    "TEMPLATE",
+    "ENCODING",
+    "LOCALE",
+    "LC_COLLATE",
+    "LC_CTYPE",
+    "ICU_LOCALE",
+    "LOCALE_PROVIDER",
+    "CONNECTION",
+    "ALLOW_CONNECTIONS",
+    "TABLESPACE",
+];
+
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
     head(p);
     let mut new =

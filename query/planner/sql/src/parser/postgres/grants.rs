@@ -2,34 +2,64 @@
 
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use meta::{Privileges, SecurableKind};
+use meta::{Level, Privileges, SecurableKind};
 use values::error::Error;
 
 use super::{head, role_name};
 use crate::parser::definition::{cascade, names};
 use crate::parser::routines::{list, signature};
-use crate::parser::{Parsed, expect, name, take, take_all, word};
+use crate::parser::{Parsed, expect, name, skip, take, take_all, word};
 use crate::statement::postgres::{Grant, Granted, PostgresStatement};
 
 pub(super) fn on_objects(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
-    let mut grant = before_objects(p)?;
-    let granted = if take(p, "ALL") {
+    let (revoke, mut parts) = (verb(p)?, Vec::new());
+    loop {
+        let mut grant = before_objects(p, revoke)?;
+        parts.push((objects(p, &mut grant)?, grant));
+        if !begins_part(p) {
+            break;
+        }
+        skip(p, &Token::Comma);
+    }
+    let Some((_, first)) = parts.first() else { return Ok(PostgresStatement::Grant(parts)) };
+    let Grant { grantees, is_of_option, cascade, .. } = after_objects(p, first.clone())?;
+    for (_, grant) in &mut parts {
+        (grant.is_of_option, grant.cascade) = (is_of_option, cascade);
+        grant.grantees.clone_from(&grantees);
+    }
+    Ok(PostgresStatement::Grant(parts))
+}
+
+/// Returns whether a comma and another level follow, as in `READ ON a, WRITE ON b`.
+fn begins_part(p: &Parser<'_>) -> bool {
+    p.peek_token_ref().token == Token::Comma
+        && ["READ", "WRITE", "ALL"].contains(&word(p, 1).as_str())
+        && ["ON", "PRIVILEGES"].contains(&word(p, 2).as_str())
+}
+
+fn objects(p: &mut Parser<'_>, grant: &mut Grant) -> Parsed<Granted> {
+    grant.is_on_relations = take_all(p, &["ALL", "RELATIONS", "IN"]);
+    if grant.is_on_relations && word(p, 0) != "DATABASE" {
+        expect(p, "SCHEMA")?;
+        grant.kind = SecurableKind::Schema;
+    } else if take(p, "ALL") {
         let procedures =
             ["FUNCTIONS", "PROCEDURES"].iter().position(|one| word(p, 0) == *one).map(|at| at == 1);
         grant.kind = plural(p)?;
         expect(p, "IN")?;
         expect(p, "SCHEMA")?;
-        Granted::InSchemas { schemas: list(p, name)?, procedures }
-    } else {
-        // A table may have the name of a kind.
-        if matches!(p.peek_nth_token_ref(1).token, Token::Word(_))
-            && !["TO", "FROM"].contains(&word(p, 1).as_str())
-        {
-            grant.kind = kind(&name(p)?)?;
-        }
-        Granted::Named(list(p, signature)?)
-    };
-    Ok(PostgresStatement::Grant(granted, after_objects(p, grant)?))
+        return Ok(Granted::InSchemas { schemas: list(p, name)?, procedures });
+    // A table may have the name of a kind.
+    } else if matches!(p.peek_nth_token_ref(1).token, Token::Word(_))
+        && !["TO", "FROM"].contains(&word(p, 1).as_str())
+    {
+        grant.kind = kind(&name(p)?)?;
+    }
+    let mut named = vec![signature(p)?];
+    while !begins_part(p) && p.consume_token(&Token::Comma) {
+        named.push(signature(p)?);
+    }
+    Ok(Granted::Named(named))
 }
 
 pub(super) fn by_default(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
@@ -45,7 +75,8 @@ pub(super) fn by_default(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
             break;
         }
     }
-    let mut grant = before_objects(p)?;
+    let revoke = verb(p)?;
+    let mut grant = before_objects(p, revoke)?;
     grant.kind = plural(p)?;
     Ok(PostgresStatement::DefaultPrivileges { roles, schemas, grant: after_objects(p, grant)? })
 }
@@ -75,17 +106,30 @@ fn plural(p: &mut Parser<'_>) -> Parsed<SecurableKind> {
     }
 }
 
-fn before_objects(p: &mut Parser<'_>) -> Parsed<Grant> {
+/// Takes GRANT or REVOKE, and returns whether it is the second.
+fn verb(p: &mut Parser<'_>) -> Parsed<bool> {
     let revoke = take(p, "REVOKE");
     if !revoke {
         expect(p, "GRANT")?;
     }
+    Ok(revoke)
+}
+
+fn before_objects(p: &mut Parser<'_>, revoke: bool) -> Parsed<Grant> {
     let is_of_option = revoke && take_all(p, &["GRANT", "OPTION", "FOR"]);
     let is_all = take_all(p, &["ALL", "PRIVILEGES"]) || take(p, "ALL");
-    let listed = match is_all {
-        true => vec![(Privileges::OF_COLUMNS, column_list(p)?)],
-        false => list(p, |p| Ok((privilege(p)?, column_list(p)?)))?,
-    };
+    let (mut listed, mut level) = (Vec::new(), None);
+    if is_all {
+        listed.push((Privileges::OF_COLUMNS, column_list(p)?));
+    }
+    let mut has_more = !is_all;
+    while has_more {
+        match [Level::Read, Level::Write].into_iter().find(|one| take(p, one.sql())) {
+            Some(one) => level = level.max(Some(one)),
+            None => listed.push((privilege(p)?, column_list(p)?)),
+        }
+        has_more = p.consume_token(&Token::Comma);
+    }
     let (whole, columns): (Vec<_>, Vec<_>) =
         listed.into_iter().partition(|(_, names)| names.is_empty());
     let privileges = whole.into_iter().map(|(privilege, _)| privilege).collect();
@@ -94,6 +138,8 @@ fn before_objects(p: &mut Parser<'_>) -> Parsed<Grant> {
     Ok(Grant {
         kind: SecurableKind::Table,
         privileges,
+        level,
+        is_on_relations: false,
         columns,
         grantees: Vec::new(),
         revoke,

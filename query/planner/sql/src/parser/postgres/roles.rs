@@ -8,11 +8,11 @@ use values::error::Error;
 use super::{connection_limit, head, is_end, role_name};
 use crate::parser::definition::{boolean, cascade, if_exists, if_not_exists, user_option};
 use crate::parser::routines::{list, string};
-use crate::parser::{Parsed, expect, name, settings, skip, take, take_all, word};
+use crate::parser::{Parsed, expect, name, removed_setting, settings, skip, take, take_all, word};
 use crate::statement::postgres::{PostgresStatement, RoleGrant, RoleName, RoleOptions};
 
 /// Our own options, which may follow SET.
-const USER_OPTIONS: [&str; 7] = [
+const USER_OPTIONS: [&str; 9] = [
     "PASSWORD",
     "HASH_PASSWORD",
     "RSA_PUBLIC_KEY",
@@ -20,10 +20,13 @@ const USER_OPTIONS: [&str; 7] = [
     "LOGIN",
     "COMMENT",
     "GRANTED_ADMIN",
+    "REPLICATION",
+    "NOREPLICATION",
 ];
 
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
-    let mut options = RoleOptions { logs_in: Some(head(p) == "USER"), ..RoleOptions::default() };
+    let is_user = head(p) == "USER";
+    let mut options = RoleOptions { logs_in: Some(is_user), is_user, ..RoleOptions::default() };
     let (if_not_exists, name, mut grants) = (if_not_exists(p), name(p)?, Vec::new());
     let own = || vec![RoleName::Named(name.clone())];
     take(p, "WITH");
@@ -35,6 +38,12 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
                 members: own(),
                 ..RoleGrant::default()
             });
+        } else if take_all(p, &["INHERIT", "MEMBER"]) {
+            options.count += 1;
+        } else if take_all(p, &["INHERIT", "OWNER"]) {
+            options.count += 1;
+            let roles = vec![RoleName::Named("owner".to_owned())];
+            grants.push(RoleGrant { roles, members: own(), ..RoleGrant::default() });
         } else if take(p, "ROLE") || take(p, "USER") || take(p, "ADMIN") {
             grants.push(RoleGrant {
                 roles: own(),
@@ -50,8 +59,11 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
 }
 
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
-    head(p);
-    let role = if take(p, "ALL") { RoleName::Public } else { role_name(p)? };
+    let is_user = head(p) == "USER";
+    let role = if take(p, "ALL") { RoleName::Public } else { subject(p, is_user)? };
+    if take(p, "UNSET") && removed_setting::take_name(p) {
+        return Ok(PostgresStatement::AlterRole(role, RoleOptions::default()));
+    }
     if take_all(p, &["RENAME", "TO"]) {
         return Ok(PostgresStatement::RenameRole(role, name(p)?));
     }
@@ -79,6 +91,17 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
         option(p, &mut options)?;
     }
     Ok(PostgresStatement::AlterRole(role, options))
+}
+
+/// Reads the role that a statement alters or drops.
+fn subject(p: &mut Parser<'_>, is_user: bool) -> Parsed<RoleName> {
+    let is_current =
+        ["CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"].contains(&word(p, 0).as_str());
+    match is_user {
+        _ if is_current => role_name(p),
+        true => name(p).map(RoleName::User),
+        false => name(p).map(RoleName::Named),
+    }
 }
 
 fn option(p: &mut Parser<'_>, options: &mut RoleOptions) -> Parsed<()> {
@@ -114,8 +137,10 @@ fn option(p: &mut Parser<'_>, options: &mut RoleOptions) -> Parsed<()> {
 }
 
 pub(super) fn drop_roles(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
-    head(p);
-    Ok(PostgresStatement::DropRoles { if_exists: if_exists(p), names: list(p, name)? })
+    let (is_user, if_exists) = (head(p) == "USER", if_exists(p));
+    let named = if is_user { RoleName::User } else { RoleName::Named };
+    let names = list(p, name)?.into_iter().map(named).collect();
+    Ok(PostgresStatement::DropRoles { if_exists, names })
 }
 
 pub(super) fn grant(p: &mut Parser<'_>) -> Parsed<PostgresStatement> {
