@@ -28,7 +28,6 @@ pub(crate) struct Shared {
     pub(crate) bodies: Bodies,
     pub(crate) described: Described,
     pub(crate) backslashes: Backslashes,
-    pub(crate) strict_types: bool,
     pub(crate) separate_types: bool,
     pub(crate) influxdb3_users: Vec<String>,
     /// Logs the first write that is not UTF-8.

@@ -64,8 +64,6 @@ pub struct HttpConfig {
     pub cors_origins: Vec<String>,
     /// Whether two backslashes in a name or tag of line protocol stay two.
     pub keep_backslashes: bool,
-    /// Whether a strict write also stores nothing if a value has the wrong type.
-    pub strict_types: bool,
     /// Whether a value of another type than its field gets a field of its own.
     pub separate_types: bool,
     /// Who gets InfluxDB 3's types and casts over Flight.
@@ -223,7 +221,6 @@ impl HttpServer {
             described,
             backslashes,
             utf8_warning: Once::new(),
-            strict_types: config.strict_types,
             separate_types: config.separate_types,
             influxdb3_users: config.influxdb3_users.clone(),
             console,

@@ -73,7 +73,6 @@ async fn write(call: &mut AuthenticatedRequest, default: Precision) -> Result<()
         call.session.separate_types(&database, &mut batches);
     }
     if call.parameters.is_strict()
-        && call.shared.strict_types
         && let Some((batch, error)) = call.session.first_type_conflict(&database, &batches)
     {
         let line =

@@ -140,7 +140,6 @@ pub(crate) struct Http {
     pub(crate) hosts: Vec<String>,
     pub(crate) cors_origins: Vec<String>,
     pub(crate) keep_backslashes: bool,
-    pub(crate) strict_types: bool,
     pub(crate) separate_types: bool,
     pub(crate) influxdb3_users: Vec<String>,
     pub(crate) token_audience: String,

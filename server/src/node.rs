@@ -266,7 +266,6 @@ impl FrontEnds {
             cors_origins,
             console: crate::console::config(config, addr.port()),
             keep_backslashes: config.http.keep_backslashes,
-            strict_types: config.http.strict_types,
             separate_types: config.http.separate_types,
             influxdb3_users: config.http.influxdb3_users.clone(),
             token_audience: Some(config.http.token_audience.clone()).filter(|one| !one.is_empty()),

@@ -159,7 +159,7 @@ class Texts(unittest.TestCase):
             self.assertEqual(computed(text)[0], value, text)
 
     def test_a_view_with_functions_of_cnosdb_is_shown_as_it_is_stored(self):
-        query = """SELECT time_bucket('1 hour', seen) AS hour FROM "public"."users\""""
+        query = """SELECT time_window(seen, '1 hour') AS hour FROM "public"."users\""""
         self.own.execute(f"CREATE VIEW hours AS {query}")
         self.assertEqual(text_of(self.own, "hours"), f" {query};")
 

@@ -242,7 +242,7 @@ class Files(unittest.TestCase):
         db.execute("SET auto_detect = off")
         self.addCleanup(db.execute, "RESET auto_detect")
         self.assertEqual(copy(at(10**9))[0][0], second)
-        db.execute("INSERT INTO air (time, n) VALUES (1706680800, 1)")
+        db.execute("INSERT INTO air (time, n) VALUES (1000000000, 1)")
         self.noticed("lies in 1970")
 
     def test_json_is_lines_or_an_array(self):

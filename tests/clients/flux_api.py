@@ -209,6 +209,18 @@ def test_to_writes_rows_unless_the_request_is_read_only(url, _):
     assert [(row.get("room"), row["_value"]) for row in rows(url, everything("hourly"))] == [(None, 9), ("hall", 4), ("hall", 5), ('k,"ü"', 7.5)]
 
 
+def test_ordinary_tables_outlive_the_last_bucket_of_their_database(url, client):
+    api = client.buckets_api()
+    bucket = api.create_bucket(bucket_name="mixed")
+    write(url, "mixed", "m v=1 1")
+    sql(url, "CREATE TABLE mixed.site AS SELECT 'roof' AS name")
+    api.delete_bucket(bucket)
+    assert api.find_bucket_by_name("mixed") is None and sql(url, "SELECT name FROM mixed.site") == [{"name": "roof"}]
+    api.create_bucket(bucket_name="mixed")
+    assert rows(url, everything("mixed")) == []
+    sql(url, "DROP DATABASE mixed")
+
+
 def test_a_user_sees_and_changes_only_what_is_granted(url, _):
     sql(url, "CREATE USER ann PASSWORD 'a-long-secret'", "CREATE ROLE airs", "GRANT READ ON TABLE home.air TO airs", "GRANT airs TO ann")
     ann, home = ("ann", "a-long-secret"), everything("home")

@@ -21,8 +21,6 @@ NAME = "iox::measurement"
 
 
 class Python(grpc_kit.ServerTest):
-    settings = "[http]\nstrict_types = true\n"
-
     def setUp(self):
         super().setUp()
         self.client().write(LINES[:2])

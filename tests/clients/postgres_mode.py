@@ -184,12 +184,11 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, "SELECT v FROM readings"), [(2,)])
         self.assertEqual(outcome(self.app, "SELECT nspname FROM pg_namespace WHERE nspname ~ 'new'"), [])
 
-    def test_the_replica_role_warns_that_it_has_no_effect(self):
-        notices = []
-        self.admin.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    def test_only_a_superuser_takes_the_replica_role(self):
         self.admin.execute("SET session_replication_role = replica")
         self.admin.execute("RESET session_replication_role")
-        self.assertEqual(notices, ["session_replication_role has no effect: use ALTER TABLE … DISABLE TRIGGER ALL"])
+        self.assertEqual(outcome(self.app, "SET session_replication_role = replica"), "42501")
+        self.assertEqual(outcome(self.app, "SELECT set_config('session_replication_role', 'replica', false)"), "42501")
 
     def test_transactions_and_rows_are_counted_for_each_database(self):
         self.app.execute("CREATE TABLE t (k int); INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE k = 1")

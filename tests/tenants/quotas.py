@@ -185,15 +185,17 @@ class OneNode(Quotas, unittest.TestCase):
         with psycopg.connect(self.server.url, dbname="owned", user="olga", password="a-long-secret", autocommit=True) as owner:
             self.assertEqual(node.refusal(owner, "ALTER TENANT owned SET object_config cpu_weight = 10000"), "42501")
 
-    def test_a_new_list_of_limits_warns_of_those_that_it_removes(self):
+    def test_a_change_of_limits_keeps_those_that_it_does_not_name(self):
         self.tenant("changed", "max_tables = 1 max_series = 7 max_databases = 2")
-        notices = []
-        with self.server.connect() as db:
-            db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-            db.execute("ALTER TENANT changed SET object_config max_databases = 3")
-            db.execute("ALTER TENANT changed SET object_config max_databases = 4 max_series = 8")
-        (warning,) = notices
-        self.assertIn("the limits max_series = 7 max_tables = 1;", warning)
+        for change, expected in {
+            "SET object_config max_databases = 3": [1, 7, 3],
+            "SET max_series = 8": [1, 8, 3],
+            "UNSET max_tables": [None, 8, 3],
+            """SET _limiter = '{"object_config": {"max_series": 9}}'""": [None, 9, None],
+        }.items():
+            self.root.execute(f"ALTER TENANT changed {change}")
+            (options,) = self.root.execute("SELECT tenant_options::jsonb FROM cluster_schema.tenants WHERE tenant_name = 'changed'").fetchone()
+            self.assertEqual([options["object_config"].get(name) for name in ("max_tables", "max_series", "max_databases")], expected)
 
     def test_the_databases_of_an_instance_share_max_tables(self):
         self.root.execute("CREATE TENANT app WITH mode = 'postgresql', max_tables = 2")

@@ -19,7 +19,7 @@ from pods import main
 
 #: The options of each tenant, how it creates a role with a grant, and how it removes both.
 TENANTS = {
-    "classic": ("", "CREATE ROLE {0}; GRANT READ ON TABLE t TO {0}; CREATE USER {0}_user; GRANT {0} TO {0}_user;", "DROP USER {0}_user; DROP ROLE {0};"),
+    "classic": ("", "CREATE ROLE {0}; GRANT READ ON TABLE t TO {0}; CREATE USER {0}_user; GRANT {0} TO {0}_user;", "DROP USER {0}_user; REVOKE READ ON t FROM {0}; DROP ROLE {0};"),
     "modern": ("WITH mode = 'postgresql'", "CREATE ROLE {0} LOGIN; GRANT SELECT ON t TO {0};", "REVOKE SELECT ON t FROM {0}; DROP ROLE {0};"),
 }
 

@@ -312,6 +312,10 @@ fn restore_cluster(
             publication.owner = user_id(publication.owner);
             publication.databases =
                 publication.databases.iter().filter_map(|id| ids.get(id).copied()).collect();
+            if let Some(logs) = &mut publication.server_logs {
+                let moved = |(id, name): &(_, String)| Some((*ids.get(id)?, name.clone()));
+                *logs = logs.iter().filter_map(moved).collect();
+            }
         }
         changes.counters.tenant = changes.counters.tenant.max(tenant.id.0);
         changes.put(Entity::Tenant(tenant));

@@ -117,7 +117,7 @@ pub fn retain<'a>(
     })
 }
 
-/// Drops a bucket. Its database goes with its last bucket.
+/// Drops a bucket. Its database goes with its last bucket, unless it has ordinary tables.
 ///
 /// # Errors
 /// What DROP DATABASE says.
@@ -128,8 +128,11 @@ pub fn remove<'a>(session: &'a Arc<Session>, bucket: &'a Bucket) -> BoxFuture<'a
         let name = bucket.retention_policy.clone();
         let is_last =
             session.catalog().retention_policies(&database).iter().all(|one| one.name == name);
+        // `public` cannot be dropped, and that also protects its series tables.
+        let has_ordinary_tables = database.name != "public"
+            && session.catalog().relations(database.id).any(|table| table.ordinary().is_some());
         let database = database.name.clone();
-        let statement = match is_last {
+        let statement = match is_last && !has_ordinary_tables {
             true => Statement::DropDatabase { name: database },
             false => Statement::DropRetentionPolicy { database, name },
         };

@@ -7,6 +7,7 @@ const REMOVED: &[(&str, &str)] = &[
         "cluster.stale_catalog",
         "remove it. A node that has lost its lease on the catalog refuses logins and statements",
     ),
+    ("http.strict_types", "remove it. A strict write stores nothing if a value has the wrong type"),
     ("query.dialect", "remove it, and see CHANGELOG.md for the casts that keep the old results"),
 ];
 

@@ -188,11 +188,15 @@ def dump_takes_over_no_other_user(original, copy):
     copy.connect().execute("DROP TENANT annex; DROP TENANT shop; DROP USER boss; DROP USER ada")
 
 
-def plain_tenant_takes_no_table_with_policies(cluster):
+def default_tenant_takes_tables_with_their_policies(cluster):
     with cluster.connect(tenant="shop") as root:
         root.execute("ALTER TABLE s.parts DETACH PARTITION parts_rest")
         (backup,) = records(root, "BACKUP DATABASE s TO 'archive'")
-    refused(cluster.connect(), f"RESTORE DATABASE s FROM 'archive' BACKUP '{backup['backup_name']}'", "0A000")
+    db, restore = cluster.connect(), f"RESTORE DATABASE s FROM 'archive' BACKUP '{backup['backup_name']}'"
+    refused(db, restore, "42704")
+    db.execute("GRANT member TO boss")
+    db.execute(restore)
+    assert rows(db, "SELECT relrowsecurity FROM pg_class WHERE oid = 's.bills'::regclass") == [(True,)]
 
 
 def main(binary, count):
@@ -213,7 +217,7 @@ def main(binary, count):
                 restored_cluster_waits_for_resume(copy)
             restored_table_keeps_its_policies(original)
             restored_database_has_its_alerts_and_rules(original)
-            plain_tenant_takes_no_table_with_policies(original)
+            default_tenant_takes_tables_with_their_policies(original)
     print("ok")
 
 

@@ -24,7 +24,7 @@ DELETE FROM d.cpu WHERE host = 'h3'
 CREATE TABLE d.sites (id serial PRIMARY KEY, host text UNIQUE)
 INSERT INTO d.sites (host) VALUES ('h1'), ('h2')
 CREATE VIEW d.busy AS SELECT c.host, max(v) AS v FROM d.cpu c JOIN d.sites s ON s.host = c.host GROUP BY 1
-CREATE ROLE reader; GRANT SELECT ON d.cpu TO reader; GRANT reader TO ada
+CREATE ROLE reader; GRANT READ ON d.cpu TO reader; GRANT reader TO ada
 """
 QUERIES = ["SELECT * FROM d.cpu ORDER BY time", "SELECT * FROM d.sites ORDER BY id", "SELECT * FROM d.busy ORDER BY host"]
 

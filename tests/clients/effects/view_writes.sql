@@ -20,7 +20,8 @@ INSERT INTO tags (nr, cost) VALUES (1, 7) ON CONFLICT (nr) DO UPDATE SET cost = 
 UPDATE tags SET cost = gross * 2 WHERE nr = 1 OR nr > 2 RETURNING tags.*, -cost
 UPDATE tags t SET (label, cost) = ('x', t.cost - cut) FROM offers WHERE item = t.nr RETURNING *
 UPDATE swapped SET id = id + price WHERE price = 2 RETURNING *
-UPDATE live SET price = DEFAULT -- refused
+INSERT INTO items VALUES (99); UPDATE live SET price = DEFAULT WHERE id = 99
+DELETE FROM items WHERE id = 99 RETURNING *
 UPDATE live SET price = 6 WHERE live.id IN (SELECT live.id FROM live ORDER BY id LIMIT 1)
 UPDATE tags SET cost = (SELECT cut FROM offers WHERE item = tags.nr) WHERE nr = 1
 UPDATE offered SET name = name || '!'

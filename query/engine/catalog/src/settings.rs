@@ -57,6 +57,8 @@ const TIME_ZONE: &str = "TimeZone";
 const SEARCH_PATH: &str = "search_path";
 /// Who the session belongs to.
 const SESSION_USER: &str = "session_authorization";
+/// At `replica`, writes fire no triggers and heed no foreign keys.
+const REPLICATION_ROLE: &str = "session_replication_role";
 /// How long a statement may take where nothing is set.
 const STATEMENT_TIMEOUT_MS: u64 = 3_600_000;
 const DEADLOCK_TIMEOUT_MS: u64 = 1_000;
@@ -247,12 +249,8 @@ impl Settings {
             Some(value) => self.checked(&known, value)?,
             None => self.reset_value(&key),
         };
-        if key == "session_replication_role"
-            && checked.as_deref() == Some("replica")
-            && !self.role_ids.is_empty()
-        {
-            return Err(Error::unsupported("session_replication_role = replica")
-                .hint("use ALTER TABLE … DISABLE TRIGGER ALL"));
+        if key == REPLICATION_ROLE && value.is_some() && checked.as_deref() == Some("replica") {
+            self.check_is_superuser(REPLICATION_ROLE)?;
         }
         if key == SESSION_USER && !self.role_ids.is_empty() {
             self.changed.remove(ROLE);
@@ -263,6 +261,11 @@ impl Settings {
         }
         self.publish_role();
         Ok(())
+    }
+
+    /// Returns whether writes fire no triggers and heed no foreign keys.
+    pub fn is_replica(&self) -> bool {
+        self.changed.get(REPLICATION_ROLE).is_some_and(|role| role == "replica")
     }
 
     /// Checks a value of a setting; `None` is its default.

@@ -24,6 +24,7 @@
 //! | `late_rows`  | new rows that such a view leaves out                                         |
 //! | `emptiness`  | whether a table has rows                                                     |
 //! | `implied_time` | the hint for a time that only a hypertable refuses                         |
+//! | `time_unit`  | the refusal of a time that counts in another unit than its database          |
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
@@ -62,6 +63,7 @@ pub mod rewrite;
 mod series;
 pub mod state_rows;
 pub mod statement_now;
+mod time_unit;
 pub mod watched_times;
 
 pub use dispatch::{bind_statement, run, table_of};

@@ -60,6 +60,7 @@ fn defined(definition: &Definition) -> String {
             let change = match action {
                 TenantAction::Set(_) => "SET options".to_owned(),
                 TenantAction::UnsetLimits => "UNSET OBJECT_CONFIG".to_owned(),
+                TenantAction::UnsetLimit(limit) => format!("UNSET {}", name(limit)),
                 TenantAction::UnsetDropAfter => "UNSET DROP_AFTER".to_owned(),
                 TenantAction::AddUser { user, role, replaces_roles } => {
                     let verb = if *replaces_roles { "SET" } else { "ADD" };

@@ -428,7 +428,6 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
         Statement::Set(name, value) => {
             session.set(name, value.as_deref())?;
             warn_of_missing_rows(session, name);
-            warn_of_replica_role(session, name);
             if name.eq_ignore_ascii_case("consistency")
                 && let Some(caution) = caution(session.consistency())
             {
@@ -447,7 +446,6 @@ fn change_setting(session: &Session, statement: &Statement) -> Result<Output> {
         Statement::SetLocal(name, value) => {
             transaction::set_local(session, name, value.as_deref())?;
             warn_of_missing_rows(session, name);
-            warn_of_replica_role(session, name);
             return Ok(Output::Done("SET"));
         }
         _ => session.settings.lock().reset(),
@@ -461,17 +459,6 @@ fn warn_of_missing_rows(session: &Session, changed: &str) {
     if changed.eq_ignore_ascii_case("read_from") && from == ReadFrom::UNCONFIRMED {
         let message = "rows may be missing: replicas are read without asking who leads them";
         session.notice(Notice::warning("01000", message));
-    }
-}
-
-/// Warns a client that has just tried to turn off triggers and foreign keys.
-fn warn_of_replica_role(session: &Session, changed: &str) {
-    if changed.eq_ignore_ascii_case("session_replication_role")
-        && session.setting("session_replication_role").is_ok_and(|role| role == "replica")
-    {
-        let message =
-            "session_replication_role has no effect: use ALTER TABLE … DISABLE TRIGGER ALL";
-        session.notice(Notice::warning(sqlstate::WARNING, message));
     }
 }
 

@@ -190,8 +190,9 @@ pub(crate) fn control<'a>(
                     let exported = session.database().exported_snapshots();
                     session.use_snapshot(exported.import(session.identity().tenant, number)?)?;
                 } else if modes.imports_snapshot {
-                    let message = "snapshots are not shared: each statement reads the newest rows";
-                    session.notice(Notice::warning("01000", message));
+                    let message = "invalid snapshot identifier";
+                    return Err(Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message)
+                        .hint("export it in a transaction at REPEATABLE READ or SERIALIZABLE"));
                 }
                 settings_of(*modes, Modes::SETTINGS.map(|(own, _)| own))
                     .try_for_each(|(name, value)| set_local(session, name, Some(value)))?;

@@ -193,7 +193,7 @@ impl Context<'_> {
             key.columns.iter().filter_map(|id| table.definition.position(*id)).any(is_written)
         };
         let changed: Vec<_> = table.definition.foreign_keys.iter().filter(is_changed).collect();
-        if changed.is_empty() || table.definition.skips_foreign_keys {
+        if changed.is_empty() || table.definition.skips_foreign_keys || self.host.is_replica() {
             return Ok(());
         }
         let mut writer = Writer::open(self, table.schema.database).await?;

@@ -130,6 +130,9 @@ pub trait Host: Send + Sync {
     /// Returns whether the rows come from a dump.
     fn is_restoring(&self) -> bool;
 
+    /// Returns whether `session_replication_role` has turned off triggers and foreign keys.
+    fn is_replica(&self) -> bool;
+
     /// Binds the default of a column.
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault>;
 

@@ -132,7 +132,7 @@ impl<'a> Writer<'a> {
         old: Option<&RecordBatch>,
         new: Option<&RecordBatch>,
     ) -> Result<()> {
-        if table.definition.skips_foreign_keys {
+        if table.definition.skips_foreign_keys || self.ctx.host.is_replica() {
             return Ok(());
         }
         // The rows of a hypertable are checked before they are written.

@@ -89,6 +89,7 @@ impl Context<'_> {
                 if trigger.is_for_statement
                     && trigger.is_before == is_before
                     && trigger.runs_for(event, assigned)
+                    && !self.host.is_replica()
                 {
                     self.host
                         .fire(&Firing { table: table.schema, trigger, event, old: None, new: None })

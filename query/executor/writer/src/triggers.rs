@@ -100,7 +100,7 @@ impl<'a> Changed<'a> {
     }
 
     /// Returns the triggers that run for a row.
-    fn firings(&self, row: usize, is_before: bool) -> Vec<Firing<'a>> {
+    fn firings(&self, ctx: &Context<'_>, row: usize, is_before: bool) -> Vec<Firing<'a>> {
         let one = |rows: &Option<RecordBatch>| rows.as_ref().map(|rows| rows.slice(row, 1));
         let firing = |trigger| Firing {
             table: self.table.schema,
@@ -109,13 +109,13 @@ impl<'a> Changed<'a> {
             old: one(&self.old),
             new: one(&self.new),
         };
-        self.triggers(is_before).map(firing).collect()
+        self.triggers(is_before).filter(|_| !ctx.host.is_replica()).map(firing).collect()
     }
 
     /// Returns what the BEFORE triggers make of a row; of a deleted one, that row. `None` if one skips it.
     async fn before(&self, ctx: &Context<'_>, row: usize) -> Result<Option<RecordBatch>> {
         let (table, mut new) = (&self.table, self.new.as_ref().map(|rows| rows.slice(row, 1)));
-        for firing in self.firings(row, true) {
+        for firing in self.firings(ctx, row, true) {
             let Some(values) = ctx.host.fire(&Firing { new: new.clone(), ..firing }).await? else {
                 return Ok(None);
             };
@@ -142,7 +142,7 @@ impl<'a> Changed<'a> {
     /// Runs the AFTER triggers.
     pub(super) async fn after(&self, ctx: &Context<'_>) -> Result<()> {
         for row in 0..self.new.as_ref().or(self.old.as_ref()).map_or(0, RecordBatch::num_rows) {
-            for firing in self.firings(row, false) {
+            for firing in self.firings(ctx, row, false) {
                 ctx.host.fire(&firing).await?;
             }
         }

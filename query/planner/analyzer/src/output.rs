@@ -47,7 +47,7 @@ pub struct Analyzed {
 pub struct Reading {
     pub start: Location,
     pub text: String,
-    /// Its value, if the type is a timestamp or a date.
+    /// Its value, if the type is a timestamp or a date, or an array of these.
     pub time: Option<ScalarValue>,
 }
 

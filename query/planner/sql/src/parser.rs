@@ -40,7 +40,7 @@ mod sources;
 mod spellings;
 mod tables;
 mod temporary;
-mod tenants;
+pub mod tenants;
 pub mod timescale;
 pub mod tolerance;
 mod transactions;

@@ -19,7 +19,7 @@ pub(super) const LOOKUPS: &[Lookup] = &[
         Ok(call.session.names.system.transaction.lock().id.map(|id| id.to_string()))
     }),
     Lookup::new("pg_current_xact_id", (0, 0), XID8, transaction_id),
-    // For `pg_dump --jobs`. If there is none, SET TRANSACTION SNAPSHOT warns that it has no effect.
+    // For `pg_dump --jobs`. If there is none, SET TRANSACTION SNAPSHOT refuses the name.
     Lookup::new("pg_export_snapshot", (0, 0), TEXT, |call| {
         let own = call.session.names.system.transaction.lock().snapshot.clone();
         call.session.names.system.transaction.lock().has_exported = own.is_some();

@@ -104,6 +104,16 @@ impl Settings {
         Some(if acts_as_superuser(&system.catalog(), system.acting()) { "on" } else { "off" })
     }
 
+    /// Refuses a setting that only superusers may change.
+    pub(super) fn check_is_superuser(&self, setting: &str) -> Result<()> {
+        let system = self.system.upgrade();
+        if system.is_some_and(|system| acts_as_superuser(&system.catalog(), system.acting())) {
+            return Ok(());
+        }
+        let message = format!("permission denied to set parameter \"{setting}\"");
+        Err(Error::new(INSUFFICIENT_PRIVILEGE, message))
+    }
+
     /// Checks a change of one of the two settings. Returns the value to be kept.
     pub(super) fn checked_role(
         &mut self,

@@ -48,6 +48,12 @@ pub fn checked(known: &Definition, value: &str) -> Result<String> {
         "default_with_oids" if switch(value) == Some("on") => {
             Err(Error::unsupported("a table WITH OIDS").hint("use an identity column"))
         }
+        "transform_null_equals" if switch(value) == Some("on") => {
+            Err(Error::unsupported("transform_null_equals = on").hint("write IS NULL"))
+        }
+        "array_nulls" if switch(value) == Some("off") => {
+            Err(Error::unsupported("array_nulls = off").hint("quote the element: '{\"NULL\"}'"))
+        }
         "standard_conforming_strings" if switch(value) == Some("off") => {
             Err(invalid(known, value).hint("a backslash in '…' is itself: write E'…' for escapes"))
         }

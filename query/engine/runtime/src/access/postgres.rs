@@ -380,7 +380,13 @@ impl<'a> Actor<'a> {
         wanted: Privileges,
     ) -> Result<()> {
         let mut tables =
-            self.instance.catalog.relations(schema).filter(|one| one.sequence().is_none());
+            self.instance.catalog.relations(schema).filter(|one| one.sequence().is_none()).peekable();
+        // Its schedules and sources are not open to all just because it has no table yet.
+        let object = Securable::Schema(schema);
+        let reads_all = self.owns(object) || self.inherits(PredefinedRole::ReadAllData.id());
+        if tables.peek().is_none() && !reads_all {
+            return self.check_holds(object, wanted);
+        }
         tables.try_for_each(|table| self.check_all_rows(who, table.id, wanted))
     }
 

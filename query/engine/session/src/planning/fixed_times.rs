@@ -120,6 +120,7 @@ async fn fix<Node: SyntaxNode + Clone + PartialEq>(
 }
 
 fn begins_with_iso_date(text: &str) -> bool {
+    let text = text.trim_start_matches(['{', '"']);
     let shape = text.bytes().take(10).map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
     shape.eq(*b"0000-00-00")
 }

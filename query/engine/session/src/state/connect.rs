@@ -40,7 +40,7 @@ impl Session {
         name: &str,
         tenant: Option<&str>,
     ) -> Result<Self> {
-        Self::open(shared, &user_named(shared, user)?, name, tenant, Opener::Client)
+        Self::open(shared, user_named(shared, user)?.as_ref(), name, tenant, Opener::Client)
     }
 
     /// Does the same for a request, whose default database is `public` even if one has its user's name.
@@ -48,7 +48,7 @@ impl Session {
     /// # Errors
     /// As [`Self::connect`].
     pub fn of_request(shared: &Arc<QueryRuntime>, user: &str, tenant: &str) -> Result<Self> {
-        Self::open(shared, &user_named(shared, user)?, tenant, None, Opener::Request)
+        Self::open(shared, user_named(shared, user)?.as_ref(), tenant, None, Opener::Request)
     }
 
     /// Opens a session in which the server works with the privileges of the owner of an object.

@@ -16,10 +16,10 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use intake::cells::Cell;
 use intake::replaced::ReplacedRows;
-use model::Column;
 use model::ordinary::ColumnType;
 use model::points::array_bytes;
 use model::sqlstate::UNIQUE_VIOLATION;
+use model::{Column, ColumnKind};
 use runtime::database::row_changes::points_bytes;
 use sql::assignments::is_default;
 use sql::ast::cast_to;
@@ -49,6 +49,7 @@ use crate::write::ordinary::{Writing, check_points, table_named};
 use crate::write::points::{RowsBuilder, Target, WriteContext, store};
 use crate::write::returned::{ChangedRows, rows_of};
 use crate::write::series::{InTransaction, whole_target};
+use crate::write::time_unit::check_unit;
 use model::time::DAY_NS;
 use runtime::access::Need;
 
@@ -383,6 +384,9 @@ impl Session {
                     Literal::Wall(ns) => of_wall(Some(ns), target)?,
                     ref other => other.cell(),
                 };
+                if target.columns[at].kind == ColumnKind::Time {
+                    check_unit(cell, target)?;
+                }
                 let pushed = builder.push(at, cell);
                 pushed.map_err(|error| in_column(error, &target.columns[at]))?;
             }
@@ -513,6 +517,13 @@ fn with_types(source: &mut ast::Query, target: &Target) {
             continue;
         }
         let Some(data_type) = sql_type(declared::field(column).data_type()) else { continue };
+        let column_is_text =
+            data_type == ast::DataType::Text && column.declared.is_none() && column.shape.is_none();
+        // Beside a computed number, the planner would read `007` as one too.
+        if column_is_text && cells.iter().any(|cell| is_text(cell)) {
+            cells.iter_mut().for_each(|cell| **cell = as_text(cell));
+            continue;
+        }
         // Numbers are texts to a column of texts, and would be numbers to the planner.
         let is_read = |cell: &ast::Expr| {
             is_text(cell)
@@ -524,7 +535,7 @@ fn with_types(source: &mut ast::Query, target: &Target) {
     }
 }
 
-/// Returns a value for a column of an exact type as its text, which all rows of VALUES can share.
+/// Returns a value as its text, which all rows of VALUES can share.
 fn as_text(value: &ast::Expr) -> ast::Expr {
     cast_to(ast::Expr::Nested(Box::new(value.clone())), ast::DataType::Text)
 }

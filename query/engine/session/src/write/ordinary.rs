@@ -499,6 +499,10 @@ impl Host for Writing<'_> {
         self.session.is_restoring()
     }
 
+    fn is_replica(&self) -> bool {
+        self.session.settings.lock().is_replica()
+    }
+
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {
         Binder::new(self.session, &[]).bind_default(column)
     }

@@ -250,7 +250,7 @@ pub(super) async fn alter_table(
         Box::pin(async {
             let table = find()?;
             for ddl in alterations(&table, name, actions)? {
-                let warnings = super::conversions::warnings(session, &ddl);
+                let warnings = super::conversions::warnings(session, &ddl)?;
                 apply_ddl(session, &ddl).await?;
                 warnings.into_iter().for_each(|warning| session.notice(warning));
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use execution::storage_error::storage_error;
 use meta::{Command, ObjectLimits, Rates, TenantChange};
 use model::sqlstate;
+use sql::parser::tenants::set_limit;
 use sql::statement::definition::{Definition, TenantAction, TenantOptions};
 use values::error::{Error, Result};
 use values::quoting;
@@ -40,6 +41,7 @@ pub(super) async fn define_tenant(
                 return Ok(skip(session, "tenant", name, "already exists", "CREATE TENANT"));
             }
             check_name(name)?;
+            check_hides_no_database(session, name)?;
             let create = Command::CreateTenant {
                 name: name.clone(),
                 comment: options.comment.clone().unwrap_or_default(),
@@ -79,6 +81,22 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
+/// Refuses the name of a database of the first tenant, because its clients would land in the new
+/// tenant. An old dump may have both, and creates the database first.
+fn check_hides_no_database(session: &Session, name: &str) -> Result<()> {
+    let catalog = session.catalog();
+    let first = catalog.tenant(meta::FIRST_TENANT);
+    let is_taken = first.is_some_and(|first| catalog.database(first.id, name).is_some());
+    if !is_taken || catalog.tenant(name).is_some() || session.restores_old_dump() {
+        return Ok(());
+    }
+    let message = format!(
+        "tenant \"{}\" has a database \"{name}\", whose clients would connect to the new tenant",
+        meta::FIRST_TENANT
+    );
+    Err(Error::new(sqlstate::DUPLICATE_DATABASE, message).hint("choose another name"))
+}
+
 async fn alter_tenant(session: &Arc<Session>, name: &str, action: &TenantAction) -> Result<Output> {
     let catalog = session.catalog();
     let own = catalog.tenant(name).filter(|tenant| tenant.id == session.identity().tenant);
@@ -87,7 +105,9 @@ async fn alter_tenant(session: &Arc<Session>, name: &str, action: &TenantAction)
         TenantAction::Set(options) => {
             options.limits.is_none() && options.rates.is_none() && options.drop_after.is_none()
         }
-        TenantAction::UnsetLimits | TenantAction::UnsetDropAfter => false,
+        TenantAction::UnsetLimits | TenantAction::UnsetLimit(_) | TenantAction::UnsetDropAfter => {
+            false
+        }
         TenantAction::AddUser { .. } | TenantAction::RemoveUser(_) => true,
     };
     session.check(if own.is_some() && by_owner { Need::Govern } else { Need::Administer })?;
@@ -107,7 +127,15 @@ async fn alter_tenant(session: &Arc<Session>, name: &str, action: &TenantAction)
         TenantAction::AddUser { .. } | TenantAction::RemoveUser(_) => {
             return Box::pin(crate::postgres::change_member(session, tenant.id, action)).await;
         }
-        TenantAction::Set(set) => options(set.clone(), false),
+        TenantAction::Set(set) => {
+            let limits = changed_limits(tenant.limits, set)?;
+            options(TenantOptions { limits, ..set.clone() }, false)
+        }
+        TenantAction::UnsetLimit(limit) => {
+            let mut limits = tenant.limits;
+            set_limit(&mut limits, limit, None)?;
+            options(TenantOptions { limits: Some(limits), ..TenantOptions::default() }, false)
+        }
         TenantAction::UnsetLimits => {
             let limits = Some(ObjectLimits::default());
             let rates = Some(Rates::new());
@@ -115,30 +143,21 @@ async fn alter_tenant(session: &Arc<Session>, name: &str, action: &TenantAction)
         }
         TenantAction::UnsetDropAfter => options(TenantOptions::default(), true),
     };
-    let (tenant, old_limits) = (tenant.id, tenant.limits);
     if let TenantAction::Set(options) = action {
         check_removed_setting(session, options.removed_setting.as_deref())?;
     }
-    session.submit_all(vec![Command::AlterTenant { tenant, change }]).await?;
-    if let TenantAction::Set(TenantOptions { limits: Some(new_limits), .. }) = action {
-        warn_of_removed_limits(session, name, &old_limits, new_limits);
-    }
+    session.submit_all(vec![Command::AlterTenant { tenant: tenant.id, change }]).await?;
     Ok(Output::Done("ALTER TENANT"))
 }
 
-/// A list of limits replaces the old one, although it reads like a change of those that it names.
-fn warn_of_removed_limits(session: &Session, tenant: &str, old: &ObjectLimits, new: &ObjectLimits) {
-    let is_kept = |name| new.named().any(|(own, limit)| own == name && limit.is_some());
-    let removed = old.named().filter(|(name, _)| !is_kept(*name));
-    let removed =
-        Vec::from_iter(removed.filter_map(|(name, limit)| Some(format!("{name} = {}", limit?))));
-    if !removed.is_empty() {
-        let message = format!(
-            "tenant \"{tenant}\" no longer has the limits {}; to keep a limit, name it again",
-            removed.join(" ")
-        );
-        session.notice(Notice::warning(sqlstate::WARNING, message));
+/// Returns all limits of a tenant after SET, if that names any.
+fn changed_limits(old: ObjectLimits, set: &TenantOptions) -> Result<Option<ObjectLimits>> {
+    let Some(new) = set.limits else { return Ok(None) };
+    let mut limits = if set.replaces_limits { ObjectLimits::default() } else { old };
+    for (name, value) in new.named().filter(|(_, value)| value.is_some()) {
+        set_limit(&mut limits, name, value)?;
     }
+    Ok(Some(limits))
 }
 
 /// Drops a tenant, or hides it for a while. The caller checks privileges.

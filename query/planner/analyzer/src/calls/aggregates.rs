@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::{Case, Expr, Operator, lit};
 use expressions::functions::array_search::order_key;
 use expressions::functions::frame_ends::{FIRST_OF_FRAME, LAST_OF_FRAME};
@@ -421,7 +421,14 @@ impl Analyzer<'_> {
         let is_key_first = is_of_series && is_time(0) && !is_time(1);
         let key = arguments.remove(usize::from(!is_key_first));
         if clauses.window.is_some() {
-            return self.end_of_frame(name, key, arguments.remove(0), clauses);
+            let value = arguments.remove(0);
+            let clauses = match clauses.nulls {
+                Some(NullTreatment::IgnoreNulls) => {
+                    Clauses { nulls: None, ..without_nulls(clauses, &value) }
+                }
+                _ => clauses.clone(),
+            };
+            return self.end_of_frame(name, key, value, &clauses);
         }
         let mut clauses = without_nulls(clauses, &key);
         // Of rows with the same key, TimescaleDB's `last` also takes the one that it reads first.

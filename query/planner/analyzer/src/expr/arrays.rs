@@ -447,6 +447,7 @@ impl Analyzer<'_> {
             return Ok(Ok(vec![Typed::null()]));
         }
         if let Some(text) = array.text() {
+            self.note_array_reading(&array, &element);
             return Ok(Ok(self.array_text(text)?.0));
         }
         if let Some(mut elements) = Self::elements(&array) {

@@ -193,6 +193,7 @@ impl Analyzer<'_> {
         if let Some(text) =
             value.text().filter(|_| value.ty.form.is_string() && !value.is_parameter())
         {
+            self.note_array_reading(&value, &element.ty);
             let (quoted, lengths) = self.array_text(text)?;
             let elements =
                 quoted.into_iter().map(|one| self.cast_to(one, &element)).collect::<Result<_>>()?;

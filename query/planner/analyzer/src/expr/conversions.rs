@@ -82,7 +82,9 @@ impl Analyzer<'_> {
         let value = self.infer(value, to);
         if let (Origin::Quoted(start), Some(text)) = (&value.origin, value.text()) {
             let read = self.input(text, to)?;
-            if let Some(start) = start.filter(|_| !self.is_in_template()) {
+            if to.is_array() {
+                self.note_array_reading(&value, &to.element());
+            } else if let Some(start) = start.filter(|_| !self.is_in_template()) {
                 let is_time = matches!(to.form, DataType::Timestamp(..) | DataType::Date32);
                 let time = read.expr.as_literal().filter(|_| is_time).cloned();
                 self.readings.push(crate::Reading { start, text: text.to_owned(), time });

@@ -4,6 +4,7 @@ use bigdecimal::ToPrimitive;
 use datafusion::arrow::array::StringArray;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
+use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::logical_expr::{Expr, cast, lit};
 use expressions::functions::{json, text_input};
 use model::sqlstate::{INVALID_TEXT_REPRESENTATION, NUMERIC_VALUE_OUT_OF_RANGE};
@@ -170,6 +171,25 @@ impl Analyzer<'_> {
         let element =
             |element: &Option<String>| element.as_deref().map_or_else(Typed::null, Typed::quoted);
         Ok((read.elements.iter().map(element).collect(), read.lengths))
+    }
+
+    /// Notes the times of a quoted array of one dimension, so that a stored query can keep them.
+    pub(super) fn note_array_reading(&mut self, array: &Typed, element: &SqlType) {
+        let (Origin::Quoted(Some(start)), Some(text)) = (&array.origin, array.text()) else {
+            return;
+        };
+        if self.is_in_template() {
+            return;
+        }
+        let read = || {
+            let parsed = parse_nested(text).ok().filter(|parsed| parsed.lengths.len() == 1)?;
+            let texts = StringArray::from(parsed.elements);
+            let times = text_input::read(&texts, &element.form, &self.zone).ok()?;
+            Some(SingleRowListArrayBuilder::new(times).build_list_scalar())
+        };
+        let has_times = matches!(element.form, DataType::Timestamp(..) | DataType::Date32);
+        let time = if has_times { read() } else { None };
+        self.readings.push(crate::Reading { start: *start, text: text.to_owned(), time });
     }
 
     fn array_input(&mut self, text: &str, ty: &SqlType) -> Result<Typed> {

@@ -59,11 +59,8 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         "TENANT" => {
             let if_not_exists = if_not_exists(p);
             let name = name(p)?;
-            let options = if take(p, "WITH") {
-                tenants::initial_options(p)?
-            } else {
-                TenantOptions::default()
-            };
+            let options =
+                if take(p, "WITH") { tenants::options(p)? } else { TenantOptions::default() };
             definition(Definition::CreateTenant { name, if_not_exists, options })
         }
         "DATABASE" => {
@@ -384,6 +381,9 @@ fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
     }
     if take_all(p, &["UNSET", "OBJECT_CONFIG"]) || take_all(p, &["UNSET", "_LIMITER"]) {
         return Ok(TenantAction::UnsetLimits);
+    }
+    if tenants::is_limit(&super::word(p, 1).to_lowercase()) && take(p, "UNSET") {
+        return Ok(TenantAction::UnsetLimit(name(p)?));
     }
     if take(p, "SET") {
         return Ok(TenantAction::Set(tenants::options(p)?));

@@ -10,6 +10,7 @@
 //! | `(record).*`                       | `(record)."*"`                     |
 //! | `EXISTS (SELECT)`                  | `EXISTS (SELECT 1)`                |
 //! | `SELECT top`                       | a name, not the clause `TOP n`     |
+//! | `INSERT INTO local`, `directory`   | a name, not a clause of Hive       |
 //! | `GROUP BY cube`, `rollup`          | a name, unless a list follows      |
 //! | `ESCAPE '!'::text`                 | `ESCAPE '!'`                       |
 //! | `t.*::text`                        | `coalesce(t.*)::text`              |
@@ -29,7 +30,8 @@ pub(super) fn keyword(token: &Token) -> Keyword {
 
 pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     use Keyword::{
-        ALL, CUBE, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, PRECEDING, ROLLUP, SOME, TOP, TRIM, USING,
+        ALL, CUBE, DIRECTORY, ESCAPE, EXCLUDE, EXISTS, FOLLOWING, LOCAL, PRECEDING, ROLLUP, SOME,
+        TOP, TRIM, USING,
     };
     let has_fields = tokens.windows(2).any(|pair| {
         matches!(
@@ -43,10 +45,12 @@ pub(super) fn rewrite(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             matches!(
                 keyword(&one.token),
                 ALL | CUBE
+                    | DIRECTORY
                     | ESCAPE
                     | EXCLUDE
                     | EXISTS
                     | FOLLOWING
+                    | LOCAL
                     | PRECEDING
                     | ROLLUP
                     | SOME
@@ -119,7 +123,13 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
         {
             (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
         }
-
+        (
+            [K::INSERT, K::INTO, K::LOCAL | K::DIRECTORY, _],
+            [insert, into, Token::Word(name), _],
+        ) => {
+            let name = Token::Word(Word { keyword: K::NoKeyword, ..name.clone() });
+            (3, vec![insert.clone(), into.clone(), name])
+        }
         ([K::ESCAPE, _, _, K::TEXT | K::BYTEA], [escape, text, Token::DoubleColon, _])
             if is_text(text) =>
         {

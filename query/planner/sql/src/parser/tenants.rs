@@ -26,16 +26,6 @@ type Parts = [Option<u64>; 6];
 
 /// Reads `comment = '…', drop_after = '7d', object_config …, coord_queries …`.
 pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
-    option_list(p, false)
-}
-
-/// Reads those of CREATE TENANT, among which a limit may also stand alone. It may not in ALTER TENANT,
-/// which replaces all limits.
-pub(super) fn initial_options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
-    option_list(p, true)
-}
-
-fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOptions> {
     let (mut options, has_brackets) = (TenantOptions::default(), p.consume_token(&Token::LParen));
     let mut single_limits = Vec::new();
     loop {
@@ -61,16 +51,10 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
             },
             "object_config" => options.limits = Some(object_limits(p)?),
             "_limiter" => limiter(&p.parse_literal_string()?, &mut options)?,
-            limit
-                if (limit.starts_with("max_") || limit == "cpu_weight") && takes_single_limits =>
-            {
-                single_limits.push((limit.to_owned(), amount(p)?));
-            }
+            limit if is_limit(limit) => single_limits.push((limit.to_owned(), amount(p)?)),
             other => {
                 let Some(group) = RateGroup::ALL.into_iter().find(|one| one.name() == other) else {
-                    return Err(Error::unsupported(format!("tenant option {other}"))
-                        .hint("write all limits behind object_config, with blanks between them")
-                        .into());
+                    return Err(Error::unsupported(format!("tenant option {other}")).into());
                 };
                 let rate = rate(p, group)?;
                 options.rates.get_or_insert_default().insert(group, rate);
@@ -81,7 +65,7 @@ fn option_list(p: &mut Parser<'_>, takes_single_limits: bool) -> Parsed<TenantOp
                 p.expect_token(&Token::RParen)?;
             }
             for (limit, value) in single_limits {
-                set_limit(options.limits.get_or_insert_default(), &limit, value)?;
+                set_limit(options.limits.get_or_insert_default(), &limit, Some(value))?;
             }
             return Ok(options);
         }
@@ -92,23 +76,31 @@ fn span(text: &str) -> Result<Span> {
     parse_span(text).map_err(|error| Error::new("22023", error))
 }
 
-/// Sets a limit by its name.
-fn set_limit(limits: &mut ObjectLimits, name: &str, value: u64) -> Result<()> {
-    let small = || u32::try_from(value).map_err(|_| Error::new("22003", "a limit out of range"));
+/// Returns whether an option is spelled like a limit.
+pub(super) fn is_limit(option: &str) -> bool {
+    option.starts_with("max_") || option == "cpu_weight"
+}
+
+/// Sets a limit by its name, or removes it.
+///
+/// # Errors
+/// 42601 for an unknown name; 22003 or 22023 for a value out of range.
+pub fn set_limit(limits: &mut ObjectLimits, name: &str, value: Option<u64>) -> Result<()> {
+    let weights = 1..=u64::from(ObjectLimits::CPU_WEIGHT_MAX);
     let limit = match name {
         "max_query_memory" => {
-            limits.query_memory = Some(value);
+            limits.query_memory = value;
             return Ok(());
         }
         "max_series" => {
-            limits.series = Some(value);
+            limits.series = value;
             return Ok(());
         }
         "max_disk_bytes" => {
-            limits.disk_bytes = Some(value);
+            limits.disk_bytes = value;
             return Ok(());
         }
-        "cpu_weight" if !(1..=u64::from(ObjectLimits::CPU_WEIGHT_MAX)).contains(&value) => {
+        "cpu_weight" if value.is_some_and(|weight| !weights.contains(&weight)) => {
             let message =
                 format!("cpu_weight must be between 1 and {}", ObjectLimits::CPU_WEIGHT_MAX);
             return Err(Error::new(model::sqlstate::INVALID_PARAMETER_VALUE, message));
@@ -130,7 +122,8 @@ fn set_limit(limits: &mut ObjectLimits, name: &str, value: u64) -> Result<()> {
             return Err(Error::syntax(format!("unknown limit {other}")).hint(hint));
         }
     };
-    *limit = Some(small()?);
+    let small = value.map(u32::try_from).transpose();
+    *limit = small.map_err(|_| Error::new("22003", "a limit out of range"))?;
     Ok(())
 }
 
@@ -143,7 +136,7 @@ fn object_limits(p: &mut Parser<'_>) -> Parsed<ObjectLimits> {
         p.advance_token();
         skip(p, &Token::Eq);
         let value = amount(p)?;
-        set_limit(&mut limits, &name, value)?;
+        set_limit(&mut limits, &name, Some(value))?;
     }
     if limits == ObjectLimits::default() {
         return Err(Error::syntax("object_config without limits").into());
@@ -219,7 +212,7 @@ fn limiter(text: &str, options: &mut TenantOptions) -> Result<()> {
             "object_config" => {
                 for (name, value) in inner.iter().filter(|(_, value)| !value.is_null()) {
                     let value = value.as_u64().ok_or_else(|| invalid("a limit is a number"))?;
-                    set_limit(&mut limits, name, value)?;
+                    set_limit(&mut limits, name, Some(value))?;
                 }
             }
             "request_config" => {
@@ -242,6 +235,7 @@ fn limiter(text: &str, options: &mut TenantOptions) -> Result<()> {
         }
     }
     options.limits = Some(limits);
+    options.replaces_limits = true;
     options.rates = Some(rates);
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! Turns an INSERT, UPDATE or DELETE of a view into one of its table.
 
-use std::ops::ControlFlow;
-
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem, TableWithJoins};
 use values::error::{Error, Result};
 
 use super::references::{References, missing, named};
 use super::{SimpleView, both, column_of};
+use crate::assignments::is_default;
 use crate::ast::{name_of, parts, quoted, table_as};
 use crate::column_names;
 use crate::parser::fold;
@@ -152,16 +151,12 @@ impl SimpleView {
     }
 
     fn assigned(&self, assignment: &mut ast::Assignment) -> Result<()> {
-        let default = crate::visit::visit_expressions(&assignment.value, |part| match part {
-            Expr::Identifier(name) if name.quote_style.is_none() && fold(name) == "default" => {
-                ControlFlow::Break(())
+        // As in PostgreSQL, DEFAULT is that of the view, which has none.
+        crate::visit::change_expressions(&mut assignment.value, &mut |part| {
+            if is_default(part) {
+                *part = Expr::value(ast::Value::Null);
             }
-            _ => ControlFlow::Continue(()),
         });
-        // PostgreSQL assigns NULL, and not the default of the table.
-        if default.is_break() {
-            return Err(Error::unsupported("SET … = DEFAULT of a view").hint("write the value out"));
-        }
         match &mut assignment.target {
             ast::AssignmentTarget::ColumnName(name) => self.target(name),
             ast::AssignmentTarget::Tuple(names) => {

@@ -268,6 +268,8 @@ pub enum TenantAction {
     Set(TenantOptions),
     /// Takes the limits and rates away.
     UnsetLimits,
+    /// Takes the limit of this name away.
+    UnsetLimit(String),
     UnsetDropAfter,
     AddUser {
         user: String,
@@ -284,7 +286,10 @@ pub struct TenantOptions {
     pub comment: Option<String>,
     /// How long it can be brought back once it is dropped, nanoseconds.
     pub drop_after: Option<i64>,
+    /// Limits to be set beside those there are.
     pub limits: Option<meta::ObjectLimits>,
+    /// Whether the other limits go instead, as with the document of `_limiter`.
+    pub replaces_limits: bool,
     /// Rates to be set beside those there are; an empty map takes all away.
     pub rates: Option<meta::Rates>,
     /// `mode = 'postgresql'`.
