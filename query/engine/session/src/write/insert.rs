@@ -678,7 +678,7 @@ fn with_rounded_numerics<'a>(
 ) -> Result<Cow<'a, [ScalarValue]>> {
     let is_numeric = |column: &Column| match &column.exact_type {
         Some(exact) => *exact == ColumnType::Numeric(None),
-        None => column.kind == model::ColumnKind::Field(model::ValueType::U64),
+        None => column.kind == ColumnKind::Field(model::ValueType::U64),
     };
     let has_places = |value: &ScalarValue| {
         value.data_type().is_decimal() || numerics::is_free(&value.data_type())

@@ -382,7 +382,7 @@ fn alter_tenant(p: &mut Parser<'_>) -> Parsed<TenantAction> {
     if take_all(p, &["UNSET", "OBJECT_CONFIG"]) || take_all(p, &["UNSET", "_LIMITER"]) {
         return Ok(TenantAction::UnsetLimits);
     }
-    if tenants::is_limit(&super::word(p, 1).to_lowercase()) && take(p, "UNSET") {
+    if tenants::is_limit(&word(p, 1).to_lowercase()) && take(p, "UNSET") {
         return Ok(TenantAction::UnsetLimit(name(p)?));
     }
     if take(p, "SET") {

@@ -118,18 +118,6 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
                 ],
             )
         }
-        ([K::TOP | K::CUBE | K::ROLLUP, ..], [Token::Word(name), after, ..])
-            if !matches!(after, Token::Number(..) | Token::LParen) =>
-        {
-            (1, vec![Token::Word(Word { keyword: K::NoKeyword, ..name.clone() })])
-        }
-        (
-            [K::INSERT, K::INTO, K::LOCAL | K::DIRECTORY, _],
-            [insert, into, Token::Word(name), _],
-        ) => {
-            let name = Token::Word(Word { keyword: K::NoKeyword, ..name.clone() });
-            (3, vec![insert.clone(), into.clone(), name])
-        }
         ([K::ESCAPE, _, _, K::TEXT | K::BYTEA], [escape, text, Token::DoubleColon, _])
             if is_text(text) =>
         {
@@ -168,8 +156,25 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
         (_, [Token::Placeholder(name), Token::Period, Token::Mul, _]) => {
             (1, vec![Token::make_word(name, Some('"'))])
         }
-        _ => return quantified_like(next),
+        _ => return keyword_as_name(next).or_else(|| quantified_like(next)),
     })
+}
+
+fn keyword_as_name(next: [&Token; WINDOW]) -> Option<(usize, Vec<Token>)> {
+    use Keyword as K;
+    let plain = |name: &Word| Token::Word(Word { keyword: K::NoKeyword, ..name.clone() });
+    match (next.map(keyword), next) {
+        ([K::TOP | K::CUBE | K::ROLLUP, ..], [Token::Word(name), after, ..])
+            if !matches!(after, Token::Number(..) | Token::LParen) =>
+        {
+            Some((1, vec![plain(name)]))
+        }
+        (
+            [K::INSERT, K::INTO, K::LOCAL | K::DIRECTORY, _],
+            [insert, into, Token::Word(name), _],
+        ) => Some((3, vec![insert.clone(), into.clone(), plain(name)])),
+        _ => None,
+    }
 }
 
 fn quantified_like(next: [&Token; WINDOW]) -> Option<(usize, Vec<Token>)> {
