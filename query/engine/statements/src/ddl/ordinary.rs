@@ -345,9 +345,10 @@ fn plan_ddl(
             table.map_or(Ok(()), |table| check_sources(catalog, session.identity(), table))
         }
         (Ddl::Drop { .. }, need) => session.check_drop(need, database),
-        (Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. }, need) => {
-            session.check(need).and_then(|()| session.check(Need::Create(database)))
-        }
+        (
+            Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. },
+            need @ Need::Define(_),
+        ) => session.check(need).and_then(|()| session.check(Need::Create(database))),
         (_, need) => session.check(need),
     };
     let allow_reference = |database, table, columns: &[String]| match catalog.table_by_id(table) {

@@ -252,7 +252,7 @@ impl Analyzer<'_> {
             (form, Modifier::None) if form.is_decimal() || ty.is_free() => {
                 ty = self.free_numeric(&value)
             }
-            (DataType::Timestamp(_, zone), _) if value.ty.form == DataType::Int64 => {
+            (DataType::Timestamp(_, zone), _) if value.ty.form.is_signed_integer() => {
                 let seconds = DataType::Timestamp(TimeUnit::Second, zone.clone());
                 value = Typed::of_form(
                     cast(super::plain_cast(value, &DataType::Int64), seconds.clone()),
