@@ -489,7 +489,10 @@ class Local(Case):
         self.assert_fails("0A000", DROP)
         run(self.db, "REVOKE ALL ON DATABASE e FROM r", "GRANT READ ON DATABASE e TO r", DROP)
         self.assert_whole()
-        self.assert_fails("42501", "TABLE e._sealed_daily", self.nodes[-1].connect(user="u"))
+        reader = self.enterContext(self.nodes[-1].connect(user="u"))
+        self.assert_fails("42501", "TABLE e._sealed_daily", reader)
+        run(self.db, "GRANT ALL ON DATABASE e TO r")
+        self.assert_fails("42501", "ALTER TABLE e._sealed_daily RENAME TO opened", reader)
 
     def test_states_that_are_damaged_or_of_another_query_give_an_error(self):
         self.create("daily", DAILY)

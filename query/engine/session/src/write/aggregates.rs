@@ -278,13 +278,13 @@ impl Aggregate {
             database: view.database,
             table: catalog.sealed_of(view).map(|table| table.id),
         };
-        let members = &catalog.tenant_by_id(tenant)?.members;
+        let instance = catalog.instance(tenant)?;
         let closed = read.iter().filter_map(|id| catalog.table_by_id(*id)).find(|table| {
             let rows = Object::table(table.database, table.id);
             table.database != view.database
-                && members
-                    .keys()
-                    .any(|user| may(*user, Need::Write(states)) && !may(*user, Need::Read(rows)))
+                && instance.users().any(|user| {
+                    may(user.id, Need::Write(states)) && !may(user.id, Need::Read(rows))
+                })
         })?;
         Some(format!("a user who may write to its database may not read \"{}\"", closed.name))
     }

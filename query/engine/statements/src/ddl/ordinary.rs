@@ -335,20 +335,21 @@ fn plan_ddl(
             },
         )
     };
+    let check_states = |table| check_states(session, catalog, table);
     let allow = |database, table| match (ddl, need(Object { database, table })) {
         (_, Need::Define(Object { table: None, .. })) => session.check(Need::Create(database)),
         // The statement is creating it.
         _ if table.is_some_and(|id| catalog.table_by_id(id).is_none()) && is_new(ddl) => Ok(()),
-        (Ddl::Truncate { .. }, need) => {
-            session.check(need)?;
-            let table = table.and_then(|id| catalog.table_by_id(id));
-            table.map_or(Ok(()), |table| check_sources(catalog, session.identity(), table))
-        }
+        (Ddl::Truncate { .. }, need) => session.check(need).and_then(|()| check_states(table)),
         (Ddl::Drop { .. }, need) => session.check_drop(need, database),
         (
             Ddl::CreateIndex(_) | Ddl::AlterTable { action: TableAction::Rename(_), .. },
             need @ Need::Define(_),
-        ) => session.check(need).and_then(|()| session.check(Need::Create(database))),
+        ) => {
+            session.check(need)?;
+            session.check(Need::Create(database))?;
+            check_states(table)
+        }
         (_, need) => session.check(need),
     };
     let allow_reference = |database, table, columns: &[String]| match catalog.table_by_id(table) {
@@ -383,6 +384,13 @@ fn plan_ddl(
         ddl,
         first_id,
     )
+}
+
+/// Refuses the table with the states of a view to a user who may not read the view's tables.
+/// Only its name ties it to the view, so a new name would open it.
+fn check_states(session: &Session, catalog: &meta::Catalog, table: Option<TableId>) -> Result<()> {
+    let table = table.and_then(|id| catalog.table_by_id(id));
+    table.map_or(Ok(()), |table| check_sources(catalog, session.identity(), table))
 }
 
 /// Returns a statement whose meaning no longer depends on the session, if that is another one.
