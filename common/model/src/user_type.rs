@@ -46,11 +46,6 @@ impl UserType {
         Some(&self.body.as_ref().filter(|body| !body.is_domain)?.table.columns)
     }
 
-    /// Returns whether 0.3.0 would misread it.
-    pub fn is_new_format(&self) -> bool {
-        self.body.is_some() || self.database.is_some()
-    }
-
     /// Returns how many types lie within each other in it.
     pub fn depth(&self) -> usize {
         let inner = self.body.iter().flat_map(|body| body.table.user_types());

@@ -62,10 +62,14 @@ impl TemporaryObjects {
         new_database(tenant, TEMPORARY_SCHEMA.to_owned(), default_options(), &mut changes);
         let enums =
             catalog.database_by_id(self.home).map(|home| home.enums.clone()).unwrap_or_default();
+        let types_of = |schema: Option<&str>| match schema {
+            Some(name) => catalog.database(tenant, name).map_or(&[][..], |one| &one.enums),
+            None => &enums,
+        };
         for relation in &self.relations {
             let mut current = TableSchema::clone(relation);
             if let Some(Relation::Table(table)) = current.relation.as_deref_mut() {
-                follow_enums(table, &enums);
+                follow_enums(table, types_of);
             }
             all.put(Entity::Table(current));
         }
@@ -147,21 +151,24 @@ impl Command {
 
 /// Gives columns the present definitions of their enums. Other sessions rename and drop types without
 /// knowing of this table, so a type is found by its number. A column of a dropped one keeps its labels.
-fn follow_enums(table: &mut OrdinaryTable, types: &[UserType]) {
+fn follow_enums<'a>(table: &mut OrdinaryTable, types_of: impl Fn(Option<&str>) -> &'a [UserType]) {
     let mut renamed = Vec::new();
     for column in &mut table.columns {
         let Some(own) = column.column_type.enum_type_mut() else { continue };
-        if own.is_new_format() {
+        if own.body.is_some() {
             continue;
         }
+        let types = types_of(own.database.as_deref());
         let Some(now) = types.iter().find(|one| one.number == own.number) else { continue };
         // The number of a dropped type is used again.
         let mut labels = now.labels.iter();
         if own.labels.iter().all(|label| labels.any(|other| other == label)) {
-            renamed.extend((own.name != now.name).then_some(&now.name));
-            *own = now.clone();
+            renamed.extend((own.name != now.name).then(|| (own.database.clone(), &now.name)));
+            *own = UserType { database: own.database.take(), ..now.clone() };
         }
     }
     // This takes the casts to the old names out of defaults.
-    renamed.into_iter().for_each(|name| table.rename_type(None, name, name));
+    for (schema, name) in renamed {
+        table.rename_type(schema.as_deref(), name, name);
+    }
 }
