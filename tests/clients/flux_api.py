@@ -232,11 +232,14 @@ def test_a_user_sees_and_changes_only_what_is_granted(url, _):
         ask(url, everything("public"), auth=ann),
         ask(url, f'{AIR} |> to(bucket: "home")', auth=ann),
         http.post(f"{url}/api/v2/delete?bucket=home", json={"start": at(0).isoformat(), "stop": at(99).isoformat()}, auth=ann),
+    ):
+        refused(answer, 403, "permission denied")
+    for answer in (
         http.post(f"{url}/api/v2/buckets", json={"name": "anns"}, auth=ann),
         http.patch(url + bucket, json={"retentionRules": [{"everySeconds": 3600}]}, auth=ann),
         http.delete(url + bucket, auth=ann),
     ):
-        refused(answer, 403, "permission denied")
+        refused(answer, 403, "must be owner")
     refused(ask(url, "buckets()", auth=("ann", "wrong")), 401, "authentication failed")
 
 

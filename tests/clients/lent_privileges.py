@@ -202,30 +202,27 @@ class Owners(WithMember):
         self.root.execute("CREATE SUBSCRIPTION u ON own DESTINATIONS ALL 'bus' WITH (topic = 't', enabled = false)")
         self.root.execute("RESET cnosdb.owner; CREATE RULE own.z EVERY '1 hour' AS PROMQL 'up'")
         self.root.execute("GRANT READ ON own.v TO clerk; REVOKE READ ON wages FROM clerk")
-        self.assertEqual([owner for _, owner in self.owners(self.root)], ["ann"] * 6 + ["root"])
+        # One schedule applies the retention policies of all owners.
+        self.assertEqual([one for one in self.owners(self.root) if one[1] != "ann"], [("retention", "root"), ("z", "root")])
+        self.assertEqual(len(self.owners(self.root)), 7)
         with node.started(sys.argv[1], SETTINGS) as other:
             self.cli(other, "restore-dump-ddl", "-", given=self.cli(self.node, "dump-ddl"))
             self.assertEqual(self.owners(self.enterContext(other.connect())), self.owners(self.root))
             self.assertEqual(outcome(self.enterContext(other.connect(user="ann")), "SELECT * FROM own.v"), "42501")
 
-    def test_pg_dump_keeps_the_owner_of_a_view_and_lends_nothing_for_a_dropped_one(self):
+    def test_pg_dump_keeps_the_owner_of_a_view(self):
         self.ann.execute("CREATE VIEW own.v AS SELECT wage FROM wages")
-        self.root.execute("CREATE USER gone; GRANT clerk TO gone")
-        with self.node.connect(user="gone") as gone:
-            gone.execute("CREATE VIEW own.w AS SELECT wage FROM wages")
-        self.root.execute("GRANT READ ON own.v TO clerk; GRANT READ ON own.w TO clerk; REVOKE READ ON wages FROM clerk")
-        self.root.execute("DROP USER gone")
+        self.root.execute("REVOKE READ ON wages FROM clerk")
+        self.assertEqual(outcome(self.root, "DROP USER ann"), "2BP01")
         tools = pathlib.Path(servers.postgres_binaries())
         dump = self.run_tool(tools / "pg_dump", self.node.url)
-        for has_user in True, False:
-            with node.started(sys.argv[1]) as other, other.connect() as db:
-                name = "ann" if has_user else "bob"
-                db.execute(f"CREATE USER {name}; CREATE ROLE clerk; GRANT clerk TO {name}")
-                said = self.run_tool(tools / "psql", "-Xqv", "ON_ERROR_STOP=1", other.url, given=dump)
-                self.assertEqual("gets your privileges" in said, not has_user)
-                with other.connect(user=name) as member:
-                    found = [outcome(member, f"SELECT * FROM own.{view}") for view in "vw"]
-                self.assertEqual(found, ["42501" if has_user else [(99,)], "42501"])
+        with node.started(sys.argv[1]) as other, other.connect() as db:
+            db.execute("CREATE USER ann; CREATE ROLE clerk; GRANT clerk TO ann")
+            self.run_tool(tools / "psql", "-Xqv", "ON_ERROR_STOP=1", other.url, given=dump)
+            self.assertEqual(outcome(db, "SELECT viewowner FROM pg_views WHERE viewname = 'v'"), [("ann",)])
+            self.assertEqual(outcome(db, "SELECT * FROM own.v"), "42501")
+            db.execute("GRANT READ ON wages TO ann")
+            self.assertEqual(outcome(db, "SELECT * FROM own.v"), [(99,)])
 
     def test_only_an_administrator_creates_objects_for_others(self):
         self.ann.execute("SET cnosdb.owner = 'root'")

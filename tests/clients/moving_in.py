@@ -50,12 +50,14 @@ SAME_TYPES = {
     "text[]": ['{"a,b","NULL","","\\"\\\\"}'],
     "timestamptz[]": ['{"2026-01-01 00:00+05"}'],
     "mood": ["it's", "sad"],
+    "tsvector": ["a b"],
+    "tsquery": ["a & b"],
 }
 CHANGED_TYPES = {
     "inet": ["::1/64"], "cidr": ["10.0.0.0/8"], "macaddr": ["08:00:2b:01:02:03"], "macaddr8": ["08:00:2b:01:02:03:04:05"],
     "money": ["12.5"], "bit(3)": ["101"], "varbit": [""], "timetz": ["10:00+05:30"], "xml": ["<a/>"], "point": ["(1,2)"],
     "line": ["{1,2,3}"], "lseg": ["((0,0),(1,1))"], "box[]": ["{(1,1),(0,0);(2,2),(0,0)}"], "path": ["[(0,0),(1,1)]"],
-    "polygon": ["((0,0),(1,1),(1,0))"], "circle": ["<(0,0),1>"], "tsvector": ["a b"], "tsquery": ["a & b"], "jsonpath": ["$.a"],
+    "polygon": ["((0,0),(1,1),(1,0))"], "circle": ["<(0,0),1>"], "jsonpath": ["$.a"],
     "int4range": ["[1,5)"], "tstzmultirange": ["{[2026-01-01,)}"], "pg_lsn": ["1/A"], "oid": ["4294967295"], "name": ["n"],
     '"char"': ["c"], "regtype": ["integer"], "int2vector": ["1 2"], "bpchar": ["a"], "interval day": ["3 days"],
     "numeric(50,10)": ["1.5000000001"], "mood[]": ["{sad}"], "positive": ["7"], "pair": ["(1,a)"],

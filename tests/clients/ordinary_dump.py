@@ -58,7 +58,7 @@ assert psql(copy, "SELECT code FROM places; INSERT INTO site (code) VALUES ('eas
 TABLES = {"site": "site", "device": '"Device"', "event": "event"}
 psql(ours, "".join(f"COPY INTO '{file}.parquet' FROM {table};" for file, table in TABLES.items()))
 lines = psql(ours, "SHOW DDL FOR TENANT ordinary").splitlines()
-lines = lines[lines.index("\\change_tenant ordinary") + 1 :]
+lines = [line for line in lines[lines.index("\\change_tenant ordinary") :] if not line.startswith("\\")]
 keys = [line for line in lines if "FOREIGN KEY" in line]
 loads = [f"COPY INTO {table} FROM '{file}.parquet'" for file, table in TABLES.items()]
 psql(ours, 'DROP VIEW places; DROP TABLE site, "Device", event, nothing; DROP SEQUENCE tickets')

@@ -150,7 +150,7 @@ class Databases(WithApplication):
 
     def test_show_ddl_has_the_instances_and_for_one_database_only_its_roles(self):
         root = self.connect("root", "cnosdb")
-        self.assertIn('CREATE ROLE IF NOT EXISTS "guest"', str(root.execute("SHOW DDL").fetchall()))
+        self.assertIn('CREATE USER IF NOT EXISTS "guest" NOLOGIN', str(root.execute("SHOW DDL").fetchall()))
         dump = str(root.execute("SHOW DDL FOR TENANT shop").fetchall())
         self.assertIn('ALTER DATABASE "shop" OWNER TO', dump)
         self.assertNotIn("granted_admin = true", dump)

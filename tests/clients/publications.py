@@ -148,7 +148,7 @@ class Quick(Publisher):
         self.subscribe(login="user=ann password=p")
         self.assert_arrives("t")
         self.db.execute("REVOKE READ ON t FROM r; INSERT INTO t VALUES (2)")
-        self.wait(lambda: 'permission denied for table "t"' in self.log())
+        self.wait(lambda: 'permission denied for table t' in self.log())
         self.assertEqual(self.pg.execute("SELECT n FROM t").fetchall(), [(1,)])
         self.db.execute("GRANT READ ON t TO r")
         self.assert_arrives("t")

@@ -239,7 +239,8 @@ class Rights(unittest.TestCase):
         with self.node.connect(user="bob") as bob:
             bob.execute("SET ROLE auditor; SELECT * FROM closed")
             self.root.execute("REVOKE auditor FROM bob")
-            self.assertEqual(outcome(bob, "SELECT * FROM closed"), "42501")
+            bob.execute("RESET ROLE")
+            self.assertEqual([outcome(bob, "SELECT * FROM closed"), outcome(bob, "SET ROLE auditor")], ["42501"] * 2)
 
     def test_a_role_lasts_as_long_as_a_setting(self):
         self.root.prepare_threshold = 0

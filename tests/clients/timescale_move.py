@@ -142,14 +142,13 @@ class Aggregates(MoveTest):
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.returncode, done.stdout
 
-    def test_a_plain_copy_warns_of_aggregates_and_leaves_them_to_the_script(self):
+    def test_a_plain_copy_brings_aggregates_and_policies(self):
         self.create_aggregate()
         self.copy()
-        self.assertRegex(str(self.new.warnings), "public.daily is left out.*only history.*option everything")
-        self.assertEqual(self.new.execute("SELECT * FROM timescaledb_information.jobs WHERE hypertable_schema = current_schema()").fetchall(), [])
-        self.assertEqual(self.new.execute("SELECT hypertable_name FROM timescaledb_information.hypertables WHERE hypertable_schema = current_schema()").fetchall(), [("air",)])
-        self.new.execute("""CREATE FUNCTION twice(real) RETURNS float8 LANGUAGE sql IMMUTABLE AS 'SELECT $1 * 2'""")
-        self.new.execute("""CREATE MATERIALIZED VIEW daily WITH (timescaledb.continuous) AS SELECT time_bucket('1 day', "At"), count(*) FROM air GROUP BY 1""")
+        self.assertEqual(self.new.warnings, [])
+        aggregates = "SELECT view_name FROM timescaledb_information.continuous_aggregates WHERE view_schema = current_schema()"
+        self.assertIn(("daily",), self.new.execute(aggregates).fetchall())
+        self.assertTrue(self.new.execute("SELECT * FROM timescaledb_information.jobs WHERE hypertable_schema = current_schema()").fetchall())
 
     def test_a_stored_window_of_the_future_shuts_no_new_row_out(self):
         self.create_aggregate()

@@ -212,8 +212,7 @@ def ask(server, steps):
     for at in [at for at, column in enumerate(answer.sent) if column[1] == FLOAT4]:
         for row in answer.rows:
             row[at] = row[at] and repr(ctypes.c_float(float(row[at])).value)
-    # The OIDs from 16384 on are those of enums, which each server numbers by itself.
-    return Answer(sent=[["", min(oid, 16384), -1] for _, oid, _ in answer.sent], rows=sorted(answer.rows, key=repr))
+    return Answer(sent=[["", min(oid, report.FIRST_USER_OID), -1] for _, oid, _ in answer.sent], rows=sorted(answer.rows, key=repr))
 
 
 @dataclasses.dataclass

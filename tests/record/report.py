@@ -8,6 +8,8 @@ import re
 from psycopg import postgres
 
 FLOAT8 = 701
+# The OIDs from this one on are those of users' types, which each server numbers by itself.
+FIRST_USER_OID = 16384
 # Sums and variances depend on the order in which partial results are merged.
 FLOAT_TOLERANCE = 1e-12
 LINE_LENGTH_MAX = 260
@@ -56,18 +58,23 @@ def same_value(want, got, oid):
     return float(want) != float(got) and math.isclose(float(want), float(got), rel_tol=FLOAT_TOLERANCE)
 
 
+def portable(columns):
+    """Returns the columns of a heading with one OID for all types of users."""
+    return [[name, min(oid, FIRST_USER_OID), modifier] for name, oid, modifier in columns]
+
+
 def cause(want, got):
     """Returns why `got` is not the successful answer `want`, or None. What `want` lacks is not compared."""
     if got.sqlstate:
         return f"fails: {got.sqlstate} {blanked(got.message)}"
-    headings = [(word, getattr(want, word), getattr(got, word)) for word in ("sent", "described") if getattr(want, word) is not None]
+    headings = [(word, portable(getattr(want, word)), portable(getattr(got, word))) for word in ("sent", "described") if getattr(want, word) is not None]
     for word, wanted, gotten in headings:
         if len(wanted) != len(gotten):
             return "other number of columns"
         for (_, *old), (_, *new) in zip(wanted, gotten):
             if old != new:
                 return f"type {word}: {type_name(*old)} -> {type_name(*new)}"
-    if want.parameters is not None and want.parameters != got.parameters:
+    if want.parameters is not None and [min(oid, FIRST_USER_OID) for oid in want.parameters] != [min(oid, FIRST_USER_OID) for oid in got.parameters]:
         pairs = (f"{type_name(old)} -> {type_name(new)}" for old, new in zip(want.parameters, got.parameters) if old != new)
         return "type of a parameter: " + next(pairs, "other number")
     if want.rows is not None and want.rows != got.rows:

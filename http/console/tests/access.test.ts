@@ -180,12 +180,12 @@ test("a user who is made by forms with READ on one table sees nothing else, unti
   server.headers = basic("root", "root's secret");
   await admin.visit("Users");
   await admin.click("New role");
-  await admin.submit("Create role", { Name: ODD });
+  await admin.submit("Create role", { Name: `${ODD}s` });
   await admin.click("Grant a privilege");
   await admin.submit("Grant", { Database: "public", Table: "air" });
   await admin.click("New user");
   await admin.role("checkbox", "Must be changed at the first login").check();
-  await admin.submit("Create user", { Name: ODD, Password: "first", Role: ODD });
+  await admin.submit("Create user", { Name: ODD, Password: "first", Role: `${ODD}s` });
   await admin.role("region", "Users").getByRole("cell", { name: ODD, exact: true }).first().waitFor();
   const audited = server
     .audited()

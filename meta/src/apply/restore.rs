@@ -17,8 +17,8 @@ use super::tenants::{drop_tenant, tenant_of};
 use super::{Changes, FIRST_DATABASE, scheduled_jobs, schedules};
 use crate::catalog::shared_maps::change_values;
 use crate::catalog::{
-    Bucket, Catalog, Database, Entity, GrantObject, Key, Schedule, ScheduleDefinition, Table,
-    Tenant, User, View,
+    Bucket, Catalog, Database, Entity, GrantObject, Key, Publication, Schedule, ScheduleDefinition,
+    Table, Tenant, User, View,
 };
 use crate::command::{Command, Reply};
 use crate::error::{Error, Result};
@@ -310,12 +310,7 @@ fn restore_cluster(
         }
         for publication in tenant.publications.values_mut() {
             publication.owner = user_id(publication.owner);
-            publication.databases =
-                publication.databases.iter().filter_map(|id| ids.get(id).copied()).collect();
-            if let Some(logs) = &mut publication.server_logs {
-                let moved = |(id, name): &(_, String)| Some((*ids.get(id)?, name.clone()));
-                *logs = logs.iter().filter_map(moved).collect();
-            }
+            move_publication(publication, &ids);
         }
         changes.counters.tenant = changes.counters.tenant.max(tenant.id.0);
         changes.put(Entity::Tenant(tenant));
@@ -330,4 +325,14 @@ fn restore_cluster(
         changes.put(Entity::Schedule(schedule));
     }
     Ok(ids)
+}
+
+/// Gives a publication the new ids of its databases.
+fn move_publication(publication: &mut Publication, ids: &DatabaseIds) {
+    publication.databases =
+        publication.databases.iter().filter_map(|id| ids.get(id).copied()).collect();
+    if let Some(logs) = &mut publication.server_logs {
+        let moved = |(id, name): &(_, String)| Some((*ids.get(id)?, name.clone()));
+        *logs = logs.iter().filter_map(moved).collect();
+    }
 }

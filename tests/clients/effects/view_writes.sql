@@ -9,7 +9,7 @@ CREATE VIEW total AS SELECT count(*) FROM items; CREATE VIEW few AS SELECT * FRO
 CREATE VIEW spread AS SELECT id, generate_series(1, 2) FROM items; CREATE VIEW ranks AS SELECT id, rank() OVER () FROM items; CREATE VIEW pairs AS SELECT * FROM items, offers
 SELECT table_name, is_updatable, is_insertable_into FROM information_schema.views WHERE table_schema = 'shop' ORDER BY 1
 SELECT column_name, is_updatable FROM information_schema.columns WHERE table_name = 'tags' AND table_schema = 'shop' ORDER BY 1
-CREATE VIEW guarded AS SELECT * FROM items WHERE price > 0 WITH CHECK OPTION -- refused
+CREATE VIEW guarded AS SELECT * FROM items WHERE price > 0 WITH CHECK OPTION
 
 SET search_path = shop
 INSERT INTO tags VALUES ('a', 10), ('b', DEFAULT) RETURNING *

@@ -379,8 +379,12 @@ impl<'a> Actor<'a> {
         schema: DatabaseId,
         wanted: Privileges,
     ) -> Result<()> {
-        let mut tables =
-            self.instance.catalog.relations(schema).filter(|one| one.sequence().is_none()).peekable();
+        let mut tables = self
+            .instance
+            .catalog
+            .relations(schema)
+            .filter(|one| one.sequence().is_none())
+            .peekable();
         // Its schedules and sources are not open to all just because it has no table yet.
         let object = Securable::Schema(schema);
         let reads_all = self.owns(object) || self.inherits(PredefinedRole::ReadAllData.id());
