@@ -109,6 +109,7 @@ class Alone(unittest.TestCase):
         self.db.execute("CREATE USER ann; CREATE ROLE clerk; GRANT clerk TO ann; CREATE SCHEMA ann")
         self.db.execute("CREATE TABLE ann.pay (id int PRIMARY KEY); CREATE TABLE pay (id int PRIMARY KEY)")
         self.db.execute("CREATE VIEW paid AS SELECT * FROM ann.pay; GRANT ALL ON DATABASE public TO clerk")
+        self.db.execute("GRANT USAGE ON SCHEMA ann TO clerk")
         with self.node.connect(user="ann") as ann:
             ann.execute('SET search_path = "$user", public')
             statements = "TABLE pay", "INSERT INTO paid VALUES (1)", "UPDATE paid SET id = 2", "DELETE FROM paid"

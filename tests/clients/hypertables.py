@@ -510,7 +510,7 @@ class Aggregates(unittest.TestCase):
     def test_the_windows_follow_the_name_and_the_readers_of_their_view(self):
         self.drop("2026-03-05Z")
         self.db.execute("ALTER MATERIALIZED VIEW daily RENAME TO days; ALTER TABLE m RENAME ts TO at")
-        self.db.execute("CREATE ROLE r; CREATE USER u; GRANT r TO u; GRANT READ ON m, days, of_daily TO r")
+        self.db.execute("CREATE ROLE r; CREATE USER u; GRANT r TO u; GRANT READ ON days, of_daily TO r")
         reader = self.enterContext(self.node.connect(user="u"))
         self.assertEqual(self.answers(reader, ["days", "of_daily", "_sealed_days"]), [self.before[0], self.before[2], "42501"])
         self.db.execute("REVOKE READ ON days FROM r; SELECT drop_chunks('m', older_than => now())")

@@ -88,9 +88,9 @@ def test_a_dump_restores_the_policies():
 def test_each_statement_needs_the_rights_of_sql():
     run("CREATE DATABASE d; CREATE RETENTION POLICY p ON d DURATION INF REPLICATION 1")
     write("/write?db=d&rp=p", "m,k=a v=1 1\nother,k=b v=1 1")
-    users = ["all", "write", "read", "none"]
+    users = ["all", "write", "read", "nobody"]
     for user in users:
-        run(f"CREATE USER \"{user}\" WITH PASSWORD 'secret'" + (f'; GRANT {user} ON d TO "{user}"' if user != "none" else ""))
+        run(f"CREATE USER \"{user}\" WITH PASSWORD 'secret'" + (f'; GRANT {user} ON d TO "{user}"' if user != "nobody" else ""))
     # Who may run it, in the order of `users`.
     for allowed, text in [
         ("++++", "SHOW DATABASES; SHOW MEASUREMENTS; SHOW TAG KEYS; SHOW FIELD KEYS; SHOW RETENTION POLICIES; SHOW QUERIES"),
@@ -130,9 +130,9 @@ def test_each_statement_needs_the_rights_of_sql():
     # Tables that only a pattern names are left out.
     sql('CREATE ROLE one')
     sql('GRANT READ ON TABLE "d/p".other TO one')
-    sql('GRANT one TO "none"')
-    assert run("SHOW TAG VALUES WITH KEY = k", "d", auth=("none", "secret")) == [["k", "b"]]
-    assert "use GRANT and REVOKE of SQL" in results('GRANT READ ON d TO "none"')[0]["error"]
+    sql('GRANT one TO "nobody"')
+    assert run("SHOW TAG VALUES WITH KEY = k", "d", auth=("nobody", "secret")) == [["k", "b"]]
+    assert "use GRANT and REVOKE of SQL" in results('GRANT READ ON d TO "nobody"')[0]["error"]
     assert http.get(URL + "/query?q=SHOW+DATABASES&u=read&p=wrong").status_code == 401
 
 

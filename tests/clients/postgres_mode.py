@@ -148,6 +148,11 @@ class Databases(WithApplication):
             JOIN _timescaledb_catalog.dimension ON hypertable_id = h.id WHERE schema_name = 'public'"""
         self.assertEqual(outcome(self.app, listed), [("readings", "time", 3_600_000_000)])
 
+    def test_a_statement_on_a_database_may_follow_blanks_and_comments(self):
+        for db, name in (self.app, "separate"), (self.connect("root", "cnosdb"), "a_schema"):
+            statements = f"\n CREATE DATABASE {name}", f"-- now\nDROP DATABASE {name}"
+            self.assertEqual([db.execute(one).statusmessage for one in statements], ["CREATE DATABASE", "DROP DATABASE"])
+
     def test_show_ddl_has_the_instances_and_for_one_database_only_its_roles(self):
         root = self.connect("root", "cnosdb")
         self.assertIn('CREATE USER IF NOT EXISTS "guest" NOLOGIN', str(root.execute("SHOW DDL").fetchall()))

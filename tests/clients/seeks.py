@@ -157,9 +157,9 @@ class OneNode(Beside):
         probe = "SELECT (SELECT id FROM tied WHERE k = 1 AND ts <= to_timestamp(g) ORDER BY ts DESC, id LIMIT 1) FROM generate_series(8, 10) g ORDER BY g"
         self.both("SELECT DISTINCT ON (k) id FROM tied ORDER BY k, ts DESC, id", probe)
         self.both(*(f"SELECT DISTINCT ON (k) id FROM tied ORDER BY k, ts DESC, {key}" for key in ("id::float8", "id % 7, -id")))
-        self.ours.execute("INSERT INTO tied VALUES (to_timestamp(3), 1, -1)")
-        corrected = "SELECT (SELECT last(id, ts) FROM tied WHERE k = 1 AND ts <= to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
-        self.assertEqual(self.ours.execute(corrected).fetchall(), [(2,), (-1,)])
+        self.ours.execute("INSERT INTO tied VALUES (to_timestamp(2.5), 1, -1)")
+        late = "SELECT (SELECT last(id, ts) FROM tied WHERE k = 1 AND ts < to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
+        self.assertEqual(self.ours.execute(late).fetchall(), [(1,), (-1,)])
 
     def test_a_condition_on_a_field_reads_few_of_the_rows_that_are_not_flushed(self):
         rng = random.Random(SEED)

@@ -83,7 +83,7 @@ class Alone(unittest.TestCase):
         self.assertEqual(answer(ann, "TABLE s"), "42501")
         self.run_all("GRANT READ ON TABLE s TO clerk; INSERT INTO t VALUES (3, 3)")
         self.assertEqual((ann.execute("TABLE s").rowcount, answer(ann, f"{refresh} s")), (2, "42501"))
-        self.run_all("GRANT ALL ON TABLE s TO clerk; GRANT ALL ON DATABASE own TO clerk")
+        self.run_all("GRANT ALTER ON TABLE s TO clerk; GRANT ALL ON DATABASE own TO clerk")
         self.assertEqual((answer(ann, f"{refresh} s"), ann.execute("TABLE s").rowcount), (refresh, 3))
         ann.execute("CREATE FUNCTION own.f() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM public.t); END'")
         ann.execute(SNAPSHOT("own.s", "SELECT own.f() WITH NO DATA"))

@@ -71,7 +71,7 @@ class Uses(unittest.TestCase):
         return written
 
     def test_a_moved_table_of_any_kind_has_its_grants_and_every_acknowledged_row(self):
-        self.db.execute("CREATE USER ann; CREATE ROLE clerk; GRANT clerk TO ann")
+        self.db.execute("CREATE USER ann; CREATE ROLE clerk; GRANT clerk TO ann; GRANT USAGE ON SCHEMA b TO clerk")
         for kind, columns in KINDS.items():
             self.db.execute(f"CREATE TABLE a.{kind} {columns}; GRANT READ ON TABLE a.{kind} TO clerk")
         written = {kind: self.move_under_a_writer(kind) for kind in KINDS}

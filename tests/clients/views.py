@@ -95,7 +95,8 @@ class Grants(unittest.TestCase):
         self.assertEqual(self.ann.execute("TABLE above").fetchall(), [(1,)])
         self.db.execute("GRANT ALL ON DATABASE public TO reader")
         self.ann.execute("ALTER VIEW small RENAME TO aside; ALTER VIEW whole RENAME TO small")
-        self.assertEqual(outcome(self.ann, "TABLE above"), "42501")
+        self.assertEqual(self.ann.execute("TABLE above").fetchall(), [(1,)])
+        self.assertEqual(outcome(self.ann, "TABLE small"), "42501")
 
     def test_a_revoke_reaches_a_prepared_statement(self):
         self.db.execute("GRANT SELECT ON small TO reader")
@@ -112,9 +113,8 @@ class Grants(unittest.TestCase):
         self.enterContext(self.node.connect(user="bob")).execute("CREATE VIEW own AS SELECT count(*) FROM hidden.pay")
         self.db.execute("GRANT READ ON own TO reader")
         self.assertEqual(self.ann.execute("TABLE own").fetchall(), [(2,)])
-        for statement in "REVOKE READ ON hidden.pay FROM author", "DROP USER bob":
-            self.db.execute(statement)
-            self.assertEqual(outcome(self.ann, "TABLE own"), "42501", statement)
+        self.db.execute("REVOKE READ ON hidden.pay FROM author")
+        self.assertEqual([outcome(self.ann, "TABLE own"), outcome(self.db, "DROP USER bob")], ["42501", "2BP01"])
 
     def test_a_new_view_of_the_same_name_has_no_grants(self):
         self.db.execute("GRANT READ ON small TO reader; DROP VIEW small; CREATE VIEW small AS SELECT * FROM hidden.pay")

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Level;
 
-/// What a member of a tenant may do.
+/// The role of a member of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     /// Everything in the tenant.
     Owner,
     /// Enter, and see what there is.
     Member,
-    /// What the tenant's role of that name may.
+    /// The tenant's role of that name.
     Custom(String),
 }
 
@@ -29,25 +29,25 @@ pub enum SystemRole {
 /// A role of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomRole {
-    /// What it may do at least.
+    /// The role that it extends.
     pub inherits: SystemRole,
-    /// What it may do beyond, one for each object.
+    /// Its further privileges, one grant for each object.
     pub grants: Vec<Grant>,
     /// The tables on which it had a grant when they were dropped, the last one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dropped_tables: Vec<TableId>,
 }
 
-/// What a role may do with an object.
+/// A role's privileges on an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// With what.
+    /// The object.
     pub object: GrantObject,
-    /// What.
+    /// The privileges.
     pub level: Level,
 }
 
-/// What is granted on.
+/// The object of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GrantObject {
     /// A database with all its tables.

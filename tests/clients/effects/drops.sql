@@ -49,8 +49,10 @@ DROP SEQUENCE used.invoices
 BEGIN; DROP FUNCTION used.seven, used.twice CASCADE; DROP TYPE used.shade CASCADE; ROLLBACK
 INSERT INTO used.bills (id) TABLE above RETURNING *
 CREATE TYPE shade AS ENUM ('blue'); CREATE SEQUENCE invoices; CREATE FUNCTION seven() RETURNS int RETURN 7
-CREATE TABLE used.tinted (id int PRIMARY KEY, s public.shade) -- refused
-ALTER TABLE used.bills ADD s public.shade[] -- refused
+CREATE TABLE used.tinted (id int PRIMARY KEY, s public.shade)
+ALTER TABLE used.bills ADD s public.shade[]
+DROP TYPE shade
+DROP TABLE used.tinted; ALTER TABLE used.bills DROP s
 DROP TYPE shade; DROP SEQUENCE invoices; DROP FUNCTION seven
 ALTER TABLE used.bills ADD s public.shade
 DROP FUNCTION used.seven, used.twice CASCADE; DROP TYPE used.shade CASCADE; DROP SEQUENCE used."it's", used.invoices CASCADE

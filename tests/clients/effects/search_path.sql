@@ -86,4 +86,4 @@ SELECT count(*) FROM plans
 DROP TABLE plans; DROP FUNCTION origin(); DROP FUNCTION twice(int); DROP TYPE size; DROP INDEX by_name; DROP VIEW names; TRUNCATE plans
 SELECT count(*), origin(), 'xl'::size FROM plans
 DROP TYPE IF EXISTS missing.size
-CREATE TABLE coats (id int PRIMARY KEY, fit size) -- refused
+CREATE TABLE coats (id int PRIMARY KEY, fit size)

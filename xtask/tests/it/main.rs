@@ -50,7 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("expressions", &["model", "window_states", "values"]),
     ("sql", &["model", "meta", "values"]),
     ("typing", &["values"]),
-    ("upgrade", &["values", "sql"]),
+    ("upgrade", &["model", "values", "sql"]),
     ("deparser", &["values", "expressions", "sql", "typing"]),
     ("series_functions", &["model", "values", "expressions"]),
     ("window_functions", &["model", "values", "expressions"]),

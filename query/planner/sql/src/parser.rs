@@ -219,7 +219,11 @@ fn attempt<T>(p: &mut Parser<'_>, read: impl FnOnce(&mut Parser<'_>) -> Parsed<T
 }
 
 fn go_to(p: &mut Parser<'_>, index: usize) {
-    while p.index() > index {
+    // `prev_token` panics if only blanks and comments lie before it.
+    let can_go_back = |p: &Parser<'_>| {
+        (0..p.index()).rev().any(|at| !matches!(p.token_at(at).token, Token::Whitespace(_)))
+    };
+    while p.index() > index && can_go_back(p) {
         p.prev_token();
     }
     while p.index() < index {

@@ -1,4 +1,4 @@
-//! What pg_catalog says of roles, databases, stored settings and default privileges.
+//! The tables of pg_catalog for roles, databases, stored settings and default privileges.
 
 use meta::{
     FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, Securable, SecurableKind, StoredSettings,
@@ -14,7 +14,7 @@ use super::objects::{ALIAS_OID, schema_oid, tenant_oid, user_oid};
 use super::rows::{Cell, Rows};
 use super::server::instant;
 
-/// What `pg_database` says of all databases: UTF-8, the order of bytes, the tablespace `pg_default`.
+/// The columns of `pg_database` that all databases share: UTF-8, the order of bytes, the tablespace `pg_default`.
 const DATABASE_FACTS: [(&str, &str); 5] = [
     ("encoding", "6"),
     ("datlocprovider", "c"),
