@@ -149,7 +149,8 @@ class Databases(WithApplication):
         self.assertEqual(outcome(self.app, listed), [("readings", "time", 3_600_000_000)])
 
     def test_a_statement_on_a_database_may_follow_blanks_and_comments(self):
-        for db, name in (self.app, "separate"), (self.connect("root", "cnosdb"), "a_schema"):
+        for tenant, name in ("shop", "separate"), ("cnosdb", "a_schema"):
+            db = self.connect("root", tenant)
             statements = f"\n CREATE DATABASE {name}", f"-- now\nDROP DATABASE {name}"
             self.assertEqual([db.execute(one).statusmessage for one in statements], ["CREATE DATABASE", "DROP DATABASE"])
 

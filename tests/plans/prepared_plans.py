@@ -67,6 +67,7 @@ DEFINITIONS = [
     "REVOKE SELECT ON readings FROM reader",
     *["GRANT SELECT ON items TO reader; GRANT SELECT ON readings TO reader"] * 2,
 ]
+GRANTS = ["REVOKE EXECUTE ON FUNCTION n_of FROM PUBLIC", "GRANT EXECUTE ON FUNCTION n_of TO PUBLIC", "GRANT USAGE ON SCHEMA other TO reader"]
 SETTINGS = [
     "SET TimeZone = 'Asia/Kolkata'",
     "SET TimeZone = 'UTC'",
@@ -161,7 +162,7 @@ class Counters(unittest.TestCase):
 
 
 class Staleness(unittest.TestCase):
-    def compare(self, admin, node, definitions):
+    def compare(self, admin, node):
         """Runs the statements in two sessions, of which one caches no plan, around each random change."""
         draw, failures = random.Random(SEED), set()
         create(admin, [*SCHEMA, "CREATE SCHEMA other", ITEMS.format("other.", 7), "CREATE ROLE reader", DEFINITIONS[-1]])
@@ -176,7 +177,7 @@ class Staleness(unittest.TestCase):
                 for _, values, statement, _ in chosen * 2:
                     statement.run(values)
                 if step % 2:
-                    admin.execute(change := draw.choice(definitions).replace("#", str(step)))
+                    admin.execute(change := draw.choice(DEFINITIONS + GRANTS).replace("#", str(step)))
                 else:
                     change = draw.choice(SETTINGS).replace("#", str(step)).encode()
                     self.assertEqual(outcome(cached.pgconn.exec_(change)), outcome(fresh.pgconn.exec_(change)))
@@ -188,15 +189,14 @@ class Staleness(unittest.TestCase):
         self.assertLessEqual({False, b"42501"}, failures)
 
     def test_cached_and_fresh_runs_agree_in_postgres_mode(self):
-        grants = ["REVOKE EXECUTE ON FUNCTION n_of FROM PUBLIC", "GRANT EXECUTE ON FUNCTION n_of TO PUBLIC", "GRANT USAGE ON SCHEMA other TO reader"]
         with started(sys.argv[1], MODE) as node, node.connect(dbname="postgres") as admin:
-            self.compare(admin, node, DEFINITIONS + grants)
+            self.compare(admin, node)
 
     def test_cached_and_fresh_runs_agree_when_another_node_changes_the_catalog(self):
         with Cluster(sys.argv[1]) as cluster:
             first, _, last = (cluster.add() for _ in range(3))
             with first.connect() as admin:
-                self.compare(admin, last, DEFINITIONS)
+                self.compare(admin, last)
 
 
 class BesidePostgres(unittest.TestCase):
