@@ -132,6 +132,7 @@ def test_each_statement_needs_the_rights_of_sql():
     sql('GRANT READ ON TABLE "d/p".other TO one')
     sql('GRANT one TO "nobody"')
     assert run("SHOW TAG VALUES WITH KEY = k", "d", auth=("nobody", "secret")) == [["k", "b"]]
+    sql("GRANT WRITE ON DATABASE d TO one")
     assert "use GRANT and REVOKE of SQL" in results('GRANT READ ON d TO "nobody"')[0]["error"]
     assert http.get(URL + "/query?q=SHOW+DATABASES&u=read&p=wrong").status_code == 401
 

@@ -498,7 +498,7 @@ class OneNode(Sources):
         self.db.execute("ALTER TENANT cnosdb SET USER u AS member")
         self.kafka.send("rights", numbered([1]))
         self.wait(error="42501", messages=0)
-        self.db.execute("GRANT USAGE ON SCHEMA public TO u")
+        self.db.execute("GRANT USAGE ON SCHEMA d TO u")
         for statement in create, "ALTER SOURCE s DISABLE", "DROP SOURCE s":
             self.assertRaises(errors.InsufficientPrivilege, user.execute, statement)
         self.db.execute("ALTER SOURCE s ENABLE")

@@ -287,7 +287,7 @@ def changes_of_a_table_wait_for_each_other_and_a_name_is_taken_once(one, other):
 @scenario
 def a_revocation_reaches_open_transactions(one, other):
     one.execute("CREATE USER eve WITH PASSWORD = 'secret'")
-    for own, last in (("ALTER USER eve SET granted_admin = true", "SELECT * FROM tx.t"), ("TRUNCATE tx.t", "COMMIT")):
+    for own, last in (("ALTER USER eve SET granted_admin = true", "SELECT * FROM tx.t"), ("CREATE USER mallory WITH granted_admin = true", "COMMIT")):
         one.execute("ALTER USER eve SET granted_admin = true")
         with psycopg.connect(sys.argv[1], user="eve", password="secret") as eve:
             eve.execute(own)

@@ -55,7 +55,9 @@ class OneNode(unittest.TestCase):
             for batch in range(2):
                 seconds = "CASE WHEN n % 100 = 99 THEN n / 100 * 10 + 1 ELSE n / 2 * 10 END"
                 self.insert(table, seconds, "'k' || n % 2", batch * 12_000, 12_000)
-            daily = f"SELECT date_trunc('day', time), k, count(*), sum(v), last(v, time) FROM {table} {{}} GROUP BY 1, 2 ORDER BY 1, 2"
+            # Without a key, `last` reads the rows, to choose among equal times as TimescaleDB does.
+            newest = "max(v)" if table.endswith("keyless") else "last(v, time)"
+            daily = f"SELECT date_trunc('day', time), k, count(*), sum(v), {newest} FROM {table} {{}} GROUP BY 1, 2 ORDER BY 1, 2"
             clusters.until(lambda daily=daily: "window_states" in str(self.rows("EXPLAIN " + daily.format(""))), seconds=30)
             self.db.execute(f"UPDATE {table} SET v = 7 WHERE k = 'k0' AND time = to_timestamp(5000)")
             self.insert(table, "n * 10 + 3", "'k1'", 0, 5)

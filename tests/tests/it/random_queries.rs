@@ -259,7 +259,7 @@ impl Rows {
                 );
                 // Rows of one host and region have times of their own.
                 format!(
-                    "SELECT host, region, {function}(time, {field}), max(time) FROM {{t}}{filter} \
+                    "SELECT host, region, {function}({field}, time), max(time) FROM {{t}}{filter} \
                      GROUP BY host, region ORDER BY host, region"
                 )
             }
@@ -297,7 +297,7 @@ fn query_of_statistics(random: &mut StdRng) -> String {
             4 | 5 => format!("sum({number})"),
             6 => format!("avg({number})"),
             // Of several series' rows at one time any may be the first.
-            7 if by.starts_with("host, region") => format!("first(time, {field})"),
+            7 if by.starts_with("host, region") => format!("first({field}, time)"),
             8 if by.starts_with("host, region") => format!("last_value({field} ORDER BY time)"),
             _ => "min(time), max(time)".to_owned(),
         }

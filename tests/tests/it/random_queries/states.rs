@@ -98,8 +98,8 @@ fn aggregate(random: &mut StdRng, is_one_series: bool) -> String {
         5 => "min(time), max(time)".to_owned(),
         6 => "approx_distinct(u)".to_owned(),
         // Of several series' rows at one time any may be the first.
-        7 if is_one_series => format!("first(time, {field})"),
-        8 if is_one_series => format!("last(time, {field})"),
+        7 if is_one_series => format!("first({field}, time)"),
+        8 if is_one_series => format!("last({field}, time)"),
         9 if is_one_series => format!("first_value({field} ORDER BY time DESC) IGNORE NULLS"),
         _ => format!("avg({number})"),
     }
