@@ -58,7 +58,7 @@ impl Identity {
     }
 }
 
-/// What is asked for.
+/// A required privilege.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
     /// To change users, tenants and nodes.

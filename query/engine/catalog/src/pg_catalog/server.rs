@@ -1,4 +1,4 @@
-//! What pg_catalog says of the server rather than of tables: settings, what runs, time zones.
+//! The server's views in pg_catalog: settings, activity and time zones.
 
 use std::sync::Arc;
 

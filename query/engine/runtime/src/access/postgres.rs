@@ -206,7 +206,7 @@ impl<'a> Actor<'a> {
         let held_on = |object| catalog.acl(object).held_by(&self.roles);
         let of_tenant = held_on(Securable::Database(self.instance.tenant.id)).on_relations();
         let usage = if of_tenant.is_empty() { Privileges::NONE } else { Privileges::USAGE };
-        // What is granted on a database covers its retention policies.
+        // A grant on a database covers its retention policies.
         let parent = catalog.database_by_id(id).and_then(|own| catalog.parent_database(own));
         of_tenant | usage | parent.map_or(Privileges::NONE, |it| held_on(Securable::Schema(it.id)))
     }

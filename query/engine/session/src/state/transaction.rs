@@ -326,8 +326,8 @@ impl Session {
         Ok(())
     }
 
-    /// Refuses a transaction whose user has lost a privilege that it used. The shared catalog decides: in the private
-    /// one, a deferred grant would outlive a revocation.
+    /// Refuses a transaction that acted as an administrator once its user no longer is one. The shared catalog decides:
+    /// in the private one, a deferred grant would outlive a revocation.
     pub fn check_still_allowed(&self) -> Result<()> {
         let (shared, transaction) = (self.database.catalog(), self.transaction.lock());
         transaction.needs.iter().try_for_each(|(who, need)| check(&shared, *who, *need))?;
