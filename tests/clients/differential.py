@@ -7,6 +7,7 @@ Joins, subqueries with NULLs, frames of windows, grouping sets and sorts, over N
 
 import datetime
 import decimal
+import itertools
 import math
 import random
 import sys
@@ -20,6 +21,8 @@ LARGE = ["NULL", "9223372036854775807", "-9223372036854775808", "900719925474099
 TEXTS = ["NULL", "''", "'a'", "'b'", "'B'", "'a b'", "'é'"]
 KEYS = ["x", "y", "z", "w"]
 COLUMNS = "time timestamptz, k text, v double precision, n bigint, g bigint, s text, PRIMARY KEY (time, k)"
+# Each kind of table has a schema, and the statements take turns among them.
+KINDS = {"series": "USING series", "hyper": "WITH (tsdb.hypertable)", "plain": "USING heap"}
 # What a refusal of ours says: not supported, out of the range of a bigint.
 REFUSALS = {"0A000", "22003"}
 
@@ -207,13 +210,16 @@ def main():
     random_statements = Statements(seed)
     different, refused, failed = 0, 0, 0
     with postgres() as judge_at, psycopg.connect(judge_at, autocommit=True) as judge, psycopg.connect(url, autocommit=True) as ours:
+        for connection in (judge, ours):
+            connection.execute("SET TIME ZONE 'UTC'; " + "".join(f"CREATE SCHEMA {kind}{seed};" for kind in KINDS))
         for table, rows in (("a", 40), ("b", 25)):
             filled = ", ".join(random_statements.rows(rows))
+            for connection, (kind, clause) in itertools.product((judge, ours), KINDS.items()):
+                connection.execute(f"CREATE TABLE {kind}{seed}.{table} ({COLUMNS}) {clause if connection is ours else ''}")
+                connection.execute(f"INSERT INTO {kind}{seed}.{table} (time, k, v, n, g, s) VALUES {filled}")
+        for number, kind in zip(range(count), itertools.cycle(KINDS)):
             for connection in (judge, ours):
-                connection.execute("SET TIME ZONE 'UTC'")
-                connection.execute(f"CREATE TABLE {table} ({COLUMNS}) USING {'heap' if connection is judge else 'series'}")
-                connection.execute(f"INSERT INTO {table} (time, k, v, n, g, s) VALUES {filled}")
-        for number in range(count):
+                connection.execute(f"SET search_path = {kind}{seed}")
             statement = random_statements.statement()
             (expected, wrong), (found, error) = asked(judge, statement), asked(ours, statement)
             if sets_of(statement) and expected and found:
@@ -224,7 +230,7 @@ def main():
                 refused += 1
             elif error or wrong or not equal(expected, found):
                 different += 1
-                print(f"{number}: {statement}")
+                print(f"{number}, {kind}: {statement}")
                 print(f"  PostgreSQL: {str(wrong).strip() if wrong else told(expected)}")
                 print(f"  CnosDB:     {error.sqlstate + ' ' + str(error).strip() if error else told(found)}", flush=True)
     print(f"{count} statements of seed {seed}: {different} differ, {refused} were refused, {failed} failed in both")

@@ -22,6 +22,7 @@ SCHEMA = """
 CREATE SCHEMA s;
 CREATE TABLE plain (id serial PRIMARY KEY, v int);
 CREATE TABLE s.hyper (id bigint, at timestamptz DEFAULT clock_timestamp(), v int, PRIMARY KEY (id, at));
+CREATE TABLE s.series (id bigint, v bigint, time timestamptz DEFAULT clock_timestamp()) USING series;
 CREATE TABLE s.parent (id int PRIMARY KEY, v int);
 CREATE VIEW shown AS SELECT id, v FROM s.parent;
 CREATE VIEW s.upper AS SELECT id, v FROM shown;
@@ -34,7 +35,7 @@ CREATE FUNCTION noop() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; EN
 GRANT USAGE ON SCHEMA s TO PUBLIC
 """
 TABLES = ["public.plain", "s.hyper", "s.parent"]
-WRITABLE = [*TABLES, "public.shown", "s.upper"]
+WRITABLE = [*TABLES, "s.series", "public.shown", "s.upper"]
 OBJECTS = {
     "TABLE": ([*WRITABLE, "s.kept"], "SELECT SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER"),
     "SEQUENCE": (["s.numbers", "public.plain_id_seq"], "USAGE SELECT UPDATE"),
@@ -95,7 +96,7 @@ def action(draw, step):
         name = draw.choice(OBJECTS[kind][0])
         return "root", f"SELECT has_{kind}_privilege('{draw.choice(ROLES)}', '{name}', '{asked}')"
     lasting = [
-        f"SELECT count(*), sum(v) FROM {target}",
+        f"SELECT count(*), sum(v)::bigint FROM {target}",
         f"SELECT count(*) FROM (SELECT id FROM {table} FOR UPDATE) locked",
         "SELECT v FROM s.kept",
         "REFRESH MATERIALIZED VIEW s.kept",
@@ -151,7 +152,7 @@ def lists(db):
 
 
 @contextlib.contextmanager
-def sessions(url, is_tenant=False):
+def sessions(url, schema, is_tenant=False):
     """Yields a session of each role in a new database or tenant."""
     kind, first = ("TENANT", "cnosdb") if is_tenant else ("DATABASE", "postgres")
     with contextlib.ExitStack() as stack:
@@ -166,14 +167,14 @@ def sessions(url, is_tenant=False):
         # PostgreSQL does not check the schemas of a prepared statement again.
         options = {"dbname": "trial", "autocommit": True, "prepare_threshold": None}
         own = {role: stack.enter_context(psycopg.connect(url, user=role, **options)) for role in ["root", *ROLES]}
-        own["root"].execute(SCHEMA)
+        own["root"].execute(schema)
         yield own
 
 
 def play(seed, own_url, judge_url, counts):
     """Returns the first difference of a seed, after the changes that led to it."""
     draw, changes = random.Random(seed), []
-    with sessions(own_url, seed % 2 == 1) as own, sessions(judge_url) as judge:
+    with sessions(own_url, SCHEMA, seed % 2 == 1) as own, sessions(judge_url, SCHEMA.replace(" USING series", "")) as judge:
         own["root"].execute("SELECT create_hypertable('s.hyper', 'at', create_default_indexes => false)")
         for step in range(1, STEPS + 1):
             is_change = step < 20 or draw.random() < 0.35

@@ -2,6 +2,7 @@
 
     transaction_scripts.py URL SEED COUNT
 
+It runs with series tables, and then with hypertables in their place. Both runs also have ordinary tables.
 A statement for which PostgreSQL would wait is replaced by an error on both; `transactions.py` tests such conflicts.
 """
 
@@ -141,7 +142,7 @@ def answer(connection, statement):
     return outcome, connection.info.transaction_status.name
 
 
-def main(url, seed, count):
+def play(url, seed, count, clause):
     with postgres() as reference:
         ours, theirs = ([psycopg.connect(to, autocommit=True) for _ in range(2)] for to in (url, reference))
         ours[0].execute(f"CREATE DATABASE scripts{seed} WITH SHARD 2")
@@ -150,9 +151,9 @@ def main(url, seed, count):
             theirs[who].execute("SET lock_timeout = '10ms'")
             columns = "(time timestamptz, k text, n bigint, s text)"
             tables = f"SET search_path = scripts{seed}; CREATE TEMP TABLE scratch {columns}; CREATE TABLE own{who} {columns} USING series"
-            ours[who].execute(tables)
+            ours[who].execute(tables.replace("USING series", clause))
             theirs[who].execute(in_postgres(tables))
-        ours[0].execute(TABLES)
+        ours[0].execute(TABLES.replace("USING series", clause))
         theirs[0].execute(in_postgres(TABLES))
         scripts, turns, history = [Script(seed, 0), Script(seed, 1)], random.Random(-seed), []
 
@@ -161,7 +162,7 @@ def main(url, seed, count):
             if expected[0] == "55P03":
                 statement, expected = FAILING, ("22012", expected[1])
             history.append(f"{who}: {statement}")
-            found = answer(ours[who], statement)
+            found = answer(ours[who], statement.replace("USING series", clause))
             assert found == expected, "\n".join(history[-40:] + [f"found    {found}", f"expected {expected}"])
 
         for _ in range(count):
@@ -170,7 +171,10 @@ def main(url, seed, count):
         for statement in ("COMMIT", "SELECT * FROM keyed", "SELECT * FROM keyless", "SELECT * FROM own0", "SELECT * FROM own1", "SELECT * FROM plain", "SELECT * FROM child", "SELECT * FROM shared", "SELECT * FROM refers"):
             step(0, statement)
             step(1, statement)
-    print("ok")
+        for connection in ours:
+            connection.close()
 
 
-main(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]))
+for offset, kind in enumerate(["USING series", "WITH (tsdb.hypertable)"]):
+    play(sys.argv[1], int(sys.argv[2]) + offset, int(sys.argv[3]), kind)
+print("ok")

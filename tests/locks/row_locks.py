@@ -251,9 +251,9 @@ class RandomSchedules(unittest.TestCase):
     """Three connections draw statements, of which one at a time may wait."""
 
     def test_the_same_statements_wait_and_give_the_same_results_as_in_postgresql(self):
-        judge, server = self.enterContext(servers.postgres()), self.enterContext(node.started(sys.argv[1], "postgres = true"))
-        urls, draw = [judge, psycopg.conninfo.make_conninfo(server.url, user="postgres", dbname="postgres")], random.Random(SEED)
-        for kind in PLAIN, HYPERTABLE:
+        judge, server = self.enterContext(servers.postgres()), self.enterContext(node.started(sys.argv[1]))
+        urls, draw = [judge, server.url], random.Random(SEED)
+        for kind in ORDINARY, HYPERTABLE, f"{PLAIN} USING series":
             schedules = []
             for url, definition in zip(urls, [PLAIN, kind], strict=True):
                 observer, *sessions = (self.enterContext(psycopg.connect(url, autocommit=True)) for _ in range(4))

@@ -293,15 +293,18 @@ class PostgresMode(LockTest):
     test_rows_are_kept = Schedules.test_a_row_that_is_written_during_a_migration_is_kept_with_its_value
     test_ddl_waits = Schedules.test_ddl_waits_for_an_open_writer_and_neither_fails
 
+
+class RandomSchedules(unittest.TestCase):
     def test_random_schedules_have_the_outcomes_of_postgresql(self):
         judge = self.enterContext(servers.postgres())
         theirs = [self.enterContext(psycopg.connect(judge, autocommit=True)) for _ in range(3)]
-        ours = [self.enterContext(self.connect(at)) for at in range(3)]
-        theirs[0].execute(f"CREATE TABLE a {PLAIN}; CREATE TABLE b {PLAIN}")
-        ours[0].execute(f"CREATE TABLE a {PLAIN}; CREATE TABLE b {HYPERTABLE}")
+        server = self.enterContext(node.started(sys.argv[1]))
+        ours = [self.enterContext(server.connect()) for _ in range(3)]
+        theirs[0].execute(f"CREATE TABLE a {PLAIN}; CREATE TABLE b {PLAIN}; CREATE TABLE c {PLAIN}")
+        ours[0].execute(f"CREATE TABLE a {ORDINARY}; CREATE TABLE b {HYPERTABLE}; CREATE TABLE c {PLAIN} USING series")
         draw, history, refusals = random.Random(1), [], 0
         for step in range(STEPS):
-            at, table = draw.randrange(3), draw.choice("ab")
+            at, table = draw.randrange(3), draw.choice("abc")
             locks = [f"LOCK {table} IN {mode} MODE{draw.choice(['', ' NOWAIT'])}" for mode in MODES.split(",")]
             changes = [insert(step, table)] * 4 + [f"ALTER TABLE {table} ADD c{step} int", f"TRUNCATE {table}"]
             ends = ["SET LOCAL lock_timeout = 0; COMMIT"] * 3 + ["ROLLBACK", "SAVEPOINT s", "ROLLBACK TO s"]
@@ -318,7 +321,7 @@ class PostgresMode(LockTest):
         self.assertGreater(refusals, STEPS // 20)
         for db in theirs + ours:
             db.execute("ROLLBACK")
-        for query in "SELECT v FROM a ORDER BY v", "SELECT v FROM b ORDER BY v":
+        for query in (f"SELECT v FROM {table} ORDER BY v" for table in "abc"):
             self.assertEqual(outcome(ours[0], query), outcome(theirs[0], query), history)
 
 

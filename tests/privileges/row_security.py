@@ -52,6 +52,13 @@ def instance():
     return run(NODES[-1].connect(dbname=name), "CREATE EXTENSION IF NOT EXISTS timescaledb")
 
 
+def plain_tenant():
+    """Returns a connection to a new tenant that is like the default one."""
+    name = f"plain{next(NUMBERS)}"
+    run(NODES[0].connect(), f"CREATE TENANT {name}")
+    return NODES[-1].connect(dbname=name)
+
+
 def outcome(db, statement, **options):
     """Returns the sorted rows of a statement or else its count, or the SQLSTATE that it fails with."""
     try:
@@ -173,11 +180,11 @@ class Compared(unittest.TestCase):
     def setUp(self):
         self.history, self.differences = [], []
 
-    def connect(self):
+    def connect(self, open_ours=instance):
         name = f"twin{next(NUMBERS)}"
         with psycopg.connect(POSTGRES[0], autocommit=True) as db:
             db.execute(f"CREATE DATABASE {name}")
-        self.ours, self.theirs = instance(), self.enterContext(psycopg.connect(POSTGRES[0], dbname=name, autocommit=True))
+        self.ours, self.theirs = open_ours(), self.enterContext(psycopg.connect(POSTGRES[0], dbname=name, autocommit=True))
 
     def both(self, statement, **options):
         ours, theirs = (outcome(db, statement, **options) for db in (self.ours, self.theirs))
@@ -196,7 +203,7 @@ class Compared(unittest.TestCase):
     def test_random_statements_get_the_answers_of_postgresql(self):
         seed, outcomes = int(os.environ.get("SEED", "1")), set()
         for create, is_keyed in KINDS.items():
-            self.connect()
+            self.connect(plain_tenant)
             self.ours.execute(create)
             self.theirs.execute(KEYED if is_keyed else f"CREATE TABLE t ({COLUMNS})")
             made = Generator(f"{seed} {create}", is_keyed)

@@ -4,7 +4,7 @@ use crate::clients::unittest;
 
 #[test]
 fn ddl_and_writers_wait_for_each_other_as_in_postgresql() {
-    unittest("locks/table_locks.py", &["Postgresql", "OneNode", "PostgresMode"]);
+    unittest("locks/table_locks.py", &["Postgresql", "OneNode", "PostgresMode", "RandomSchedules"]);
 }
 
 #[test]
