@@ -114,6 +114,11 @@ fn generated_writes_get_the_answers_of_the_release() {
 }
 
 #[test]
+fn a_default_goes_only_into_new_rows_of_a_series_table() {
+    crate::clients::unittest("writes/defaults.py", &[]);
+}
+
+#[test]
 fn one_rule_chooses_the_kind_of_a_table_and_its_rows_are_those_of_postgresql() {
     crate::clients::unittest("writes/table_kinds.py", &[]);
 }

@@ -14,6 +14,7 @@
 //! | `new_buckets` | buckets for statements that load many rows                                   |
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
 //! | `defaults`   | what a new row gets where it leaves a column out                             |
+//! | `omitted`    | rows that omit fields with defaults, which a stored row must not get         |
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
 //! | `refresh`    | the result of a snapshot's query into its table                              |
@@ -54,6 +55,7 @@ pub mod insert;
 mod late_rows;
 pub mod lines;
 pub(crate) mod new_buckets;
+mod omitted;
 pub mod ordinary;
 pub mod points;
 pub mod privileges;

@@ -25,10 +25,11 @@ use writer::series::{SeriesStore, is_key};
 use writer::{ChangedRows, ConflictAction, RowNumbers, insert_rows};
 
 use crate::state::Session;
-use crate::state::transaction::checks::{Expected, Reading, ReadingLeaders};
-use crate::state::transaction::held::{check_unaltered, shrunk};
+use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
+use crate::state::transaction::held::{check_unaltered, shrunk, writes};
 use crate::write::bind::BoundStatement;
 use crate::write::change::Computed;
+use crate::write::grouped;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::{Target, size, times_of};
 use crate::write::returned::{rows_in, rows_of};
@@ -58,6 +59,27 @@ impl<'a> Proposal<'a> {
     pub(super) fn is_plain(&self) -> bool {
         matches!(self.action, ConflictAction::None | ConflictAction::Skip)
             && self.bound.write.returning.is_none()
+    }
+
+    /// Returns whether it writes a series table, and its rows need nothing but free keys.
+    fn is_ready(&self) -> bool {
+        let table = &self.target.table;
+        self.is_plain()
+            && table.is_plain_series()
+            && table.checks().is_empty()
+            && !self.bound.write.target.has_rules()
+    }
+
+    /// Stores its rows, with those of other sessions if it can.
+    pub(super) async fn store(self, session: &'a Arc<Session>) -> Result<ChangedRows> {
+        if self.target.intake.holder.is_none()
+            && !self.bound.write.target.has_rules()
+            && self.action != ConflictAction::Move
+            && let Some(rows) = grouped::insert(session, &self, self.is_ready()).await?
+        {
+            return Ok(rows);
+        }
+        self.insert(session).await
     }
 
     /// Waits for the transactions that write the same keys.
@@ -161,13 +183,19 @@ impl<'a> Proposal<'a> {
                 return Ok(store
                     .finish(insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?));
             }
-            let rows = merged(target, &rows, &store.find(table, &stored_key(table), &rows).await?)?;
+            let present = store.find(table, &stored_key(table), &rows).await?;
+            if present.num_rows() == 0 && self.is_ready() {
+                let changes = writes(target.database.id, self.points.clone());
+                let rows = ChangedRows::counted(rows.num_rows() as u64);
+                return Ok(Computed { changes, rows, matched: Matched::Named });
+            }
+            let rows = merged(target, &rows, &present)?;
             Ok(store.finish(insert_rows(&ctx, write, None, &rows, params).await?))
         })
     }
 }
 
-/// Returns rows as they are once they are stored: columns that are not inserted keep their values.
+/// Returns rows as they are once they are stored: fields that are not named keep their values.
 fn merged(target: &Target, proposed: &RecordBatch, present: &RecordBatch) -> Result<RecordBatch> {
     let keys_of =
         |rows: &RecordBatch| series_keys(rows.project(&stored_key(&target.table))?.columns(), true);
@@ -176,9 +204,9 @@ fn merged(target: &Target, proposed: &RecordBatch, present: &RecordBatch) -> Res
     let source = |(row, key)| owners.get(&key).map_or((1, row), |owner| (0, *owner));
     let sources: Vec<_> = keys.iter().enumerate().map(source).collect();
     let columns = target.table.columns.iter().enumerate().map(|(at, column)| {
-        match target.stored().any(|one| one.id == column.id) {
-            true => Ok(Arc::clone(proposed.column(at))),
-            false => Ok(interleave(&[present.column(at), proposed.column(at)], &sources)?),
+        match target.keeps_stored(column) {
+            true => Ok(interleave(&[present.column(at), proposed.column(at)], &sources)?),
+            false => Ok(Arc::clone(proposed.column(at))),
         }
     });
     Ok(RecordBatch::try_new(proposed.schema(), columns.collect::<Result<_>>()?)?)

@@ -329,13 +329,17 @@ impl SeriesCopy {
         Ok(())
     }
 
-    async fn begin_storing(&mut self, points: Vec<model::Points>) -> Result<()> {
+    async fn begin_storing(&mut self, mut points: Vec<model::Points>) -> Result<()> {
         let (database, target) =
             (Arc::clone(self.session.database()), self.builder.target().clone());
         // Here and not in the task, which nobody could stop.
         check_points(&self.session, &target.table, &points).await?;
         make_buckets(&database, &target, &points).await?;
         let count = self.session.system.insert_counter(&points);
+        // These rows need the session, and leave nothing to the task.
+        if target.has_field_defaults() {
+            super::omitted::store(&self.session, &target, std::mem::take(&mut points)).await?;
+        }
         self.storing =
             Some(tokio::spawn(
                 async move { store(&database, &target, points).await.map(|()| count()) },

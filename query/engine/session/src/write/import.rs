@@ -29,7 +29,7 @@ use crate::write::defaults::Defaults;
 use crate::write::import::open::{InputFile, OpenFile};
 use crate::write::import::preview::FirstValues;
 use crate::write::new_buckets::make_buckets;
-use crate::write::points::{RowsBuilder, Target, WriteContext, store};
+use crate::write::points::{RowsBuilder, Target, WriteContext};
 use runtime::database::running::CopyProgress;
 use runtime::files::format::FileForm;
 use runtime::files::text::{FileBytes, in_file};
@@ -172,7 +172,7 @@ impl Import {
         }
         make_buckets(self.session.database(), target, &points).await?;
         let count = self.session.system.insert_counter(&points);
-        store(self.session.database(), target, points).await.map(|()| count())
+        super::omitted::store(&self.session, target, points).await.map(|()| count())
     }
 
     /// Adds to an error how much was stored before it, if anything was.

@@ -43,10 +43,11 @@ use crate::write::commit::commit;
 use crate::write::conflict::{Proposal, action_of};
 use crate::write::defaults;
 use crate::write::defaults::Defaults;
-use crate::write::grouped;
+use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
+use crate::write::omitted;
 use crate::write::ordinary::{Writing, check_points, table_named};
-use crate::write::points::{RowsBuilder, Target, WriteContext, store};
+use crate::write::points::{RowsBuilder, Target, WriteContext};
 use crate::write::returned::{ChangedRows, rows_of};
 use crate::write::series::{InTransaction, whole_target};
 use crate::write::time_unit::check_unit;
@@ -79,7 +80,8 @@ pub(super) async fn insert(
     let bound = &*bind_checked(session, &target.table, Triggers::Skip, statement, params).await?;
     let action = action_of(bound, &target)?;
     let is_unchecked = target.table.checks().is_empty();
-    let is_whole = target.table.keyless || target.stored().count() == target.table.columns.len();
+    let is_whole = target.table.keyless
+        || !target.table.columns.iter().any(|column| target.keeps_stored(column));
     // Policies must see the stored row that a new one replaces.
     let has_rules = bound.write.target.has_rules();
     let is_blind = action == ConflictAction::None
@@ -119,15 +121,10 @@ pub(super) async fn insert(
             points,
             numbers: Some(&numbers),
         };
-        let is_ready = is_unchecked && proposal.is_plain();
-        if target.intake.holder.is_none()
-            && !has_rules
-            && action != ConflictAction::Move
-            && let Some(rows) = grouped::insert(session, &proposal, is_ready).await?
-        {
-            return Ok(rows);
+        if action == ConflictAction::None {
+            late_rows::check(session, &target.table, &proposal.points).await?;
         }
-        return proposal.insert(session).await;
+        return proposal.store(session).await;
     }
     if has_rules {
         Box::pin(check_rules(session, bound, &points)).await?;
@@ -143,7 +140,7 @@ pub(super) async fn insert(
     }
     // An expression may have taken the error of a stop for a NULL.
     values::token::check()?;
-    store(session.database(), &target, points).await?;
+    omitted::store(session, &target, points).await?;
     Ok(ChangedRows { count, returned })
 }
 
@@ -172,7 +169,7 @@ async fn load(
             check_points(session, &target.table, &rows.points).await?;
             for points in std::mem::take(&mut rows.points) {
                 make_buckets(session.database(), &target, std::slice::from_ref(&points)).await?;
-                store(session.database(), &target, vec![points]).await?;
+                omitted::store(session, &target, vec![points]).await?;
             }
             rows.gather(&target, session.now_ns(), PART_BYTES).await?;
         }
@@ -271,7 +268,7 @@ async fn numbered_rows(
 fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
     let is_stored = |name: &ast::Ident| {
         let name = sql::parser::fold(name);
-        target.stored().any(|column| column.name == name)
+        target.stored().any(|column| column.name == name && !target.keeps_stored(column))
     };
     let is_told = |item: &ast::SelectItem| match item {
         ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name))

@@ -20,7 +20,7 @@ use crate::state::Session;
 use crate::state::transaction::held::{check_unaltered, writes};
 use crate::write::defaults::Defaults;
 use crate::write::points::{
-    Target, check_size_horizon, check_times, consistency_of, size, too_new, too_old,
+    Target, WriteContext, check_size_horizon, check_times, consistency_of, size, too_new, too_old,
 };
 pub use batch::sent_name;
 pub use load::Load;
@@ -162,8 +162,10 @@ pub async fn hold_batches(
     let now_ns = session.now_ns();
     batches.iter().try_for_each(|batch| check_times(&database, &batch.times, now_ns))?;
     let _locks = session.lock_for_writing(database.id, table_names(batches)).await?;
-    let (alone, together): (Vec<_>, Vec<_>) =
-        batches.iter().partition(|batch| hypertable(session, &database, batch).is_some());
+    let catalog = session.catalog();
+    let (alone, together): (Vec<_>, Vec<_>) = batches.iter().partition(|batch| {
+        catalog.table(database.id, &batch.table).is_some_and(|table| reads_keys(table))
+    });
     for group in alone.chunks(1).chain([together.as_slice()]) {
         store(session, Some(definer), &database, group).await?;
     }
@@ -195,9 +197,8 @@ fn groups(
             continue;
         }
         // A group that fails is written again in halves, which would double rows without a key: they go alone.
-        // So do those of hypertables, which are stored in a transaction.
         let table = catalog.table(database.id, &all.table);
-        let is_alone = table.is_some_and(|table| table.keyless || table.hypertable().is_some());
+        let is_alone = table.is_some_and(|table| table.keyless || reads_keys(table));
         let bytes = if is_alone { TOGETHER_BYTES_MAX } else { all.bytes() };
         match groups.last_mut() {
             Some(group) if bytes < room => group.push(BatchRows { batch, rows }),
@@ -209,6 +210,11 @@ fn groups(
         room = room.saturating_sub(bytes);
     }
     groups
+}
+
+/// Returns whether a write to a table may have to see the batches before it, and so goes alone.
+fn reads_keys(table: &model::TableSchema) -> bool {
+    table.hypertable().is_some() || table.fields().any(|(field, _)| field.default.is_some())
 }
 
 fn table_names(batches: &[RowBatch]) -> Vec<&str> {
@@ -261,9 +267,25 @@ async fn store(
         consistency_of(&table, session.consistency())?;
         let defaults = Defaults::of(session, database, &table).await?;
         let target = Target::without_columns(Arc::clone(database), table);
-        let points = target.admitted(vec![batch::points(&target, rows, &defaults)?])?;
+        let (points, omitted) = batch::points(&target, rows, &defaults)?;
+        let needs_keys = !omitted.is_empty() && !target.table.keyless;
+        let target = match needs_keys {
+            true => target.naming(&points, omitted, WriteContext::of(session)),
+            false => target,
+        };
+        let points = target.admitted(vec![points])?;
         super::ordinary::check_points(session, &target.table, &points).await?;
-        all.extend(points.into_iter().flat_map(|points| points.split(POINTS_ROWS_MAX)));
+        let points = points.into_iter().flat_map(|points| points.split(POINTS_ROWS_MAX));
+        if needs_keys {
+            let points = Vec::from_iter(points);
+            let count = session.system.insert_counter(&points);
+            super::omitted::store(session, &target, points).await.map(|()| count())?;
+        } else {
+            all.extend(points);
+        }
+    }
+    if all.is_empty() {
+        return Ok(());
     }
     if definer.is_some() {
         let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;

@@ -158,6 +158,34 @@ impl Target {
         self.columns.iter().chain(&self.omitted)
     }
 
+    /// Returns whether it omits fields with defaults, of rows that may be stored already.
+    pub(crate) fn has_field_defaults(&self) -> bool {
+        !self.table.keyless && self.omitted.iter().any(|column| self.keeps_stored(column))
+    }
+
+    /// Returns whether a row that is stored already keeps its value of a column.
+    pub(crate) fn keeps_stored(&self, column: &Column) -> bool {
+        matches!(column.kind, ColumnKind::Field(_))
+            && self.columns.iter().all(|named| named.id != column.id)
+    }
+
+    /// Names the key and the fields of some points, except for those that have got their defaults.
+    pub(super) fn naming(
+        self,
+        points: &Points,
+        omitted: Vec<Column>,
+        intake: WriteContext,
+    ) -> Self {
+        let is_named = |column: &&Column| match column.kind {
+            ColumnKind::Field(_) => {
+                points.fields.iter().any(|field| field.id == column.id) && !omitted.contains(column)
+            }
+            ColumnKind::Time | ColumnKind::Tag => true,
+        };
+        let columns = self.table.columns.iter().filter(is_named).cloned().collect();
+        Self { columns, omitted, intake, ..self }
+    }
+
     /// Returns what a named column gets where a row has no value for it.
     pub(crate) fn default_values(&self, column: &Column, rows: usize) -> Result<ArrayRef> {
         let values = self.defaults.values(column, rows, self)?;

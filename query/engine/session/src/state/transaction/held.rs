@@ -116,6 +116,12 @@ impl WriteSet {
         self.0.lock().loaded_rows
     }
 
+    /// Returns whether it has reached the size at which inserted rows go to disk.
+    pub(crate) fn is_large(&self) -> bool {
+        let state = self.0.lock();
+        state.spill_file.is_some() || state.memory.size() > UNSPILLED_BYTES_MAX
+    }
+
     pub fn mark_as_load(&self) {
         self.0.lock().is_load = true;
     }

@@ -171,8 +171,12 @@ pub(super) fn each_key(
     Ok(())
 }
 
-/// Turns rows into points of a table that has all their columns.
-pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> Result<Points> {
+/// Turns rows into points of a table that has all their columns. Also returns the fields that got their defaults.
+pub(super) fn points(
+    target: &Target,
+    batch: &RowBatch,
+    defaults: &Defaults,
+) -> Result<(Points, Vec<Column>)> {
     let table = &target.table;
     let mut dictionary = SeriesDictionary::with_capacity(batch.series.len());
     let mut numbers = Vec::with_capacity(batch.series.len());
@@ -183,6 +187,7 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
     fields.reverse();
     fields.sort_by_key(|field| field.id);
     fields.dedup_by_key(|field| field.id);
+    let mut omitted = Vec::new();
     for (column, value_type) in
         table.fields().filter(|(one, _)| one.not_null || one.default.is_some())
     {
@@ -190,17 +195,21 @@ pub(super) fn points(target: &Target, batch: &RowBatch, defaults: &Defaults) -> 
             continue;
         }
         match defaults.values(column, batch.times.len(), target)? {
-            Some(values) => fields.push(PointsColumn { id: column.id, value_type, values }),
+            Some(values) => {
+                fields.push(PointsColumn { id: column.id, value_type, values });
+                omitted.push(column.clone());
+            }
             None if column.not_null => return Err(null_value(&column.name, &table.name)),
             None => {}
         }
     }
-    Ok(Points {
+    let points = Points {
         table: table.id,
         keyless: table.keyless,
         series: dictionary.into_keys(),
         row_series: batch.row_series.iter().map(|number| numbers[*number as usize]).collect(),
         times: batch.times.clone(),
         fields,
-    })
+    };
+    Ok((points, omitted))
 }
