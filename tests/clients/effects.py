@@ -129,6 +129,34 @@ class Alone(unittest.TestCase):
             with self.node.connect() as other:
                 other.execute("CREATE TABLE IF NOT EXISTS near.notes (id int PRIMARY KEY)")
 
+    def test_a_volatile_default_of_copy_sees_the_earlier_rows(self):
+        for table, kind in ("tickets", "USING heap"), ("visits", "WITH (tsdb.hypertable)"):
+            with self.subTest(kind):
+                self.db.execute(f"CREATE TABLE {table} (time timestamptz NOT NULL, n int) {kind}")
+                self.db.execute(f"CREATE FUNCTION next_of_{table}() RETURNS int RETURN (SELECT count(*) + 1 FROM {table})")
+                self.db.execute(f"ALTER TABLE {table} ALTER n SET DEFAULT next_of_{table}()")
+                with self.db.cursor().copy(f"COPY {table} (time) FROM STDIN") as copy:
+                    copy.write("2026-01-01\n2026-01-02\n2026-01-03\n")
+                self.assertEqual(self.db.execute(f"SELECT n FROM {table} ORDER BY time").fetchall(), [(1,), (2,), (3,)])
+
+    def test_a_prepared_update_follows_its_cursor(self):
+        self.db.execute("CREATE TABLE seats (id int PRIMARY KEY, n int); INSERT INTO seats VALUES (1, 0), (2, 0), (3, 0)")
+        with self.db.transaction(), self.db.cursor("free") as cursor:
+            cursor.execute("SELECT id FROM seats WHERE n = %s ORDER BY id FOR UPDATE", (0,))
+            while row := cursor.fetchone():
+                self.db.execute("UPDATE seats SET n = %s WHERE CURRENT OF free", (row[0] * 10,), prepare=True)
+        self.assertEqual(self.db.execute("SELECT n FROM seats ORDER BY id").fetchall(), [(10,), (20,), (30,)])
+
+    def test_a_cursor_names_its_row_under_a_policy(self):
+        self.db.execute("CREATE USER bea; CREATE TABLE desks (id int PRIMARY KEY, owner text); INSERT INTO desks VALUES (1, 'al'), (2, 'bea')")
+        self.db.execute("ALTER TABLE desks ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON desks USING (owner = current_user)")
+        self.db.execute("GRANT SELECT, UPDATE ON desks TO bea")
+        with self.node.connect(user="bea") as bea, bea.transaction():
+            bea.execute("DECLARE c CURSOR FOR SELECT id FROM desks FOR UPDATE; MOVE c")
+            self.assertEqual(bea.execute("UPDATE desks SET id = id + 1 WHERE CURRENT OF c RETURNING id").fetchall(), [(3,)])
+            self.assertEqual(answer(bea, "DELETE FROM desks WHERE CURRENT OF c"), "42501")
+            raise psycopg.Rollback
+
     def test_workers_lock_only_the_rows_that_they_get(self):
         self.db.execute("CREATE TABLE queue (id int PRIMARY KEY); INSERT INTO queue SELECT generate_series(1, 9)")
         take = "SELECT id FROM queue WHERE pg_try_advisory_lock(id) ORDER BY id DESC LIMIT %s"

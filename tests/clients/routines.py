@@ -127,7 +127,6 @@ class Routines(Beside):
             "DECLARE x int ARRAY; BEGIN END",
             "<<a>> DECLARE x int; BEGIN DECLARE y ALIAS FOR a.x; BEGIN END; END",
             f"<<a>> {cursor} BEGIN OPEN a.c; END",
-            f"{cursor} BEGIN FOR r IN c LOOP UPDATE visited SET k = 2 WHERE CURRENT OF c; END LOOP; END",
             "#variable_conflict use_column BEGIN END",
             "#print_strict_params on BEGIN END",
             "BEGIN $1 := 2; END",

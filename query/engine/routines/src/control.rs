@@ -402,6 +402,17 @@ impl Frame<'_> {
                     (end, turns) = (self.turn(label, body).await?, turns + 1);
                 }
             }
+            Repetition::Cursor(targets, variable, source) => {
+                let name = Box::pin(self.open_updatable(variable, source)).await?;
+                while end.is_none()
+                    && let fetched = self.fetch_next(&name).await?
+                    && fetched.count > Some(0)
+                {
+                    self.assign_row(targets, fetched.row(0)).await?;
+                    (end, turns) = (self.turn(label, body).await?, turns + 1);
+                }
+                self.session.close_cursor(&name);
+            }
         }
         self.variables.set("found", Value::boolean(turns > 0));
         Ok(end.unwrap_or(Flow::Next))

@@ -1,7 +1,8 @@
 //! The cursors of a body. OPEN computes all rows, within the memory of queries.
 //!
 //! A cursor belongs to the session, as in PostgreSQL, if its function takes or returns a `refcursor`
-//! or has chosen its name. Any other ends with its call, so that calls for many rows need not close it.
+//! or has chosen its name, or if a WHERE CURRENT OF names it. Any other ends with its call, so that
+//! calls for many rows need not close it.
 
 use std::sync::Arc;
 
@@ -16,12 +17,14 @@ use model::sqlstate::{
 use session::state::cursor::Scrolling;
 use session::state::prepared::Validity;
 use sql::ast::{parts, quoted};
-use sql::statement::{FetchCount, Statement};
+use sql::parser::at_most_one;
+use sql::statement::{CursorOptions, FetchCount, Statement};
 use values::error::{Error, Result};
 use values::parameter::placeholder;
 
 use crate::control::no_rows;
 use crate::frame::{Frame, Outcome};
+use crate::prepared::PreparedStep;
 use crate::program::{CursorAction, CursorVariable, ROW_COUNT, Source, Target};
 use crate::variables::{Content, Value, Variables};
 
@@ -85,7 +88,10 @@ impl Frame<'_> {
         variable: &CursorVariable,
         action: &CursorAction,
     ) -> Result<()> {
-        let name = self.cursor_name(variable, action)?;
+        if let (true, CursorAction::Open(source)) = (variable.is_updated, action) {
+            return Box::pin(self.open_updatable(variable, source)).await.map(drop);
+        }
+        let name = self.cursor_name(variable, matches!(action, CursorAction::Open(_)))?;
         let mut declared =
             self.cursors.iter().filter(|(_, one)| one.default_name.as_ref() == Some(&name));
         // Another variable may have got the name of an open cursor.
@@ -126,8 +132,8 @@ impl Frame<'_> {
     }
 
     /// Returns the value of a cursor's variable. OPEN gives it one if it has none.
-    fn cursor_name(&mut self, variable: &CursorVariable, action: &CursorAction) -> Result<String> {
-        let CursorVariable { name, number } = variable;
+    fn cursor_name(&mut self, variable: &CursorVariable, is_opening: bool) -> Result<String> {
+        let CursorVariable { name, number, .. } = variable;
         let numbered =
             placeholder(name).and_then(|at| self.variables.numbered.get(at - 1).copied());
         let at = numbered.or_else(|| Some(self.variables.find(std::slice::from_ref(name))?.0));
@@ -141,7 +147,7 @@ impl Frame<'_> {
         if let Some(names) = value.array.as_string_opt::<i32>().filter(|_| !value.is_null()) {
             return Ok(names.value(0).to_owned());
         }
-        if !matches!(action, CursorAction::Open(_)) {
+        if !is_opening {
             let message = format!("cursor variable \"{name}\" is null");
             // Released handlers catch the first of these codes.
             let code = if number.is_some() { INVALID_CURSOR_NAME } else { NULL_VALUE_NOT_ALLOWED };
@@ -165,7 +171,7 @@ impl Frame<'_> {
     async fn use_in_session(&mut self, name: String, action: &CursorAction) -> Result<()> {
         match action {
             CursorAction::Open(source) => self.open_in_session(name, source).await,
-            CursorAction::Fetch(targets) => self.fetch_in_session(name, targets).await,
+            CursorAction::Fetch(targets) => self.fetch_in_session(&name, targets).await,
             CursorAction::Close => self.session.kept.close(Some(&name)),
         }
     }
@@ -190,12 +196,43 @@ impl Frame<'_> {
             declared_ns: self.session.now_ns(),
         };
         let rows = Box::pin(RecordBatchStreamAdapter::new(schema, rows));
-        self.session.keep_cursor(listed, rows, Scrolling::Always, Validity::Always)
+        self.session.keep_cursor(listed, rows, Vec::new(), Scrolling::Always, Validity::Always)
     }
 
-    async fn fetch_in_session(&mut self, name: String, targets: &[Target]) -> Result<()> {
-        let fetch = Statement::Fetch(name, FetchCount::Rows(1));
-        let outcome = Box::pin(self.run_bound(&fetch, &[], 1)).await?;
+    /// Opens a cursor by DECLARE, which notes the address of each row. Returns its name.
+    pub(crate) async fn open_updatable(
+        &mut self,
+        variable: &CursorVariable,
+        source: &Source,
+    ) -> Result<String> {
+        let name = self.cursor_name(variable, true)?;
+        let (query, variables) = match source {
+            Source::Written(query) => (query.clone()?, self.variables.clone()),
+            Source::OfCursor(number, query) => (query.clone(), self.variables_of_cursor(*number)),
+            Source::Computed(text, using) => {
+                let (statements, variables) = self.parse_dynamic(text, using).await?;
+                (at_most_one(statements)?.ok_or_else(no_rows)?.into(), variables)
+            }
+        };
+        let step = PreparedStep::from_statement(self.session, &query, &variables)?;
+        if !matches!(step.statement, Statement::Query(_)) {
+            return Err(Error::unsupported("WHERE CURRENT OF a cursor that is no SELECT"));
+        }
+        self.session.begin_for_routine();
+        let options = CursorOptions { is_held: false, scrolls: None };
+        let declare =
+            Statement::Declare(name.clone(), options, Box::new(step.statement.clone()), "".into());
+        self.run_bound(&declare, &step.parameters(&variables)?, 0).await.map(|_| name)
+    }
+
+    /// Takes the next row of a cursor of the session.
+    pub(crate) async fn fetch_next(&self, name: &str) -> Result<Outcome> {
+        let fetch = Statement::Fetch(name.to_owned(), FetchCount::Rows(1));
+        Box::pin(self.run_bound(&fetch, &[], 1)).await
+    }
+
+    async fn fetch_in_session(&mut self, name: &str, targets: &[Target]) -> Result<()> {
+        let outcome = self.fetch_next(name).await?;
         self.note_fetched(outcome.count > Some(0));
         self.assign_row(targets, outcome.row(0)).await
     }

@@ -220,7 +220,7 @@ impl<'a> Frame<'a> {
     }
 
     pub(crate) async fn run(&self, source: &Source, rows_max: u64) -> Result<Outcome> {
-        let (text, using) = match source {
+        let (statements, given) = match source {
             Source::Written(statement) => {
                 return self
                     .run_statement(
@@ -235,9 +235,28 @@ impl<'a> Frame<'a> {
                     .run_statement(query, &self.variables_of_cursor(*number), rows_max)
                     .await;
             }
-            Source::Computed(text, using) => (self.text(text).await?, using),
+            Source::Computed(text, using) => self.parse_dynamic(text, using).await?,
         };
-        let text = text.ok_or_else(|| {
+        let mut last = Outcome {
+            rows: None,
+            count: None,
+            columns: Vec::new(),
+            domains: Vec::new(),
+            _memory: self.rows_memory.new_empty(),
+        };
+        for statement in statements {
+            last = self.run_statement(&statement.into(), &given, rows_max).await?;
+        }
+        Ok(last)
+    }
+
+    /// Returns the statements of an EXECUTE, and the values of its USING.
+    pub(crate) async fn parse_dynamic(
+        &self,
+        text: &Tree<Expr>,
+        using: &[Tree<Expr>],
+    ) -> Result<(Vec<Statement>, Variables)> {
+        let text = self.text(text).await?.ok_or_else(|| {
             Error::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null")
         })?;
         let mut given = Variables { numbered: (0..using.len()).collect(), ..Variables::default() };
@@ -250,17 +269,7 @@ impl<'a> Frame<'a> {
                 None => given.add_value("", self.value(expression, None).await?),
             }
         }
-        let mut last = Outcome {
-            rows: None,
-            count: None,
-            columns: Vec::new(),
-            domains: Vec::new(),
-            _memory: self.rows_memory.new_empty(),
-        };
-        for statement in self.session.parse(&text)? {
-            last = self.run_statement(&statement.into(), &given, rows_max).await?;
-        }
-        Ok(last)
+        Ok((self.session.parse(&text)?, given))
     }
 
     /// Computes an expression, as a value of a type if one is given.

@@ -36,18 +36,23 @@ struct Reader {
     cursors: Vec<cursors::Known>,
     /// Whether the function takes or returns a cursor.
     shares_cursors: bool,
+    /// The cursors that a WHERE CURRENT OF names.
+    updated_cursors: Vec<String>,
     may_end_transaction: bool,
 }
 
 /// Reads the body of a function, or else of DO.
 pub(crate) fn parse(session: &Session, body: &str, routine: Option<&Routine>) -> Result<Block> {
-    let tokens = session.tokens(body)?.into_iter().map(|one| one.token).collect();
+    let tokens = session.tokens(body)?;
+    let updated_cursors = sql::current_of::cursor_names(&tokens);
+    let tokens = tokens.into_iter().map(|one| one.token).collect();
     let mut reader = Reader {
         p: Parser::new(&Postgres).with_tokens(with_ranges(tokens)),
         depth: 0,
         labels: Vec::new(),
         cursors: Vec::new(),
         shares_cursors: false,
+        updated_cursors,
         may_end_transaction: false,
     };
     if let Some(routine) = routine {
@@ -131,7 +136,9 @@ fn written(tokens: Tokens) -> Result<Source> {
 
 /// A loop over a cursor declares its own record.
 fn loop_of(label: Label, repetition: Repetition, body: Vec<Step>) -> Step {
-    let Repetition::Rows(targets, Source::OfCursor(..)) = &repetition else {
+    let (Repetition::Rows(targets, Source::OfCursor(..)) | Repetition::Cursor(targets, ..)) =
+        &repetition
+    else {
         return Step::Loop(label, repetition, body);
     };
     let (name, declared) = (targets.concat().concat(), Declared::Record);
@@ -539,7 +546,7 @@ impl Reader {
                         written(between("SELECT unnest(", self.until(&["loop"]), ")"))?,
                     )
                 } else if self.peek(1) == "loop" && !self.cursors.is_empty() {
-                    Repetition::Rows(targets, self.cursor_query()?)
+                    self.cursor_loop(targets)?
                 } else if self.peek(0) == "execute" {
                     Repetition::Rows(targets, self.source()?)
                 } else {

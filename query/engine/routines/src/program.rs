@@ -75,8 +75,10 @@ pub(crate) enum Step {
 pub(crate) struct CursorVariable {
     /// Its name, or `$1`.
     pub name: String,
-    /// The number of its declaration; `None` if its cursors may leave the function.
+    /// The number of its declaration; `None` if its cursors belong to the session.
     pub number: Option<usize>,
+    /// Whether a WHERE CURRENT OF of the body names it.
+    pub is_updated: bool,
 }
 
 pub(crate) enum CursorAction {
@@ -95,6 +97,8 @@ pub(crate) enum Repetition {
         is_reverse: bool,
     },
     Rows(Vec<Target>, Source),
+    /// The rows of a cursor that has to be on each, for WHERE CURRENT OF.
+    Cursor(Vec<Target>, CursorVariable, Source),
 }
 
 /// A statement of SQL.

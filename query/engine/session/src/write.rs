@@ -7,6 +7,7 @@
 //! | `constraint_queries` | the statements behind the constraints of hypertables                 |
 //! | `insert`     | INSERT: literal rows without the planner, all others through it              |
 //! | `change`     | DELETE, UPDATE and TRUNCATE of series: their locks, and tombstones           |
+//! | `current_row` | UPDATE and DELETE of the row that a cursor is on                            |
 //! | `series`     | the rows of the writer to changes of series; unique keys                     |
 //! | `copy`       | rows in PostgreSQL's formats, in and out                                     |
 //! | `import`     | rows of files                                                                |
@@ -42,6 +43,7 @@ pub mod commit;
 mod conflict;
 pub mod constraint_queries;
 pub mod copy;
+pub mod current_row;
 pub mod defaults;
 mod dispatch;
 mod emptiness;

@@ -1,19 +1,17 @@
 //! DECLARE, FETCH, MOVE and CLOSE.
 
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use catalog::pg_catalog::prepared::CursorText;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::sql::sqlparser::ast;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use model::points::batch_bytes;
-use model::sqlstate;
+use model::{TableId, sqlstate};
 use session::state::cursor::Scrolling;
 use session::state::prepared::{Cursor, Validity};
+use session::write::current_row::with_addresses;
 use session::{Session, planning};
 use sql::ast::parts;
 use sql::locking::{locks_rows, tree};
@@ -81,7 +79,7 @@ async fn declare(
         (None, false) if !lacks_from(query) => Scrolling::WhileSmall,
         _ => Scrolling::Never,
     };
-    let mut stream = planning::answer(session, query, params).await?;
+    let (mut stream, addressed) = start_query(session, query, params, is_held).await?;
     compute_calls(session, &mut stream).await?;
     let stream = counted(session, stream)?;
     let listed = CursorText {
@@ -91,8 +89,26 @@ async fn declare(
         is_scrollable: scrolling != Scrolling::Never,
         declared_ns: session.now_ns(),
     };
-    session.keep_cursor(listed, stream, scrolling, validity(session, query)?)?;
+    session.keep_cursor(listed, stream, addressed, scrolling, validity(session, query)?)?;
     Ok(Output::Done("DECLARE CURSOR"))
+}
+
+/// Returns the rows of a cursor, and the tables whose `ctid` they have for WHERE CURRENT OF.
+async fn start_query(
+    session: &Arc<Session>,
+    query: &Statement,
+    params: &[ScalarValue],
+    is_held: bool,
+) -> Result<(SendableRecordBatchStream, Vec<TableId>)> {
+    if !is_held && let Some((addressed, tables)) = with_addresses(session, query) {
+        match planning::answer(session, &addressed, params).await {
+            // A missing feature, a name or a limit may concern only `ctid`.
+            Err(error)
+                if ["0A", "42", "54"].iter().any(|class| error.sqlstate.starts_with(class)) => {}
+            rows => return Ok((rows?, tables)),
+        }
+    }
+    Ok((planning::answer(session, query, params).await?, Vec::new()))
 }
 
 /// Counts the batches that wait in a cursor: its current one, and the next, which is computed ahead.
@@ -125,13 +141,7 @@ fn validity(session: &Session, statement: &Statement) -> Result<Validity> {
         return Ok(Validity::Always);
     };
     if session.routines.calls.are_planned() {
-        let (catalog, mut called) = (session.catalog(), Vec::new());
-        let ControlFlow::Continue(()) = sql::visit::visit_expressions(query, |part| {
-            if let ast::Expr::Function(call) = part {
-                called.extend(parts(&call.name).unwrap_or_default().pop());
-            }
-            ControlFlow::<Infallible>::Continue(())
-        });
+        let (catalog, called) = (session.catalog(), sql::visit::called_functions(query));
         let tables =
             catalog.schemas(session.identity().tenant).flat_map(|one| catalog.relations(one.id));
         let read = tables.filter(|table| session.may_read(&called, &table.name));

@@ -252,6 +252,13 @@ pub(crate) async fn run(
     }
     let zoned = in_session_zone(session, statement, params)?;
     let params = zoned.as_deref().unwrap_or(params);
+    let positioned = match sql::current_of::cursor_of(statement) {
+        Some(cursor) => {
+            Some(Box::pin(write::current_row::resolve(session, statement, cursor, params)).await?)
+        }
+        None => None,
+    };
+    let statement = positioned.as_deref().unwrap_or(statement);
     if let Some(name) = downsampled::target(session, statement)
         && let Some(output) = Box::pin(downsampled::run(session, &name, statement, params)).await?
     {

@@ -214,7 +214,9 @@ fn admit_nested(
         ))
         && !transaction::commits_by_itself(session, statement);
     match statement {
-        Sql::Query(_) | Sql::Show(_) | Sql::Fetch(..) | Sql::Close(Some(_)) => Ok(()),
+        Sql::Query(_) | Sql::Show(_) | Sql::Declare(..) | Sql::Fetch(..) | Sql::Close(Some(_)) => {
+            Ok(())
+        }
         _ if is_utility && volatility.is_none() => Ok(()),
         _ if is_write
             || truncates

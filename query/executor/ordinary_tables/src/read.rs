@@ -57,7 +57,7 @@ use execution::table::key_filter::KeyFilter;
 use expressions::walk::WalkPlan;
 use futures::future::BoxFuture;
 use model::ordinary::OrdinaryTable;
-use model::{DatabaseId, TableSchema};
+use model::{DatabaseId, TableId, TableSchema};
 use parking_lot::Mutex;
 use sql::ast::STORED;
 use values::error::{Error, Result};
@@ -111,12 +111,20 @@ pub struct Moment {
     /// The position of the transaction's changes at its start.
     position: usize,
     snapshots: Option<Mutex<HashMap<DatabaseId, TableSnapshot>>>,
+    /// Whether the statement writes while its queries run.
+    writes_meanwhile: bool,
 }
 
 impl Moment {
     /// Starts a statement. If it `locks` rows, it must see what their last holders have committed.
     pub fn new(position: usize, locks: bool, pinned: Vec<(DatabaseId, TableSnapshot)>) -> Self {
-        Self { position, snapshots: (!locks).then(|| Mutex::new(pinned.into_iter().collect())) }
+        let snapshots = (!locks).then(|| Mutex::new(pinned.into_iter().collect()));
+        Self { position, snapshots, writes_meanwhile: false }
+    }
+
+    /// Starts a statement that writes each row before it asks its queries for the next.
+    pub fn of_row_by_row(position: usize) -> Self {
+        Self { position, snapshots: None, writes_meanwhile: true }
     }
 }
 
@@ -155,7 +163,7 @@ impl RowScans {
     /// Returns unchecked scans of the same statement, which share no snapshot with earlier ones.
     #[must_use]
     pub fn renewed(&self) -> Self {
-        let unpinned = |old: &Arc<Moment>| Moment { position: old.position, snapshots: None };
+        let unpinned = |old: &Arc<Moment>| Moment { snapshots: None, ..**old };
         let moment = self.moment.as_ref().map(unpinned).map(Arc::new);
         Self::new(self.changes.clone(), Protects::Nothing).at(moment)
     }
@@ -210,6 +218,12 @@ impl RowScans {
     #[must_use]
     pub fn locking(self, locker: Option<Locker>) -> Self {
         Self { locker, ..self }
+    }
+
+    /// Returns the view for a scan that reads a table again for each outer row.
+    fn for_repeated_reads(&self, access: Access, table: TableId) -> Access {
+        let is_written = self.moment.as_ref().is_some_and(|moment| moment.writes_meanwhile);
+        is_written.then(|| access.frozen(table)).flatten().unwrap_or(access)
     }
 
     /// Has the scans read an earlier state.
@@ -429,6 +443,7 @@ impl OrdinaryRows {
             let _timed = EarlyReads::start(config);
             let rows = match config.get_extension::<OuterValues>() {
                 Some(values) if self.gains_per_run(filters, &own) => {
+                    let access = scans.for_repeated_reads(access, self.table.id);
                     Rows::PerRun { access, values: OuterValues::clone(&values) }
                 }
                 _ => Rows::Opened(request.open(&access, &own, &self.key_filters, values).await?),

@@ -96,6 +96,8 @@ pub enum BoundDefault {
         /// Computes it for each input row, if it cannot be compiled.
         subplan: Arc<dyn Subplan>,
         sequences: SequenceUse,
+        /// The names of the functions that it calls.
+        functions: Vec<String>,
     },
 }
 
@@ -130,7 +132,7 @@ pub struct BoundChange {
     pub source_values_count: usize,
     /// Finds the only match without the source.
     pub key: Option<KeyLookup>,
-    /// Whether a value calls a function that must see the rows which were written before its own.
+    /// Whether SET or RETURNING calls a function that must see the rows written so far.
     pub writes_row_by_row: bool,
     /// Whether the source may give a row several times.
     pub repeats_rows: bool,
@@ -152,6 +154,8 @@ pub struct BoundInsert {
     /// One for each column; NULL if the statement never needs it. Empty for [`InsertSource::Points`].
     pub defaults: Vec<BoundDefault>,
     pub on_conflict: Option<BoundConflict>,
+    /// Whether it calls a function that must see the rows written so far.
+    pub writes_row_by_row: bool,
 }
 
 /// Where the rows of an INSERT come from.
@@ -241,6 +245,15 @@ pub enum Returning {
 }
 
 impl BoundWrite {
+    /// Returns whether it stores each row before it computes the next.
+    pub fn writes_row_by_row(&self) -> bool {
+        match &self.action {
+            BoundAction::Insert(insert) => insert.writes_row_by_row,
+            BoundAction::Change(change) => change.writes_row_by_row,
+            BoundAction::Merge(_) => false,
+        }
+    }
+
     /// Returns its ON CONFLICT.
     pub fn on_conflict(&self) -> Option<&BoundConflict> {
         match &self.action {

@@ -11,18 +11,17 @@ use std::slice;
 
 use bytes::Bytes;
 use cluster::RowLockMode;
-use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use ordinary_tables::row::{StoredRow, stored_rows};
 use values::error::Result;
 
 use self::key_lookup::KeyCondition;
-use crate::bound::{BoundAssignments, BoundChange, Returning, divide};
+use crate::bound::{BoundChange, Returning, divide};
 use crate::row_numbers::NumberReplay;
 use crate::rows::{Found, Writer};
 use crate::triggers::changed_meanwhile;
-use crate::{ChangedRows, Context, Table, TypedArray, stale, take_rows};
+use crate::{ChangedRows, Context, Table, TypedArray, WrittenRows, stale, take_rows};
 
 /// One run of an UPDATE or DELETE.
 pub(super) struct ChangeRun<'a> {
@@ -45,6 +44,15 @@ struct Matches<'a> {
     writer: Option<Writer<'a>>,
 }
 
+impl Matches<'_> {
+    /// Returns the inputs of one row. The source has computed no values for such a write.
+    fn row(&self, row: usize) -> Result<Self> {
+        let others = self.others.iter().map(|rows| rows.slice(row, 1)).collect();
+        let old = self.old.take(&[row])?;
+        Ok(Self { stored: Vec::new(), old, values: Vec::new(), others, writer: None })
+    }
+}
+
 impl<'a> ChangeRun<'a> {
     pub(super) async fn run(self) -> Result<ChangedRows> {
         let Self { ctx, table, change, .. } = self;
@@ -52,10 +60,10 @@ impl<'a> ChangeRun<'a> {
             return Box::pin(self.run_on_series()).await;
         }
         let assignments = change.assignments.as_ref();
-        if let Some(assignments) = assignments.filter(|_| change.writes_row_by_row) {
-            return Box::pin(self.row_by_row(assignments)).await;
-        }
         let mut matches = Box::pin(self.find()).await?;
+        if change.writes_row_by_row && !matches.stored.is_empty() {
+            return Box::pin(self.write_row_by_row(matches)).await;
+        }
         if table.has_statement_triggers() {
             ctx.announce_change(table, assignments).await?;
             // They may have changed the rows.
@@ -122,35 +130,47 @@ impl<'a> ChangeRun<'a> {
     }
 
     /// Writes each row before it computes the next, so that a volatile function sees the earlier ones.
-    async fn row_by_row(&self, assignments: &BoundAssignments) -> Result<ChangedRows> {
+    async fn write_row_by_row(&self, matches: Matches<'a>) -> Result<ChangedRows> {
         let Self { ctx, table, params, .. } = *self;
-        let Matches { stored, old, .. } = self.read_source().await?;
-        ctx.announce_change(table, Some(assignments)).await?;
-        let (keys, mut written) = (table.row_keys(&old.ids), Vec::new());
-        ctx.lock(self.lock_mode(), &keys).await?;
-        let mut writer = unchanged(ctx, table, (&keys, &stored)).await?;
-        writer.assigned = assignments.columns(table);
-        let mut numbers = ctx.replay_numbers(self.returning, stored.len());
-        for (row, seen) in stored.iter().enumerate() {
-            let one = Found { ids: vec![seen.id], rows: old.rows.slice(row, 1) };
-            let new =
-                ctx.updated(table, assignments, slice::from_ref(&one.rows), &[], params).await?;
-            if writer
-                .access
-                .written(&keys[row])
-                .is_some_and(|(_, now)| now.as_ref() != Some(&seen.value))
-            {
-                return Err(changed_meanwhile("a function"));
+        let (assignments, pinned_reads) = (self.change.assignments.as_ref(), ctx.host.pin_reads());
+        ctx.announce_change(table, assignments).await?;
+        let (keys, mut written) = (table.row_keys(&matches.old.ids), WrittenRows::default());
+        let mut writer = if table.schema.is_series() {
+            ctx.lock_series(table, self.lock_mode(), &matches.old.rows).await?;
+            Writer::of(ctx, table).await?
+        } else {
+            ctx.lock(self.lock_mode(), &keys).await?;
+            unchanged(ctx, table, (&keys, &matches.stored)).await?
+        };
+        writer.assigned = assignments.map(|all| all.columns(table)).unwrap_or_default();
+        let count = matches.old.rows.num_rows();
+        for row in 0..count {
+            ctx.host.pause().await?;
+            let current = matches.row(row)?;
+            let new = self.new_rows(&current).await?;
+            let new = assignments.map(|_| &new);
+            if let Some((seen, key)) = matches.stored.get(row).zip(keys.get(row)) {
+                let own = writer.access.written(key);
+                if own.is_some_and(|(_, now)| now.as_ref() != Some(&seen.value)) {
+                    return Err(changed_meanwhile("a function"));
+                }
+                if Box::pin(ctx.lock_changed_keys(table, &current.old, new)).await? {
+                    writer.renew_snapshot(table).await?;
+                }
             }
-            let (kept, new) = writer.replace_each(table, &one, Some(&new)).await?;
-            numbers.keep(ctx, kept.len());
-            written.push(new);
+            let (_, new) = Box::pin(writer.replace_each(table, &current.old, new)).await?;
+            // A trigger may skip all rows, and RETURNING still needs its columns.
+            let kept_count = new.num_rows();
+            if kept_count > 0 || (row + 1 == count && written.count() == 0) {
+                let others = current.others.iter().map(|rows| rows.slice(0, kept_count));
+                let inputs: Vec<_> = [new].into_iter().chain(others).collect();
+                let returned = ctx.returned(self.returning, &inputs, params).await?;
+                written.add(ChangedRows { count: kept_count as u64, returned })?;
+            }
         }
-        numbers.finish(ctx);
-        let new = concat_batches(&table.columns, &written)?;
-        let count = new.num_rows() as u64;
-        let returned = ctx.returned(self.returning, &[new], params).await?;
-        writer.finish().await.map(|()| ChangedRows { count, returned })
+        drop(pinned_reads);
+        writer.finish().await?;
+        written.finish()
     }
 
     async fn write(&self, matches: Matches<'a>, mut new: RecordBatch) -> Result<ChangedRows> {

@@ -189,7 +189,8 @@ impl<'a> OnConflict<'a> {
         Ok(has_conflict.chunk_by(|one, next| one == next).map(run).collect())
     }
 
-    async fn keys(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<Vec<Keys>> {
+    /// Returns the keys that rows have in the arbiters.
+    pub(super) async fn keys(&self, ctx: &Context<'_>, rows: &RecordBatch) -> Result<Vec<Keys>> {
         let mut keys = Vec::with_capacity(self.arbiters.len());
         for index in &self.arbiters {
             keys.push(ctx.keys(self.table, index, rows).await?);
@@ -307,7 +308,7 @@ impl<'a> OnConflict<'a> {
     }
 }
 
-fn affected_twice() -> Error {
+pub(super) fn affected_twice() -> Error {
     Error::new("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time").hint(
         "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
     )

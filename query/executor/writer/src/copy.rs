@@ -25,6 +25,7 @@ use values::time_zone::Zone;
 use crate::assign::assign;
 use crate::binary::binary_reader;
 use crate::bound::Projection;
+use crate::row_by_row::slice_row;
 use crate::rows::Writer;
 use crate::{Context, PART_ROWS, Table};
 
@@ -166,31 +167,71 @@ impl Load {
                 return Err(Error::new("40001", message).hint("run it again"));
             };
             ctx.announce(&table, Event::Insert, &[]).await?;
-            let (mut writer, mut written) = (Writer::of(ctx, &table).await?, 0);
-            // Each write of series looks for its keys and its parents once.
-            let (together, bytes_max) =
-                match (table.schema.is_series(), table.unique_indexes().count()) {
-                    (false, _) => (1, usize::MAX),
-                    (true, 0) => (APPENDED_PARTS, APPENDED_BYTES),
-                    (true, _) => (KEYED_PARTS, KEYED_BYTES),
-                };
-            let mut parts = self.parts.iter();
-            while !parts.as_slice().is_empty() {
-                let (mut rows, mut bytes) = (Vec::new(), 0);
-                while rows.len() < together
-                    && bytes < bytes_max
-                    && let Some((given, count)) = parts.next()
-                {
-                    let kept = self.kept(ctx, &table, given, *count).await?;
-                    bytes += batch_bytes(&kept);
-                    rows.push(kept);
-                }
-                let rows = concat_batches(&table.columns, &rows)?;
-                written += writer.insert_each(&table, rows).await?.num_rows();
-            }
+            let mut writer = Writer::of(ctx, &table).await?;
+            let written = match self.defaults_see_writes(ctx, &table)? {
+                true => Box::pin(self.write_row_by_row(&mut writer, &table)).await?,
+                false => self.write_parts(&mut writer, &table).await?,
+            };
             writer.finish().await?;
             ctx.end_statement().await.map(|()| written as u64)
         })
+    }
+
+    fn defaults_see_writes(&self, ctx: &Context<'_>, table: &Table<'_>) -> Result<bool> {
+        let has_same_columns = |one: &[Option<ArrayRef>], next: &[Option<ArrayRef>]| {
+            one.iter().map(Option::is_some).eq(next.iter().map(Option::is_some))
+        };
+        for parts in self.parts.chunk_by(|one, next| has_same_columns(&one.0, &next.0)) {
+            let given = &parts[0].0;
+            if ctx.defaults_see_writes(table, &ctx.bind_defaults(table, given)?, given) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Writes each row before the next gets its defaults. Returns how many were stored.
+    async fn write_row_by_row<'a>(
+        &self,
+        writer: &mut Writer<'a>,
+        table: &Table<'a>,
+    ) -> Result<usize> {
+        let (ctx, mut written) = (writer.ctx, 0);
+        let _pinned_reads = ctx.host.pin_reads();
+        for (given, count) in &self.parts {
+            for row in 0..*count {
+                ctx.host.pause().await?;
+                let kept = self.kept(ctx, table, &slice_row(given, row), 1).await?;
+                written += writer.insert_each(table, kept).await?.num_rows();
+            }
+        }
+        Ok(written)
+    }
+
+    /// Returns how many rows were stored.
+    async fn write_parts<'a>(&self, writer: &mut Writer<'a>, table: &Table<'a>) -> Result<usize> {
+        // Each write of series looks for its keys and its parents once.
+        let (together, bytes_max) = match (table.schema.is_series(), table.unique_indexes().count())
+        {
+            (false, _) => (1, usize::MAX),
+            (true, 0) => (APPENDED_PARTS, APPENDED_BYTES),
+            (true, _) => (KEYED_PARTS, KEYED_BYTES),
+        };
+        let (ctx, mut parts, mut written) = (writer.ctx, self.parts.iter(), 0);
+        while !parts.as_slice().is_empty() {
+            let (mut rows, mut bytes) = (Vec::new(), 0);
+            while rows.len() < together
+                && bytes < bytes_max
+                && let Some((given, count)) = parts.next()
+            {
+                let kept = self.kept(ctx, table, given, *count).await?;
+                bytes += batch_bytes(&kept);
+                rows.push(kept);
+            }
+            let rows = concat_batches(&table.columns, &rows)?;
+            written += writer.insert_each(table, rows).await?.num_rows();
+        }
+        Ok(written)
     }
 
     /// Returns the rows of a part that pass WHERE, which sees their defaults.

@@ -21,6 +21,14 @@ impl BoundDefault {
     /// The default of a column that has none, or needs none.
     pub const NULL: Self = Self::Value(BoundValue::Null);
 
+    /// Returns the names of the functions that it calls.
+    pub fn functions(&self) -> &[String] {
+        match self {
+            Self::Value(_) | Self::Sequence(_) => &[],
+            Self::Expression { functions, .. } => functions,
+        }
+    }
+
     /// Returns whether the order of some defaults shows: one reads a sequence, or two advance the same.
     pub fn depend_on_order<'a>(defaults: impl IntoIterator<Item = &'a Self>) -> bool {
         let mut advanced = HashSet::new();
@@ -73,13 +81,32 @@ impl Context<'_> {
         given: Vec<Option<ArrayRef>>,
         count: usize,
     ) -> Result<RecordBatch> {
+        self.with_bound_defaults(table, &self.bind_defaults(table, &given)?, given, count).await
+    }
+
+    /// Binds the defaults of the columns that are not given.
+    pub(super) fn bind_defaults(
+        &self,
+        table: &Table<'_>,
+        given: &[Option<ArrayRef>],
+    ) -> Result<Vec<BoundDefault>> {
         let bind = |(values, column): (&Option<ArrayRef>, &OrdinaryColumn)| match values {
             Some(_) => Ok(BoundDefault::NULL),
             None => self.host.bind_default(column),
         };
-        let defaults =
-            given.iter().zip(&table.definition.columns).map(bind).collect::<Result<Vec<_>>>()?;
-        self.with_bound_defaults(table, &defaults, given, count).await
+        given.iter().zip(&table.definition.columns).map(bind).collect()
+    }
+
+    /// Returns whether the default of a column that is not given must see the rows before its own.
+    pub(super) fn defaults_see_writes(
+        &self,
+        table: &Table<'_>,
+        defaults: &[BoundDefault],
+        given: &[Option<ArrayRef>],
+    ) -> bool {
+        defaults.iter().zip(given).any(|(default, values)| {
+            values.is_none() && self.host.may_see_writes(table.schema, default.functions())
+        })
     }
 
     /// Makes rows of the columns that are given, and the defaults of the others. Generated columns are NULL.

@@ -92,6 +92,7 @@ fn explain_insert(table: &Table<'_>, insert: &BoundInsert) -> Explanation {
         InsertSource::Points => "points of series".to_owned(),
     };
     node.details.push(("Rows", rows));
+    node.details.extend(insert.writes_row_by_row.then(row_by_row));
     if let Some(conflict) = &insert.on_conflict {
         let resolution = if conflict.update.is_some() { "UPDATE" } else { "NOTHING" };
         node.details.push(("Conflict Resolution", resolution.to_owned()));
@@ -115,12 +116,17 @@ fn explain_change(table: &Table<'_>, change: &BoundChange) -> Explanation {
         node.operation = "Update";
         node.details.push(("Set", show_assignments(table, assignments)));
     }
+    node.details.extend(change.writes_row_by_row.then(row_by_row));
     if let Some(key) = &change.key {
         let index = &table.definition.indexes[key.index].name;
         node.details
             .push(("Key Lookup", format!("{index} ({})", show_values(table, &key.values, None))));
     }
     node
+}
+
+fn row_by_row() -> (&'static str, String) {
+    ("Writes", "row by row".to_owned())
 }
 
 fn show_assignments(table: &Table<'_>, assignments: &BoundAssignments) -> String {

@@ -1,5 +1,6 @@
 //! Runs an INSERT: completes the rows of its source, resolves their conflicts, and writes them.
 
+mod row_by_row;
 mod source;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use model::points::array_bytes;
 use model::routine::Event;
 use values::error::{Error, Result};
 
+use self::row_by_row::RowWriter;
 use crate::bound::{
     BoundAction, BoundConflict, BoundInsert, BoundWrite, InsertSource, InsertTargets, Returning,
     Subplan,
@@ -59,7 +61,7 @@ pub fn propose<'a>(
         let (given, count) = insert.read_source(ctx, params).await?;
         let rows = insert.complete(ctx, given, count).await?;
         ctx.check_rows(table, &rows).await?;
-        Ok((rows, insert.on_conflict.map_or(ConflictAction::None, |on| on.action())))
+        Ok((rows, insert.conflict_action()))
     })
 }
 
@@ -103,12 +105,21 @@ impl<'a> InsertRun<'a> {
         ctx: &'a Context<'a>,
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
+        if self.insert.writes_row_by_row {
+            return Box::pin(self.write_row_by_row(ctx, params)).await;
+        }
         if let InsertSource::Query { subplan, targets, is_streamed: true, .. } = &self.insert.source
         {
             return Box::pin(self.load(ctx, &**subplan, targets, params)).await;
         }
         let table = self.table;
         let (given, count) = Box::pin(self.read_source(ctx, params)).await?;
+        // Only now is it known which columns `SELECT *` leaves out.
+        if count > 1 && ctx.defaults_see_writes(table, &self.insert.defaults, &given) {
+            let mut rows = Box::pin(RowWriter::begin(&self, ctx, params)).await?;
+            Box::pin(rows.write_each(&given, count)).await?;
+            return Box::pin(rows.finish()).await;
+        }
         // Two transactions never draw the same number.
         let is_drawn = |index: &&Index| {
             let mut positions =
@@ -132,6 +143,19 @@ impl<'a> InsertRun<'a> {
         ctx.generated(self.table, rows).await
     }
 
+    fn conflict_action(&self) -> ConflictAction {
+        self.on_conflict.as_ref().map_or(ConflictAction::None, OnConflict::action)
+    }
+
+    /// Runs the BEFORE triggers of the statement.
+    async fn announce(&self, ctx: &Context<'_>) -> Result<()> {
+        ctx.announce(self.table, Event::Insert, &[]).await?;
+        match self.on_conflict.as_ref().and_then(|on| on.update) {
+            Some(assignments) => ctx.announce_change(self.table, Some(assignments)).await,
+            None => Ok(()),
+        }
+    }
+
     /// Writes rows. Other transactions may insert the same keys of the `contended` indexes.
     async fn write(
         &self,
@@ -141,13 +165,8 @@ impl<'a> InsertRun<'a> {
         params: &[ScalarValue],
     ) -> Result<ChangedRows> {
         let table = self.table;
-        ctx.announce(table, Event::Insert, &[]).await?;
-        let update = self.on_conflict.as_ref().and_then(|on| on.update);
-        if let Some(all) = update {
-            ctx.announce_change(table, Some(all)).await?;
-        }
-        let action = self.on_conflict.as_ref().map_or(ConflictAction::None, OnConflict::action);
-        Box::pin(ctx.lock_inserted(table, contended, &rows, action)).await?;
+        self.announce(ctx).await?;
+        Box::pin(ctx.lock_inserted(table, contended, &rows, self.conflict_action())).await?;
         let Unwritten { mut writer, replaced, inserted, all } = match &self.on_conflict {
             _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
                 Box::pin(self.triggered(ctx, rows, params)).await?

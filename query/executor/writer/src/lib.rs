@@ -22,6 +22,7 @@
 //! | `references` | foreign keys and their actions                                         |
 //! | `locks`      | which keys a write locks                                               |
 //! | `postponed`  | deferred foreign keys, SET CONSTRAINTS                                 |
+//! | `row_by_row` | the result of a write whose volatile functions see its earlier rows    |
 //! | `triggers`   | when row triggers run, and for which rows                              |
 //! | `violations` | the errors of constraints, in PostgreSQL's words                       |
 //! | `insert`     | INSERT; `conflict` has its ON CONFLICT                                 |
@@ -32,7 +33,7 @@
 //! | `hypertable` | the foreign keys of hypertables, and copies into them                  |
 //! | `redefine`   | the rows' side of a change of definition, and of REFRESH               |
 //!
-//! Invariant: a statement reads all that its queries give before it writes. After an error the caller undoes its writes.
+//! Invariant: the queries of a statement never see its writes. After an error the caller undoes those.
 
 mod assign;
 mod binary;
@@ -57,6 +58,7 @@ mod postponed;
 mod projection;
 mod redefine;
 mod references;
+mod row_by_row;
 mod row_numbers;
 pub mod row_rules;
 mod rows;
@@ -112,6 +114,7 @@ pub use projection::check_returned_bytes;
 pub use redefine::pause::pause_writers;
 pub use redefine::redefine;
 pub use redefine::refill::{Refill, RefillOutcome, RowSource, refill};
+pub use row_by_row::WrittenRows;
 pub use row_numbers::{Numbers, RowNumbers};
 use series::{RowsBound, SeriesStore};
 pub use statement_triggers::Announced;
@@ -161,8 +164,11 @@ pub trait Host: Send + Sync {
     /// Runs the UPDATE or DELETE that a foreign key of a hypertable asks for.
     fn change_children<'a>(&'a self, action: ChildAction<'a>) -> BoxFuture<'a, Result<()>>;
 
-    /// Returns whether the functions of some triggers may read or change their table.
-    fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool;
+    /// Returns whether one of some functions is volatile, and may read or change a table.
+    fn may_see_writes(&self, table: &TableSchema, functions: &[String]) -> bool;
+
+    /// Hides later writes from queries and STABLE functions, until the result is dropped.
+    fn pin_reads(&self) -> Box<dyn Send + '_>;
 
     /// Returns the partition by whose name the statement writes to a partitioned table.
     fn named_partition(&self) -> Option<TableId>;

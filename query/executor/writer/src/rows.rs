@@ -286,6 +286,13 @@ impl<'a> Writer<'a> {
         Self::open(ctx, if is_apart { DatabaseId::TEMPORARY } else { schema.database }).await
     }
 
+    /// Takes a new snapshot, which has what the last holders of new locks have committed.
+    pub(super) async fn renew_snapshot(&mut self, table: &Table<'_>) -> Result<()> {
+        self.access = Self::of(self.ctx, table).await?.access;
+        self.entered.clear();
+        self.enter(table).await
+    }
+
     /// Makes the commit depend on the definition of a table. Waits while that is changed in parts.
     pub(super) async fn enter(&mut self, table: &Table<'_>) -> Result<()> {
         // Replica sets check the definition of a hypertable.

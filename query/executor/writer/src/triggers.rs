@@ -52,8 +52,7 @@ impl Table<'_> {
 
     /// Returns whether each row is written before the BEFORE triggers of the next one run.
     pub(super) fn is_row_by_row(&self, ctx: &Context<'_>) -> bool {
-        !self.schema.is_series()
-            || ctx.host.triggers_may_read(self.schema, &self.before_functions())
+        !self.schema.is_series() || ctx.host.may_see_writes(self.schema, &self.before_functions())
     }
 
     /// Returns the parts of new rows whose BEFORE triggers run together, ahead of their writes.

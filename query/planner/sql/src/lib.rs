@@ -6,6 +6,7 @@
 //! | `parser`       | our grammar in front of DataFusion's, and the limits on statements        |
 //! | `dialect`      | PostgreSQL's dialect, as we read it                                       |
 //! | `locking`      | the rows that FOR UPDATE and FOR SHARE protect                            |
+//! | `current_of`   | `WHERE CURRENT OF`, which the parser lacks                                |
 //! | `exclusion`    | `EXCLUDE` of a window's frame, which the syntax tree has no place for     |
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
@@ -38,6 +39,7 @@ pub mod assignments;
 pub mod ast;
 pub mod column_names;
 pub mod compound;
+pub mod current_of;
 pub mod dialect;
 pub mod dump_notes;
 pub mod exclusion;

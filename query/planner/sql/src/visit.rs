@@ -238,6 +238,53 @@ pub fn visit_expressions<B>(
     visit(node, &mut Expressions(call))
 }
 
+/// Returns the names of the functions that the expressions of a node call, without their schemas.
+pub fn called_functions(node: &impl SyntaxNode) -> Vec<String> {
+    find_calls(node, usize::MAX)
+}
+
+/// Does [`called_functions`] outside of subqueries.
+pub fn directly_called_functions(node: &impl SyntaxNode) -> Vec<String> {
+    find_calls(node, 0)
+}
+
+fn find_calls(node: &impl SyntaxNode, depth_max: usize) -> Vec<String> {
+    struct Calls {
+        names: Vec<String>,
+        /// How many queries are around the present place.
+        depth: usize,
+        depth_max: usize,
+    }
+
+    impl Visitor for Calls {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+            self.depth += 1;
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+            self.depth -= 1;
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<()> {
+            if let Expr::Function(call) = expression
+                && self.depth <= self.depth_max
+            {
+                self.names.extend(crate::ast::parts(&call.name).unwrap_or_default().pop());
+            }
+            ControlFlow::Continue(())
+        }
+    }
+
+    let mut calls = Calls { names: Vec::new(), depth: 0, depth_max };
+    let walked = node.walk(&mut calls);
+    debug_assert!(walked.is_continue(), "nothing stops the walk");
+    calls.names
+}
+
 /// Returns whether the name of a table, or of a function in FROM, passes a test.
 pub fn any_relation(node: &impl SyntaxNode, test: &dyn Fn(&[String]) -> bool) -> bool {
     struct Relations<'a>(&'a dyn Fn(&[String]) -> bool);

@@ -10,7 +10,7 @@ use values::error::{Error, Result};
 
 use super::{Reader, statement};
 use crate::cursors::is_cursor_type;
-use crate::program::{CursorAction, CursorVariable, Declared, Source, Step};
+use crate::program::{CursorAction, CursorVariable, Declared, Repetition, Source, Step, Target};
 
 /// The directions of FETCH but NEXT.
 const DIRECTIONS: [&str; 7] =
@@ -22,6 +22,7 @@ pub(super) struct Known {
     name: String,
     number: usize,
     query: Option<Tree<Statement>>,
+    is_updated: bool,
 }
 
 impl Reader {
@@ -31,7 +32,13 @@ impl Reader {
         for (argument, number) in routine.arguments.iter().zip(1_usize..) {
             if is_cursor(&argument.type_name) {
                 let names = [argument.name.clone(), format!("${number}")];
-                self.cursors.extend(names.map(|name| Known { name, number, query: None }));
+                let is_updated = self.updated_cursors.contains(&argument.name);
+                self.cursors.extend(names.map(|name| Known {
+                    name,
+                    number,
+                    query: None,
+                    is_updated,
+                }));
             }
         }
         self.shares_cursors = !self.cursors.is_empty() || is_cursor(&routine.returns);
@@ -58,8 +65,11 @@ impl Reader {
         } else {
             return Ok(None);
         };
-        let (number, is_bound) = (self.p.index(), query.is_some());
-        self.cursors.push(Known { name: name.to_owned(), number, query });
+        let is_updated = self.updated_cursors.iter().any(|updated| updated == name);
+        // A generated name keeps the cursors of several calls apart in the session.
+        let is_bound = query.is_some() && (self.shares_cursors || !is_updated);
+        let number = self.p.index();
+        self.cursors.push(Known { name: name.to_owned(), number, query, is_updated });
         Ok(Some(Declared::Cursor { number, is_bound }))
     }
 
@@ -78,7 +88,7 @@ impl Reader {
                 self.take(word);
             }
         }
-        let Known { name, number, query } = self.cursor()?;
+        let Known { name, number, query, is_updated } = self.cursor()?;
         let action = match (verb, query) {
             ("open", Some(query)) => CursorAction::Open(Source::OfCursor(number, query)),
             ("open", None) => {
@@ -90,16 +100,24 @@ impl Reader {
             ),
             _ => CursorAction::Close,
         };
-        let number = (!self.shares_cursors).then_some(number);
-        Ok(Step::Cursor(CursorVariable { name, number }, action))
+        let number = (!self.shares_cursors && !is_updated).then_some(number);
+        Ok(Step::Cursor(CursorVariable { name, number, is_updated }, action))
     }
 
     /// Reads the cursor of a FOR.
-    pub(super) fn cursor_query(&mut self) -> Result<Source> {
-        let Known { number, query, .. } = self.cursor()?;
+    pub(super) fn cursor_loop(&mut self, targets: Vec<Target>) -> Result<Repetition> {
+        let Known { name, number, query, is_updated } = self.cursor()?;
         let query = query
             .ok_or_else(|| Error::syntax("FOR needs a cursor that is declared with its query"))?;
-        Ok(Source::OfCursor(number, query))
+        let source = Source::OfCursor(number, query);
+        Ok(match is_updated {
+            true => Repetition::Cursor(
+                targets,
+                CursorVariable { name, number: None, is_updated },
+                source,
+            ),
+            false => Repetition::Rows(targets, source),
+        })
     }
 
     /// Passes `SCROLL` or `NO SCROLL`, which change nothing because FETCH goes only forward.

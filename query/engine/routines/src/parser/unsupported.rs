@@ -10,12 +10,9 @@ const STATEMENTS: [&str; 3] = ["cluster", "import", "security"];
 
 /// Returns the error for a statement that failed to parse, if PostgreSQL has its syntax.
 pub(super) fn in_statement(tokens: &[TokenWithSpan]) -> Option<Error> {
-    let tokens = tokens.iter().filter(|one| !matches!(one.token, Token::Whitespace(_)));
-    let words: Vec<String> = tokens.map(|one| spelling(&one.token)).collect();
-    if words.windows(3).any(|three| three == ["where", "current", "of"]) {
-        return Some(Error::unsupported("WHERE CURRENT OF").hint("choose the row by its key"));
-    }
-    let first = words.first().filter(|first| STATEMENTS.contains(&first.as_str()))?;
+    let first = tokens.iter().find(|one| !matches!(one.token, Token::Whitespace(_)))?;
+    let first =
+        Some(spelling(&first.token)).filter(|first| STATEMENTS.contains(&first.as_str()))?;
     Some(Error::unsupported(format!("the statement {}", first.to_uppercase())))
 }
 

@@ -1,7 +1,8 @@
 //! Runs a query that computes a batch only when it is asked for one.
 //!
 //! Other queries read ahead. The source of an INSERT must not, if it shares a sequence with the
-//! defaults or with RETURNING, which are computed between its rows.
+//! defaults or with RETURNING, which are computed between its rows, or if its functions must see the
+//! rows written so far.
 
 use std::sync::Arc;
 

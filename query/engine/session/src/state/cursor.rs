@@ -3,17 +3,21 @@
 
 use datafusion::arrow::array::UInt64Array;
 use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt;
 use model::points::array_bytes;
 use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
+use model::{TableId, TableSchema};
 use sql::statement::FetchCount;
 use values::error::{Error, Result};
 
 /// The most that a cursor keeps without SCROLL.
 const UNASKED_BYTES_MAX: usize = 1 << 20;
+const INVALID_CURSOR_STATE: &str = "24000";
 
 /// Whether a cursor can move backward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,12 @@ pub struct CursorRows {
     /// The kept batches, each with the number of rows before it.
     batches: Vec<(usize, RecordBatch)>,
     read_count: usize,
+    /// The size of the rows that it has read, without their addresses.
+    read_bytes: usize,
+    /// The positions of the columns that FETCH returns.
+    shown: Vec<usize>,
+    /// The tables whose `ctid` follows those columns, for WHERE CURRENT OF.
+    addressed: Vec<TableId>,
     /// The current row, from 1. It is 0 before the first, and `read_count + 1` after the last.
     position: usize,
     scrolling: Scrolling,
@@ -53,11 +63,15 @@ impl CursorRows {
     /// Starts before the first row.
     pub fn new(
         stream: SendableRecordBatchStream,
+        addressed: Vec<TableId>,
         scrolling: Scrolling,
         memory: MemoryReservation,
     ) -> Self {
         Self {
+            shown: (0..stream.schema().fields().len() - addressed.len()).collect(),
+            addressed,
             stream: Some(stream),
+            read_bytes: 0,
             batches: Vec::new(),
             read_count: 0,
             position: 0,
@@ -70,6 +84,37 @@ impl CursorRows {
     /// Returns whether the cursor is on a row.
     pub fn is_on_row(&self) -> bool {
         (1..=self.read_count).contains(&self.position)
+    }
+
+    /// Returns the columns that FETCH gives of those of its query.
+    pub(crate) fn shown_columns(&self, all: &SchemaRef) -> Result<SchemaRef> {
+        Ok(all.project(&self.shown)?.into())
+    }
+
+    /// Returns the `ctid` of the row of a table that the cursor of this name is on.
+    ///
+    /// # Errors
+    /// 24000.
+    pub(crate) fn current_address(
+        &self,
+        name: &str,
+        table: &TableSchema,
+    ) -> Result<Option<String>> {
+        let refused =
+            |reason: &str| Error::new(INVALID_CURSOR_STATE, format!("cursor \"{name}\" {reason}"));
+        let mut columns = (0..self.addressed.len()).filter(|at| self.addressed[*at] == table.id);
+        let (Some(column), None) = (columns.next(), columns.next()) else {
+            let reason = format!("is not a simply updatable scan of table \"{}\"", table.name);
+            return Err(
+                refused(&reason).hint("declare it FOR UPDATE OF that table, without WITH HOLD")
+            );
+        };
+        if !self.is_on_row() {
+            return Err(refused("is not positioned on a row"));
+        }
+        let (batch, offset) = self.place_of(self.position);
+        let address = ScalarValue::try_from_array(batch.column(self.shown.len() + column), offset)?;
+        Ok(address.try_as_str().flatten().map(str::to_owned))
     }
 
     /// Moves next to the first row of a FETCH, and returns what is to be read from there.
@@ -116,7 +161,7 @@ impl CursorRows {
             Remaining::Backward(count) => (self.backward(*count)?, count),
         };
         *count -= batch.as_ref().map_or(0, RecordBatch::num_rows);
-        Ok(batch)
+        Ok(batch.map(|batch| batch.project(&self.shown)).transpose()?)
     }
 
     async fn pass_to(&mut self, row: usize) -> Result<()> {
@@ -171,10 +216,11 @@ impl CursorRows {
     /// Adds a batch. It is there even after an error, so that a later FETCH misses no row.
     fn keep(&mut self, batch: RecordBatch) -> Result<()> {
         let bytes: usize = batch.columns().iter().map(array_bytes).sum();
+        self.read_bytes +=
+            batch.columns()[..self.shown.len()].iter().map(array_bytes).sum::<usize>();
         let (is_required, count) = (self.scrolling == Scrolling::Always, batch.num_rows());
         let is_wanted = is_required
-            || (self.scrolling == Scrolling::WhileSmall
-                && self.memory.size() + bytes <= UNASKED_BYTES_MAX);
+            || (self.scrolling == Scrolling::WhileSmall && self.read_bytes <= UNASKED_BYTES_MAX);
         let reserved = if is_wanted { self.memory.try_grow(bytes) } else { Ok(()) };
         if !is_wanted || reserved.is_err() {
             self.scrolling = Scrolling::Never;

@@ -232,7 +232,7 @@ impl Session {
         self.system.prepared.remove(Some(name));
     }
 
-    /// Opens a cursor over some rows.
+    /// Opens a cursor over some rows, whose last columns have the `ctid` of the `addressed` tables.
     ///
     /// # Errors
     /// Those of [`PreparedStatements::check_new_cursor`].
@@ -240,13 +240,15 @@ impl Session {
         &self,
         listed: CursorText,
         rows: SendableRecordBatchStream,
+        addressed: Vec<TableId>,
         scrolling: Scrolling,
         validity: Validity,
     ) -> Result<()> {
         self.kept.check_new_cursor(&listed.name)?;
         let (schema, listed) = (rows.schema(), Arc::new(listed));
         let memory = MemoryConsumer::new("cursor").register(&self.runtime().memory_pool);
-        let rows = Arc::new(Mutex::new(CursorRows::new(rows, scrolling, memory)));
+        let rows = CursorRows::new(rows, addressed, scrolling, memory);
+        let (schema, rows) = (rows.shown_columns(&schema)?, Arc::new(Mutex::new(rows)));
         self.system.prepared.list_cursor(&listed);
         let name = listed.name.clone();
         self.kept.cursors.lock().insert(name, Cursor { schema, listed, rows, validity });

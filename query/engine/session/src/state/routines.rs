@@ -2,18 +2,16 @@
 
 use std::any::{Any, TypeId};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use catalog::routines::{Answer, Calls, Invocation};
-use datafusion::sql::sqlparser::ast::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use meta::{Privileges, Securable};
 use model::generations::Generations;
 use model::routine::{Routine, Volatility};
-use model::{DatabaseId, TableId};
+use model::{DatabaseId, TableId, TableSchema};
 use parking_lot::Mutex;
 use runtime::access::Need;
 use runtime::database::session_memory::Lease;
@@ -198,39 +196,38 @@ impl Session {
             .await
     }
 
-    /// Returns whether expressions without subqueries call a volatile function whose text names a
-    /// table, or names a function or a view that does.
-    pub(crate) fn calls_reader_of(&self, table: &str, expressions: &[&Expr]) -> bool {
-        let mut called = Vec::new();
-        for expression in expressions {
-            let walked = sql::visit::visit_expressions(*expression, |part| {
-                match part {
-                    Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
-                        return ControlFlow::Break(());
-                    }
-                    Expr::Function(call) => {
-                        called.extend(sql::ast::parts(&call.name).unwrap_or_default().pop())
-                    }
-                    _ => {}
-                }
-                ControlFlow::Continue(())
-            });
-            if walked.is_break() {
-                return false;
-            }
+    /// Returns whether one of some functions may see the rows that its statement writes to a table.
+    pub(crate) fn may_see_writes(&self, table: &TableSchema, functions: &[String]) -> bool {
+        if functions.is_empty() {
+            return false;
         }
-        self.may_read(&called, table)
+        let catalog = self.catalog();
+        let schemas = || catalog.schemas(self.identity.tenant);
+        let mut routines = schemas().flat_map(|schema| &schema.routines);
+        if !routines.any(|routine| is_volatile_among(routine, functions)) {
+            return false;
+        }
+        // Also by dynamic SQL, by the name of a partition, or by the triggers of another table.
+        let partitions = catalog.partitions_of(table);
+        let triggered = schemas()
+            .flat_map(|schema| catalog.relations(schema.id))
+            .filter(|other| other.definition().is_some_and(|own| !own.triggers.is_empty()));
+        let others = triggered.chain(&partitions).map(|other| other.name.as_str());
+        ["execute", &table.name]
+            .into_iter()
+            .chain(others)
+            .any(|word| self.may_read(functions, word))
     }
 
-    /// Returns whether one of some functions is volatile, and names a table as above.
+    /// Returns whether one of some functions is volatile, and its text names a table, or names a
+    /// function or a view that does.
     pub fn may_read(&self, called: &[String], table: &str) -> bool {
         if called.is_empty() {
             return false;
         }
         let (catalog, tenant) = (self.catalog(), self.identity.tenant);
         let routines = || catalog.schemas(tenant).flat_map(|one| &one.routines);
-        let is_called =
-            |one: &&Routine| one.volatility == Volatility::Volatile && called.contains(&one.name);
+        let is_called = |routine: &&Routine| is_volatile_among(routine, called);
         let mut texts: Vec<&String> = routines().filter(is_called).map(|one| &one.body).collect();
         if texts.is_empty() {
             return false;
@@ -274,6 +271,10 @@ impl Session {
             self.begin_implicit();
         }
     }
+}
+
+fn is_volatile_among(routine: &Routine, called: &[String]) -> bool {
+    routine.volatility == Volatility::Volatile && called.contains(&routine.name)
 }
 
 pub(crate) fn mentions(text: &str, name: &str) -> bool {

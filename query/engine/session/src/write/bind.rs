@@ -3,7 +3,8 @@
 //!
 //! `insert`, `change` and `merge` resolve the names of their statements, which `describe` reads
 //! too. `assignments`, `constants`, `projection` and `returning` bind their values, and `subplans`
-//! has the queries that remain. `sequence_order` decides which writes go row by row.
+//! has the queries that remain. `sequence_order` decides which writes compute their values row by
+//! row, `row_by_row` which store them so, and `strict_columns` which columns refuse strings.
 //!
 //! Invariant: binding sees the types of the parameters, but not their values.
 
@@ -18,8 +19,10 @@ mod insert;
 mod merge;
 mod projection;
 mod returning;
+mod row_by_row;
 mod row_rules;
 mod sequence_order;
+mod strict_columns;
 mod subplans;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,6 +73,8 @@ pub(super) enum SeriesRows {
     Together(Projection),
     /// Queries that compute one row at a time, because RETURNING reads their numbers of sequences.
     OneByOne(Vec<Arc<dyn Subplan>>),
+    /// The same, because their functions must see the rows written so far.
+    WrittenOneByOne(Vec<Arc<dyn Subplan>>),
 }
 
 /// Whether a write fires the triggers of its table.

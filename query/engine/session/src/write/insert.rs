@@ -12,8 +12,8 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::sql::sqlparser::ast;
 use execution::coalesce::coalesce_batches;
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt};
 use intake::cells::Cell;
 use intake::replaced::ReplacedRows;
 use model::ordinary::ColumnType;
@@ -31,7 +31,7 @@ use values::types::sql_type;
 use writer::bound::Subplan;
 pub(crate) use writer::in_column;
 use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
-use writer::{Clock, ConflictAction, RowNumbers, series_cast};
+use writer::{Clock, ConflictAction, RowNumbers, WrittenRows, series_cast};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
@@ -46,7 +46,7 @@ use crate::write::defaults::Defaults;
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::omitted;
-use crate::write::ordinary::{Writing, check_points, table_named};
+use crate::write::ordinary::{Writing, atomically, check_points, table_named};
 use crate::write::points::{RowsBuilder, Target, WriteContext};
 use crate::write::returned::{ChangedRows, rows_of};
 use crate::write::series::{InTransaction, whole_target};
@@ -69,6 +69,13 @@ struct NewRows {
     keys: Option<Box<ReplacedRows>>,
 }
 
+/// Where the rows of an INSERT come from.
+enum RowSource<'a> {
+    Computed(NewRows),
+    /// Queries whose functions must see the rows written so far.
+    RowByRow(&'a [Arc<dyn Subplan>]),
+}
+
 /// Runs an INSERT into a series table.
 pub(super) async fn insert(
     session: &Arc<Session>,
@@ -78,6 +85,63 @@ pub(super) async fn insert(
 ) -> Result<ChangedRows> {
     let target = writable_target(session, insert).await?;
     let bound = &*bind_checked(session, &target.table, Triggers::Skip, statement, params).await?;
+    match session.new_rows(bound, insert, &target, params).await? {
+        RowSource::Computed(rows) => write_rows(session, bound, insert, target, rows, params).await,
+        RowSource::RowByRow(queries) => {
+            let params = &*with_rounded_numerics(insert, &target, params)?;
+            let work =
+                || write_row_by_row(session, bound, insert, &target, queries, params).boxed();
+            atomically(session, Default::default(), work).await
+        }
+    }
+}
+
+/// Stores each row in the open transaction before its queries compute the next.
+async fn write_row_by_row(
+    session: &Arc<Session>,
+    bound: &BoundStatement,
+    insert: &ast::Insert,
+    target: &Target,
+    queries: &[Arc<dyn Subplan>],
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
+    let (mut target, now_ns) = (target.clone(), session.now_ns());
+    target.intake.holder = session.holder();
+    let (_pinned_reads, mut written) = (session.pin_reads(), WrittenRows::default());
+    let write =
+        |rows| write_rows(session, bound, insert, target.clone(), NewRows::all(rows), params);
+    let mut earlier = NewRows::all((0, Vec::new()));
+    earlier.keys = is_selected(insert).then(Box::default);
+    for query in queries {
+        let mut stream = query.open(&[], params).await?;
+        check_width(stream.schema().fields().len(), &target)?;
+        while let Some(batch) = stream.next().await.transpose()? {
+            earlier.points = points_of(&target, batch.columns(), now_ns)?;
+            earlier.check_keys(&target, 0)?;
+            let rows = (batch.num_rows() as u64, std::mem::take(&mut earlier.points));
+            written.add(Box::pin(write(rows)).await?)?;
+        }
+    }
+    if written.count() == 0 {
+        // RETURNING still needs its columns.
+        written.add(Box::pin(write((0, Vec::new()))).await?)?;
+    }
+    written.finish()
+}
+
+/// Returns whether the rows of an INSERT are not those of VALUES.
+fn is_selected(insert: &ast::Insert) -> bool {
+    !insert.source.as_ref().is_some_and(|query| matches!(*query.body, ast::SetExpr::Values(_)))
+}
+
+async fn write_rows(
+    session: &Arc<Session>,
+    bound: &BoundStatement,
+    insert: &ast::Insert,
+    target: Target,
+    mut rows: NewRows,
+    params: &[ScalarValue],
+) -> Result<ChangedRows> {
     let action = action_of(bound, &target)?;
     let is_unchecked = target.table.checks().is_empty();
     let is_whole = target.table.keyless
@@ -86,9 +150,7 @@ pub(super) async fn insert(
     let has_rules = bound.write.target.has_rules();
     let is_blind = action == ConflictAction::None
         && if has_rules { target.table.keyless } else { is_whole || is_unchecked };
-    let mut rows = session.new_rows(bound, insert, &target, params).await?;
-    let is_values = |query: &ast::Query| matches!(*query.body, ast::SetExpr::Values(_));
-    let is_selected = !insert.source.as_deref().is_some_and(is_values);
+    let is_selected = is_selected(insert);
     if is_selected && insert.on.is_none() && target.table.is_plain_series() {
         rows.keys = Some(Box::default());
         rows.check_keys(&target, 0)?;
@@ -314,18 +376,18 @@ pub fn target(session: &Session, insert: &ast::Insert) -> Result<Target> {
 
 impl Session {
     /// Returns the rows of an INSERT, or the first of a large one.
-    async fn new_rows(
+    async fn new_rows<'a>(
         self: &Arc<Self>,
-        bound: &BoundStatement,
+        bound: &'a BoundStatement,
         insert: &ast::Insert,
         target: &Target,
         params: &[ScalarValue],
-    ) -> Result<NewRows> {
+    ) -> Result<RowSource<'a>> {
         let Some(source) = &insert.source else {
             // DEFAULT VALUES.
             let row = self.literal_rows(target, std::iter::once(&[][..]), params)?;
             return row
-                .map(NewRows::all)
+                .map(|row| RowSource::Computed(NewRows::all(row)))
                 .ok_or_else(|| Error::internal("a row of defaults has no expressions"));
         };
         let params = &*with_rounded_numerics(insert, target, params)?;
@@ -338,10 +400,8 @@ impl Session {
             _ => None,
         };
         match literal {
-            Some(found) => Ok(NewRows::all(found)),
-            None => {
-                self.selected_rows(bound, target, source, insert.returning.as_deref(), params).await
-            }
+            Some(found) => Ok(RowSource::Computed(NewRows::all(found))),
+            None => self.selected_rows(bound, insert, target, source, params).await,
         }
     }
 
@@ -404,14 +464,14 @@ impl Session {
         Ok(Some((rows, builder.finish(self.now_ns())?)))
     }
 
-    async fn selected_rows(
+    async fn selected_rows<'a>(
         self: &Arc<Self>,
-        bound: &BoundStatement,
+        bound: &'a BoundStatement,
+        insert: &ast::Insert,
         target: &Target,
         source: &ast::Query,
-        returning: Option<&[ast::SelectItem]>,
         params: &[ScalarValue],
-    ) -> Result<NewRows> {
+    ) -> Result<RowSource<'a>> {
         let rows = match bound.series_rows.get() {
             Some(rows) => rows,
             None => {
@@ -420,25 +480,25 @@ impl Session {
                 numbers_as_strings(&mut source, target);
                 with_types(&mut source, target);
                 let binder = Binder::new(self, params);
-                bound.series_rows.get_or_init(|| {
-                    match binder.bind_ordered_rows(&source, returning) {
-                        Some(queries) => SeriesRows::OneByOne(queries),
-                        None => SeriesRows::Together(binder.bind_series_rows(source)),
-                    }
-                })
+                bound
+                    .series_rows
+                    .get_or_init(|| binder.bind_series_source(&target.table, insert, source))
             }
         };
         let projection = match rows {
             SeriesRows::Together(projection) => projection,
             SeriesRows::OneByOne(queries) => {
-                return Box::pin(numbered_rows(self, target, queries, params)).await;
+                let rows = Box::pin(numbered_rows(self, target, queries, params)).await?;
+                return Ok(RowSource::Computed(rows));
             }
+            SeriesRows::WrittenOneByOne(queries) => return Ok(RowSource::RowByRow(queries)),
         };
         let clock = Clock { zone: target.intake.zone.clone(), now_ns: target.intake.now_ns };
         if let Some(row) = projection.evaluate(&[], params, &clock) {
             check_width(row.len(), target)?;
             let row: Vec<_> = row.into_iter().map(|cell| cell.values).collect();
-            return Ok(NewRows::all((1, points_of(target, &row, clock.now_ns)?)));
+            let points = points_of(target, &row, clock.now_ns)?;
+            return Ok(RowSource::Computed(NewRows::all((1, points))));
         }
         let stream = projection.subplan.open(&[], params).await?;
         check_width(stream.schema().fields().len(), target)?;
@@ -447,7 +507,7 @@ impl Session {
             ..NewRows::all((0, Vec::new()))
         };
         rows.gather(target, self.now_ns(), LOAD_BYTES_MAX).await?;
-        Ok(rows)
+        Ok(RowSource::Computed(rows))
     }
 }
 

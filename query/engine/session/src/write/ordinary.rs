@@ -203,6 +203,7 @@ pub fn change<'a>(
             let ctx = writing.context()?;
             if let (Statement::Insert(insert), Triggers::Skip) = (statement, triggers)
                 && !bound.write.target.has_rules()
+                && !bound.write.writes_row_by_row()
                 && hypertable::reads_stored_key(&table, insert, is_alone)
             {
                 return Box::pin(hypertable::insert(session, &ctx, &bound, insert, params)).await;
@@ -576,15 +577,12 @@ impl Host for Writing<'_> {
         })
     }
 
-    fn triggers_may_read(&self, table: &TableSchema, functions: &[String]) -> bool {
-        // Also by dynamic SQL, or by the triggers of another table.
-        let schemas = self.catalog.schemas(self.session.identity().tenant);
-        let triggered = schemas
-            .flat_map(|one| self.catalog.relations(one.id))
-            .filter(|one| one.definition().is_some_and(|own| !own.triggers.is_empty()));
-        let mut words =
-            ["execute", &table.name].into_iter().chain(triggered.map(|one| one.name.as_str()));
-        words.any(|word| self.session.may_read(functions, word))
+    fn may_see_writes(&self, table: &TableSchema, functions: &[String]) -> bool {
+        self.session.may_see_writes(table, functions)
+    }
+
+    fn pin_reads(&self) -> Box<dyn Send + '_> {
+        Box::new(self.session.pin_reads())
     }
 
     fn named_partition(&self) -> Option<TableId> {

@@ -16,14 +16,16 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::async_scalar_function::AsyncFuncExpr;
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::projection::update_expr;
-use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::async_func::AsyncFuncExec;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
@@ -37,6 +39,8 @@ use futures::{TryStreamExt, stream};
 use crate::plan_nodes::only;
 
 type Plan = Arc<dyn ExecutionPlan>;
+/// Returns `None` for a function whose order does not matter.
+type ReadCall = fn(&ScalarFunctionExpr) -> Option<Call>;
 
 /// A call of a sequence function.
 struct Call {
@@ -56,23 +60,57 @@ pub fn keep_order(plan: Plan, _: &ConfigOptions) -> Result<Plan> {
         };
         calls.iter().enumerate().any(|(at, call)| calls[..at].iter().any(|other| meet(call, other)))
     };
-    plan.transform_down(|node| fused(node, &shows_order)).data()
+    plan.transform_down(|node| fused(node, Call::of, &shows_order)).data()
 }
 
-/// Computes all calls of sequence functions row by row, for a reader that uses sequences between the rows.
+/// Computes all calls of sequence functions and of users' functions row by row, for a reader that
+/// uses sequences or writes between the rows.
 ///
 /// # Errors
 /// None of its own.
 pub fn all_row_by_row(plan: Plan) -> Result<Plan> {
-    let plan = plan.transform_down(|node| fused(node, &|_| true))?.data;
-    plan.transform_up(without_repeated_sort).data()
+    let plan = plan.transform_down(|node| fused(node, Call::of_any, &|_| true))?.data;
+    merge_before_calls(plan, None)?.transform_up(without_repeated_sort).data()
+}
+
+/// Merges the partitions below the last calls of a plan, because a merge above them reads ahead.
+/// `order` has the keys of the sort or the merge above `node`.
+fn merge_before_calls(node: Plan, order: Option<&LexOrdering>) -> Result<Plan> {
+    if let Some(rows) = node.downcast_ref::<RowByRowExec>() {
+        let input = Arc::clone(&rows.input);
+        let merged: Plan = match order {
+            _ if input.output_partitioning().partition_count() == 1 => return Ok(node),
+            None => Arc::new(CoalescePartitionsExec::new(input)),
+            Some(order) => match rows.input_order(order)?.and_then(LexOrdering::new) {
+                Some(keys) => Arc::new(SortPreservingMergeExec::new(keys, input)),
+                None => return Ok(node),
+            },
+        };
+        return replace_children_if_necessary(node, vec![merged]);
+    }
+    let order = if let Some(merge) = node.downcast_ref::<SortPreservingMergeExec>() {
+        Some(merge.expr())
+    } else if let Some(sort) = node.downcast_ref::<SortExec>() {
+        Some(sort.expr())
+    } else if node.is::<GlobalLimitExec>()
+        || node.is::<LocalLimitExec>()
+        || node.is::<CoalescePartitionsExec>()
+        || (node.is::<ProjectionExec>() && order.is_none())
+    {
+        order
+    } else {
+        return Ok(node);
+    };
+    let input = merge_before_calls(Arc::clone(node.children()[0]), order)?;
+    replace_children_if_necessary(node, vec![input])
 }
 
 /// Drops a sort whose rows were sorted before their calls too. It would read all rows ahead.
 fn without_repeated_sort(node: Plan) -> Result<Transformed<Plan>> {
     if let Some(sort) = node.downcast_ref::<SortExec>()
         && let Some(rows) = sort.input().downcast_ref::<RowByRowExec>()
-        && rows.is_sorted_by(sort.expr())?
+        && rows.input.output_partitioning().partition_count() == 1
+        && rows.input_order(sort.expr())?.is_some()
     {
         let input = Arc::clone(sort.input());
         return Ok(Transformed::yes(match sort.fetch() {
@@ -93,7 +131,11 @@ fn input_of(node: &Plan) -> Plan {
     if spreads { input_of(input) } else { Arc::clone(input) }
 }
 
-fn fused(top: Plan, shows_order: &dyn Fn(&[Call]) -> bool) -> Result<Transformed<Plan>> {
+fn fused(
+    top: Plan,
+    read_call: ReadCall,
+    shows_order: &dyn Fn(&[Call]) -> bool,
+) -> Result<Transformed<Plan>> {
     let is_step = |node: &Plan| {
         node.fetch().is_none()
             && (node.is::<ProjectionExec>()
@@ -103,7 +145,7 @@ fn fused(top: Plan, shows_order: &dyn Fn(&[Call]) -> bool) -> Result<Transformed
     let first = Some(Arc::clone(&top)).filter(is_step);
     let mut steps: Vec<Plan> =
         std::iter::successors(first, |node| Some(input_of(node)).filter(is_step)).collect();
-    let calls = steps.iter().map(calls_of).collect::<Result<Vec<_>>>()?;
+    let calls = steps.iter().map(|step| calls_of(step, read_call)).collect::<Result<Vec<_>>>()?;
     let Some(lowest) = calls.iter().rposition(|own| !own.is_empty()) else {
         return Ok(Transformed::no(top));
     };
@@ -119,12 +161,12 @@ fn fused(top: Plan, shows_order: &dyn Fn(&[Call]) -> bool) -> Result<Transformed
     Ok(Transformed::yes(Arc::new(node)))
 }
 
-fn calls_of(node: &Plan) -> Result<Vec<Call>> {
+fn calls_of(node: &Plan, read_call: ReadCall) -> Result<Vec<Call>> {
     let mut calls = Vec::new();
     node.apply_expressions(&mut |root| {
         let root = root.downcast_ref::<AsyncFuncExpr>().map_or(root, |call| &call.func);
         root.apply(|part| {
-            calls.extend(part.downcast_ref::<ScalarFunctionExpr>().and_then(Call::of));
+            calls.extend(part.downcast_ref::<ScalarFunctionExpr>().and_then(read_call));
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
@@ -146,6 +188,12 @@ impl Call {
         };
         let constant = call.args().first().and_then(|first| first.downcast_ref::<Literal>());
         Some(Self { is_read, sequence: constant.map(|constant| constant.value().clone()) })
+    }
+
+    /// Does [`Self::of`], and takes a user's function for one that may advance any sequence.
+    fn of_any(call: &ScalarFunctionExpr) -> Option<Self> {
+        let of_routine = |_| Self { is_read: false, sequence: None };
+        registry::routine_name(call.fun()).map(of_routine).or_else(|| Self::of(call))
     }
 
     /// A sequence is named by its OID, or by a string with or without its schema and quotes.
@@ -175,23 +223,22 @@ struct RowByRowExec {
 }
 
 impl RowByRowExec {
-    /// Returns whether its input gives its rows an order.
-    fn is_sorted_by(&self, keys: &[PhysicalSortExpr]) -> Result<bool> {
+    /// Returns sort keys in terms of its input, if each partition of that has their order.
+    fn input_order(&self, keys: &[PhysicalSortExpr]) -> Result<Option<Vec<PhysicalSortExpr>>> {
         let mut keys = keys.to_vec();
         for step in self.steps.iter() {
             if let Some(projection) = step.downcast_ref::<ProjectionExec>() {
                 for key in &mut keys {
                     let Some(below) = update_expr(&key.expr, projection.expr(), true)? else {
-                        return Ok(false);
+                        return Ok(None);
                     };
                     key.expr = below;
                 }
             } else if step.is::<FilterExec>() && step.schema() != step.children()[0].schema() {
-                return Ok(false);
+                return Ok(None);
             }
         }
-        Ok(self.input.output_partitioning().partition_count() == 1
-            && self.input.equivalence_properties().ordering_satisfy(keys)?)
+        Ok(self.input.equivalence_properties().ordering_satisfy(keys.clone())?.then_some(keys))
     }
 
     async fn compute(self, row: RecordBatch, context: Arc<TaskContext>) -> Result<RecordBatch> {

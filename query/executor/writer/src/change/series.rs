@@ -18,7 +18,7 @@ use crate::rows::{Found, Writer};
 use crate::series::{Gathered, is_key};
 use crate::{ChangedRows, TypedArray, take_rows};
 
-impl ChangeRun<'_> {
+impl<'a> ChangeRun<'a> {
     /// Narrow rows go to the store as they come, because it keeps them until the statement ends.
     pub(super) async fn run_on_series(&self) -> Result<ChangedRows> {
         let Self { ctx, table, change, params, .. } = *self;
@@ -45,6 +45,10 @@ impl ChangeRun<'_> {
         drop((stream, batches));
         if change.repeats_rows && table.schema.keyless {
             found = take_rows(&found, ctx.stored_once(table, &self.old_rows(&found)?).await?)?;
+        }
+        // A store that keeps its changes until the statement ends shows them to no function.
+        if change.writes_row_by_row && found.num_rows() > 0 && !ctx.series.may_repeat() {
+            return Box::pin(self.write_row_by_row(self.series_matches(&found)?)).await;
         }
         ctx.announce_change(table, change.assignments.as_ref()).await?;
         self.write_series(&found).await
@@ -75,15 +79,19 @@ impl ChangeRun<'_> {
         in_schema(&self.table.columns, &columns, count)
     }
 
-    async fn write_series(&self, found: &RecordBatch) -> Result<ChangedRows> {
-        let ctx = self.ctx;
-        let matches = Matches {
+    fn series_matches(&self, found: &RecordBatch) -> Result<Matches<'a>> {
+        Ok(Matches {
             stored: Vec::new(),
             old: Found::of_series(self.old_rows(found)?),
             values: TypedArray::from_columns(found, self.change.source_values_count),
             others: divide(found)?,
-            writer: Some(Writer::of(ctx, self.table).await?),
-        };
+            writer: None,
+        })
+    }
+
+    async fn write_series(&self, found: &RecordBatch) -> Result<ChangedRows> {
+        let (ctx, mut matches) = (self.ctx, self.series_matches(found)?);
+        matches.writer = Some(Writer::of(ctx, self.table).await?);
         let new = self.new_rows(&matches).await?;
         ctx.lock_series(self.table, self.lock_mode(), &matches.old.rows).await?;
         Box::pin(self.write(matches, new)).await

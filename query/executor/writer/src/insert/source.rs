@@ -13,6 +13,7 @@ use super::InsertRun;
 use crate::bound::{BoundValue, BoundValues, InsertSource, InsertTargets, Overriding, Subplan};
 use crate::cells::Cell;
 use crate::projection::join_rows;
+use crate::row_by_row::slice_row;
 use crate::violations::generated_always;
 use crate::{Context, SERIES_HINT, Table, TypedArray};
 
@@ -69,6 +70,11 @@ impl InsertRun<'_> {
                 .iter()
                 .map(|value| ctx.cell(value, &computed, params))
                 .collect::<Result<Vec<_>>>()?;
+            for cell in &cells {
+                if let Cell::Computed(value) = cell {
+                    value.check_assignable(self.table, *at)?;
+                }
+            }
             let defaults_count = cells.iter().filter(|cell| matches!(cell, Cell::Default)).count();
             let defaults = match defaults_count {
                 0 => None,
@@ -92,32 +98,44 @@ impl InsertRun<'_> {
         order: &[usize],
         params: &[ScalarValue],
     ) -> Result<SourceColumns> {
-        let columns = &self.table.definition.columns;
-        let mut rows = vec![vec![None; columns.len()]; values.rows_count];
-        let mut numbers = ctx.host.current_numbers();
-        for (number, row) in rows.iter_mut().enumerate() {
+        let (mut rows, mut numbers) = (Vec::new(), ctx.host.current_numbers());
+        for number in 0..values.rows_count {
             ctx.host.pause().await?;
-            for &at in order {
-                let cells = values.columns.iter().find(|(position, _)| *position == at);
-                let array = match cells.map(|(_, cells)| &cells[number]) {
-                    None | Some(BoundValue::Default) => {
-                        ctx.default_values(&self.insert.defaults[at], &columns[at], 1).await?
-                    }
-                    Some(BoundValue::Computed(position)) => {
-                        let computed =
-                            ctx.project(&values.computed[*position], &[], params).await?;
-                        ctx.assign_typed(self.table, at, &computed[0])?
-                    }
-                    Some(constant) => ctx.repeat_value(constant, &columns[at], 1, params)?,
-                };
-                if array.len() != 1 {
-                    return Err(misplaced_set());
-                }
-                row[at] = Some(array);
-            }
+            rows.push(self.compute_row(ctx, values, order, number, params).await?);
             ctx.note_row(&mut numbers);
         }
         Ok((join_rows(&rows)?, values.rows_count))
+    }
+
+    /// Computes the values and the defaults of one row of VALUES, in some order of its columns.
+    pub(super) async fn compute_row(
+        &self,
+        ctx: &Context<'_>,
+        values: &BoundValues,
+        order: &[usize],
+        number: usize,
+        params: &[ScalarValue],
+    ) -> Result<Vec<Option<ArrayRef>>> {
+        let columns = &self.table.definition.columns;
+        let mut row = vec![None; columns.len()];
+        for &at in order {
+            let cells = values.columns.iter().find(|(position, _)| *position == at);
+            let array = match cells.map(|(_, cells)| &cells[number]) {
+                None | Some(BoundValue::Default) => {
+                    ctx.default_values(&self.insert.defaults[at], &columns[at], 1).await?
+                }
+                Some(BoundValue::Computed(position)) => {
+                    let computed = ctx.project(&values.computed[*position], &[], params).await?;
+                    ctx.assign_typed(self.table, at, &computed[0])?
+                }
+                Some(constant) => ctx.repeat_value(constant, &columns[at], 1, params)?,
+            };
+            if array.len() != 1 {
+                return Err(misplaced_set());
+            }
+            row[at] = Some(array);
+        }
+        Ok(row)
     }
 
     /// Computes the defaults of each row of a query before it asks for the next.
@@ -136,7 +154,7 @@ impl InsertRun<'_> {
                 .try_grow(batch_bytes(&batch) + batch.num_rows() * given.len() * ARRAY_BYTES)?;
             for row in 0..batch.num_rows() {
                 ctx.host.pause().await?;
-                let one = given.iter().map(|all| Some(all.as_ref()?.slice(row, 1))).collect();
+                let one = slice_row(&given, row);
                 let one = ctx.with_bound_defaults(table, &self.insert.defaults, one, 1).await?;
                 rows.push(Vec::from_iter(one.columns().iter().cloned().map(Some)));
                 ctx.note_row(&mut numbers);

@@ -28,7 +28,7 @@ pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<To
     let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
     values::token::check()?;
     let tokens = insert::rewrite(from_items::rewrite(merge::rewrite(elements::rewrite(tokens))));
-    tolerance::rewrite(latest_on::rewrite(tokens)?)
+    tolerance::rewrite(latest_on::rewrite(crate::current_of::rewrite(tokens))?)
 }
 
 /// Joins texts with a line end between them to one, as SQL has it, and refuses others side by side: the second would be

@@ -125,6 +125,22 @@ impl Session {
         self.transaction.lock().compound.clone()
     }
 
+    /// Does [`writer::Host::pin_reads`]. The reads of a statement's parts are pinned already.
+    pub(crate) fn pin_reads(&self) -> Entered<'_> {
+        let start = self.compound().unwrap_or_else(|| {
+            let position = self.row_changes().map_or(0, |rows| rows.position());
+            Arc::new(Compound {
+                moment: Arc::new(Moment::of_row_by_row(position)),
+                view: None,
+                tables: Vec::new(),
+                held: self.held().map(|held| held.changes()).unwrap_or_default(),
+                temporary_rows: self.temporary.rows.snapshot(),
+                unfinished: Arc::default(),
+            })
+        });
+        self.enter_compound(Some(start))
+    }
+
     pub(crate) fn enter_compound(&self, compound: Option<Arc<Compound>>) -> Entered<'_> {
         Entered {
             session: self,

@@ -1,7 +1,7 @@
 //! Binds an UPDATE or DELETE, and chooses how it finds its rows and computes their values.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Expr, SelectItem, TableFactor, VisitorMut,
@@ -10,6 +10,7 @@ use model::ordinary::OrdinaryTable;
 use ordinary_tables::STORED_SCHEMA;
 use sql::access_marks::AccessMark;
 use sql::ast::{STORED, deleted_from, quoted, select_from_all, table_as};
+use sql::current_of::cursor_in;
 use sql::parser::fold;
 use sql::statement::Statement;
 use sql::visit::visit_mut;
@@ -23,6 +24,9 @@ use super::projection::numbered_items;
 use super::returning::{PlainColumns, add_names, can_be_carried, carried_items, plain_column};
 use super::{Binder, BoundStatement, with_casts};
 use crate::write::privileges;
+
+/// Stands for `CURRENT OF` where a statement is only described. A run has replaced that clause.
+static NO_ROWS: LazyLock<Expr> = LazyLock::new(|| Expr::value(ast::Value::Boolean(false)));
 
 /// What the session must know of an UPDATE or DELETE of series to lock its rows.
 pub(crate) struct SeriesQueries {
@@ -38,7 +42,7 @@ pub(crate) struct SeriesQueries {
 
 /// An UPDATE or DELETE whose names are resolved.
 pub(super) struct Change<'a> {
-    table: &'a Table<'a>,
+    pub(super) table: &'a Table<'a>,
     /// The table as the statement writes it.
     relation: &'a ast::TableWithJoins,
     pub(super) alias: ast::Ident,
@@ -72,6 +76,7 @@ impl Binder<'_> {
             let values: Vec<_> = change.assigned().iter().map(|(_, value)| value).collect();
             let needs_rows = target.fires_triggers()
                 || target.has_rules()
+                || self.change_sees_writes(&table, &change)?
                 || self.find_sequence_use(&values).reads_current;
             if let Some(definition) = change.narrow_definition().filter(|_| !needs_rows) {
                 drop(change);
@@ -79,10 +84,12 @@ impl Binder<'_> {
                 (target, is_narrow) = (target.narrowed(definition), true);
             }
         }
+        let strict_columns;
         let (bound, source, returning) = {
             let table = target.table()?;
             let change = Change { is_narrow, mark, ..Change::of(&table, statement)? };
             let (bound, source) = self.bind_rows(&change)?;
+            strict_columns = self.strict_columns_of_change(&change, statement);
             let rows = (change.alias.clone(), Arc::clone(&table.columns));
             let returning = match change.returning {
                 Some(items) => {
@@ -92,6 +99,7 @@ impl Binder<'_> {
             };
             (bound, source, returning)
         };
+        let target = target.with_strict_columns(strict_columns);
         let privileges = privileges::of_statement(statement);
         let write =
             BoundWrite { target, privileges, action: BoundAction::Change(bound), returning };
@@ -114,11 +122,10 @@ impl Binder<'_> {
             self.order_for_returning(table, written, change.returning, bound)?;
         }
         let is_ordinary = !table.schema.is_series();
-        let writes_row_by_row =
-            is_ordinary && !is_joined && self.session.calls_reader_of(table.name(), &computed);
+        let writes_row_by_row = self.change_sees_writes(table, change)?;
         if let Some(bound) =
             assignments.as_mut().filter(|_| !is_joined && !change.is_narrow && !computed.is_empty())
-            && (is_ordinary || bound.is_row_by_row)
+            && (is_ordinary || writes_row_by_row || bound.is_row_by_row)
         {
             let rows = (change.alias.clone(), Arc::clone(&table.columns));
             let projection = self.bind_projection(&[rows], &computed);
@@ -128,7 +135,8 @@ impl Binder<'_> {
             }
         }
         let (mut carried, mut carried_tables) = (Vec::new(), change.carried());
-        if let Some(bound) = assignments.as_mut().filter(|bound| bound.is_row_by_row)
+        if let Some(bound) =
+            assignments.as_mut().filter(|bound| writes_row_by_row || bound.is_row_by_row)
             && is_joined
             && !change.is_narrow
             && !computed.is_empty()
@@ -239,6 +247,7 @@ impl<'a> Change<'a> {
         let (others, selection, assignments, returning) = change;
         let (others, selection, returning) =
             (others.unwrap_or_default(), selection.as_ref(), returning.as_deref());
+        let selection = selection.map(|own| if cursor_in(own).is_some() { &*NO_ROWS } else { own });
         let (relation, is_narrow) = (&target[0], false);
         Ok(Self {
             table,

@@ -15,7 +15,7 @@ use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
 use sql::assignments::is_default;
 use sql::ast::{element_type, literal_text, parts};
-use sql::visit::{SyntaxNode, visit_expressions};
+use sql::visit::{SyntaxNode, called_functions, visit_expressions};
 use sql::written::read_expression;
 use values::column_types::arrow_type;
 use values::error::{Error, Result};
@@ -86,6 +86,7 @@ impl Binder<'_> {
                     text: text.clone(),
                     subplan: Arc::new(DefaultQuery { session: self.link(), text: text.clone() }),
                     sequences: self.find_sequence_use(&[&expression]),
+                    functions: called_functions(&expression),
                 }
             }
             Some(constant) => BoundDefault::Value(constant),

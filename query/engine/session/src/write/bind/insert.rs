@@ -8,7 +8,7 @@ use model::ordinary::OrdinaryColumn;
 use sql::ast::{element_type, literal_text, of_query, quoted, template};
 use sql::parser::insert::{self as parsed, overriding};
 use sql::statement::Statement;
-use sql::visit::visit_expressions;
+use sql::visit::{called_functions, visit_expressions};
 use values::array::parse_array;
 use values::error::{Error, Result};
 use writer::bound::{
@@ -32,8 +32,8 @@ const COMPUTED_AT_ONCE: usize = 200;
 
 /// An INSERT whose names are resolved.
 pub(super) struct Insert<'a> {
-    table: &'a Table<'a>,
-    statement: &'a ast::Insert,
+    pub(super) table: &'a Table<'a>,
+    pub(super) statement: &'a ast::Insert,
     /// The columns that its values are for.
     pub(super) targets: Vec<usize>,
     pub(super) alias: ast::Ident,
@@ -52,20 +52,30 @@ struct ValueLists<'a> {
 impl Binder<'_> {
     pub(super) async fn bind_insert(
         &self,
-        target: BoundTable,
+        mut target: BoundTable,
         statement: &ast::Insert,
         privileges: Privileges,
     ) -> Result<BoundStatement> {
-        let mut bound =
-            BoundInsert { source: InsertSource::Points, defaults: Vec::new(), on_conflict: None };
+        let mut bound = BoundInsert {
+            source: InsertSource::Points,
+            defaults: Vec::new(),
+            on_conflict: None,
+            writes_row_by_row: false,
+        };
         // A blind append needs nothing of the writer, not even the definition of its table.
         let is_append = target.schema().is_plain_series()
             && statement.on.is_none()
             && statement.returning.is_none();
-        let returning = match is_append {
-            true => None,
-            false => self.bind_clauses(&target.table()?, statement, &mut bound).await?,
-        };
+        let mut returning = None;
+        if !is_append {
+            let strict_columns = {
+                let table = target.table()?;
+                let insert = Insert::of(&table, statement, Some(self.session))?;
+                returning = self.bind_clauses(&insert, &mut bound).await?;
+                self.strict_columns_of_insert(&insert)
+            };
+            target = target.with_strict_columns(strict_columns);
+        }
         let is_query = |source: &&ast::Query| {
             !matches!(bound.source, InsertSource::Values(_))
                 && !matches!(*source.body, ast::SetExpr::Values(_))
@@ -85,13 +95,12 @@ impl Binder<'_> {
     /// Fills in `bound`, and returns RETURNING.
     async fn bind_clauses(
         &self,
-        table: &Table<'_>,
-        statement: &ast::Insert,
+        insert: &Insert<'_>,
         bound: &mut BoundInsert,
     ) -> Result<Option<Returning>> {
-        let insert = Insert::of(table, statement, Some(self.session))?;
+        let Insert { table, statement, .. } = *insert;
         if !table.schema.is_plain_series() {
-            (bound.source, bound.defaults) = self.bind_source(&insert)?;
+            self.bind_source(insert, bound)?;
         }
         if let Some(conflict) = &insert.on_conflict {
             let own = bound.on_conflict.insert(self.bind_conflict(conflict, &insert.alias)?);
@@ -114,7 +123,8 @@ impl Binder<'_> {
         Ok(Some(self.bind_returning(table, (insert.alias.clone(), schema), &[], items).await))
     }
 
-    fn bind_source(&self, insert: &Insert<'_>) -> Result<(InsertSource, Vec<BoundDefault>)> {
+    /// Fills in the source and the defaults.
+    fn bind_source(&self, insert: &Insert<'_>, bound: &mut BoundInsert) -> Result<()> {
         let Insert { table, statement, .. } = *insert;
         let targets = InsertTargets {
             columns: insert.targets.clone(),
@@ -129,13 +139,23 @@ impl Binder<'_> {
                     ValueLists { rows_count: columns[0].len(), columns, computed: Vec::new() }
                 }
                 None => {
-                    let defaults = self.bind_defaults(table, &[])?;
-                    let source =
-                        self.bind_query_source(table, statement, source, targets, &defaults);
-                    return Ok((source, defaults));
+                    bound.defaults = self.bind_defaults(table, &[])?;
+                    self.bind_query_source(table, statement, source, targets, bound);
+                    return Ok(());
                 }
             },
         };
+        self.bind_values_source(insert, &targets, lists, bound)
+    }
+
+    fn bind_values_source(
+        &self,
+        insert: &Insert<'_>,
+        targets: &InsertTargets,
+        lists: ValueLists<'_>,
+        bound: &mut BoundInsert,
+    ) -> Result<()> {
+        let Insert { table, statement, .. } = *insert;
         let mut values = BoundValues {
             columns: Vec::new(),
             rows_count: lists.rows_count,
@@ -151,8 +171,16 @@ impl Binder<'_> {
         let has_with = statement.source.as_ref().is_some_and(|source| source.with.is_some());
         // Its WITH queries must not run again for each value.
         if !has_with {
-            values.row_order =
-                self.choose_row_order(insert, lists.rows_count, &lists.computed, &defaults);
+            let (rows_count, computed) = (lists.rows_count, &lists.computed);
+            let called = computed.iter().flat_map(|value| called_functions(*value)).collect();
+            let sees_writes =
+                self.insert_sees_writes(table, statement, called, &defaults, rows_count == 1);
+            if (sees_writes || self.shows_sequence_order(insert, rows_count, computed, &defaults))
+                && !computed.iter().copied().any(has_set)
+            {
+                values.row_order = Some(insert.row_order(rows_count));
+                bound.writes_row_by_row = sees_writes;
+            }
         }
         let has_lookup =
             !has_with && lists.rows_count == 1 && self.has_only_lookup(&lists.computed);
@@ -171,7 +199,8 @@ impl Binder<'_> {
             };
             values.computed.push(Projection { expressions, subplan });
         }
-        Ok((InsertSource::Values(values), defaults))
+        (bound.source, bound.defaults) = (InsertSource::Values(values), defaults);
+        Ok(())
     }
 
     /// Returns whether one value is a subquery, and no other must share its snapshot. By itself that
@@ -228,21 +257,18 @@ impl Binder<'_> {
         table.definition.columns.iter().enumerate().map(bind).collect()
     }
 
-    /// Returns [`BoundValues::row_order`].
-    ///
-    /// PostgreSQL computes a single row in the order of the table, and each of several rows in the
-    /// order of its list, before the other defaults.
-    fn choose_row_order(
+    /// Returns whether sequences show in which order the rows of VALUES are computed.
+    fn shows_sequence_order(
         &self,
         insert: &Insert<'_>,
         rows_count: usize,
         computed: &[&Expr],
         defaults: &[BoundDefault],
-    ) -> Option<Vec<usize>> {
+    ) -> bool {
         let (values, own) = (self.find_sequence_use(computed), use_of(defaults));
         let meets_defaults = (values.reads_current && !own.advanced.is_empty())
             || may_meet(&values.advanced, &own.advanced);
-        let shows_order = match (rows_count, values.advanced.as_slice()) {
+        match (rows_count, values.advanced.as_slice()) {
             _ if meets_defaults => true,
             (0 | 1, all) => (1..all.len()).any(|at| may_meet(&all[..at], &all[at..=at])),
             (_, all) => {
@@ -255,18 +281,7 @@ impl Binder<'_> {
                         insert.statement.returning.as_deref(),
                     )
             }
-        };
-        if !shows_order || computed.iter().copied().any(has_set) {
-            return None;
         }
-        let first = if rows_count == 1 { &[][..] } else { &insert.targets[..] };
-        Some(
-            first
-                .iter()
-                .copied()
-                .chain((0..defaults.len()).filter(|at| !first.contains(at)))
-                .collect(),
-        )
     }
 }
 
@@ -299,6 +314,16 @@ impl<'a> Insert<'a> {
             ast::SetExpr::Values(values) => Some(values),
             _ => None,
         }
+    }
+
+    /// Returns [`BoundValues::row_order`].
+    ///
+    /// PostgreSQL computes a single row in the order of the table, and each of several rows in the
+    /// order of its list, before the other defaults.
+    fn row_order(&self, rows_count: usize) -> Vec<usize> {
+        let first = if rows_count == 1 { &[][..] } else { &self.targets[..] };
+        let others = (0..self.table.definition.columns.len()).filter(|at| !first.contains(at));
+        first.iter().copied().chain(others).collect()
     }
 
     /// Returns the query of some expressions of VALUES.

@@ -10,10 +10,12 @@ use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::TableId;
 use sql::ast::{of_query, template};
+use sql::visit::called_functions;
 use values::error::Result;
 use writer::Table;
 use writer::bound::{
-    BoundAssignments, BoundDefault, BoundValue, InsertSource, InsertTargets, SequenceUse, Subplan,
+    BoundAssignments, BoundDefault, BoundInsert, BoundValue, InsertSource, InsertTargets,
+    SequenceUse, Subplan,
 };
 
 use super::Binder;
@@ -58,22 +60,23 @@ impl Binder<'_> {
         read
     }
 
-    /// Returns the queries of a series INSERT whose RETURNING reads a sequence that its source
-    /// advances; `None` for any other. Each computes its rows one by one.
-    pub(crate) fn bind_ordered_rows(
+    /// Returns whether RETURNING reads a sequence that the source of an INSERT advances.
+    pub(super) fn returns_own_numbers(
         &self,
         source: &ast::Query,
         returning: Option<&[SelectItem]>,
-    ) -> Option<Vec<Arc<dyn Subplan>>> {
-        let read = Some(self.sequences_read(returning)).filter(|read| !read.is_empty())?;
-        if !may_meet(&read, &self.find_sequence_use(&[source]).advanced) {
-            return None;
-        }
+    ) -> bool {
+        let read = self.sequences_read(returning);
+        !read.is_empty() && may_meet(&read, &self.find_sequence_use(&[source]).advanced)
+    }
+
+    /// Binds the source of a series INSERT as queries that compute their rows one by one.
+    pub(super) fn bind_on_demand(&self, source: &ast::Query) -> Vec<Arc<dyn Subplan>> {
         let on_demand = |query: ast::Query| -> Arc<dyn Subplan> {
             let query = self.source_query(of_query(Box::new(query)));
             Arc::new(OnDemand { session: self.link(), query })
         };
-        Some(match source.body.as_ref() {
+        match source.body.as_ref() {
             // A plan computes all rows of VALUES at once.
             ast::SetExpr::Values(values) if source.with.is_none() && is_plain(source) => {
                 let rows =
@@ -86,7 +89,7 @@ impl Binder<'_> {
                 .collect()
             }
             _ => vec![on_demand(source.clone())],
-        })
+        }
     }
 
     /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
@@ -106,34 +109,42 @@ impl Binder<'_> {
             || shares_default
     }
 
-    /// Binds the query of an INSERT.
+    /// Binds the query of an INSERT whose defaults are bound.
     pub(super) fn bind_query_source(
         &self,
         table: &Table<'_>,
         statement: &ast::Insert,
         query: &ast::Query,
         targets: InsertTargets,
-        defaults: &[BoundDefault],
-    ) -> InsertSource {
+        bound: &mut BoundInsert,
+    ) {
+        let defaults = &bound.defaults;
         let mut subplan = self.source_query(of_query(Box::new(query.clone())));
         let list = query.body.as_select().map(|select| &select.projection);
         let list = list.filter(|list| list.iter().all(|item| item_value(item).is_some()));
         let given =
             &targets.columns[..list.map_or(usize::MAX, Vec::len).min(targets.columns.len())];
         let omitted = defaults.iter().enumerate().filter(|(at, _)| !given.contains(at));
-        let (values, omitted) =
-            (self.find_sequence_use(&[query]), use_of(omitted.map(|(_, default)| default)));
+        let (omitted, called) = (omitted.map(|(_, default)| default), called_functions(query));
+        let sees_writes = self.insert_sees_writes(table, statement, called, omitted.clone(), false);
+        let (values, omitted) = (self.find_sequence_use(&[query]), use_of(omitted));
         let is_row_by_row =
             self.shows_order(table, &values, &omitted, statement.returning.as_deref());
-        if is_row_by_row && (values.reads_current || !values.advanced.is_empty()) {
+        if sees_writes || (is_row_by_row && (values.reads_current || !values.advanced.is_empty())) {
             subplan = Arc::new(OnDemand { session: self.link(), query: subplan });
         }
+        let may_omit_more = list.is_none() && !targets.are_listed;
+        let is_reader =
+            |default: &BoundDefault| self.session.may_see_writes(table.schema, default.functions());
+        let may_see_writes = sees_writes || (may_omit_more && defaults.iter().any(is_reader));
         let is_streamed = table.schema.is_series()
             && table.unique_indexes().next().is_none()
             && table.definition.triggers.is_empty()
             && statement.returning.is_none()
-            && !is_row_by_row;
-        InsertSource::Query { subplan, targets, is_streamed, is_row_by_row }
+            && !is_row_by_row
+            && !may_see_writes;
+        bound.source = InsertSource::Query { subplan, targets, is_streamed, is_row_by_row };
+        bound.writes_row_by_row = sees_writes;
     }
 
     /// Has the list of a SET computed row by row, if RETURNING reads a sequence that it advances.

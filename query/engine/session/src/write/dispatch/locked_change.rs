@@ -47,12 +47,15 @@ pub(super) fn attempt<'a>(
             let table = first.write.target.schema().id;
             session.compound().is_some_and(|whole| whole.changed_series(session).contains(&table))
         };
-        if number == 1 && !names_history(session, &first, params).await? {
+        // Its functions see its rows only in a transaction, so it has no other way.
+        let is_row_by_row = first.write.writes_row_by_row();
+        if (number == 1 || is_row_by_row) && !names_history(session, &first, params).await? {
             let work = || -> BoxFuture<'_, _> {
                 Box::pin(async move {
                     let (change, writing) =
                         (bind(session, statement, params).await?, Writing::of(session));
-                    let ctx = Context { is_alone, rows_bound: Some(bound), ..writing.context()? };
+                    let rows_bound = (!is_row_by_row).then_some(bound);
+                    let ctx = Context { is_alone, rows_bound, ..writing.context()? };
                     writer::run(&ctx, &change.write, params).await
                 })
             };
@@ -60,7 +63,11 @@ pub(super) fn attempt<'a>(
             match atomically(session, Default::default(), work).await {
                 Err(_) if bound.is_exceeded() => {}
                 // Only the change lock keeps out writers that take no row locks.
-                Err(error) if is_alone && error.sqlstate == sqlstate::SERIALIZATION_FAILURE => {
+                Err(error)
+                    if is_alone
+                        && !is_row_by_row
+                        && error.sqlstate == sqlstate::SERIALIZATION_FAILURE =>
+                {
                     session.allow_cancel()
                 }
                 // The conflict is with its own statement, so it is refused below instead of repeated.
