@@ -99,7 +99,7 @@ pub struct OrdinaryColumn {
     /// The `p` of `timestamp(p)` and `time(p)`: values are rounded to so many digits of a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_digits: Option<u8>,
-    /// The domain that it was declared with.
+    /// The domain that it was declared with, or its elements were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Box<UserType>>,
     /// The collation that it was declared with, unless that is the default one. All compare bytes.

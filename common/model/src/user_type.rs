@@ -46,6 +46,12 @@ impl UserType {
         Some(&self.body.as_ref().filter(|body| !body.is_domain)?.table.columns)
     }
 
+    /// Returns whether it is the type of a name, or has that type within it.
+    pub fn contains(&self, name: &str) -> bool {
+        let mut inner = self.body.iter().flat_map(|body| body.table.user_types());
+        self.name == name || inner.any(|own| own.contains(name))
+    }
+
     /// Returns how many types lie within each other in it.
     pub fn depth(&self) -> usize {
         let inner = self.body.iter().flat_map(|body| body.table.user_types());
@@ -66,12 +72,15 @@ impl OrdinaryColumn {
 
     /// Returns its type as it was declared, which may be a domain.
     pub fn declared_type(&self) -> ColumnType {
-        self.domain.clone().map_or_else(|| self.column_type.clone(), ColumnType::Enum)
+        let Some(domain) = self.domain.clone() else { return self.column_type.clone() };
+        let dimensions = self.domain_value().map_or(self.column_type.dimensions(), |_| 0);
+        ColumnType::Enum(domain).with_dimensions(dimensions)
     }
 
-    /// Returns the column `value` of its domain.
+    /// Returns the column `value` of its domain; `None` also for an array of a domain.
     pub fn domain_value(&self) -> Option<&Self> {
-        Some(self.domain.as_ref()?.domain()?.0)
+        let (value, _) = self.domain.as_ref()?.domain()?;
+        (value.column_type.dimensions() == self.column_type.dimensions()).then_some(value)
     }
 
     /// Returns its default, unless that is its domain's.

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use model::ordinary::Relation;
 use model::user_type::TypeBody;
 use model::user_type::UserType;
-use model::{DatabaseId, ErrorKind, TableSchema};
+use model::{DatabaseId, ErrorKind, TableId, TableSchema};
 
+use crate::Formats;
 use crate::catalog::{Catalog, Database, Entity};
 use crate::error::{Error, Result};
 
@@ -135,7 +136,60 @@ pub(super) fn resolve(catalog: &Catalog, table: &mut TableSchema) -> Result<()> 
     for id in catalog.referring_databases(table.database) {
         let database = database_of(catalog, id)?;
         let place = (id != table.database).then_some(database.name.as_str());
+        if catalog.uses_formats(Formats::CHANGING_TYPES) {
+            check_values(table, place, &database.enums)?;
+        }
         resolve_in(table, place, &database.enums)?;
+    }
+    Ok(())
+}
+
+/// Refuses a table that was defined before a type lost a label or got a field, as in a backup or in
+/// an open transaction. Its rows may have values that the type no longer has.
+fn check_values(table: &TableSchema, place: Option<&str>, types: &[UserType]) -> Result<()> {
+    let copies = table.definition().into_iter().flat_map(|own| own.user_types());
+    for copy in copies.filter(|copy| copy.database.as_deref() == place) {
+        if types.iter().any(|now| now.name == copy.name && !has_values_of(now, copy)) {
+            let message = format!("type \"{}\" has changed since the table was defined", copy.name);
+            return Err(Error::refused(ErrorKind::Conflict, message));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether each stored value of an earlier definition of a type is valid in a later one.
+fn has_values_of(later: &UserType, earlier: &UserType) -> bool {
+    let Some((new, old)) = later.body.as_ref().zip(earlier.body.as_ref()) else {
+        let labels: BTreeSet<_> = later.labels.iter().collect();
+        return earlier.labels.iter().all(|label| labels.contains(label));
+    };
+    let mut inner = new.table.user_types().zip(old.table.user_types());
+    new.table.columns.len() == old.table.columns.len()
+        && inner.all(|(later, earlier)| has_values_of(later, earlier))
+}
+
+/// Applies [`super::uses::UsesCommand::ExpectTypes`].
+pub(super) fn expect(
+    catalog: &Catalog,
+    database: DatabaseId,
+    types: &[UserType],
+    tables: &BTreeSet<TableId>,
+) -> Result<()> {
+    let database = database_of(catalog, database)?;
+    let Some(name) = types.iter().min_by_key(|own| own.depth()).map(|own| &own.name) else {
+        return Ok(());
+    };
+    let has_other_table = |id: DatabaseId| {
+        let place = (id != database.id).then_some(database.name.as_str());
+        let others = catalog.relations(id).filter(|table| !tables.contains(&table.id));
+        let mut copies = others.filter_map(|it| it.definition()).flat_map(|it| it.user_types());
+        copies.any(|copy| copy.database.as_deref() == place && copy.contains(name))
+    };
+    if database.enums.iter().filter(|own| own.contains(name)).ne(types)
+        || catalog.referring_databases(database.id).any(has_other_table)
+    {
+        let message = format!("type \"{name}\" was changed or newly used meanwhile");
+        return Err(Error::refused(ErrorKind::Conflict, message));
     }
     Ok(())
 }

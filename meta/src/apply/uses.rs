@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
-use model::{DatabaseId, ErrorKind};
+use model::user_type::UserType;
+use model::{DatabaseId, ErrorKind, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::Changes;
@@ -23,6 +24,9 @@ pub enum UsesCommand {
     Expect(Vec<Used>, BTreeSet<Dependent>),
     /// Changes nothing; refused if something keeps an object from moving to a database.
     ExpectMovable(Used, DatabaseId),
+    /// Changes nothing; refused unless these are all the types of a database that contain the
+    /// innermost of them, and only these tables have one. Needs [`crate::Formats::CHANGING_TYPES`].
+    ExpectTypes(DatabaseId, Vec<UserType>, BTreeSet<TableId>),
     /// Gives a dependent other texts with the same meaning, so that its record stays.
     Rewrite {
         /// Which.
@@ -54,6 +58,9 @@ pub(super) fn apply(catalog: &Catalog, command: UsesCommand, changes: &mut Chang
             }
         }
         UsesCommand::ExpectMovable(object, to) => super::moves::check_move(catalog, object, to)?,
+        UsesCommand::ExpectTypes(database, types, tables) => {
+            super::enums::expect(catalog, database, &types, &tables)?;
+        }
         UsesCommand::Rewrite { dependent, old, new } => {
             let (mut found, mut new) = (Vec::new(), new.into_iter());
             let rows = catalog.with_texts(dependent, &mut |_, _, text| {

@@ -22,6 +22,8 @@ impl Formats {
     pub const RESTORED_SCHEDULES: u32 = 8;
     /// The first version in which every tenant has PostgreSQL's roles, and a role can be named within one.
     pub const TENANT_ROLES: u32 = 8;
+    /// The first version in which labels are renamed, composite types change, and columns are arrays of domains.
+    pub const CHANGING_TYPES: u32 = 8;
     /// The version of 0.5.0, the oldest release whose nodes may run beside this one.
     pub(crate) const PREVIOUS_RELEASE: u32 = 7;
 }

@@ -284,6 +284,11 @@ fn ranges_domains_and_composite_types_work_as_in_postgresql() {
     python("further_types.py", &[binary("cnosdb").display().to_string()]);
 }
 
+#[test]
+fn alter_type_rewrites_tables_atomically() {
+    python("type_changes.py", &[binary("cnosdb").display().to_string()]);
+}
+
 /// Runs a part of `cargo xtask clients`.
 fn matrix(names: &str) {
     let server = binary("cnosdb").display().to_string();

@@ -115,7 +115,8 @@ impl Value {
         for own in column.user_types_mut().filter(|_| home.id != DatabaseId::TEMPORARY) {
             own.database.get_or_insert_with(|| home.name.clone());
         }
-        let path = column.domain.as_ref().map(|own| own.database.iter().chain([&own.name]));
+        let domain = column.domain.as_ref().filter(|_| column.domain_value().is_some());
+        let path = domain.map(|own| own.database.iter().chain([&own.name]));
         let domain = path.map(|path| Vec::from_iter(path.map(|part| quoted(part))).into());
         Ok(Self { domain, ..Self::null(Some(read_type(&column.type_sql())?)) })
     }

@@ -32,6 +32,7 @@ pub mod plan_cache;
 mod relations;
 pub(crate) mod restrictions;
 pub mod stored_views;
+pub mod type_uses;
 pub mod upgrade;
 pub mod uses;
 pub(crate) mod view_owners;

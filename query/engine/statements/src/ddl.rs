@@ -19,6 +19,7 @@ pub mod retention;
 pub(crate) mod series;
 pub(crate) mod tables;
 pub(crate) mod tenants;
+mod type_changes;
 
 use std::sync::Arc;
 

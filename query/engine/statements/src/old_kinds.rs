@@ -104,7 +104,12 @@ async fn decide(session: &Arc<Session>, found: &TableSchema) -> Result<()> {
         let mut new = TableSchema { version: table.version + 1, ..TableSchema::clone(&table) };
         new.define(relation);
         let rows = Some(RowsChange::Keep(Vec::new()));
-        return apply_step(session, Step { old: None, new: Some(new), rows, commands }, &[]).await;
+        return apply_step(
+            session,
+            Step { new: Some(new), rows, commands, ..Step::default() },
+            &[],
+        )
+        .await;
     }
     // Only series tables have codecs, so the catalog forgets the declared columns when one is set.
     let Some(column) = table.columns.last() else { return Ok(()) };

@@ -109,6 +109,9 @@ pub fn redefine<'a>(ctx: &'a Context<'a>, step: &'a mut Step) -> BoxFuture<'a, R
         } else {
             work.run(&mut writer).await?;
         }
+        if step.keeps_references {
+            return Ok(());
+        }
         Box::pin(work.check_references(&mut writer)).await
     })
 }

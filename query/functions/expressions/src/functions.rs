@@ -194,7 +194,9 @@ pub fn scalar() -> Vec<Arc<ScalarUDF>> {
     all.extend(keys::scalar());
     all.extend(secrets::ALL.iter().map(by_row::function));
     all.extend([xor::function(), statement_time::function(), clock::function()].map(Arc::new));
-    all.extend([&record_input::FIELDS, &record_input::CHECK].map(by_row::function));
+    all.extend(
+        [&record_input::FIELDS, &record_input::CHECK, &record_input::REWRITE].map(by_row::function),
+    );
     all.push(Arc::new(date_part::function()));
     all.push(Arc::new(date_trunc::function()));
     all.push(Arc::new(epoch::function()));

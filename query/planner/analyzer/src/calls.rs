@@ -34,6 +34,7 @@ mod windows;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::NullTreatment;
 use datafusion::sql::sqlparser::ast;
+use expressions::functions::record_input::REWRITE_VALUE;
 use model::sqlstate::UNDEFINED_FUNCTION;
 use sql::ast::parts;
 use sql::parser::{PG_CATALOG, fold};
@@ -42,6 +43,7 @@ use values::error::{Error, Result};
 use crate::analyzer::{Analyzer, Nested};
 use crate::errors::refuse;
 use crate::expr::bare;
+use crate::expr::domains::domain_of_call;
 use crate::expr::extension_types::check_equality;
 use crate::expr::rows::has_records;
 use crate::query::order::SortKey;
@@ -159,12 +161,8 @@ impl Analyzer<'_> {
         refuse(&[(*parameters != ast::FunctionArguments::None, "a second list of arguments")])?;
         let called = &*function_name(name)?;
         let unchecked = floats::unchecked_name(called);
-        if called == "date"
-            && let Some((_, arguments)) = sql::ast::call(call)
-            && let [literal] = arguments[..]
-            && sql::ast::literal_text(bare(literal)).is_some()
-        {
-            return self.expr(&sql::ast::cast_to(literal.clone(), ast::DataType::Date));
+        if let Some(value) = self.call_of_syntax(called, call)? {
+            return Ok(value);
         }
         if unchecked.is_none()
             && let Some(value) = self.routine_call(called, call)?
@@ -206,9 +204,27 @@ impl Analyzer<'_> {
         clauses.filter =
             filter.as_deref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
         clauses.window = over.as_ref().map(|over| self.window(over)).transpose()?;
-        match unchecked {
-            Some(own) => self.unchecked_aggregate(own, given, &clauses),
-            None => self.resolved_call(called, given, &clauses),
+        let domain = domain_of_call(called, &given.values);
+        let mut value = match unchecked {
+            Some(own) => self.unchecked_aggregate(own, given, &clauses)?,
+            None => self.resolved_call(called, given, &clauses)?,
+        };
+        value.ty.domain = domain;
+        Ok(value)
+    }
+
+    /// Analyzes the calls that need their arguments as they are written; `None` for any other.
+    fn call_of_syntax(&mut self, called: &str, call: &ast::Function) -> Result<Option<Typed>> {
+        if !["date", REWRITE_VALUE].contains(&called) {
+            return Ok(None);
+        }
+        let Some((_, arguments)) = sql::ast::call(call) else { return Ok(None) };
+        match (called, &arguments[..]) {
+            ("date", &[literal]) if sql::ast::literal_text(bare(literal)).is_some() => {
+                self.expr(&sql::ast::cast_to(literal.clone(), ast::DataType::Date)).map(Some)
+            }
+            (REWRITE_VALUE, [column, change]) => self.rewritten_value(column, change).map(Some),
+            _ => Ok(None),
         }
     }
 

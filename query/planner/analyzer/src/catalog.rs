@@ -8,6 +8,7 @@ use datafusion::common::{Column, TableReference};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::Location;
 use model::user_type::UserType;
 use model::{TableId, UserId};
 use sql::access_marks::AccessMark;
@@ -40,6 +41,11 @@ pub trait Catalog {
 
     /// Returns the columns of an ordinary table or a hypertable, by the path of its [`Relation`].
     fn columns(&self, _path: &[String]) -> Vec<model::ordinary::OrdinaryColumn> {
+        Vec::new()
+    }
+
+    /// Returns the columns of a table that have a domain or are arrays of one, each with that domain.
+    fn domains(&self, _path: &[String], _rows: &dyn TableProvider) -> Vec<(String, UserType)> {
         Vec::new()
     }
 
@@ -142,6 +148,11 @@ pub enum Resolved<'a> {
     Column { column: &'a Column, name: &'a str, mention: Mention },
     /// A column without a qualifier, and the name of the item of FROM that has it.
     BareColumn { name: &'a ast::Ident, relation: &'a str },
+    /// A quoted literal that is read as an enum or a composite type, or as an array of one.
+    /// `definition` has the name of the type, with the labels of an enum.
+    Literal { start: Location, definition: &'a str, is_array: bool },
+    /// A field of a composite type.
+    Field { name: &'a ast::Ident, type_name: &'a str },
     /// A call of a user's function, with the implicit cast of each argument.
     Call {
         routine: &'a model::routine::Routine,

@@ -13,6 +13,7 @@ mod columns;
 mod comparisons;
 mod conversions;
 pub(crate) mod declared_fields;
+pub(crate) mod domains;
 mod elements;
 pub(crate) mod extension_types;
 mod input;
@@ -155,6 +156,7 @@ impl Analyzer<'_> {
         if value.ty.modifier != TypeModifier::None && !keeps_modifier(tree) {
             value.ty.modifier = TypeModifier::None;
         }
+        value.ty.domain.take_if(|_| !domains::keeps_domain(tree));
         Ok(value)
     }
 

@@ -284,6 +284,8 @@ impl Analyzer<'_> {
                     .filter(is_system)
                     .cloned();
                 self.reads_files |= ignores_case;
+                self.has_loose_strings |=
+                    self.sources.has_series_table || ignores_case || system_table.is_some();
                 let entry =
                     Entry { table_path: path.clone(), path, system_table, ..Entry::default() };
                 self.scan((name, rows), entry, (&key, ignores_case && self.folds_files), alias)
@@ -302,6 +304,7 @@ impl Analyzer<'_> {
         let qualifier =
             self.unique_name(&alias_name(alias).unwrap_or_else(|| name.table().to_owned()));
         let has_own_name = qualifier == name.table();
+        let domains = self.catalog.domains(&entry.path, rows.as_ref());
         let mut plan = LogicalPlanBuilder::scan(name, provider_as_source(rows), None)?.build()?;
         if !has_own_name {
             plan = Rows::aliased(plan, &qualifier)?;
@@ -318,7 +321,9 @@ impl Analyzer<'_> {
                 ty: SqlType::of_column(field),
             })
             .collect();
-        for (field, named) in plan.schema().fields().iter().zip(&entry.columns) {
+        for (field, named) in plan.schema().fields().iter().zip(&mut entry.columns) {
+            let domain = domains.iter().find(|(column, _)| column == field.name());
+            named.ty.domain = domain.map(|(_, domain)| Arc::new(domain.clone()));
             self.note_stored_record(field, named)?;
         }
         entry.ctid = entry

@@ -67,7 +67,7 @@ use expressions::names_column;
 pub use hypertables::{indexed_tag, interval_of, not_hypertable};
 pub use like::{like_checks, like_ordinary, like_series};
 pub use series::{Additions, bare_additions, key_name};
-pub use user_types::check_one_dimension;
+pub use user_types::{check_one_dimension, check_series_fields};
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);
@@ -126,6 +126,8 @@ pub struct Step {
     pub new: Option<TableSchema>,
     /// What becomes of stored data; `None` if the catalog alone changes.
     pub rows: Option<RowsChange>,
+    /// Whether values only get new texts, as in all tables with their type. Their references still hold then.
+    pub keeps_references: bool,
     pub commands: Vec<Command>,
 }
 

@@ -15,6 +15,7 @@
 //! | `extension_types`, `spatial`, `cube`, `ltree`      | the types of PostGIS and of other extensions     |
 //! | `range`, `multirange`                              | ranges and their sets, held as their strings     |
 //! | `bits`, `point`, `time_tz`, `hstore`, `record`     | further types that are held as their strings     |
+//! | `value_rewrite`                                    | the new texts of values whose type has changed   |
 //! | `text_search`                                      | `tsvector` and `tsquery`                         |
 //! | `numeric`                                          | numerics with any number of digits               |
 //! | `patterns`                                         | times and numbers by the patterns of `to_char`   |
@@ -76,5 +77,6 @@ pub mod time_tz;
 pub mod time_zone;
 pub mod token;
 pub mod types;
+pub mod value_rewrite;
 pub mod wire_type;
 pub mod zone_rules;

@@ -6,10 +6,20 @@ use crate::error::{Error, Result};
 
 /// Returns the texts of the fields of a record that must have so many.
 pub fn parse(text: &str, count: usize) -> Result<Vec<Option<String>>> {
-    fields(text).filter(|fields| fields.len() == count).ok_or_else(|| {
-        Error::new(INVALID_TEXT_REPRESENTATION, format!("malformed record literal: \"{text}\""))
-            .hint(format!("write {count} fields in parentheses"))
-    })
+    fields(text).filter(|fields| fields.len() == count).ok_or_else(|| malformed(text, count))
+}
+
+/// Does [`parse`], but gives NULL for the last fields if the record lacks them.
+pub(crate) fn parse_padded(text: &str, count: usize) -> Result<Vec<Option<String>>> {
+    let found = fields(text).filter(|fields| fields.len() <= count);
+    let mut fields = found.ok_or_else(|| malformed(text, count))?;
+    fields.resize(count, None);
+    Ok(fields)
+}
+
+fn malformed(text: &str, count: usize) -> Error {
+    Error::new(INVALID_TEXT_REPRESENTATION, format!("malformed record literal: \"{text}\""))
+        .hint(format!("write {count} fields in parentheses"))
 }
 
 /// Returns the text of a record without its parentheses.

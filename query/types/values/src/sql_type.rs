@@ -11,6 +11,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use model::extension_type::ExtensionType;
 use model::schema::TIME_ZONE;
+use model::user_type::UserType;
 
 use crate::enums;
 use crate::export::{array_of, element_of};
@@ -70,6 +71,8 @@ pub struct SqlType {
     pub modifier: TypeModifier,
     /// The definition of an enum type.
     pub labels: Option<Arc<str>>,
+    /// The domain of its values or their elements. Equality ignores it, and Arrow's fields lack it.
+    pub domain: Option<Arc<UserType>>,
     /// The types of the fields of a record, where they are known beyond their forms.
     pub fields: Option<Arc<[SqlType]>>,
     /// Whether an old stored text divides it as a sum of `bigint`, with a fraction. Equality ignores it.
@@ -91,7 +94,7 @@ pub enum Detail {
 
 impl PartialEq for SqlType {
     fn eq(&self, other: &Self) -> bool {
-        let Self { base, form, modifier, labels, fields, is_sum: _, detail } = self;
+        let Self { base, form, modifier, labels, domain: _, fields, is_sum: _, detail } = self;
         (base, form, modifier, labels, fields, detail)
             == (
                 &other.base,
@@ -111,6 +114,7 @@ impl SqlType {
             form,
             modifier: TypeModifier::None,
             labels: None,
+            domain: None,
             fields: None,
             is_sum: false,
             detail: Detail::None,
@@ -252,7 +256,19 @@ impl SqlType {
     /// Returns the type of arrays of this one.
     #[must_use]
     pub fn array(self) -> Self {
-        Self { form: DataType::new_list(self.form, true), is_sum: false, ..self }
+        let domain = self.scalar_domain();
+        Self { form: DataType::new_list(self.form, true), domain, is_sum: false, ..self }
+    }
+
+    /// Returns its domain, unless that is one over arrays. Arrays and their elements share it.
+    pub fn scalar_domain(&self) -> Option<Arc<UserType>> {
+        let (value, _) = self.domain.as_ref()?.domain()?;
+        self.domain.clone().filter(|_| value.column_type.dimensions() == 0)
+    }
+
+    /// Returns whether it is an array whose elements have a domain.
+    pub fn is_array_of_domain(&self) -> bool {
+        self.is_array() && self.scalar_domain().is_some()
     }
 
     /// Returns the type of what a subscript of an array gives, which may be an array again.
@@ -267,6 +283,7 @@ impl SqlType {
         Some(Self {
             modifier: self.modifier,
             labels: self.labels.clone(),
+            domain: self.scalar_domain(),
             fields: self.fields.clone(),
             detail: if self.detail == Detail::FromZero { Detail::None } else { self.detail },
             ..Self::new(base, form)

@@ -195,6 +195,7 @@ impl Source<'_> {
                 ];
                 let names = self.named(one).into_iter();
                 let domain = column.domain_oid.and_then(|oid| self.objects.enum_by_oid(oid));
+                let domain = domain.filter(|own| own.defined.domain().is_some());
                 let names = names.chain(domain.into_iter().flat_map(|one| self.domain_names(one)));
                 rows.add(
                     names.chain(self.column(at, column)).chain(own).chain(self.identity(column)),

@@ -15,6 +15,7 @@ use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::functions::maybe_null::is_scalar_value;
 use expressions::functions::record_input::{DOMAIN_CHECK, is_domain_mark};
 use futures::future::BoxFuture;
+use model::TableSchema;
 use model::user_type::UserType;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -145,11 +146,23 @@ fn key_of(call: &Expr) -> Option<&Expr> {
 
 fn of_table(session: &Session, name: &[String], column: &str) -> Option<UserType> {
     let table = session.relation_named(name)?;
-    let mut own = UserType::clone(table.definition()?.column(column)?.1.domain.as_ref()?);
-    if own.database.is_none() && !table.id.is_temporary() {
-        own.database = Some(session.catalog().database_by_id(table.database)?.name.clone());
-    }
-    Some(own)
+    // An array of a domain has none of its own.
+    table.definition()?.column(column)?.1.domain_value()?;
+    column_domains(session, &table).into_iter().find(|(name, _)| name == column).map(|own| own.1)
+}
+
+/// Returns the columns of a table that have a domain or are arrays of one, each with that domain and
+/// its schema.
+pub(super) fn column_domains(session: &Session, table: &TableSchema) -> Vec<(String, UserType)> {
+    let columns = table.definition().into_iter().flat_map(|table| &table.columns);
+    let domains = columns.filter_map(|column| {
+        let mut own = UserType::clone(column.domain.as_ref()?);
+        if own.database.is_none() && !table.id.is_temporary() {
+            own.database = Some(session.catalog().database_by_id(table.database)?.name.clone());
+        }
+        Some((column.name.clone(), own))
+    });
+    domains.collect()
 }
 
 fn of_value(

@@ -21,6 +21,7 @@ use futures::future::BoxFuture;
 use meta::{Privileges, View};
 use model::routine::Routine;
 use model::sqlstate::{INVALID_CATALOG_NAME, INVALID_SCHEMA_NAME, UNDEFINED_TABLE};
+use model::user_type::UserType;
 use model::{DatabaseId, UserId};
 use ordinary_tables::read::OrdinaryRows;
 use parking_lot::Mutex;
@@ -31,6 +32,7 @@ use stored_views::ViewRows;
 use values::error::{Error, Result};
 
 use crate::partitions;
+use crate::planning::domains::column_domains;
 use crate::planning::files::FILES;
 use crate::planning::pivots::{self, PivotQueries};
 use crate::planning::restrictions::{self, Restriction, restriction_of};
@@ -322,7 +324,7 @@ impl Catalog for Relations<'_> {
 
     /// Views and defaults name their types without a database, so a name that the search path lacks means the
     /// only type of the tenant that has it.
-    fn user_type(&self, name: &[String]) -> Option<model::user_type::UserType> {
+    fn user_type(&self, name: &[String]) -> Option<UserType> {
         let (catalog, tenant) = (self.session.catalog(), self.session.identity().tenant);
         let bare = name.last()?.as_str();
         let of =
@@ -345,6 +347,19 @@ impl Catalog for Relations<'_> {
     fn columns(&self, path: &[String]) -> Vec<model::ordinary::OrdinaryColumn> {
         let table = self.session.relation_named(path);
         table.and_then(|table| Some(table.definition()?.columns.clone())).unwrap_or_default()
+    }
+
+    fn domains(&self, path: &[String], rows: &dyn TableProvider) -> Vec<(String, UserType)> {
+        if let Some(ordinary) = rows.downcast_ref::<OrdinaryRows>() {
+            return column_domains(self.session, ordinary.table());
+        }
+        if let Some(series) = rows.downcast_ref::<TskvTable>() {
+            return column_domains(self.session, series.definition());
+        }
+        // The rows of RETURNING.
+        let written = self.row_type_oid(path).and_then(|oid| self.table_of_row_type(oid));
+        let table = written.and_then(|path| self.session.relation_named(&path));
+        table.map(|table| column_domains(self.session, &table)).unwrap_or_default()
     }
 
     fn routines(&self, name: &[String], is_in_from: bool) -> Vec<Callable> {
@@ -381,7 +396,7 @@ impl Catalog for Relations<'_> {
     }
 
     fn may_be_stored(&self) -> bool {
-        self.session.may_run_stored_sql()
+        self.report.is_some() || self.session.may_run_stored_sql()
     }
 
     fn old_rules(&self, mark: sql::marks::Mark) -> analyzer::OldRules {

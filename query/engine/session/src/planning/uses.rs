@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use analyzer::{Mention, Parameters, Resolved};
+use analyzer::{Analyzed, Mention, Parameters, Resolved};
 use catalog::uses::{self, Binding, names};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
@@ -21,6 +21,7 @@ use sql::view_sources::later_columns::{is_hidden, passes_by_name};
 use values::error::Result;
 
 use super::relations::Relations;
+use super::type_uses::TypeUses;
 use super::upgrade::current_query;
 use crate::state::Session;
 
@@ -39,6 +40,7 @@ pub(super) struct Report {
     relations: Vec<String>,
     /// The name of each mentioned column, after the qualifier of its relation.
     mentioned: HashSet<(String, String)>,
+    pub(super) types: TypeUses,
 }
 
 impl Report {
@@ -62,6 +64,7 @@ impl Report {
                 }
             }
             Resolved::BareColumn { name, relation } => self.qualifiers.add(name, relation),
+            Resolved::Literal { .. } | Resolved::Field { .. } => self.types.add(resolved),
             Resolved::Call { routine, name, arguments, casts } => {
                 let (name, arguments) = (name.clone(), arguments.to_vec());
                 self.calls.push((
@@ -208,10 +211,18 @@ async fn analyze(
         None => Box::new(names::query_of(&text.form, &text.text)?),
     };
     let statement = Statement::Statement(Box::new(ast::Statement::Query(query.clone())));
+    Ok((query, analyze_stored(session, &statement).await?.1))
+}
+
+/// Analyzes the query of a stored text, whatever the session's privileges are.
+pub(super) async fn analyze_stored(
+    session: &Session,
+    statement: &Statement,
+) -> Result<(Analyzed, Report)> {
     let state = Box::new(session.state()?);
     let mut relations = Relations::new(session, state.catalog_list().as_ref());
     relations.report = Some(Mutex::default());
     leave_connection_thread().await;
-    relations.analyze(&state, &statement, Parameters::Values(&[])).await?;
-    Ok((query, relations.report.unwrap_or_default().into_inner()))
+    let analyzed = relations.analyze(&state, statement, Parameters::Values(&[])).await?;
+    Ok((analyzed, relations.report.unwrap_or_default().into_inner()))
 }

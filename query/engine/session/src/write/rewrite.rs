@@ -195,12 +195,17 @@ impl Rewrite<'_> {
         let mut names = hide(&mut create);
         names.push((cluster.copy_name(id), self.new.name.clone()));
         // It may need a type that the transaction has created.
-        let Ok(created) = session.database().catalog().with(&create) else { return Ok(None) };
-        let table = created.table_by_id(id).ok_or_else(|| Error::internal("it was created"))?;
+        let shared = session.database().catalog();
+        let is_typed = with_committed_types(&shared, &mut create).is_some();
+        let (true, Ok(created)) = (is_typed, shared.with(&create)) else { return Ok(None) };
         session.system.own_copy(id);
         session.release_change_locks();
         session.stop_clock();
         let job = session.begin_job(id, self.old, Some(create)).await?;
+        // Its rows have the types as the transaction has changed them.
+        let own = session.catalog();
+        let table = own.table_by_id(id).or_else(|| created.table_by_id(id));
+        let table = table.ok_or_else(|| Error::internal("it was created"))?;
         let copy = Staged { table, job: &job };
         let copied = job.stage(Box::pin(async {
             match paused {
@@ -390,6 +395,18 @@ fn hide(create: &mut Command) -> Vec<(String, String)> {
         (own.clone(), std::mem::replace(&mut index.name, own))
     });
     renamed.collect()
+}
+
+/// Gives a hypertable that is about to be created its types as all sessions see them. Returns `None`
+/// if one does not exist for them.
+fn with_committed_types(shared: &meta::Catalog, create: &mut Command) -> Option<()> {
+    let Command::CreateRelation { database, relation, .. } = create else { return Some(()) };
+    for id in shared.referring_databases(*database) {
+        let schema = shared.database_by_id(id)?;
+        let place = (id != *database).then_some(schema.name.as_str());
+        relation.definition_mut()?.resolve_types(place, &schema.enums).ok()?;
+    }
+    Some(())
 }
 
 fn single<T: Send + 'static>(rows: T) -> BoxStream<'static, Result<T>> {

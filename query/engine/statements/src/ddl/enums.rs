@@ -16,7 +16,7 @@ use values::error::{Error, Result};
 use crate::ddl::dependents::{DropMode, drop_objects};
 use crate::ddl::names::Followers;
 use crate::ddl::ordinary::planned_definition;
-use crate::ddl::skip;
+use crate::ddl::{skip, type_changes};
 use crate::output::Output;
 use catalog::deferred::catalog_conflict;
 use catalog::pg_catalog::exported::exported;
@@ -30,6 +30,19 @@ pub(super) async fn define(
     names: &[Vec<String>],
     action: &EnumAction,
 ) -> Result<Output> {
+    if let (EnumAction::Alter(alteration), [name]) = (action, names) {
+        let work = || -> BoxFuture<'_, _> {
+            Box::pin(async move {
+                // This refuses a missing type, and a user who does not own it.
+                command(session, name, action)?;
+                let found = session.database_of_enum(name).zip(name.last());
+                let (database, name) = found.ok_or_else(|| catalog_conflict("the type is gone"))?;
+                type_changes::alter(session, database.id, name, alteration).await
+            })
+        };
+        let database = session.database_of_enum(name).map(|own| own.id).unwrap_or_default();
+        return atomically(session, database, work).await.map(|()| Output::Done(action.tag()));
+    }
     let mut commands = Vec::new();
     for name in names {
         let command = command(session, name, action)?;
@@ -59,7 +72,11 @@ pub(super) async fn define(
 }
 
 /// Plans a domain or a composite type as the table that has its columns.
-async fn body_of(session: &Arc<Session>, written: &NewTable, is_domain: bool) -> Result<TypeBody> {
+pub(super) async fn body_of(
+    session: &Arc<Session>,
+    written: &NewTable,
+    is_domain: bool,
+) -> Result<TypeBody> {
     let mut written = NewTable { if_not_exists: false, ..written.clone() };
     let name = written.name.last().cloned().unwrap_or_default();
     for (at, check) in written.constraints.iter_mut().filter(|one| one.name.is_none()).enumerate() {
@@ -180,7 +197,7 @@ fn change_of(
         (EnumAction::Rename(to), _) => {
             return Ok(Some(Command::RenameEnum(database.id, name.to_owned(), to.clone())));
         }
-        (EnumAction::Owner, _) => return Ok(None),
+        (EnumAction::Owner | EnumAction::Alter(_), _) => return Ok(None),
         (EnumAction::Drop { .. }, _) => check_unused(session, database, name).map(|()| None)?,
         (EnumAction::Add { label, if_not_exists: true, .. }, Some(old)) if old.contains(label) => {
             return skipped("enum label", label, "already exists");

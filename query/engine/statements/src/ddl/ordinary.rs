@@ -228,18 +228,7 @@ pub(crate) fn apply_ddl_needing<'a>(
         fire_for_truncate(session, &triggered, true).await?;
         for mut step in planned.steps {
             Box::pin(super::indexed_series::choose(session, ddl, &mut step)).await?;
-            let for_views = step
-                .old
-                .as_deref()
-                .zip(step.new.as_ref())
-                .map(|(old, new)| session.consequences(old.id, &SourceChange::between(old, new)))
-                .transpose()?;
-            let sealed = Followers::of_step(session, &step).await?;
-            let swap = Swap::of_step(session, &step).await?;
-            apply_step(session, step, &planned.restarts).await?;
-            for_views.unwrap_or_default().submit(session, Vec::new()).await?;
-            sealed.follow(session).await?;
-            Box::pin(swap.follow(session)).await?;
+            apply_step_with_views(session, step, &planned.restarts).await?;
         }
         for (table, purpose) in later_locks {
             session.lock_found(&table, purpose).await?;
@@ -427,6 +416,26 @@ async fn run_probes(session: &Arc<Session>, planned: &Plan) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Applies a step, and lets the views of its table follow.
+pub(super) async fn apply_step_with_views(
+    session: &Arc<Session>,
+    step: Step,
+    restarts: &[(TableId, i64)],
+) -> Result<()> {
+    let for_views = step
+        .old
+        .as_deref()
+        .zip(step.new.as_ref())
+        .map(|(old, new)| session.consequences(old.id, &SourceChange::between(old, new)))
+        .transpose()?;
+    let sealed = Followers::of_step(session, &step).await?;
+    let swap = Swap::of_step(session, &step).await?;
+    apply_step(session, step, restarts).await?;
+    for_views.unwrap_or_default().submit(session, Vec::new()).await?;
+    sealed.follow(session).await?;
+    Box::pin(swap.follow(session)).await
 }
 
 pub(crate) async fn apply_step(

@@ -259,8 +259,13 @@ async fn redefine(
         version: old.version + 1,
         ..TableSchema::clone(&old)
     };
-    let step =
-        Step { old: Some(old), new: Some(new), rows: Some(RowsChange::Keep(Vec::new())), commands };
+    let step = Step {
+        old: Some(old),
+        new: Some(new),
+        rows: Some(RowsChange::Keep(Vec::new())),
+        commands,
+        keeps_references: false,
+    };
     Box::pin(apply_step(session, step, &[])).await
 }
 

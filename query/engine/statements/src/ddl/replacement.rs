@@ -115,7 +115,8 @@ pub(super) async fn replace_empty(
     let (database, name) = (new.database, new.name.clone());
     commands.push(Command::CreateRelation { id, database, name, relation });
     let rows = Some(RowsChange::Keep(Vec::new()));
-    apply_step(session, Step { old: None, new: Some(copy.clone()), rows, commands }, &[]).await?;
+    apply_step(session, Step { new: Some(copy.clone()), rows, commands, ..Step::default() }, &[])
+        .await?;
     session
         .submit_all([with_owner(session, old, id), swap(old, &copy, Vec::new())].concat())
         .await?;

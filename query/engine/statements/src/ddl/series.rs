@@ -41,7 +41,7 @@ const UPDATED_ROWS_MAX: u32 = 500_000;
 
 /// Applies a step that creates, changes or drops a table whose rows are series.
 pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
-    let Step { old, new, rows, commands } = step;
+    let Step { old, new, rows, commands, keeps_references: _ } = step;
     let Some(mut new) = new else { return session.submit_all(commands).await };
     check_definition(session, old.as_deref(), &new).await?;
     if let Some(old) = old.as_deref().filter(|_| new.has_integer_time()) {

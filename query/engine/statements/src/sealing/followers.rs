@@ -33,7 +33,7 @@ impl Followers {
             return Ok(Self::default());
         }
         let all = Self::of(session, old.id).await?;
-        for (rows, _) in all.0.iter().filter(|_| has_using) {
+        for (rows, _) in all.0.iter().filter(|_| has_using && !step.keeps_references) {
             let message = format!(
                 "the sealed windows of materialized view \"{}\" keep their values: USING reaches only rows",
                 rows.view.name

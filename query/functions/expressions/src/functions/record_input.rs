@@ -4,6 +4,7 @@ use datafusion::arrow::datatypes::DataType::{Boolean, Int64, Utf8};
 use datafusion::logical_expr::{Expr, lit};
 use model::sqlstate::{CHECK_VIOLATION, NOT_NULL_VIOLATION};
 use values::error::{Error, Result};
+use values::value_rewrite::ValueRewrite;
 
 use crate::functions::by_row::{Definition, Make, Row, Takes};
 
@@ -12,6 +13,15 @@ pub const RECORD_FIELDS: &str = "__record_fields";
 
 /// Fails if its first argument is false. Then come the domain and, unless it is NOT NULL, the constraint.
 pub const DOMAIN_CHECK: &str = "__domain_check";
+
+/// Gives the text of a value after a change of its type. Its second argument is a [`ValueRewrite`].
+pub const REWRITE_VALUE: &str = "__rewrite_value";
+
+pub(super) static REWRITE: Definition = Definition {
+    name: REWRITE_VALUE,
+    takes: Takes::Types(&[Utf8, Utf8], 2),
+    make: Make::Text(|row| ValueRewrite::decode(row.text(1))?.apply(row.text(0)).map(Some)),
+};
 
 pub(super) static CHECK: Definition = Definition {
     name: DOMAIN_CHECK,

@@ -540,8 +540,22 @@ impl Analyzer<'_> {
         self.implementation("map", both)
     }
 
-    /// `pg_typeof`: the type that a client would be told.
+    /// `pg_typeof`: a domain, or else the type that a client would be told.
     fn type_of(&mut self, value: &Typed) -> Result<Typed> {
+        let name = match &value.ty.domain {
+            Some(domain) => {
+                let path = domain.database.iter().chain([&domain.name]);
+                let name = Vec::from_iter(path.map(|part| quoted_ident(part))).join(".");
+                let name = name + if value.ty.is_array_of_domain() { "[]" } else { "" };
+                self.convert(Typed::literal(name), &self.usual(pg::REGTYPE))?
+            }
+            None => self.base_type_of(value)?,
+        };
+        // The value stays in the plan, for it may be an aggregate.
+        self.expand("CASE WHEN $1 IS NULL THEN $2 ELSE $2 END", vec![value.clone(), name])
+    }
+
+    fn base_type_of(&mut self, value: &Typed) -> Result<Typed> {
         let composite = self.composite_of(&value.ty);
         let bare = composite.as_ref().map_or(value.ty.element().name(), |own| own.name.clone());
         let name = quoted_ident(&bare) + if value.ty.is_array() { "[]" } else { "" };
@@ -550,16 +564,14 @@ impl Analyzer<'_> {
             Some(own) => own.body == found.body,
             None => labels == Some(&values::enums::definition(&found)),
         };
-        let name = if composite.is_none() && labels.is_none() {
+        Ok(if composite.is_none() && labels.is_none() {
             Typed::literal(value.ty.oid()).with_type(regtype)
         } else if self.catalog.user_type(&[bare]).is_some_and(is_own) {
             self.convert(Typed::literal(name), &regtype)?
         } else {
             // Its name would not find a type of another database.
             Typed::literal(name)
-        };
-        // The value stays in the plan, for it may be an aggregate.
-        self.expand("CASE WHEN $1 IS NULL THEN $2 ELSE $2 END", vec![value.clone(), name])
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Calls of users' functions, and the variables in their statements.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast;
@@ -23,6 +25,7 @@ use super::timescale::Place;
 use crate::analyzer::{Analyzer, Context, Nested};
 use crate::catalog::{Callable, Resolved};
 use crate::errors::refuse;
+use crate::expr::domains::same_domain;
 use crate::expr::records::only_if;
 use crate::query::{Rows, project};
 use crate::scope::{Clause, Level};
@@ -37,8 +40,8 @@ type Given = (Option<String>, Typed);
 
 /// A function that takes the arguments of a call.
 struct Fit {
-    /// The least is chosen: by distance, then one that is neither variadic nor polymorphic.
-    rank: (usize, bool),
+    /// The least is chosen: by distance, then one that is neither variadic nor polymorphic, then by domains.
+    rank: (usize, bool, usize),
     callable: Callable,
     /// The function without polymorphic types.
     typed: Routine,
@@ -115,7 +118,10 @@ impl Analyzer<'_> {
         };
         let Some(all) = all.map(rows_of_texts) else {
             let text = Typed::of_form(result, DataType::Utf8);
-            return self.returned_value(text, &callable.columns[0].1).map(Some);
+            let (_, type_name) = &callable.columns[0];
+            let mut value = self.returned_value(text, type_name)?;
+            value.ty.domain = self.domain_named(&read_type(type_name)?).map(Arc::new);
+            return Ok(Some(value));
         };
         self.returned_row(&callable, all, is_composite)
     }
@@ -351,7 +357,8 @@ impl Analyzer<'_> {
             let Some(typed) = with_types(&callable.qualified, &given) else { continue };
             let is_general = typed.is_variadic || typed.arguments != callable.qualified.arguments;
             let Some(distance) = self.distance(&callable, &typed, &given)? else { continue };
-            fitting.push(Fit { rank: (distance, is_general), callable, typed, given });
+            let rank = (distance, is_general, self.domain_distance(&typed, &given)?);
+            fitting.push(Fit { rank, callable, typed, given });
         }
         fitting.sort_by_key(|fit| fit.rank);
         let types: Vec<String> = given.iter().map(|(_, value)| value.ty.name()).collect();
@@ -425,11 +432,39 @@ impl Analyzer<'_> {
                 inputs.find(|(own, it)| name.as_ref().map_or(*own == at, |name| *name == it.name));
             let type_name = input.map_or("text", |(_, input)| &input.type_name);
             let to = read_type(type_name)?;
-            let is_exact = callable.row_types.contains_key(type_name)
-                || self.cast(Typed::null(), &to)?.ty.oid() == value.ty.oid();
+            let is_exact =
+                callable.row_types.contains_key(type_name) || self.has_exact_type(value, &to)?;
             casts.push((!is_exact).then_some(to));
         }
         Ok(casts)
+    }
+
+    fn has_exact_type(&mut self, value: &Typed, to: &ast::DataType) -> Result<bool> {
+        let wanted = self.cast(Typed::null(), to)?.ty;
+        Ok(wanted.oid() == value.ty.oid() && same_domain(&wanted, &value.ty))
+    }
+
+    /// Ranks functions whose inputs have the same base types. As in PostgreSQL, an exact match of
+    /// all arguments comes first. Failing that, arguments count as values of their base types.
+    fn domain_distance(&mut self, candidate: &Routine, given: &[Given]) -> Result<usize> {
+        let (mut is_exact, mut domains_count) = (true, 0);
+        for (at, input) in candidate.inputs().enumerate() {
+            let Some(value) = given_for(given, at, &input.name) else { continue };
+            // A variable, or a column in a check, may have a domain that is not known here.
+            let may_have_domain = (value.is_parameter() && self.catalog.may_be_stored())
+                || (self.context.is_stored && matches!(value.expr, Expr::Column(_)));
+            if may_have_domain && value.ty.domain.is_none() {
+                continue;
+            }
+            let to = read_type(&input.type_name)?;
+            let is_domain = self.domain_named(&to).is_some();
+            is_exact &= match is_domain {
+                true => self.has_exact_type(value, &to)?,
+                false => value.ty.domain.is_none() && !value.ty.is_unknown(),
+            };
+            domains_count += usize::from(is_domain);
+        }
+        Ok(if is_exact { 0 } else { 1 + domains_count })
     }
 
     /// Returns how far the arguments are from a function's inputs; `None` if it does not take them.

@@ -10,7 +10,6 @@ use expressions::functions::array_search::{self, HAS_ELEMENT};
 use expressions::functions::each_element::{self, ELEMENT};
 use expressions::functions::nth_value;
 use model::sqlstate::{DATATYPE_MISMATCH, WRONG_OBJECT_TYPE};
-use sql::parser::fold;
 use typing::SqlType;
 use values::error::{Error, Result};
 use values::pg_type as pg;
@@ -172,7 +171,7 @@ impl Analyzer<'_> {
 
     pub(super) fn accessed(&mut self, value: Typed, access: &ast::AccessExpr) -> Result<Typed> {
         match access {
-            ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => self.field(value, &fold(name)),
+            ast::AccessExpr::Dot(ast::Expr::Identifier(name)) => self.written_field(value, name),
             ast::AccessExpr::Dot(index)
             | ast::AccessExpr::Subscript(ast::Subscript::Index { index }) => {
                 let index = self.expr(index)?;
@@ -448,6 +447,7 @@ impl Analyzer<'_> {
         }
         if let Some(text) = array.text() {
             self.note_array_reading(&array, &element);
+            self.report_literal(&array, &element.array());
             return Ok(Ok(self.array_text(text)?.0));
         }
         if let Some(mut elements) = Self::elements(&array) {

@@ -88,15 +88,10 @@ impl Analyzer<'_> {
     /// Refuses a cast of a `numeric` to a timestamp, as PostgreSQL does. Stored SQL keeps the cast,
     /// which counts nanoseconds.
     fn refuse_numeric_time(&self, from: &SqlType, to: &SqlType) -> Result<()> {
-        let is_stored = || {
-            !self.is_in_own_text()
-                || self.context.is_stored
-                || self.upgrade.is_some()
-                || self.catalog.may_be_stored()
-        };
         // An unsigned integer has that type too.
         let is_numeric = from.base == pg::NUMERIC && !from.element().form.is_integer();
-        if is_numeric && matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ) && !is_stored() {
+        if is_numeric && matches!(to.base, pg::TIMESTAMP | pg::TIMESTAMPTZ) && !self.may_be_stored()
+        {
             return Err(no_cast(from, to).hint("write to_timestamp(…) for seconds since 1970"));
         }
         Ok(())
@@ -171,11 +166,12 @@ impl Analyzer<'_> {
     }
 
     fn cast_to(&mut self, value: Typed, target: &Target) -> Result<Typed> {
+        self.report_literal(&value, &target.ty);
         let mut cast = match target.ty.is_array() {
             true => self.cast_to_array(value, target)?,
             false => self.cast_to_scalar(value, target)?,
         };
-        cast.ty.modifier = target.declared();
+        (cast.ty.modifier, cast.ty.domain) = (target.declared(), None);
         if cast.is_quoted() {
             cast.origin = Origin::Computed;
         }

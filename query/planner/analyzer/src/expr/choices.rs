@@ -183,7 +183,7 @@ impl Analyzer<'_> {
             types.dedup();
             types
         };
-        let types = known(&values);
+        let (types, domain) = (known(&values), super::domains::common_domain(&values));
         let mut common = match types.is_empty() {
             true => self.usual(pg::TEXT),
             false => self.common_of(&types.iter().collect::<Vec<_>>(), choice)?,
@@ -200,7 +200,7 @@ impl Analyzer<'_> {
             }
             common = self.common_of(&known(&values).iter().collect::<Vec<_>>(), choice)?;
         }
-        common.modifier = common_modifier(&values);
+        (common.modifier, common.domain) = (common_modifier(&values), domain);
         common.detail = if are_positions { Detail::LogPosition } else { common_detail(&values) };
         let converted = values.into_iter().map(|value| {
             let is_respelled = value.ty.base == pg::BPCHAR

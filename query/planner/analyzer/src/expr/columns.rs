@@ -114,7 +114,7 @@ impl Analyzer<'_> {
                 }
                 return fields
                     .iter()
-                    .try_fold(value, |record, field| self.field(record, &fold(field)));
+                    .try_fold(value, |record, field| self.written_field(record, field));
             }
         }
         if let [_, .., table, name] = names

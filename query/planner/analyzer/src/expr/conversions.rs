@@ -81,6 +81,7 @@ impl Analyzer<'_> {
         let value = if is_wide(&to.form) { self.far_literal(value)? } else { value };
         let value = self.infer(value, to);
         if let (Origin::Quoted(start), Some(text)) = (&value.origin, value.text()) {
+            self.report_literal(&value, to);
             let read = self.input(text, to)?;
             if to.is_array() {
                 self.note_array_reading(&value, &to.element());

@@ -3,28 +3,33 @@
 //! A value of a domain has its base type once it is checked. One of a composite type is a record,
 //! which a table holds as its text.
 
+use std::sync::Arc;
+
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, try_cast};
 use datafusion::sql::sqlparser::ast;
-use expressions::functions::record_input::{DOMAIN_CHECK, is_domain_mark};
+use expressions::functions::record_input::{DOMAIN_CHECK, REWRITE_VALUE, is_domain_mark};
 use expressions::walk::Walk;
 use model::ordinary::{ColumnType, OrdinaryColumn};
 use model::user_type::UserType;
+use sql::ast::{array_type, element_type};
 use sql::marks::{read_stored, unmarked};
+use sql::parser::fold;
 use sql::statement::routines::read_type;
 use typing::SqlType;
 use values::column_types::{self, composite_of};
 use values::error::{Error, Result};
-use values::pg_type::TIMESTAMPTZ;
+use values::pg_type::{TEXT, TIMESTAMPTZ};
 use values::wire_type::row_type;
 
 use super::balanced;
 use super::conversions::with_elements;
 use super::records::{only_if, record_type};
 use crate::analyzer::{Analyzer, Context, Nested};
+use crate::catalog::Resolved;
 use crate::scope::{Clause, Level, Named};
-use crate::typed::Typed;
+use crate::typed::{Origin, Typed};
 
 impl Analyzer<'_> {
     /// Returns the type of the values of an enum or a composite type.
@@ -36,8 +41,10 @@ impl Analyzer<'_> {
         let Some(fields) = own.fields() else {
             return Ok(SqlType::of_enum(&values::enums::definition(own)));
         };
-        let field =
-            |one: &OrdinaryColumn| Ok((one.name.clone(), self.field_type(&one.column_type)?));
+        let field = |one: &OrdinaryColumn| {
+            let domain = one.domain.clone().map(Arc::from);
+            Ok((one.name.clone(), SqlType { domain, ..self.field_type(&one.column_type)? }))
+        };
         let ty = record_type(fields.iter().map(field).collect::<Result<_>>()?);
         self.declared_fields.borrow_mut().add(&ty, fields);
         let mut known = self.composites.borrow_mut();
@@ -87,7 +94,59 @@ impl Analyzer<'_> {
         self.catalog.user_type(&sql::ast::parts(name).ok()?).filter(|_| arguments.is_empty())
     }
 
-    /// Casts to a domain; `None` if the type is none. `cast` gives the value the base type.
+    /// Finds the domain that is written, alone or as the element of an array, with its schema if
+    /// that is written too.
+    pub(crate) fn domain_named(&self, written: &ast::DataType) -> Option<UserType> {
+        let name = match written {
+            ast::DataType::Array(of) => return self.domain_named(element_type(of)?),
+            ast::DataType::Custom(name, _) => sql::ast::parts(name).ok()?,
+            _ => return None,
+        };
+        let domain = self.user_type_named(written).filter(|own| own.domain().is_some())?;
+        Some(UserType { database: name.into_iter().rev().nth(1), ..domain })
+    }
+
+    /// Reports a quoted literal of the statement that is read as an enum or a composite type.
+    pub(super) fn report_literal(&self, value: &Typed, ty: &SqlType) {
+        let Origin::Quoted(Some(start)) = value.origin else { return };
+        let composite = ty.fields.as_ref().and_then(|_| self.composite_of(ty));
+        let name = composite.as_ref().map(|own| own.name.as_str());
+        if let Some(definition) = ty.labels.as_deref().or(name) {
+            // A template may be the first to read it, so the present place does not count.
+            self.catalog.report(&Resolved::Literal { start, definition, is_array: ty.is_array() });
+        }
+    }
+
+    /// Analyzes `(record).name`, and reports the field of a composite type.
+    pub(super) fn written_field(&mut self, record: Typed, name: &ast::Ident) -> Result<Typed> {
+        if let Some(own) = self.composite_of(&record.ty) {
+            self.report(&Resolved::Field { name, type_name: &own.name });
+        }
+        self.field(record, &fold(name))
+    }
+
+    /// Analyzes a call of [`REWRITE_VALUE`]. It takes the stored texts of a column, which its type may refuse.
+    pub(crate) fn rewritten_value(
+        &mut self,
+        column: &ast::Expr,
+        change: &ast::Expr,
+    ) -> Result<Typed> {
+        let records = std::mem::take(&mut self.stored_records);
+        let stored = self.expr(column);
+        self.stored_records = records;
+        let (stored, change) = (stored?, self.expr(change)?);
+        let ty = stored.ty.clone();
+        if !ty.element().form.is_string() {
+            return Err(crate::errors::wrong_argument(REWRITE_VALUE, "text", &ty));
+        }
+        let texts = self.each_element(stored, &|own, element| {
+            let text = element.with_type(own.usual(TEXT));
+            own.implementation(REWRITE_VALUE, vec![text, change.clone()])
+        })?;
+        Ok(Typed::new(super::plain_cast(texts, &ty.form), ty))
+    }
+
+    /// Casts to a domain or an array of one; `None` for any other type. `cast` gives the value the base type.
     pub(super) fn cast_to_domain(
         &mut self,
         written: &ast::DataType,
@@ -102,7 +161,7 @@ impl Analyzer<'_> {
                 .expand(&format!("CASE WHEN {DOMAIN_CHECK}({check}) THEN $1 END"), vec![number])
                 .map(Some);
         }
-        let Some(domain) = self.user_type_named(written) else { return Ok(None) };
+        let Some(domain) = self.domain_named(written) else { return Ok(None) };
         let Some((column, _)) = domain.domain() else { return Ok(None) };
         let base = base_type(written, column)?;
         let value = self.nested(Nested::Views, |own| cast(own, &base))?;
@@ -163,9 +222,21 @@ impl Analyzer<'_> {
         value
     }
 
-    /// Checks a value of the base type of a domain, without computing a volatile one twice.
+    /// Checks a value of the base type of a domain, or each element of an array of such values.
+    /// A volatile value is not computed twice.
     pub(super) fn checked_once(&mut self, value: Typed, domain: &UserType) -> Result<Typed> {
         self.is_specific = true;
+        let mut checked = self.checked_value(value, domain)?;
+        checked.ty.domain = Some(Arc::new(domain.clone()));
+        Ok(checked)
+    }
+
+    fn checked_value(&mut self, value: Typed, domain: &UserType) -> Result<Typed> {
+        if domain.domain().is_some_and(|(base, _)| base.column_type.dimensions() == 0)
+            && value.ty.is_array()
+        {
+            return self.each_element(value, &|own, one| own.checked_value(one, domain));
+        }
         if !value.expr.is_volatile() || value.ty.form.is_nested() {
             return self.within_domain(value, domain);
         }
@@ -213,7 +284,8 @@ impl Analyzer<'_> {
         if let Some(ty) = ty {
             let mut record =
                 self.each_element(named.value(), &|own, text| own.record_input(text, &ty, &[]))?;
-            record.ty = SqlType { form: with_elements(&named.ty, &ty.form), ..ty };
+            let (form, domain) = (with_elements(&named.ty, &ty.form), named.ty.domain.clone());
+            record.ty = SqlType { form, domain, ..ty };
             self.stored_records.insert(named.column.clone(), record);
         }
         Ok(())
@@ -256,8 +328,16 @@ pub(super) fn split_mark(value: &Expr) -> Option<(&str, &Expr)> {
     Some((call.args.get(1)?.as_literal()?.try_as_str()??, &**result))
 }
 
-/// Returns the base type of a written domain, whose value is a column.
+/// Returns the base type of a written domain, whose value is a column, or of an array of it.
 fn base_type(written: &ast::DataType, column: &OrdinaryColumn) -> Result<ast::DataType> {
+    if let ast::DataType::Array(of) = written
+        && let Some(element) = element_type(of)
+    {
+        if column.column_type.dimensions() > 0 {
+            return Err(Error::unsupported(format!("an array of the array domain {element}")));
+        }
+        return base_type(element, column).map(array_type);
+    }
     let mut column = column.clone();
     if let ast::DataType::Custom(name, _) = written
         && let [.., schema, _] = sql::ast::parts(name)?.as_slice()

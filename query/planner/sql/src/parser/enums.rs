@@ -6,10 +6,10 @@ use values::error::Error;
 
 use crate::parser::definition::{cascade, definition, if_not_exists};
 use crate::parser::ordinary::{column, elements, refused};
-use crate::parser::{Parsed, name, object_name, take, take_all};
+use crate::parser::{Failure, Parsed, expect, literal_string, name, object_name, take, take_all};
 use crate::statement::Statement;
-use crate::statement::definition::{Definition, EnumAction};
-use crate::statement::ordinary::{NewDefault, NewTable, Rule, Spelling};
+use crate::statement::definition::{Definition, EnumAction, TypeAlteration};
+use crate::statement::ordinary::{Constraint, NewColumn, NewDefault, NewTable, Rule, Spelling};
 
 /// Reads `[IF NOT EXISTS] name AS ENUM ('label', …)` or `… AS (field type, …)`.
 pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -17,11 +17,7 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
     if p.peek_nth_token_ref(1).token == Token::LParen && take(p, "AS") {
         p.advance_token();
         let table = Box::new(NewTable { if_not_exists, ..elements(p, names[0].clone())? });
-        if !table.constraints.is_empty()
-            || table.columns.iter().any(|one| one.not_null || one.default.is_some())
-        {
-            return Err(Error::syntax("a composite type has no constraints and no defaults").into());
-        }
+        check_fields(&table.columns, &table.constraints)?;
         return definition(Definition::Enum {
             names,
             action: EnumAction::Define { table, is_domain: false },
@@ -31,9 +27,16 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         return Err(refused("this kind of type", "create an enum, a domain or a composite type"));
     }
     p.expect_token(&Token::LParen)?;
-    let labels = p.parse_comma_separated0(Parser::parse_literal_string, Token::RParen)?;
+    let labels = p.parse_comma_separated0(literal_string, Token::RParen)?;
     p.expect_token(&Token::RParen)?;
     definition(Definition::Enum { names, action: EnumAction::Create { labels, if_not_exists } })
+}
+
+fn check_fields(fields: &[NewColumn], constraints: &[Constraint]) -> Parsed<()> {
+    if !constraints.is_empty() || fields.iter().any(|one| one.not_null || one.default.is_some()) {
+        return Err(Error::syntax("a composite type has no constraints and no defaults").into());
+    }
+    Ok(())
 }
 
 /// Reads `[IF NOT EXISTS] name [AS] type [DEFAULT …] [NOT NULL] [CHECK (…)] …`.
@@ -54,7 +57,39 @@ pub(super) fn create_domain(p: &mut Parser<'_>) -> Parsed<Statement> {
     })
 }
 
-/// Reads `name ADD VALUE [IF NOT EXISTS] 'label' [BEFORE | AFTER 'label']`, RENAME TO or OWNER TO.
+/// Reads RENAME VALUE, RENAME ATTRIBUTE or a list of ADD ATTRIBUTE. CASCADE is for typed tables.
+fn alteration(p: &mut Parser<'_>) -> Parsed<Option<TypeAlteration>> {
+    if take_all(p, &["RENAME", "VALUE"]) {
+        let from = literal_string(p)?;
+        expect(p, "TO")?;
+        return Ok(Some(TypeAlteration::RenameValue { from, to: literal_string(p)? }));
+    }
+    if take_all(p, &["RENAME", "ATTRIBUTE"]) {
+        let from = name(p)?;
+        expect(p, "TO")?;
+        let to = name(p)?;
+        cascade(p);
+        return Ok(Some(TypeAlteration::RenameAttribute { from, to }));
+    }
+    let (mut fields, mut constraints) = (Vec::new(), Vec::new());
+    while take_all(p, &["ADD", "ATTRIBUTE"]) {
+        fields.push(column(name(p)?, p, &mut constraints, Spelling::Neutral)?);
+        cascade(p);
+        if !p.consume_token(&Token::Comma) {
+            check_fields(&fields, &constraints)?;
+            return Ok(Some(TypeAlteration::AddAttributes(fields)));
+        }
+    }
+    if fields.is_empty() { Ok(None) } else { Err(refused_alteration()) }
+}
+
+fn refused_alteration() -> Failure {
+    let hint = "create another type, and convert columns with ALTER TABLE … TYPE … USING";
+    refused("this form of ALTER TYPE or ALTER DOMAIN", hint)
+}
+
+/// Reads `name ADD VALUE [IF NOT EXISTS] 'label' [BEFORE | AFTER 'label']`, RENAME TO, OWNER TO or
+/// an [`alteration`].
 pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     let names = vec![object_name(p)?];
     if take_all(p, &["OWNER", "TO"]) {
@@ -63,17 +98,15 @@ pub(super) fn alter(p: &mut Parser<'_>) -> Parsed<Statement> {
     if take_all(p, &["RENAME", "TO"]) {
         return definition(Definition::Enum { names, action: EnumAction::Rename(name(p)?) });
     }
-    if !take_all(p, &["ADD", "VALUE"]) {
-        let hint = "create another type, and convert columns with ALTER TABLE … TYPE … USING";
-        return Err(refused("ALTER TYPE or ALTER DOMAIN without ADD VALUE or RENAME TO", hint));
+    if let Some(alteration) = alteration(p)? {
+        return definition(Definition::Enum { names, action: EnumAction::Alter(alteration) });
     }
-    let (if_not_exists, label, is_after) =
-        (if_not_exists(p), p.parse_literal_string()?, take(p, "AFTER"));
-    let beside = if is_after || take(p, "BEFORE") {
-        Some((p.parse_literal_string()?, is_after))
-    } else {
-        None
-    };
+    if !take_all(p, &["ADD", "VALUE"]) {
+        return Err(refused_alteration());
+    }
+    let (if_not_exists, label, is_after) = (if_not_exists(p), literal_string(p)?, take(p, "AFTER"));
+    let beside =
+        if is_after || take(p, "BEFORE") { Some((literal_string(p)?, is_after)) } else { None };
     definition(Definition::Enum { names, action: EnumAction::Add { label, if_not_exists, beside } })
 }
 

@@ -185,6 +185,7 @@ pub enum EnumAction {
         if_not_exists: bool,
         beside: Option<(String, bool)>,
     },
+    Alter(TypeAlteration),
     Rename(String),
     /// OWNER TO, which changes nothing.
     Owner,
@@ -194,13 +195,21 @@ pub enum EnumAction {
     },
 }
 
+/// A change of a type that its stored values, or the SQL that uses it, must follow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TypeAlteration {
+    RenameValue { from: String, to: String },
+    RenameAttribute { from: String, to: String },
+    AddAttributes(Vec<super::ordinary::NewColumn>),
+}
+
 impl EnumAction {
     /// Returns the command tag.
     pub fn tag(&self) -> &'static str {
         match self {
             Self::Define { is_domain: true, .. } => "CREATE DOMAIN",
             Self::Create { .. } | Self::Define { .. } => "CREATE TYPE",
-            Self::Add { .. } | Self::Rename(_) | Self::Owner => "ALTER TYPE",
+            Self::Add { .. } | Self::Alter(_) | Self::Rename(_) | Self::Owner => "ALTER TYPE",
             Self::Drop { .. } => "DROP TYPE",
         }
     }

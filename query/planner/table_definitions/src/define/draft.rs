@@ -355,7 +355,7 @@ impl<'a> Draft<'a> {
         }
         let is_stored = new.as_ref().map_or(old.is_some(), |new| new.sequence().is_none());
         let rows = self.rewritten.get(&id).cloned().unwrap_or(RowsChange::Keep(Vec::new()));
-        Step { old, new, rows: is_stored.then_some(rows), commands }
+        Step { old, new, rows: is_stored.then_some(rows), commands, keeps_references: false }
     }
 }
 

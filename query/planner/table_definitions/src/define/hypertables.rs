@@ -219,7 +219,7 @@ impl Draft<'_> {
         let old = self.scope.catalog.table_by_id(id).and_then(|old| old.hypertable());
         self.check_references(&table, &hypertable)?;
         check_series_stay(&table.name, &hypertable, old)?;
-        super::user_types::check_series_fields(&table)?;
+        super::user_types::check_series_fields(&table.definition)?;
         let time = hypertable.time;
         for column in hypertable.definition.columns.iter_mut().filter(|one| one.id == time) {
             column.column_type = column.column_type.narrow();

@@ -1,9 +1,13 @@
 //! Columns of users' types: which type a name means, and what a domain gives its columns.
 
+use meta::Formats;
 use model::DatabaseId;
-use model::ordinary::{Check, ColumnDefault, ColumnType, OrdinaryColumn};
+use model::ordinary::{Check, ColumnDefault, ColumnType, OrdinaryColumn, OrdinaryTable};
+use model::sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE;
 use model::user_type::UserType;
+use sql::marks::marked;
 use values::error::{Error, Result};
+use values::quoting;
 
 use super::draft::{Draft, Table};
 use super::expressions::renamed;
@@ -47,18 +51,53 @@ impl Draft<'_> {
             return Ok(true);
         };
         if dimensions > 0 {
-            return Err(Error::unsupported(format!("an array of the domain {}", found.name))
-                .hint("use an array of its base type"));
+            self.check_array_of(&found, value)?;
         }
+        let base = value.column_type.clone().with_dimensions(dimensions);
         column.column_type = match self.get(table.id)?.hypertable() {
-            Some(_) => self.field_type(table.id, &value.column_type)?,
-            None => value.column_type.clone(),
+            Some(_) => self.field_type(table.id, &base)?,
+            None => base,
         };
         column.user_types_mut().for_each(|base| base.database.clone_from(&found.database));
         column.second_digits = value.second_digits;
-        column.not_null |= value.not_null;
+        column.not_null |= value.not_null && dimensions == 0;
         column.domain = Some(Box::new(found));
         Ok(true)
+    }
+
+    /// Refuses an array of a domain with this column `value`, if no column can be one.
+    fn check_array_of(&self, domain: &UserType, value: &OrdinaryColumn) -> Result<()> {
+        if value.column_type.dimensions() > 0 {
+            return Err(Error::unsupported(format!(
+                "an array of the array domain {}",
+                domain.name
+            )));
+        }
+        if !self.scope.catalog.uses_formats(Formats::CHANGING_TYPES) {
+            let message = "an array of a domain needs all nodes to run this version";
+            return Err(
+                Error::new(OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint("upgrade all nodes")
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the check of a column that is an array of a domain. Its cast tests each element.
+    fn check_of_elements(&mut self, table: &Table, column: &OrdinaryColumn) -> Check {
+        let (mut declared, catalog) = (column.declared_type(), self.scope.catalog);
+        if let Some(own) = declared.enum_type_mut().filter(|own| own.database.is_none())
+            && table.database != DatabaseId::TEMPORARY
+        {
+            own.database = catalog.database_by_id(table.database).map(|home| home.name.clone());
+        }
+        let (name, declared) = (quoting::name(&column.name), declared.sql());
+        Check {
+            id: self.new_id(),
+            name: format!("{}_elements_check", column.name),
+            condition: marked(&format!("cardinality(CAST({name} AS {declared})) >= 0")),
+            domain_column: Some(column.id),
+            is_unvalidated: false,
+        }
     }
 
     /// Gives a table the checks of a column's domain, instead of those of an earlier one.
@@ -71,6 +110,13 @@ impl Draft<'_> {
         let Some((value, domain)) = column.domain.as_ref().and_then(|own| own.domain()) else {
             return Ok(());
         };
+        if column.domain_value().is_none() {
+            if value.not_null || !domain.checks.is_empty() {
+                let check = self.check_of_elements(table, column);
+                table.definition.checks.push(check);
+            }
+            return Ok(());
+        }
         for check in &domain.checks {
             let condition = renamed(&check.condition, &value.name, &column.name)?;
             table.definition.checks.push(Check {
@@ -91,10 +137,13 @@ pub(super) fn domain_default(column: &OrdinaryColumn) -> Option<ColumnDefault> {
 
 /// Refuses the composite columns of a hypertable that a query would not give back as they are stored,
 /// because a change of series finds its old rows by a query.
-pub(super) fn check_series_fields(table: &Table) -> Result<()> {
-    let mut columns = table.definition.columns.iter();
+///
+/// # Errors
+/// 0A000 for such a column.
+pub fn check_series_fields(table: &OrdinaryTable) -> Result<()> {
+    let mut columns = table.columns.iter();
     columns.try_for_each(|column| check_one_dimension(&column.name, &column.column_type))?;
-    let mut fields = table.definition.user_types().filter_map(UserType::fields).flatten();
+    let mut fields = table.user_types().filter_map(UserType::fields).flatten();
     let Some(field) = fields.find(|one| is_shown_otherwise(&one.column_type)) else {
         return Ok(());
     };

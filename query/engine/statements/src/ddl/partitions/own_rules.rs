@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meta::Catalog;
-use model::TableSchema;
+use model::{TableId, TableSchema};
 use session::Session;
 use session::write::ordinary::{build_own_rules, pause_writers};
 use sql::statement::ordinary::{ColumnAction, Ddl, TableAction};
@@ -44,6 +44,18 @@ pub(super) async fn follow(session: &Arc<Session>, ddl: &Ddl, before: &Catalog) 
             if matches!(ddl, Ddl::Truncate { cascade: true, .. }) && has_new_rows(table.id) {
                 Box::pin(rows::remove(session, &*current(session, parent)?, &table)).await?;
             }
+            Box::pin(rebuild(session, parent, &table)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Rebuilds all partitions of a table whose rows were rewritten.
+pub(in crate::ddl) async fn rebuild_all(session: &Arc<Session>, parent: TableId) -> Result<()> {
+    let catalog = session.catalog();
+    let Some(parent) = catalog.table_by_id(parent) else { return Ok(()) };
+    for table in catalog.partitions_of(parent) {
+        if has_any(parent, &table) {
             Box::pin(rebuild(session, parent, &table)).await?;
         }
     }

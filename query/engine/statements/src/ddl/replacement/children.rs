@@ -69,6 +69,7 @@ fn redirection(child: &TableSchema, rewrite: Rewrite<'_>, copy: TableId) -> Resu
             Command::ExpectTable { table: child.id, version: child.version },
             Command::AlterTable { table: child.id, change },
         ],
+        keeps_references: false,
     })
 }
 
