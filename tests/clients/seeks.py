@@ -160,6 +160,11 @@ class OneNode(Beside):
         self.ours.execute("INSERT INTO tied VALUES (to_timestamp(2.5), 1, -1)")
         late = "SELECT (SELECT last(id, ts) FROM tied WHERE k = 1 AND ts < to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
         self.assertEqual(self.ours.execute(late).fetchall(), [(1,), (-1,)])
+        # Of rows with one time, `last` takes the earlier one, and `last_value` the later one.
+        self.ours.execute("INSERT INTO tied VALUES (to_timestamp(3), 1, -3)")
+        for call, at_three in ("last(id, ts)", 3), ("last_value(id ORDER BY ts)", -3):
+            tied = f"SELECT (SELECT {call} FROM tied WHERE k = 1 AND ts <= to_timestamp(g)) FROM generate_series(2, 3) g ORDER BY g"
+            self.assertEqual(self.ours.execute(tied).fetchall(), [(2,), (at_three,)])
 
     def test_a_condition_on_a_field_reads_few_of_the_rows_that_are_not_flushed(self):
         rng = random.Random(SEED)

@@ -55,13 +55,49 @@ class OneNode(unittest.TestCase):
             for batch in range(2):
                 seconds = "CASE WHEN n % 100 = 99 THEN n / 100 * 10 + 1 ELSE n / 2 * 10 END"
                 self.insert(table, seconds, "'k' || n % 2", batch * 12_000, 12_000)
-            # Without a key, `last` reads the rows, to choose among equal times as TimescaleDB does.
-            newest = "max(v)" if table.endswith("keyless") else "last(v, time)"
-            daily = f"SELECT date_trunc('day', time), k, count(*), sum(v), {newest} FROM {table} {{}} GROUP BY 1, 2 ORDER BY 1, 2"
+            daily = f"SELECT date_trunc('day', time), k, count(*), sum(v), last(v, time) FROM {table} {{}} GROUP BY 1, 2 ORDER BY 1, 2"
             clusters.until(lambda daily=daily: "window_states" in str(self.rows("EXPLAIN " + daily.format(""))), seconds=30)
             self.db.execute(f"UPDATE {table} SET v = 7 WHERE k = 'k0' AND time = to_timestamp(5000)")
             self.insert(table, "n * 10 + 3", "'k1'", 0, 5)
             self.assertEqual(self.rows(daily.format("")), self.rows(daily.format("WHERE abs(v) >= 0")))
+
+    def test_states_give_the_first_of_the_rows_with_one_time(self):
+        table, dice, first_read = self.create("tied")[-1], random.Random(126), {}
+
+        def write(rows):
+            with self.db.cursor().copy(f"COPY {table} (time, k, v) FROM STDIN") as copy:
+                for second, key, value in rows:
+                    first_read.setdefault((key, second), value)
+                    copy.write_row((datetime.fromtimestamp(second, UTC), key, value))
+
+        def write_edges(count):
+            """Writes rows at the first and last times of some hours, half of them with NULL."""
+            seconds = (dice.randrange(60) * 3600 + dice.choice([0, 5, 3590, 3595]) for _ in range(count))
+            write([(second, dice.choice("ab"), dice.choice([None, dice.random()])) for second in seconds])
+
+        def check():
+            for width in 3600, DAY, 100 * DAY:
+                values = {}
+                for (key, second), value in sorted(first_read.items()):
+                    values.setdefault((key, second // width), []).append(value)
+                window = f", date_bin('{width} s', time, 'epoch')" if width <= DAY else ""
+                query = f"SELECT k, first(v, time), last(v, time), count(*) > 0 FROM {table} GROUP BY k{window} ORDER BY k{window}"
+                clusters.until(lambda query=query: "window_states" in str(self.rows(f"EXPLAIN {query}")), seconds=30)
+                self.assertEqual(self.rows(query), [(key, run[0], run[-1], True) for (key, _), run in values.items()])
+
+        write_edges(40)
+        write([(second, key, second) for key in "abc" for second in range(0, 60 * 3600, 10)])
+        # These rows fill several row groups.
+        write([(DAY - 1, "b", value or None) for value in range(20_000)])
+        for _ in range(2):
+            write_edges(40)
+            check()
+            self.db.execute("COMPACT DATABASE tied")
+            check()
+        hourly = f"SELECT date_trunc('hour', time), last(v, time) FROM {table} WHERE k = 'c' GROUP BY 1"
+        self.assertIn("window_states", str(self.rows(f"EXPLAIN {hourly}")))
+        if self.replicas == 1:
+            self.assertEqual(counted(self.db, "row_groups_read", hourly), 0)
 
     def test_the_first_rows_by_time_open_only_the_nearest_buckets(self):
         self.db.execute("CREATE DATABASE plain")

@@ -58,6 +58,8 @@ pub(crate) enum Part {
     Tags(u64),
     /// The keys of a table that older sources have too, by a hash of the series that were compared.
     SharedKeys { table: TableId, series: u64 },
+    /// The keys that a row group has more than once.
+    Ties { group: usize },
     /// The series of a row group.
     Series { group: usize },
     /// Rows or index entries of ordinary tables.
@@ -78,6 +80,15 @@ pub(crate) struct SharedKeys {
     pub(crate) is_in_memory: bool,
 }
 
+/// The keys that a row group has more than once.
+#[derive(Debug)]
+pub(crate) struct GroupTies {
+    /// For each series, one range that includes them all.
+    pub(crate) ranges: Vec<(u32, TimeRange)>,
+    /// The keys of the first and the last row, which its neighbours may have too.
+    pub(crate) ends: Option<[(u32, i64); 2]>,
+}
+
 /// A part of a file as the cache holds it.
 #[derive(Clone, Debug)]
 pub(crate) enum Cached {
@@ -88,6 +99,7 @@ pub(crate) enum Cached {
     States(Arc<[FieldLayout]>, Arc<States>),
     Tags(Arc<SeriesAsked>, Arc<OrderedSeries>),
     SharedKeys(Arc<SharedKeys>),
+    Ties(Arc<GroupTies>),
     Series(Arc<Postings>),
     Block(DecodedBlock),
 }
@@ -105,6 +117,7 @@ impl Cached {
                     + size_of_val(keys.ranges.as_slice())
                     + size_of_val(keys.series.ranges())
             }
+            Self::Ties(ties) => ENTRY_BYTES + size_of_val(ties.ranges.as_slice()),
             Self::Series(ids) => ENTRY_BYTES + size_of_val(ids.ranges()),
             Self::Block(block) => ENTRY_BYTES + block.bytes(),
         }

@@ -112,7 +112,9 @@ impl ScanRequest {
         tags.extend(self.filter.terms.iter().map(|(tag, _)| *tag));
         tags.extend(self.filter.tests.iter().map(|(tag, _)| *tag));
         let step_ns = request.step_ns.map(|step| step.max(1));
-        StateQuery { step_ns, layout: request.layout(), tags: Some(tags) }
+        // The states of a window set have lost the order of their series.
+        let tags = (!request.breaks_ties).then_some(tags);
+        StateQuery { step_ns, layout: request.layout(), tags }
     }
 }
 

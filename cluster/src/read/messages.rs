@@ -153,4 +153,7 @@ pub(crate) struct StateReport {
     pub(crate) rows: usize,
     /// Steps, each with the rows that stored states stand for.
     pub(super) steps: Vec<(i64, usize)>,
+    /// Whether the node knows [`tskv::StateRequest::breaks_ties`], which one of 0.5.0 would ignore.
+    #[serde(default)]
+    pub(super) can_break_ties: bool,
 }

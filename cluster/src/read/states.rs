@@ -24,12 +24,13 @@ impl StateReport {
             ScanColumn::Field(id, value_type) => Some((*id, *value_type, StatePart::Count)),
             ScanColumn::Time | ScanColumn::Tag(_) => None,
         });
-        let mut request = StateRequest { step_ns: None, parts: parts.collect() };
+        let mut request = StateRequest::new(None, parts.collect());
         let steps = REPORTED_MINUTES.into_iter().map(|minutes| {
             request.step_ns = Some(minutes * MINUTE_NS);
             (minutes * MINUTE_NS, scan.rows_in_states(&request))
         });
-        Self { steps: steps.filter(|(_, rows)| *rows > 0).collect(), rows: scan.rows_expected() }
+        let steps = steps.filter(|(_, rows)| *rows > 0).collect();
+        Self { steps, rows: scan.rows_expected(), can_break_ties: true }
     }
 
     pub(crate) fn share(&self, request: &StateRequest) -> StateShare {
@@ -40,13 +41,15 @@ impl StateReport {
 }
 
 impl Scan {
-    /// Returns how much stored states spare; `None` if the scan is sifted.
+    /// Returns how much stored states spare; `None` if the scan is sifted, or its node is too old for
+    /// the request.
     pub fn state_share(&self, request: &StateRequest) -> Option<StateShare> {
         match self {
             Self::Here(scan) => Some(StateShare {
                 rows: scan.rows_expected(),
                 in_states: scan.rows_in_states(request),
             }),
+            Self::There(scan) if request.breaks_ties && !scan.state_report().can_break_ties => None,
             Self::There(scan) => Some(scan.state_report().share(request)),
             Self::Widened(scan) => scan.stored.state_share(request),
             Self::Sifted(_) => None,

@@ -50,7 +50,7 @@ impl Vnode {
                 None => (*of, *part) != (ValueType::F64, StatePart::Sum),
             });
             let parts = parts.filter(|(_, of, part)| part.data_type(*of).is_some());
-            let request = StateRequest { step_ns: Some(step), parts: parts.collect() };
+            let request = StateRequest::new(Some(step), parts.collect());
             let tags = set.map(|set| set.tags.clone());
             let query = StateQuery { step_ns: Some(step), layout: request.layout(), tags };
             let all = (table, TimeRange::ALL);

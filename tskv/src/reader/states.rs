@@ -7,6 +7,7 @@
 
 mod cover;
 mod rows;
+mod ties;
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

@@ -321,7 +321,7 @@ impl Query {
         let parts =
             FIELDS.iter().flat_map(|(id, of)| StatePart::PLAIN.map(|part| (*id, *of, part)));
         let parts = parts.filter(|(_, of, part)| part.data_type(*of).is_some()).collect();
-        let request = StateRequest { step_ns, parts };
+        let request = StateRequest::new(step_ns, parts);
         Self { tags: vec![REGION, HOST], filter: None, times: TimeRange::ALL, request }
     }
 

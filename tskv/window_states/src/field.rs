@@ -36,6 +36,8 @@ pub(crate) struct FieldStates {
     pub(crate) last: Option<Vec<(i64, u64)>>,
     pub(crate) sketches: Vec<(SketchKind, Vec<Sketch>)>,
     pub(crate) numerics: Vec<(NumericPart, Vec<Option<Numeric>>)>,
+    /// Whether `first` and `last` get their rows from [`Self::add_ends`].
+    pub(crate) breaks_ties: bool,
 }
 
 /// A type of values that have an order.
@@ -140,6 +142,7 @@ impl FieldStates {
             last: (has(StatePart::Last) || has(StatePart::LastTime)).then(Vec::new),
             sketches: layout.sketches().map(|kind| (kind, Vec::new())).collect(),
             numerics: layout.numerics().map(|part| (part, Vec::new())).collect(),
+            breaks_ties: layout.breaks_ties,
         }
     }
 
@@ -195,6 +198,7 @@ impl FieldStates {
             last: take(&mut self.last, len),
             sketches: sketches.map(|(kind, all)| (*kind, all.drain(..len).collect())).collect(),
             numerics: numerics.map(|(part, all)| (*part, all.drain(..len).collect())).collect(),
+            breaks_ties: self.breaks_ties,
         }
     }
 
@@ -222,6 +226,26 @@ impl FieldStates {
                     self.counts[*target] += (items.len() - nulls) as u64;
                 }
                 self.add_numerics(values.as_string(), spans);
+            }
+        }
+    }
+
+    /// Offers rows as the first or last ones of their states, after [`Self::add_rows`] has counted
+    /// them. `ends` has pairs of a state and a row.
+    pub(crate) fn add_ends(&mut self, values: &ArrayRef, times: &[i64], ends: &[(usize, usize)]) {
+        for &(target, row) in ends.iter().filter(|(_, row)| values.is_valid(*row)) {
+            let bits = match self.value_type {
+                ValueType::F64 => values.as_primitive::<Float64Type>().value(row).bits(),
+                ValueType::I64 => values.as_primitive::<Int64Type>().value(row).bits(),
+                ValueType::U64 => values.as_primitive::<UInt64Type>().value(row),
+                ValueType::Bool => values.as_boolean().value(row).into(),
+                ValueType::Str => return,
+            };
+            if let Some(first) = self.first.as_mut().filter(|first| times[row] <= first[target].0) {
+                first[target] = (times[row], bits);
+            }
+            if let Some(last) = self.last.as_mut().filter(|last| times[row] >= last[target].0) {
+                last[target] = (times[row], bits);
             }
         }
     }
@@ -272,6 +296,14 @@ impl FieldStates {
             && (is_new || V::of_bits(max[target]).is_below(highest))
         {
             max[target] = highest.bits();
+        }
+        if self.breaks_ties {
+            // Any row wins against these times.
+            if is_new {
+                self.first.iter_mut().for_each(|first| first[target] = (i64::MAX, 0));
+                self.last.iter_mut().for_each(|last| last[target] = (i64::MIN, 0));
+            }
+            return;
         }
         if let Some(first) = &mut self.first
             && (is_new || times.0 < first[target].0)

@@ -95,12 +95,19 @@ impl States {
         rename: impl Fn(u32) -> u32,
         values: impl Fn(ColumnId) -> Option<&'a ArrayRef>,
     ) {
-        let mut spans = Vec::new();
+        let breaks_ties = self.fields.iter().any(|field| field.breaks_ties);
+        let (mut spans, mut ends) = (Vec::new(), Vec::new());
         let mut start = 0;
         while start < times.len() {
             let target = self.state_for(rename(series[start]), times[start]);
             let belongs = |row: usize| series[row] == series[start] && times[row] <= self.open.max;
             let end = end_of(start..times.len(), belongs);
+            if breaks_ties {
+                let last = start + times[start..end].partition_point(|time| *time < times[end - 1]);
+                let untied =
+                    [start, last].into_iter().filter(|row| !self.ends_at(target, times[*row]));
+                ends.extend(untied.map(|row| (target, row)));
+            }
             self.note(target, (times[start], times[end - 1]), (end - start) as u64);
             spans.push(Span { target, items: start..end });
             start = end;
@@ -109,8 +116,16 @@ impl States {
             field.grow(self.series.len());
             if let Some(values) = values(field.id) {
                 field.add_rows(values, times, &spans);
+                if field.breaks_ties {
+                    field.add_ends(values, times, &ends);
+                }
             }
         }
+    }
+
+    /// Returns whether a state already has a first or last row of some time.
+    fn ends_at(&self, state: usize, time: i64) -> bool {
+        self.rows[state] > 0 && (self.first_times[state] == time || self.last_times[state] == time)
     }
 
     /// Adds states whose windows lie within those of this list. A field that they do not have is NULL; of the others

@@ -47,6 +47,11 @@ pub struct StateRequest {
     pub step_ns: Option<i64>,
     /// The columns that follow the tags, `first_time`, `last_time` and `rows`.
     pub parts: Vec<(ColumnId, ValueType, StatePart)>,
+    /// Whether only the first of a series' rows with one time counts for the first and last values,
+    /// even if it is NULL. Then these parts are valid only if their time is that of the state's
+    /// first or last row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub breaks_ties: bool,
 }
 
 /// The parts that states have of one field. They always have its count.
@@ -58,6 +63,8 @@ pub struct FieldLayout {
     pub value_type: ValueType,
     /// Only parts that the type has.
     pub(crate) parts: Vec<StatePart>,
+    /// See [`StateRequest::breaks_ties`].
+    pub breaks_ties: bool,
 }
 
 impl StatePart {
@@ -90,6 +97,11 @@ impl StatePart {
 }
 
 impl StateRequest {
+    /// Asks for the parts as files store them.
+    pub fn new(step_ns: Option<i64>, parts: Vec<(ColumnId, ValueType, StatePart)>) -> Self {
+        Self { step_ns, parts, breaks_ties: false }
+    }
+
     /// Returns the schema of the batches of a scan with these tag columns. A part that its field does not have is of
     /// type `Null`.
     pub fn schema(&self, tags: impl Iterator<Item = FieldRef>) -> SchemaRef {
@@ -113,7 +125,9 @@ impl StateRequest {
         for (id, value_type, _) in &self.parts {
             if layout.iter().all(|field| field.id != *id) {
                 let parts = self.parts.iter().filter(|(other, ..)| other == id);
-                layout.push(FieldLayout::new(*id, *value_type, parts.map(|(.., part)| *part)));
+                let mut field = FieldLayout::new(*id, *value_type, parts.map(|(.., part)| *part));
+                field.breaks_ties = self.breaks_ties && field.depends_on_order();
+                layout.push(field);
             }
         }
         layout
@@ -128,7 +142,7 @@ impl FieldLayout {
                 parts.push(part);
             }
         }
-        Self { id, value_type, parts }
+        Self { id, value_type, parts, breaks_ties: false }
     }
 
     /// Returns all parts but sketches of some fields.

@@ -240,7 +240,7 @@ impl LayerColumns {
                     .filter(|part| part.data_type(of).is_some());
                 parts.extend(own.map(|part| (id, of, part)));
             }
-            let request = StateRequest { step_ns: Some(layer.step_ns()), parts };
+            let request = StateRequest::new(Some(layer.step_ns()), parts);
             Arc::new(Self {
                 table: Arc::clone(table),
                 layers: layers.clone(),

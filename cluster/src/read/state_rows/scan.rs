@@ -259,8 +259,7 @@ impl ReturnedRows {
             self.step_ns = layer.step_ns();
         }
         for scan in std::mem::take(&mut self.scans) {
-            let mut scan =
-                scan.only_states(&StateRequest { step_ns: Some(self.step_ns), parts: Vec::new() });
+            let mut scan = scan.only_states(&StateRequest::new(Some(self.step_ns), Vec::new()));
             while let Some(states) = scan.next_batch()? {
                 let (tags, rest) = states.columns().split_at(self.tags.len());
                 let [first, last] =

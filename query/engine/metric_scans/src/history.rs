@@ -71,7 +71,7 @@ impl HistoryScan {
         let parts = selected.metrics.iter().flat_map(|metric| {
             parts_of(summary).iter().map(|part| (metric.field, metric.value_type, *part))
         });
-        let request = StateRequest { step_ns: Some(step_ns), parts: parts.collect() };
+        let request = StateRequest::new(Some(step_ns), parts.collect());
         let has_sums =
             selected.metrics.iter().all(|one| StatePart::Sum.data_type(one.value_type).is_some());
         if matches!(summary, Summary::Sum | Summary::Count) && !has_sums {
@@ -94,7 +94,7 @@ impl HistoryScan {
 
     /// Returns a scan with one state of each series.
     pub(super) fn of_series(&self) -> Option<Scan> {
-        self.step_ns.and_then(|_| self.states(&StateRequest { step_ns: None, parts: Vec::new() }))
+        self.step_ns.and_then(|_| self.states(&StateRequest::new(None, Vec::new())))
     }
 
     fn states(&self, request: &StateRequest) -> Option<Scan> {

@@ -356,7 +356,7 @@ impl TskvScanExec {
 
     /// Returns about how many rows will come, also from other nodes.
     pub(crate) fn rows_estimated(&self) -> usize {
-        let no_states = StateRequest { step_ns: None, parts: Vec::new() };
+        let no_states = StateRequest::new(None, Vec::new());
         let of_scan = |scan: &Scan| {
             // Another node sends its estimate with the share of its states.
             let reported = || Some(scan.state_share(&no_states)?.rows);

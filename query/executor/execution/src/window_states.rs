@@ -113,16 +113,19 @@ impl Rollup {
             }
             arguments.push(argument);
         }
+        // Of expired rows, only states are left.
+        let breaks_ties = !scan.reads_history() && scan.must_break_ties(aggregate, &keys);
+        let mut calls = functions.iter().zip(aggregate.aggr_expr());
+        if breaks_ties && !calls.all(|(function, call)| function.allows_breaking_ties(call)) {
+            return None;
+        }
         // The newest rows, the index and the statistics of row groups answer these with less.
         let is_cheap = !functions.iter().any(StateFunction::needs_all_rows)
-            || (!functions.iter().any(StateFunction::lacks_statistics)
+            || (!breaks_ties
+                && !functions.iter().any(StateFunction::lacks_statistics)
                 && ((keys.is_empty() && scan.is_known())
                     || (input.filters.is_empty() && scan.may_know_groups())));
         if !scan.can_yield_states() || (!grain.is_of_time() && is_cheap) {
-            return None;
-        }
-        // Of expired rows, only states are left.
-        if !scan.reads_history() && scan.must_break_ties(aggregate, &keys) {
             return None;
         }
         // Joins are widened only to read history, and that needs windows.
@@ -135,7 +138,7 @@ impl Rollup {
                 parts.push(part);
             }
         }
-        let query = StateQuery { grain, has_windows, parts };
+        let query = StateQuery { grain, has_windows, parts, breaks_ties };
         Some(Self {
             scan: scan.clone(),
             filters: input.filters,

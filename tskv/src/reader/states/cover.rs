@@ -3,6 +3,7 @@
 //! A state summarizes the rows that its file has in a window. It is valid if the scan wants all of them, no newer
 //! tombstone touches the window, and no key of the series in it is shared by two files or runs. Times where that does not
 //! hold are *dirty*. Parts of a window before the file's first row or after its last one do not matter.
+//! For a query that breaks ties, a key that the file itself has twice is dirty too.
 
 use std::sync::Arc;
 
@@ -210,6 +211,7 @@ impl StateReader {
     /// Returns the dirty times of a file for some series, sorted by series and start. `ids` ascend.
     fn dirty(&mut self, file: usize, ids: &[u32], times: TimeRange) -> Result<SeriesTimes> {
         let mut dirty = self.merged_times(ids, times)?;
+        dirty.extend(self.tied_times(file, ids, times)?);
         for tombstone in self.stored[file].masks.iter() {
             tombstone.each_range(ids, times, |number, part| dirty.push((number, part)));
         }

@@ -48,6 +48,8 @@ pub(crate) struct StateQuery {
     /// Whether it groups by windows of time, so that history adds groups instead of changing their numbers.
     pub(crate) has_windows: bool,
     pub(crate) parts: Vec<FieldPart>,
+    /// See [`StateRequest::breaks_ties`].
+    pub(crate) breaks_ties: bool,
 }
 
 impl StateQuery {
@@ -153,7 +155,7 @@ impl TskvScanExec {
     }
 
     /// Returns whether an aggregation by some keys may have to take the first of its rows with one time.
-    /// States and statistics do not keep that row.
+    /// Stored states and statistics do not keep that row.
     pub(crate) fn must_break_ties(
         &self,
         aggregate: &AggregateExec,
@@ -199,7 +201,9 @@ impl TskvScanExec {
         let times = self.states.bucket_times.intersect(&self.request.times);
         let times = history.map_or(times, |history| times.hull(&history.times()));
         let step_ns = query.grain.step_within(times);
-        let request = StateRequest { step_ns, parts: query.parts.clone() };
+        // Of expired rows, only states are left.
+        let breaks_ties = query.breaks_ties && history.is_none();
+        let request = StateRequest { step_ns, parts: query.parts.clone(), breaks_ties };
         let need =
             step_ns.map(|step_ns| States::Set(self.request.table, self.set_for(&query, step_ns)));
         let mut scans =
@@ -235,7 +239,8 @@ impl TskvScanExec {
     /// Returns the window set that would answer the aggregation above, if that is by windows of time.
     pub(crate) fn window_set(&self) -> Option<(TableId, WindowSet)> {
         let query = self.states.query.as_ref();
-        let query = query.filter(|query| query.has_windows && !query.has_numerics())?;
+        let query = query
+            .filter(|query| query.has_windows && !query.has_numerics() && !query.breaks_ties)?;
         let step_ns = gcd(query.grain.step_within(WINDOW_SET_TIMES)?, DAY_NS);
         (step_ns >= WINDOW_SET_STEP_MIN_NS)
             .then(|| (self.request.table, self.set_for(query, step_ns)))

@@ -11,6 +11,7 @@ use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column, IsNotNullExpr, Literal, case, is_not_null, lit,
 };
 use expressions::functions::extremes::End;
+use expressions::functions::first_read;
 use expressions::functions::keys::FIRST_OF_EQUAL;
 use expressions::registry::{self, PartialState};
 use model::windows::SketchKind;
@@ -255,6 +256,16 @@ impl StateFunction {
                 | Self::Key { .. }
                 | Self::Edge { is_last: true, skips_nulls: false, .. }
         )
+    }
+
+    /// Returns whether it gives the result of a call from states that
+    /// [break ties](cluster::StateRequest::breaks_ties).
+    pub(super) fn allows_breaking_ties(&self, call: &AggregateFunctionExpr) -> bool {
+        match self {
+            Self::Edge { skips_nulls, .. } => !skips_nulls && *call.fun() == *first_read(),
+            Self::Part(_, StatePart::FirstTime | StatePart::LastTime) => false,
+            _ => true,
+        }
     }
 
     /// Returns whether the statistics of row groups never answer it.
