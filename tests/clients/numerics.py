@@ -64,6 +64,30 @@ class BesidePostgres(unittest.TestCase):
         ):
             self.compare(f"SELECT a, b, {items} FROM pairs")
 
+    def test_aggregates_of_integers_over_a_constant_give_the_same_digits(self):
+        chance = random.Random(126)
+        bits = [3, 12, 20, 40, 63]
+        rows = [(k, chance.choice(["NULL", *[chance.randint(-(2**most), 2**most - 1) >> chance.randrange(most)] * 9])) for k, most in enumerate(bits) for _ in range(120)]
+        edges = [[0], ["NULL"], [-(2**63)] * 3 + [2**63 - 1], [2**63 - 1] * 40 + [0], [10, 11, -11], [109_999, 110_000], [110_000, 39_999, 40_000], [7, -7]]
+        rows += [(k, n) for k, group in enumerate(edges, len(bits)) for n in group]
+        self.compare("CREATE TABLE counted (at timestamptz NOT NULL, k int, id int, n bigint, small int)")
+        self.db.execute("SELECT create_hypertable('counted', 'at'); ALTER TABLE counted SET (tsdb.segmentby = 'k')")
+        self.compare("INSERT INTO counted VALUES " + ", ".join(f"(to_timestamp({at}), {k}, {at}, {n}, {n} % 100000)" for at, (k, n) in enumerate(rows)))
+        for by in "10.0", "3.0", "60.0", "-0.25", "-7.0", "0.001", "1024.00", "9999.0", "86400000.0", "1e-30", "1e25", "0.0", "'NaN'::numeric":
+            totals = f"sum(n / {by}), avg(n / {by}), min(n / {by}), max(n / {by}), sum(small / {by}), max(small / {by})"
+            for query in (
+                f"SELECT {totals} FROM counted",
+                f"SELECT {totals} FROM counted WHERE id < 0",
+                f"SELECT k, {totals} FROM counted GROUP BY k",
+                f"SELECT id % 7, {totals} FROM counted WHERE k < 4 GROUP BY 1",
+                f"SELECT k, sum(n / {by}) FILTER (WHERE small > 9), avg(n / {by}) FILTER (WHERE id % 3 = 0) FROM counted GROUP BY ROLLUP (k)",
+                f"SELECT k, sum(DISTINCT small / {by}), stddev(small / {by}), sum(CASE WHEN id % 2 = 0 THEN n / {by} END) FROM counted GROUP BY k",
+                f"SELECT id, sum(n / {by}) OVER (ORDER BY id ROWS 2 PRECEDING) FROM counted WHERE k > 3",
+            ):
+                self.compare(query)
+        for call in "sum(n / 10.0)", "avg(small / 3.0) FILTER (WHERE id > 9)":
+            self.assertIn("_of_quotients", str(answer(self.db, f"EXPLAIN SELECT {call} FROM counted")))
+
     def test_random_stored_texts_of_a_hypertable_give_the_same_aggregates(self):
         chance = random.Random(76)
 

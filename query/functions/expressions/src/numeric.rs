@@ -9,6 +9,7 @@
 //! | `scalars`    | those as functions of a plan, with casts and keys       |
 //! | `lists`      | series, and arrays whose equal elements differ in scale |
 //! | `moments`    | `sum`, `avg`, variances and standard deviations         |
+//! | `quotients`  | a rule: `sum` and `avg` divide integers themselves      |
 //! | `texts`      | stored texts as machine words                           |
 //! | `words`      | a rule: nested calls pass machine words                 |
 //!
@@ -21,6 +22,7 @@ mod floats;
 mod lists;
 mod moments;
 mod powers;
+mod quotients;
 mod scalars;
 mod scaled;
 pub mod texts;
@@ -30,5 +32,6 @@ pub use epoch_windows::group_by_window_number;
 pub use floats::FloatOperation;
 pub(crate) use moments::AGGREGATE_PREFIX;
 pub use moments::{aggregate_name, aggregates};
+pub use quotients::{divide_in_aggregates, integer_operand};
 pub use scalars::{Kernel, WORDS_SUFFIX, function, scalars};
 pub use words::pass_words;

@@ -106,7 +106,7 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             Some(TopDown),
             execution::apply::members::read_members_first,
         )),
-        // These two come before those that change the calls that they look for: words and common subexpressions.
+        // These three come before those that change the calls that they look for: words and common subexpressions.
         faster(Logical(
             "epoch_windows",
             Some(BottomUp),
@@ -116,6 +116,11 @@ pub(super) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
             "constants_last",
             Some(BottomUp),
             execution::rules::constants_last::apply_constants_last,
+        )),
+        faster(Logical(
+            "quotient_sums",
+            Some(BottomUp),
+            expressions::numeric::divide_in_aggregates,
         )),
         // Before the next one, so that shared parts are words too.
         faster(Logical("numeric_words", Some(BottomUp), expressions::numeric::pass_words)),

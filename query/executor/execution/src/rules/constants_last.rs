@@ -2,7 +2,7 @@
 //!
 //! | written | computed |
 //! |---|---|
-//! | `max(x / 0.5)` of a `numeric` | `max(x) / 0.5` |
+//! | `max(x / 0.5)` of a `numeric` or an integer | `max(x) / 0.5` |
 //! | `sum(x + 1), sum(x * 2), …` of integers | each from one `sum`, `count`, `min` and `max` of `x` |
 //!
 //! Invariant: the digits and the errors stay the same. So floats are left alone, and so are the sums of groups, whose
@@ -20,9 +20,10 @@ use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, ScalarUDF, cast, ident,
 };
 use datafusion::optimizer::OptimizerConfig;
+use expressions::numeric::integer_operand;
 use expressions::registry::{self, PartialState, Role};
-use values::numeric::Short;
 use values::numeric::columns::NumericReader;
+use values::numeric::{Divisor, Short};
 
 use self::linear_sum::LinearSum;
 use crate::table::TskvTable;
@@ -120,15 +121,17 @@ fn extreme(
     let [value, _] = arguments(dividend, Role::NumericCast)? else { return None };
     let divisor = NumericReader::new(&divisor.as_literal()?.to_array().ok()?).ok()?.short(0)?;
     let is_positive = Short::default().is_below(divisor)?;
-    let is_narrow = matches!(
-        value.get_type(schema).ok()?,
-        DataType::Int16 | DataType::Int32 | DataType::Decimal128(..=DIGITS_MAX, _)
-    );
-    if !is_narrow || !(is_positive || divisor.is_below(Short::default())?) {
+    let operand = integer_operand(value, schema).unwrap_or(value);
+    let keeps_order = match operand.get_type(schema).ok()? {
+        DataType::Int16 | DataType::Int32 | DataType::Decimal128(..=DIGITS_MAX, _) => true,
+        DataType::Int64 => Divisor::new(divisor)?.is_exact(),
+        _ => false,
+    };
+    if !keeps_order || !(is_positive || divisor.is_below(Short::default())?) {
         return None;
     }
     let end = if is_positive { end } else { end.opposite() };
-    *value = calls.column(aggregate(end.of(("min", "max")), value, config)?);
+    *value = calls.column(aggregate(end.of(("min", "max")), operand, config)?);
     Some(result)
 }
 

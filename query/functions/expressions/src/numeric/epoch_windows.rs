@@ -149,7 +149,7 @@ impl<'a> Window<'a> {
     }
 }
 
-fn arguments(expr: &Expr, kernel: Kernel) -> Option<&[Expr]> {
+pub(super) fn arguments(expr: &Expr, kernel: Kernel) -> Option<&[Expr]> {
     let Expr::ScalarFunction(call) = expr else { return None };
     kernel.is(&call.func).then_some(call.args.as_slice())
 }

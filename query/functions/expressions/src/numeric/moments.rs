@@ -37,14 +37,26 @@ enum Statistic {
 /// Begins the names of these aggregates.
 pub(crate) const AGGREGATE_PREFIX: &str = "__numeric_";
 const SUM: &str = "__numeric_sum";
+const MEAN: &str = "__numeric_avg";
 const STATISTICS: [(&str, Statistic); 6] = [
     (SUM, Statistic::Sum),
-    ("__numeric_avg", Statistic::Mean),
+    (MEAN, Statistic::Mean),
     ("__numeric_var_pop", Statistic::Spread { is_sample: false, is_root: false }),
     ("__numeric_var_samp", Statistic::Spread { is_sample: true, is_root: false }),
     ("__numeric_stddev_pop", Statistic::Spread { is_sample: false, is_root: true }),
     ("__numeric_stddev_samp", Statistic::Spread { is_sample: true, is_root: true }),
 ];
+
+/// Aggregates, each with the one that takes integers and their constant divisor instead of the quotients.
+const OF_QUOTIENTS: [(&str, &str, Statistic); 2] = [
+    (SUM, "__numeric_sum_of_quotients", Statistic::Sum),
+    (MEAN, "__numeric_avg_of_quotients", Statistic::Mean),
+];
+
+/// Returns the name of the aggregate that computes another one from integers and their divisor.
+pub(super) fn name_of_quotients(name: &str) -> Option<&'static str> {
+    OF_QUOTIENTS.into_iter().find(|(plain, ..)| *plain == name).map(|(_, own, _)| own)
+}
 
 /// Returns the name of the aggregate that computes one of SQL's for free numerics. It ignores DISTINCT.
 pub fn aggregate_name(name: &str) -> Option<&'static str> {
@@ -61,7 +73,14 @@ pub fn aggregates() -> Vec<Arc<AggregateUDF>> {
         let signature = Signature::exact(vec![free_form()], Volatility::Immutable);
         Arc::new(declare(Aggregate { name, statistic, signature }.into(), statistic.properties()))
     };
-    STATISTICS.map(aggregate).into()
+    // Only the optimizer calls these, so no view merges them.
+    let of_quotients = |(_, name, statistic)| {
+        let signature = Signature::any(2, Volatility::Immutable);
+        let properties =
+            AggregateProperties { allows_unordered_scan: true, ..AggregateProperties::ORDERLESS };
+        Arc::new(declare(Aggregate { name, statistic, signature }.into(), properties))
+    };
+    STATISTICS.map(aggregate).into_iter().chain(OF_QUOTIENTS.map(of_quotients)).collect()
 }
 
 impl Statistic {

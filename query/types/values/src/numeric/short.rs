@@ -99,6 +99,11 @@ impl Short {
         i8::try_from(self.digits).ok().filter(|_| self.scale == 0).map(i32::from)
     }
 
+    /// Returns the digits and the scale, as [`Self::new`] takes them.
+    pub fn parts(self) -> (i128, i32) {
+        (self.digits, self.scale)
+    }
+
     /// Changes the sign.
     #[inline]
     pub fn negated(self) -> Self {
@@ -260,7 +265,7 @@ pub(super) fn word_power(exponent: i64) -> Option<i64> {
 
 /// Factors of 64 bits take one instruction, and cannot overflow.
 #[inline]
-fn product(left: i128, right: i128) -> Option<i128> {
+pub(super) fn product(left: i128, right: i128) -> Option<i128> {
     match (i64::try_from(left), i64::try_from(right)) {
         (Ok(left), Ok(right)) => Some(i128::from(left) * i128::from(right)),
         _ => left.checked_mul(right),

@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use bigdecimal::BigDecimal;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
+use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::Int64Type;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use values::numeric::arrays::to_bytes;
 use values::numeric::columns::{Layout, NumericReader, build};
-use values::numeric::{Numeric, Short};
+use values::numeric::{Divisor, Numeric, Short};
 
 use super::{Statistic, Sums};
+use crate::numeric::arithmetic::divide;
+use crate::numeric::scalars::unfit;
 use crate::numeric::texts::{self, Word};
 
 /// As an [`Accumulator`], it has one group.
@@ -99,7 +102,91 @@ impl GroupSums {
         Self { statistic, groups, long_bytes: 0 }
     }
 
+    /// Adds the rows of a call's arguments: numerics, or integers and their divisor.
     fn add(
+        &mut self,
+        arguments: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+        group_of: impl Fn(usize) -> usize,
+    ) -> Result<()> {
+        match arguments {
+            [values] => self.add_numerics(values, filter, group_of),
+            // DataFusion starts an empty grouping set with a row of NULLs, also for constants.
+            [integers, _] if integers.null_count() == integers.len() => Ok(()),
+            [integers, divisors] => {
+                let integers = integers.as_primitive_opt().ok_or_else(unfit)?;
+                let by = NumericReader::new(&divisors.slice(0, 1))?.constant().ok_or_else(unfit)?;
+                self.add_quotients(integers, by, filter, group_of)
+            }
+            _ => Err(unfit().into()),
+        }
+    }
+
+    fn add_quotients(
+        &mut self,
+        integers: &Int64Array,
+        by: Short,
+        filter: Option<&BooleanArray>,
+        group_of: impl Fn(usize) -> usize,
+    ) -> Result<()> {
+        let divisor = Divisor::new(by).ok_or_else(unfit)?;
+        let passing = filter.and_then(|filter| {
+            NullBuffer::union(Some(&NullBuffer::new(filter.values().clone())), filter.nulls())
+        });
+        let counted = NullBuffer::union(integers.nulls(), passing.as_ref());
+        let counted = counted.filter(|counted| counted.null_count() > 0);
+        let (integers, mut start, mut selected) = (integers.values(), 0, Vec::new());
+        while start < integers.len() {
+            let group = group_of(start);
+            let end = (start..integers.len()).find(|row| group_of(*row) != group);
+            let rows = start..end.unwrap_or(integers.len());
+            start = rows.end;
+            let run = match &counted {
+                None => &integers[rows],
+                Some(counted) => {
+                    selected.clear();
+                    selected
+                        .extend(rows.filter(|row| counted.is_valid(*row)).map(|row| integers[row]));
+                    selected.as_slice()
+                }
+            };
+            self.add_run_of_quotients(group, run, &divisor, by)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the quotients of integers to a group. A run whose sum is not short is halved.
+    fn add_run_of_quotients(
+        &mut self,
+        group: usize,
+        integers: &[i64],
+        divisor: &Divisor,
+        by: Short,
+    ) -> Result<()> {
+        match (divisor.sum_quotients(integers), integers) {
+            (_, []) => {}
+            (Some(sum), _) => {
+                let own = &mut self.groups[group];
+                own.count += integers.len() as i64;
+                match own.sum.plus(sum) {
+                    Some(total) => own.sum = total,
+                    None => self.change_long(group, |long| long.change_sum(&sum.into(), 1)),
+                }
+            }
+            (None, [integer]) => {
+                let quotient = divide(&(*integer).into(), &by.into())?;
+                self.change_long(group, |long| long.change(&quotient, 1));
+            }
+            (None, _) => {
+                let (left, right) = integers.split_at(integers.len() / 2);
+                self.add_run_of_quotients(group, left, divisor, by)?;
+                self.add_run_of_quotients(group, right, divisor, by)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_numerics(
         &mut self,
         values: &ArrayRef,
         filter: Option<&BooleanArray>,
@@ -206,7 +293,7 @@ impl GroupSums {
 
 impl Accumulator for GroupSums {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.add(&values[0], None, |_| 0)
+        self.add(values, None, |_| 0)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
@@ -235,7 +322,7 @@ impl GroupsAccumulator for GroupSums {
         total: usize,
     ) -> Result<()> {
         self.groups.resize_with(total, Group::default);
-        self.add(&values[0], filter, |row| groups[row])
+        self.add(values, filter, |row| groups[row])
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
@@ -257,7 +344,7 @@ impl GroupsAccumulator for GroupSums {
         filter: Option<&BooleanArray>,
     ) -> Result<Vec<ArrayRef>> {
         let mut each = Self::new(self.statistic, values[0].len());
-        each.add(&values[0], filter, |row| row)?;
+        each.add(values, filter, |row| row)?;
         each.states()
     }
 
