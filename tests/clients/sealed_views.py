@@ -476,7 +476,9 @@ class Local(Case):
         self.assert_whole()
 
     def test_a_table_with_sealed_rows_does_not_become_ordinary(self):
-        run(self.db, "DROP TABLE t", "CREATE TABLE t (time timestamptz NOT NULL, k text, v bigint, w bigint)", fill(value="n"))
+        # The chunk of the present week would stay.
+        rows = fill(days="10, 40, 2", value="n")
+        run(self.db, "DROP TABLE t", "CREATE TABLE t (time timestamptz NOT NULL, k text, v bigint, w bigint)", rows)
         self.create("daily", DAILY.replace("GROUP", "WHERE w > 0 GROUP"))
         run(self.db, DROP.replace("11", "-30"))
         self.assertEqual(count(self.db), 0)
