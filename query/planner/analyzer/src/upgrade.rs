@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use sql::ast::{quoted, selects_all};
 use sql::column_names::postgresql_name;
 use sql::fragment::Fragment;
-use sql::marks::Mark;
+use sql::marks::{Mark, restore_joins};
 use sql::visit::{change_expressions, visit_expressions};
 use typing::SqlType;
 use values::error::{Error, Result};
@@ -106,13 +106,15 @@ impl Analyzer<'_> {
 
     /// It was valid when it was stored, so a query that fails is tried with earlier rules.
     fn upgraded(&mut self, old: OldQuery<'_>, context: &dyn Fn() -> Context) -> Upgraded {
+        let mut query = Box::new(old.query.clone());
+        restore_joins(&mut query);
         if old.rules != OldRules::Cnosdb {
-            let mut query = Box::new(old.query.clone());
             let facts =
                 Facts { rules: old.rules, keeps_states: old.keeps_states, ..Facts::default() };
             let error = self.apart(context(), |own| own.rewrite_query(&mut query, facts)).err();
             return Upgraded { query, error };
         }
+        let old = OldQuery { query: &query, ..old };
         let [latest, earlier @ ..] = UNORDERED_TYPES;
         let upgraded = self.upgraded_as(old, latest, context);
         if upgraded.error.is_none() || !early_views::has_first_or_last(old.query) {

@@ -7,9 +7,6 @@ use std::collections::HashSet;
 
 use crate::catalog::Catalog;
 
-/// Words that begin a join for our parser, and are plain names for PostgreSQL.
-const JOIN_WORDS: [&str; 4] = ["anti", "asof", "global", "semi"];
-
 pub(crate) type LevelId = usize;
 pub(crate) type RelationId = usize;
 pub(crate) type ColumnId = usize;
@@ -95,8 +92,7 @@ impl Names {
     /// Writes what follows a relation in FROM.
     pub(crate) fn aliases(&self, id: RelationId, catalog: &dyn Catalog) -> String {
         let Relation { name, own_name, columns, lists_columns, .. } = &self.relations[id];
-        let word = if JOIN_WORDS.contains(&name.as_str()) { " AS" } else { "" };
-        let alias = format!("{word} {}", catalog.quoted(name));
+        let alias = format!(" {}", catalog.quoted(name));
         if !lists_columns && columns.iter().all(|id| self.column(*id) == self.own_name(*id)) {
             return if own_name.as_ref() == Some(name) { String::new() } else { alias };
         }

@@ -8,6 +8,9 @@ use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
+use crate::parser::group_by;
+use crate::parser::spellings::keyword;
+
 /// The dialect of every text.
 pub(crate) const DIALECT: Postgres = Postgres;
 
@@ -195,7 +198,19 @@ fn is_plain_alias(word: Keyword, parser: &Parser<'_>) -> bool {
         K::START,
         K::VIEW,
     ];
-    WORDS.contains(&word)
+    // These may also follow an alias, as in `FROM t start QUALIFY …`.
+    const FOLLOWERS: [K; 9] = [
+        K::CONNECT,
+        K::DISTRIBUTE,
+        K::EXPLAIN,
+        K::MATCH_CONDITION,
+        K::MATCH_RECOGNIZE,
+        K::MINUS,
+        K::PREWHERE,
+        K::QUALIFY,
+        K::UNPIVOT,
+    ];
+    (WORDS.contains(&word) || (FOLLOWERS.contains(&word) && !is_at_operand(parser)))
         && match &parser.peek_token_ref().token {
             Token::Word(next) => {
                 RESERVED_FOR_TABLE_ALIAS.contains(&next.keyword) && !WORDS.contains(&next.keyword)
@@ -205,6 +220,40 @@ fn is_plain_alias(word: Keyword, parser: &Parser<'_>) -> bool {
             }
             next => matches!(next, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF),
         }
+}
+
+/// Returns whether the next word begins an expression or a query, although the parser reserves it.
+fn is_at_operand(parser: &Parser<'_>) -> bool {
+    use Keyword as K;
+    let [first, second] = [0, 1].map(|at| &parser.peek_nth_token_ref(at).token);
+    match keyword(first) {
+        K::LEFT | K::RIGHT => *second == Token::LParen,
+        other => matches!(other, K::ANTI | K::ARRAY | K::GLOBAL | K::SELECT | K::SEMI),
+    }
+}
+
+/// Returns whether `JOIN table MATCH_CONDITION (` comes next, which makes the word ASOF a join.
+fn is_at_asof_join(parser: &Parser<'_>) -> bool {
+    use Keyword as K;
+    let mut tokens = (parser.index()..)
+        .map(|at| &parser.token_at(at).token)
+        .take_while(|token| !matches!(token, Token::EOF | Token::SemiColon))
+        .filter(|token| !matches!(token, Token::Whitespace(_)))
+        .peekable();
+    if tokens.next().map(keyword) != Some(K::JOIN) {
+        return false;
+    }
+    let mut depth = 0_usize;
+    while let Some(token) = tokens.next() {
+        match (token, keyword(token), depth) {
+            (_, K::MATCH_CONDITION, 0) if tokens.peek() == Some(&&Token::LParen) => return true,
+            (Token::RParen, _, 0) | (_, K::JOIN | K::ON | K::USING, 0) => return false,
+            (Token::LParen, ..) => depth += 1,
+            (Token::RParen, ..) => depth -= 1,
+            _ => {}
+        }
+    }
+    false
 }
 
 impl Dialect for Postgres {
@@ -237,8 +286,8 @@ impl Dialect for Postgres {
 
     /// `(VALUES …)` as a subquery, also after ANY and ALL, where the parenthesis has been read.
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        if let Some(literal) = named_literal(parser) {
-            return Some(literal);
+        if let Some(tree) = named_literal(parser).or_else(|| group_by::distinct_key(parser)) {
+            return Some(tree);
         }
         if is_at_column(parser) {
             return Some(parser.parse_identifier().map(Expr::Identifier));
@@ -355,7 +404,12 @@ impl Dialect for Postgres {
     }
 
     fn is_table_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {
-        is_plain_alias(*word, parser) || Base {}.is_table_alias(word, parser)
+        match word {
+            // As in PostgreSQL. They begin a join only behind an alias, a condition, LEFT or RIGHT.
+            Keyword::ANTI | Keyword::GLOBAL | Keyword::SEMI => true,
+            Keyword::ASOF => !is_at_asof_join(parser),
+            _ => is_plain_alias(*word, parser) || Base {}.is_table_alias(word, parser),
+        }
     }
 
     fn is_column_alias(&self, word: &Keyword, parser: &mut Parser<'_>) -> bool {

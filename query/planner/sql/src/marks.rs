@@ -5,6 +5,7 @@
 // FORMAT: docs/formats/stored_sql.md
 
 mod expressions;
+mod joins;
 
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -16,6 +17,7 @@ pub use expressions::{
     is_unmarked_literal, needs_upgrade, read_marked, read_stored, split_mark, stored_text,
     with_mark, written_marked,
 };
+pub use joins::restore_joins;
 
 /// The functions whose meaning may have changed since [`Mark::Postgresql`].
 const CHANGED_FUNCTIONS: [&str; 6] =
@@ -101,6 +103,7 @@ fn may_have_changed(text: &str) -> bool {
         [Token::Word(word), Token::LParen] => {
             CHANGED_FUNCTIONS.iter().any(|name| name.eq_ignore_ascii_case(&word.value))
         }
+        [Token::Word(word), Token::Word(next)] => joins::begins_join(word.keyword, next.keyword),
         _ => false,
     })
 }

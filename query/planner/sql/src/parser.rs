@@ -15,6 +15,7 @@ mod feeds;
 mod fetch_first;
 mod files;
 pub mod from_items;
+pub mod group_by;
 mod habits;
 mod hypertables;
 pub mod insert;
@@ -37,7 +38,7 @@ mod series;
 mod set_schema;
 mod settings;
 mod sources;
-mod spellings;
+pub(crate) mod spellings;
 mod tables;
 mod temporary;
 pub mod tenants;
@@ -257,6 +258,16 @@ fn take_all(parser: &mut Parser<'_>, wanted: &[&str]) -> bool {
 /// Reads a name; without quotes it folds to lower case.
 fn name(parser: &mut Parser<'_>) -> Parsed<String> {
     Ok(fold(&parser.parse_identifier()?))
+}
+
+/// Reads a string in any kind of quotes. The parser's own function lacks `$$…$$`.
+fn literal_string(parser: &mut Parser<'_>) -> std::result::Result<String, ParserError> {
+    let Token::DollarQuotedString(string) = &parser.peek_token_ref().token else {
+        return parser.parse_literal_string();
+    };
+    let text = string.value.clone();
+    parser.advance_token();
+    Ok(text)
 }
 
 /// Returns a name as it is after folding: lower case, unless it stands in quotes.

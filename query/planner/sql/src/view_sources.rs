@@ -92,6 +92,9 @@ fn rewritten(catalog: &Catalog, view: &View) -> Result<Option<String>> {
     let Some(mut query) = parse_one(&view.definition)?.as_ref().and_then(tree).cloned() else {
         return Ok(None);
     };
+    if marks::is_outdated(&view.definition) {
+        marks::restore_joins(&mut query);
+    }
     let (mut aliased, mut item) = (Vec::new(), 0);
     each_table(&mut query, |parts, factor| {
         item += 1;

@@ -1,6 +1,6 @@
 //! GROUP BY and aggregates. Keys and aggregates become columns of an aggregation; any other column is an error.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use datafusion::common::Column;
@@ -17,6 +17,7 @@ use datafusion::sql::sqlparser::tokenizer::Location;
 use expressions::walk::Walk;
 use model::sqlstate::{GROUPING_ERROR, STATEMENT_TOO_COMPLEX, WINDOWING_ERROR};
 use sql::ast::call;
+use sql::parser::group_by::behind_distinct;
 use values::error::{Error, Result};
 
 use super::list::Item;
@@ -49,6 +50,12 @@ pub(super) struct Groups {
 impl Groups {
     pub(super) fn has_key(&self, expr: &Expr) -> bool {
         self.keys.contains(expr)
+    }
+
+    /// Keeps one of the sets that have the same keys, in whatever order.
+    fn remove_duplicate_sets(&mut self) {
+        let mut seen = HashSet::new();
+        self.sets.retain(|set| seen.insert(BTreeSet::from_iter(set.iter().copied())));
     }
 
     /// Makes one key of twins. PostgreSQL keeps two, which shows if a set has only one of them.
@@ -340,6 +347,7 @@ impl Analyzer<'_> {
             }
             ast::GroupByExpr::Expressions(trees, modifiers) => {
                 for tree in trees {
+                    let tree = behind_distinct(tree).unwrap_or(tree);
                     let sets = self.grouping_sets(tree, items, &mut groups.keys).at(tree)?;
                     if groups.sets.len() * sets.len() > SETS_MAX {
                         return Err(too_many_sets());
@@ -349,6 +357,9 @@ impl Analyzer<'_> {
                         .iter()
                         .flat_map(|own| sets.iter().map(move |set| [own.as_slice(), set].concat()))
                         .collect();
+                }
+                if trees.first().and_then(behind_distinct).is_some() {
+                    groups.remove_duplicate_sets();
                 }
                 modifiers
             }

@@ -6,7 +6,7 @@ use model::sqlstate::INVALID_PARAMETER_VALUE;
 use values::error::Error;
 
 use crate::parser::definition::{definition, if_exists, if_not_exists};
-use crate::parser::{Parsed, name, take, take_all};
+use crate::parser::{Parsed, literal_string, name, take, take_all};
 use crate::statement::definition::NewToken;
 use crate::statement::{Definition, Statement};
 
@@ -22,7 +22,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
 }
 
 pub(super) fn login_method(p: &mut Parser<'_>) -> Parsed<LoginMethod> {
-    let given = p.parse_literal_string()?;
+    let given = literal_string(p)?;
     let known = LoginMethod::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(&given));
     let message = "login must be 'password', 'token' or 'certificate'";
     known.ok_or_else(|| Error::new(INVALID_PARAMETER_VALUE, message).into())
@@ -34,5 +34,5 @@ pub(super) fn user(p: &mut Parser<'_>) -> Parsed<Option<String>> {
 }
 
 fn clause(p: &mut Parser<'_>, words: &[&str]) -> Parsed<Option<String>> {
-    Ok(take_all(p, words).then(|| p.parse_literal_string()).transpose()?)
+    Ok(take_all(p, words).then(|| literal_string(p)).transpose()?)
 }

@@ -3,7 +3,7 @@
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
-use crate::parser::{Parsed, name};
+use crate::parser::{Parsed, literal_string, name};
 use crate::statement::{ChannelAction, Statement};
 
 /// Reads `LISTEN channel`, `UNLISTEN channel | *` and `NOTIFY channel [, 'payload']`.
@@ -16,7 +16,7 @@ pub(super) fn channel(p: &mut Parser<'_>, first: &str) -> Parsed<Statement> {
         _ => {
             let channel = name(p)?;
             let has_payload = p.consume_token(&Token::Comma);
-            let payload = if has_payload { p.parse_literal_string()? } else { String::new() };
+            let payload = if has_payload { literal_string(p)? } else { String::new() };
             ChannelAction::Notify(channel, payload)
         }
     };

@@ -10,8 +10,8 @@ use values::error::{Error, nearest};
 use crate::fragment::Fragment;
 use crate::parser::ordinary::{indexes, sequences};
 use crate::parser::{
-    Failure, Parsed, count, enums, expect, external, name, object_name, removed_setting, skip,
-    tables, take, take_all, temporary, tenants, word,
+    Failure, Parsed, count, enums, expect, external, literal_string, name, object_name,
+    removed_setting, skip, tables, take, take_all, temporary, tenants, word,
 };
 use crate::statement::Statement;
 use crate::statement::definition::{
@@ -107,12 +107,12 @@ pub(super) fn user_option(p: &mut Parser<'_>, options: &mut UserOptions) -> Pars
     let has_value = p.consume_token(&Token::Eq)
         || matches!(p.peek_token_ref().token, Token::SingleQuotedString(_));
     match option.as_str() {
-        "PASSWORD" => options.password = Some(p.parse_literal_string()?),
-        "HASH_PASSWORD" => options.verifier = Some(p.parse_literal_string()?),
-        "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(p.parse_literal_string()?),
+        "PASSWORD" => options.password = Some(literal_string(p)?),
+        "HASH_PASSWORD" => options.verifier = Some(literal_string(p)?),
+        "RSA_PUBLIC_KEY" => options.rsa_public_key = Some(literal_string(p)?),
         "MUST_CHANGE_PASSWORD" => options.must_change_password = Some(boolean(p)?),
         "LOGIN" if has_value => options.login = Some(super::api_tokens::login_method(p)?),
-        "COMMENT" => options.comment = Some(p.parse_literal_string()?),
+        "COMMENT" => options.comment = Some(literal_string(p)?),
         "REPLICATION" => options.replication = Some(!has_value || boolean(p)?),
         "NOREPLICATION" => options.replication = Some(false),
         "GRANTED_ADMIN" => options.admin = Some(boolean(p)?),
@@ -186,7 +186,7 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
         "REPLICA" if take_auto(p) => Ok(AlterDatabaseOption::Replica(None)),
         "REPLICA" => Ok(AlterDatabaseOption::Replica(Some(count(p, "REPLICA")?))),
         "PRECISION" => {
-            let text = p.parse_literal_string()?;
+            let text = literal_string(p)?;
             let precision = match text.to_ascii_lowercase().as_str() {
                 "ms" => Precision::Ms,
                 "us" => Precision::Us,
@@ -216,7 +216,7 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
         "DEFAULT_RETENTION_POLICY" => Ok(AlterDatabaseOption::DefaultRetentionPolicy(name(p)?)),
         "WINDOWS" => windows(p),
         "DOWNSAMPLE" => {
-            let steps = Downsample::parse(&p.parse_literal_string()?).map_err(invalid)?;
+            let steps = Downsample::parse(&literal_string(p)?).map_err(invalid)?;
             Ok(AlterDatabaseOption::Downsample(steps))
         }
         "WAL_SYNC" => boolean(p).map(AlterDatabaseOption::WalSync),
@@ -224,7 +224,7 @@ pub(super) fn database_option(p: &mut Parser<'_>) -> Parsed<AlterDatabaseOption>
         "MAX_SIZE" if take_off(p) => Ok(AlterDatabaseOption::MaxSize(None)),
         "MAX_SIZE" => Ok(AlterDatabaseOption::MaxSize(Some(bytes(p, &option)?))),
         "MAX_FUTURE" => span_or_off(p).map(AlterDatabaseOption::MaxFuture),
-        "COLD_STORE" => Ok(AlterDatabaseOption::ColdStore(p.parse_literal_string()?)),
+        "COLD_STORE" => Ok(AlterDatabaseOption::ColdStore(literal_string(p)?)),
         other => {
             let error = Error::syntax(format!("unknown database option {other}"));
             Err(match nearest(other, DATABASE_OPTIONS.into_iter()) {

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use values::error::{Error, Result};
 
 use crate::parser::definition::{if_not_exists, names};
-use crate::parser::{Parsed, expect, name, object_name, skip, take_all, word};
+use crate::parser::{Parsed, expect, literal_string, name, object_name, skip, take_all, word};
 use crate::statement::definition::{Definition, NewExternal};
 use crate::statement::{FileOptions, Statement};
 
@@ -46,11 +46,11 @@ pub(super) fn create(p: &mut Parser<'_>) -> Parsed<Statement> {
         if take_all(p, &["STORED", "AS"]) {
             format.push(put("type", self::name(p)?));
         } else if take_all(p, &["LOCATION"]) {
-            url = Some(p.parse_literal_string()?);
+            url = Some(literal_string(p)?);
         } else if take_all(p, &["WITH", "HEADER", "ROW"]) {
             "true".clone_into(&mut header);
         } else if take_all(p, &["DELIMITER"]) {
-            format.push(put("delimiter", p.parse_literal_string()?));
+            format.push(put("delimiter", literal_string(p)?));
         } else if take_all(p, &["COMPRESSION", "TYPE"]) {
             format.push(put("file_compression_type", self::name(p)?));
         } else if take_all(p, &["PARTITIONED", "BY"]) {
@@ -82,9 +82,9 @@ fn options(
     p.expect_token(&Token::LParen)?;
     while !p.consume_token(&Token::RParen) {
         let is_word = matches!(p.peek_token_ref().token, Token::Word(_));
-        let option = if is_word { name(p)? } else { p.parse_literal_string()? };
+        let option = if is_word { name(p)? } else { literal_string(p)? };
         skip(p, &Token::Eq);
-        let value = p.parse_literal_string()?;
+        let value = literal_string(p)?;
         add_option(&option, value, format, reached, header)?;
         skip(p, &Token::Comma);
     }

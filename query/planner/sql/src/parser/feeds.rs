@@ -7,7 +7,9 @@ use values::error::Error;
 
 use crate::parser::definition::{definition, if_exists, if_not_exists};
 use crate::parser::files::file_options;
-use crate::parser::{Parsed, expect, name, object_name, skip, take, take_all, word};
+use crate::parser::{
+    Parsed, expect, literal_string, name, object_name, skip, take, take_all, word,
+};
 use crate::statement::feeds::{
     ApplyRejects, FeedStatement, PublicationAction, PublishedObject, SlotCall, SubscriptionAction,
     SubscriptionClauses,
@@ -204,7 +206,7 @@ fn clauses(p: &mut Parser<'_>) -> Parsed<SubscriptionClauses> {
         || p.consume_token(&Token::Comma)
         || is_quoted(&p.peek_token_ref().token)
     {
-        clauses.destinations.push(p.parse_literal_string()?);
+        clauses.destinations.push(literal_string(p)?);
     }
     if take(p, "ON") {
         clauses.table = Some(name(p)?);

@@ -8,7 +8,7 @@ use values::error::Error;
 
 use crate::ast::{all_rows, of_query};
 use crate::parser::schedules::duration;
-use crate::parser::{Parsed, expect, name, object_name, skip, take, word};
+use crate::parser::{Parsed, expect, literal_string, name, object_name, skip, take, word};
 use crate::statement::{CopyInto, CopyIntoWhat, FileOptions, IcebergCopy, LinesOf, Statement};
 
 /// The words that may follow the name of a table.
@@ -23,13 +23,13 @@ pub(super) fn copy_into(p: &mut Parser<'_>) -> Parsed<Statement> {
     let is_store =
         matches!(p.peek_nth_token_ref(1).token, Token::SingleQuotedString(_)) && take(p, "STORE");
     let (url, what) = if matches!(p.peek_token_ref().token, Token::SingleQuotedString(_)) {
-        let url = p.parse_literal_string()?;
+        let url = literal_string(p)?;
         expect(p, "FROM")?;
         (url, source(p)?)
     } else {
         let target = target(p)?;
         expect(p, "FROM")?;
-        (p.parse_literal_string()?, target)
+        (literal_string(p)?, target)
     };
     let mut copy =
         CopyInto { url, what, connection: Vec::new(), format: Vec::new(), options: Vec::new() };

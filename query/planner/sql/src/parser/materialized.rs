@@ -9,7 +9,7 @@ use values::error::Error;
 use crate::dialect::DIALECT;
 use crate::dump_notes::Note;
 use crate::parser::definition::{cascade, definition, if_exists, if_not_exists, names, span};
-use crate::parser::{Parsed, expect, object_name, tables, take, take_all, word};
+use crate::parser::{Parsed, expect, literal_string, object_name, tables, take, take_all, word};
 use crate::statement::Statement;
 use crate::statement::definition::{Definition, MaterializedView, ViewOptions};
 
@@ -125,7 +125,7 @@ fn string_value(p: &mut Parser<'_>) -> Parsed<String> {
     if matches!(p.peek_token_ref().token, Token::Word(_)) {
         return crate::parser::name(p);
     }
-    Ok(p.parse_literal_string()?)
+    Ok(literal_string(p)?)
 }
 
 fn refresh_interval(text: &str) -> Parsed<Span> {

@@ -6,7 +6,7 @@ use meta::{NodeState, PlacementRule, PlacementTerms};
 use model::sqlstate;
 use values::error::Error;
 
-use crate::parser::{Parsed, count, expect, name, skip, take, take_all};
+use crate::parser::{Parsed, count, expect, literal_string, name, skip, take, take_all};
 use crate::statement::backups::Promotion;
 use crate::statement::{NodeRef, NodeStatement, Statement};
 
@@ -166,7 +166,7 @@ pub(super) fn truncate_shards(p: &mut Parser<'_>) -> Parsed<Statement> {
 /// Reads `KILL JOB 'name'`.
 pub(super) fn kill_job(p: &mut Parser<'_>) -> Parsed<Statement> {
     take_all(p, &["KILL", "JOB"]);
-    Ok(Statement::Nodes(NodeStatement::KillJob(p.parse_literal_string()?)))
+    Ok(Statement::Nodes(NodeStatement::KillJob(literal_string(p)?)))
 }
 
 /// Reads `CREATE | ALTER | DROP PLACEMENT POLICY [IF [NOT] EXISTS] p [WITH rule r [dc '…'] [rack '…'] [leader '…']]`.
@@ -214,10 +214,10 @@ fn terms(p: &mut Parser<'_>) -> Parsed<PlacementTerms> {
                     Error::new("22023", message)
                 })?;
             }
-            "dc" => terms.data_centers = names(&p.parse_literal_string()?),
-            "rack" => terms.racks = names(&p.parse_literal_string()?),
+            "dc" => terms.data_centers = names(&literal_string(p)?),
+            "rack" => terms.racks = names(&literal_string(p)?),
             "leader" => {
-                let mut named = names(&p.parse_literal_string()?);
+                let mut named = names(&literal_string(p)?);
                 terms.leader = named.pop();
                 if !named.is_empty() {
                     let message = "leader names one data center";

@@ -10,7 +10,9 @@ use model::time::{Span, parse_span};
 use values::error::Error;
 
 use crate::parser::definition::{definition, if_exists, if_not_exists};
-use crate::parser::{Parsed, count, expect, name, object_name, take, take_all, word};
+use crate::parser::{
+    Parsed, count, expect, literal_string, name, object_name, take, take_all, word,
+};
 use crate::statement::definition::{AlertQuery, NewAlert, NewRule};
 use crate::statement::{Definition, Statement};
 
@@ -51,7 +53,7 @@ pub(super) fn create_rule(p: &mut Parser<'_>) -> Parsed<Statement> {
         named,
         labels: labels.unwrap_or_default(),
         limit,
-        expression: p.parse_literal_string()?,
+        expression: literal_string(p)?,
     })))
 }
 
@@ -94,7 +96,7 @@ pub(super) fn create_alert(p: &mut Parser<'_>) -> Parsed<Statement> {
         } else if external_labels.is_none() && take_all(p, &["EXTERNAL", "LABELS"]) {
             external_labels = Some(pairs(p)?);
         } else if external_url.is_none() && take_all(p, &["EXTERNAL", "URL"]) {
-            external_url = Some(p.parse_literal_string()?);
+            external_url = Some(literal_string(p)?);
         } else {
             break;
         }
@@ -102,7 +104,7 @@ pub(super) fn create_alert(p: &mut Parser<'_>) -> Parsed<Statement> {
     expect(p, "AS")?;
     let mark = crate::marks::named_ahead(p);
     let query = match take(p, "PROMQL") {
-        true => AlertQuery::Promql(p.parse_literal_string()?),
+        true => AlertQuery::Promql(literal_string(p)?),
         false => AlertQuery::Sql { mark, query: p.parse_query()? },
     };
     definition(Definition::CreateAlert(Box::new(NewAlert {
@@ -127,7 +129,7 @@ pub(super) fn create_alert(p: &mut Parser<'_>) -> Parsed<Statement> {
 
 /// Reads the string after `NAMED`.
 fn public_name(p: &mut Parser<'_>) -> Parsed<String> {
-    let name = p.parse_literal_string()?;
+    let name = literal_string(p)?;
     if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
         let message = format!("NAMED needs a name of 1 to {NAME_BYTES_MAX} bytes");
         return Err(Error::new(sqlstate::INVALID_PARAMETER_VALUE, message).into());
@@ -142,7 +144,7 @@ fn pairs(p: &mut Parser<'_>) -> Parsed<BTreeMap<String, String>> {
     while all.is_empty() || p.consume_token(&Token::Comma) {
         let key = name(p)?;
         p.expect_token(&Token::Eq)?;
-        if all.insert(key.clone(), p.parse_literal_string()?).is_some() {
+        if all.insert(key.clone(), literal_string(p)?).is_some() {
             return Err(Error::syntax(format!("\"{key}\" specified more than once")).into());
         }
     }
@@ -176,7 +178,7 @@ pub(super) fn drop(p: &mut Parser<'_>, kind: &str) -> Parsed<Statement> {
 }
 
 pub(super) fn duration(p: &mut Parser<'_>, clause: &str) -> Parsed<i64> {
-    let text = p.parse_literal_string()?;
+    let text = literal_string(p)?;
     // Elsewhere a bare number means days, which nobody expects of a rule.
     let has_unit = text.contains(|letter: char| letter.is_ascii_alphabetic());
     match parse_span(&text).map_err(|message| Error::new("22023", message))? {

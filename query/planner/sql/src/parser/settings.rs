@@ -7,7 +7,7 @@ use meta::SettingChange;
 use values::error::Error;
 use values::quoting;
 
-use super::{Parsed, fold, object_name, take, take_all, word};
+use super::{Parsed, fold, literal_string, object_name, take, take_all, word};
 use crate::ast::literal_text;
 use crate::statement::{ISOLATION, READ_ONLY, Statement};
 
@@ -93,7 +93,7 @@ pub(super) fn setting(set: ast::Set) -> Parsed<Statement> {
 /// Reads `SET SCHEMA 'name'`.
 pub(super) fn schema(p: &mut Parser<'_>) -> Parsed<Statement> {
     take_all(p, &["SET", "SCHEMA"]);
-    Ok(Statement::Set("search_path".to_owned(), Some(quoting::name(&p.parse_literal_string()?))))
+    Ok(Statement::Set("search_path".to_owned(), Some(quoting::name(&literal_string(p)?))))
 }
 
 /// Returns whether [`clause`] comes next.

@@ -7,7 +7,7 @@ use values::error::Error;
 
 use crate::parser::definition::{definition, if_exists, if_not_exists};
 use crate::parser::files::file_options;
-use crate::parser::{Parsed, expect, name, object_name, take, word};
+use crate::parser::{Parsed, expect, literal_string, name, object_name, take, word};
 use crate::statement::sources::{NewSource, QUERY, SourceAction, SourceStatement, SourceTrial};
 use crate::statement::{Definition, Statement};
 
@@ -47,7 +47,7 @@ pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
 
 fn trial(p: &mut Parser<'_>) -> Parsed<Statement> {
     ["TRY", "SOURCE", "ON"].into_iter().try_for_each(|keyword| expect(p, keyword))?;
-    let message = p.parse_literal_string()?;
+    let message = literal_string(p)?;
     let mut options = if take(p, "WITH") { file_options(p)? } else { Vec::new() };
     if take(p, "AS") {
         options.push(query(p)?);
@@ -94,7 +94,7 @@ fn subscription(p: &mut Parser<'_>) -> Parsed<NewSource> {
 
 fn connection(p: &mut Parser<'_>, keyword: &str) -> Parsed<NewSource> {
     expect(p, keyword)?;
-    let connection = p.parse_literal_string()?;
+    let connection = literal_string(p)?;
     // Refused here, so that a password in it reaches no message and no log.
     if connection.contains([':', '=']) {
         let message = format!("{keyword} takes the name of a connection, not an address");

@@ -12,6 +12,7 @@
 //! | `SELECT top`                       | a name, not the clause `TOP n`     |
 //! | `INSERT INTO local`, `directory`   | a name, not a clause of Hive       |
 //! | `GROUP BY cube`, `rollup`          | a name, unless a list follows      |
+//! | `GROUP BY ALL x`                   | `GROUP BY x`                       |
 //! | `ESCAPE '!'::text`                 | `ESCAPE '!'`                       |
 //! | `t.*::text`                        | `coalesce(t.*)::text`              |
 //! | `x LIKE SOME (a)`                  | `x LIKE ANY (a)`                   |
@@ -24,7 +25,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 /// The most tokens that a spelling is recognized by.
 const WINDOW: usize = 4;
 
-pub(super) fn keyword(token: &Token) -> Keyword {
+pub(crate) fn keyword(token: &Token) -> Keyword {
     if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 
@@ -134,6 +135,9 @@ fn replacement(next: [&Token; WINDOW], is_in_substring: bool) -> Option<(usize, 
                 Token::RParen,
             ],
         ),
+        ([K::GROUP, K::BY, K::ALL, _], [group, by, _, key]) if super::group_by::begins_key(key) => {
+            (3, vec![group.clone(), by.clone()])
+        }
         ([K::USING, ..], [_, Token::Lt, ..]) => (2, word("ASC")),
         ([K::USING, ..], [_, Token::Gt, ..]) => (2, word("DESC")),
         ([_, K::LEADING | K::TRAILING | K::BOTH, K::FROM, _], [Token::LParen, side, ..]) => {

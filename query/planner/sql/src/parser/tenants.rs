@@ -8,7 +8,7 @@ use model::time::{Span, parse_span};
 use serde_json::Value;
 use values::error::{Error, Result};
 
-use crate::parser::{Parsed, name, removed_setting, skip, word};
+use crate::parser::{Parsed, literal_string, name, removed_setting, skip, word};
 use crate::statement::definition::TenantOptions;
 
 /// The parts of a rate, in the order of [`part`].
@@ -34,7 +34,7 @@ pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
         skip(p, &Token::Eq);
         match option.as_str() {
             _ if is_removed => options.removed_setting = removed_setting::value(p)?,
-            "mode" => match p.parse_literal_string()?.to_ascii_lowercase().as_str() {
+            "mode" => match literal_string(p)?.to_ascii_lowercase().as_str() {
                 "postgresql" => options.has_separate_databases = true,
                 other => {
                     return Err(Error::unsupported(format!("the mode \"{other}\""))
@@ -42,15 +42,15 @@ pub(super) fn options(p: &mut Parser<'_>) -> Parsed<TenantOptions> {
                         .into());
                 }
             },
-            "comment" => options.comment = Some(p.parse_literal_string()?),
-            "drop_after" => match span(&p.parse_literal_string()?)? {
+            "comment" => options.comment = Some(literal_string(p)?),
+            "drop_after" => match span(&literal_string(p)?)? {
                 Span::Ns(ns) => options.drop_after = Some(ns),
                 Span::Infinite => {
                     return Err(Error::new("22023", "drop_after must be finite").into());
                 }
             },
             "object_config" => options.limits = Some(object_limits(p)?),
-            "_limiter" => limiter(&p.parse_literal_string()?, &mut options)?,
+            "_limiter" => limiter(&literal_string(p)?, &mut options)?,
             limit if is_limit(limit) => single_limits.push((limit.to_owned(), amount(p)?)),
             other => {
                 let Some(group) = RateGroup::ALL.into_iter().find(|one| one.name() == other) else {

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use model::sqlstate::UNDEFINED_OBJECT;
 use values::error::Error;
 
-use crate::parser::{Parsed, expect, take, take_all, word};
+use crate::parser::{Parsed, expect, literal_string, take, take_all, word};
 use crate::statement::{Access, Modes, Statement};
 
 /// Reads `PREPARE TRANSACTION 'id'`, and refuses the statements that would end such a transaction.
@@ -13,7 +13,7 @@ pub(super) fn two_phase(p: &mut Parser<'_>) -> Parsed<Statement> {
     let prepares = word(p, 0) == "PREPARE";
     p.advance_token();
     p.advance_token();
-    let id = p.parse_literal_string()?;
+    let id = literal_string(p)?;
     if prepares {
         return Ok(Statement::PrepareTransaction);
     }

@@ -13,7 +13,7 @@ use values::time_zone::Zone;
 use super::{collation, is_at_parenthesis, refused, storage};
 use crate::marks::{named_ahead, with_mark};
 use crate::parser::definition::{if_exists, if_not_exists, names, ordinary};
-use crate::parser::{Parsed, expect, name, object_name, take, take_all, word};
+use crate::parser::{Parsed, expect, literal_string, name, object_name, take, take_all, word};
 use crate::statement::Statement;
 use crate::statement::ordinary::{Ddl, Exclusion, NewIndex, ObjectKind, ReindexCause};
 
@@ -110,7 +110,7 @@ fn settings(p: &mut Parser<'_>) -> Parsed<Option<KeySettings>> {
     loop {
         let option = object_name(p)?.join(".");
         p.expect_token(&Token::Eq)?;
-        let value = p.parse_literal_string()?;
+        let value = literal_string(p)?;
         let (setting, checked) = match option.as_str() {
             "cnosdb.time_zone" => {
                 (&mut settings.time_zone, Zone::named(&value).map(|zone| zone.arrow().to_owned()))
