@@ -216,9 +216,10 @@ class LenientParameters(unittest.TestCase):
                 deleted = self.db.execute(f"DELETE FROM t WHERE {condition} RETURNING id", [Decimal(3)])
                 self.assertEqual(deleted.fetchall(), [(wanted,)])
 
-    def test_a_string_is_not_rounded_to_the_digits_of_a_literal(self):
+    def test_a_string_is_not_rounded_to_the_digits_of_a_literal_in_restored_sql(self):
         for condition in "s = 2.5", "s::varchar = 2.5", "s = ANY ('{2.5}'::numeric(2, 1)[])", "j->>'p' > 2.5":
-            with self.subTest(condition):
+            with self.subTest(condition), self.db.transaction():
+                self.db.execute("SET LOCAL check_function_bodies = off")
                 self.assertEqual(self.db.execute(f"SELECT id FROM t WHERE {condition}").fetchall(), [(1,)])
 
     def test_a_later_place_gives_a_parameter_its_type(self):

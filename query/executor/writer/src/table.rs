@@ -32,6 +32,7 @@ pub struct BoundTable {
     fires_triggers: bool,
     may_orphan: bool,
     rules: Option<Box<RowRules>>,
+    strict_columns: Vec<usize>,
     /// The definition, if it differs from the stored one, and the schema of the rows.
     derived: OnceLock<(Option<OrdinaryTable>, SchemaRef)>,
 }
@@ -46,6 +47,8 @@ pub struct Table<'a> {
     pub may_orphan: bool,
     /// Present for the target of a statement that policies or views restrict.
     pub rules: Option<&'a RowRules>,
+    /// The columns that refuse a computed value which needs a written cast.
+    pub strict_columns: &'a [usize],
 }
 
 /// An Arrow schema that is made when it is first used. Foreign keys need none of their other tables.
@@ -93,7 +96,7 @@ impl BoundTable {
     /// Makes the target of a write that fires triggers, and looks for the children of removed keys.
     pub fn with_triggers(schema: Arc<TableSchema>, catalog: &meta::Catalog) -> Self {
         let may_orphan = schema.is_series() && catalog.is_referenced_hypertable(&schema);
-        Self { schema, fires_triggers: true, may_orphan, rules: None, derived: OnceLock::new() }
+        Self { fires_triggers: true, may_orphan, ..Self::without_triggers(schema) }
     }
 
     /// Makes the target of a write that fires no triggers.
@@ -103,6 +106,7 @@ impl BoundTable {
             fires_triggers: false,
             may_orphan: false,
             rules: None,
+            strict_columns: Vec::new(),
             derived: OnceLock::new(),
         }
     }
@@ -112,6 +116,12 @@ impl BoundTable {
     pub fn narrowed(self, definition: OrdinaryTable) -> Self {
         let columns = column_types::schema(&definition);
         Self { derived: OnceLock::from((Some(definition), columns)), ..self }
+    }
+
+    /// Returns it with its [`Table::strict_columns`].
+    #[must_use]
+    pub fn with_strict_columns(self, strict_columns: Vec<usize>) -> Self {
+        Self { strict_columns, ..self }
     }
 
     /// Returns it with the conditions that its rows must meet, if there are any.
@@ -154,6 +164,7 @@ impl BoundTable {
             columns,
             may_orphan: self.may_orphan,
             rules: self.rules.as_deref(),
+            strict_columns: &self.strict_columns,
         })
     }
 
@@ -198,6 +209,7 @@ impl<'a> Table<'a> {
             columns: LazySchema(definition, OnceLock::new()),
             may_orphan: false,
             rules: None,
+            strict_columns: &[],
         }
     }
 

@@ -109,7 +109,9 @@ pub(crate) struct Analyzer<'a> {
     pub(crate) sources: Sources,
     /// Whether a hypertable or a table with a column `time` is read.
     pub(crate) reads_series: bool,
-    /// Whether such columns have their names in lower case.
+    /// Whether a series table, a file or a system table is read. Their strings stand for other types too.
+    pub(crate) has_loose_strings: bool,
+    /// Whether the columns of files have their names in lower case.
     pub(crate) folds_files: bool,
     /// The keys of GROUP BY that are compared by a function of their values.
     pub(crate) keyed_types: HashMap<Expr, SqlType>,
@@ -195,6 +197,7 @@ impl<'a> Analyzer<'a> {
             reads_files: false,
             sources: Sources::default(),
             reads_series: false,
+            has_loose_strings: false,
             folds_files: false,
             keyed_types: HashMap::new(),
             marked: HashSet::new(),
@@ -225,6 +228,14 @@ impl<'a> Analyzer<'a> {
     /// Returns whether the present place is in the statement, and not in a view or a template.
     pub(crate) fn is_in_own_text(&self) -> bool {
         !self.is_in_template() && self.depths[Nested::Views as usize] == 0
+    }
+
+    /// Returns whether the present place may be in a text that an old release has accepted and stored.
+    pub(crate) fn may_be_stored(&self) -> bool {
+        !self.is_in_own_text()
+            || self.context.is_stored
+            || self.upgrade.is_some()
+            || self.catalog.may_be_stored()
     }
 
     pub(crate) fn report(&self, resolved: &Resolved<'_>) {

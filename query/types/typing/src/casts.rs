@@ -8,13 +8,16 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use datafusion::arrow::datatypes::DataType;
+use values::enums;
 use values::export::{array_of, element_of, number, rows, type_row};
 use values::pg_type::{
-    BIT, BOOL, BPCHAR, BYTEA, CIDR, CITEXT, GEOGRAPHY, GEOMETRY, INET, INT2, NUMERIC, OID, TEXT,
+    BIT, BOOL, BPCHAR, BYTEA, CIDR, CITEXT, DATE, FLOAT4, FLOAT8, GEOGRAPHY, GEOMETRY, INET, INT2,
+    INT4, INT8, INTERVAL, JSON, JSONB, NUMERIC, OID, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, UUID,
     VARBIT, VARCHAR, arrow_type,
 };
 
 use crate::signatures::STRINGS;
+use crate::{ENUM, SqlType};
 
 /// Where a cast happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +102,20 @@ pub fn find_cast(from: i32, to: i32, context: CastContext) -> Option<CastMethod>
     is_allowed.then(|| method(from, to))
 }
 
+/// Returns whether a client must write the cast, to assign or to compare a value: that of a string
+/// to a number, a boolean or a time, and that between two enums.
+pub fn needs_written_cast(from: &SqlType, to: &SqlType) -> bool {
+    if from.is_array() || to.is_array() {
+        return false;
+    }
+    if let (Some(own), Some(other)) = (&from.labels, &to.labels) {
+        return enums::name(own) != enums::name(other);
+    }
+    matches!(from.base, TEXT | VARCHAR | BPCHAR | JSON | JSONB | UUID | ENUM)
+        && (matches!(to.base, INT2 | INT4 | INT8 | FLOAT4 | FLOAT8 | NUMERIC | BOOL)
+            || matches!(to.base, DATE | TIME | TIMESTAMP | TIMESTAMPTZ | INTERVAL))
+}
+
 fn method(from: i32, to: i32) -> CastMethod {
     match from {
         BOOL if is_string(to) => CastMethod::SpellBoolean,
@@ -128,7 +145,7 @@ fn has_category(oid: i32, category: u8) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use values::pg_type::{FLOAT8, INT4, INT4_ARRAY, INT8, INT8_ARRAY, JSONB, TEXT_ARRAY, UUID};
+    use values::pg_type::{INT4_ARRAY, INT8_ARRAY, TEXT_ARRAY};
 
     use super::CastContext::{Assignment, Explicit, Implicit, Write};
     use super::*;

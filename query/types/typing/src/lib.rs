@@ -16,7 +16,7 @@ mod overloads;
 mod signatures;
 mod source_types;
 
-pub use casts::{CastContext, CastMethod, find_cast};
+pub use casts::{CastContext, CastMethod, find_cast, needs_written_cast};
 pub use common::{common_type, have_one_category};
 pub use overloads::{
     Resolved, Unresolved, has_function, is_built_in, operator_of, resolve_function,

@@ -230,7 +230,8 @@ fn named(argument: &ast::FunctionArg) -> Option<(String, &ast::Expr)> {
     }
 }
 
-fn first_call(node: &impl SyntaxNode) -> Option<&'static str> {
+/// Returns the first function within a node that reads files.
+pub(crate) fn first_call(node: &impl SyntaxNode) -> Option<&'static str> {
     visit(node, &mut FirstCall).break_value()
 }
 

@@ -8,14 +8,17 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::record_batch::RecordBatch;
 use expressions::functions::size_limits::check_batch;
 use model::ordinary::{ColumnType, OrdinaryColumn};
-use typing::{CastContext, CastMethod, Detail, SqlType, TypeModifier, find_cast, source_type};
+use typing::{
+    CastContext, CastMethod, Detail, SqlType, TypeModifier, find_cast, needs_written_cast,
+    source_type,
+};
 use values::address::Address;
 use values::error::Result;
 use values::named;
 use values::pg_type::BPCHAR;
 use values::time_zone::Zone;
 
-use super::{assign_from, convert_physical, is_string, mapped, read, texts};
+use super::{assign_from, convert_physical, is_string, mapped, mismatch, read, texts};
 use crate::{Context, Table};
 
 /// Computed values with their SQL type.
@@ -37,6 +40,19 @@ impl TypedArray {
         (0..count).map(|position| Self::from_column(rows, position)).collect()
     }
 
+    /// Refuses strings for a strict column of another type.
+    pub(crate) fn check_assignable(&self, table: &Table<'_>, at: usize) -> Result<()> {
+        if !self.values.data_type().is_string() || !table.strict_columns.contains(&at) {
+            return Ok(());
+        }
+        let column = &table.definition.columns[at];
+        let from = type_of(&self.values, self.ty.as_ref());
+        if needs_written_cast(&from, &SqlType::of_stored(&column.column_type)) {
+            return Err(mismatch(column, &from.name()));
+        }
+        Ok(())
+    }
+
     /// Converts the values to the type of a column.
     pub(crate) fn assign(&self, column: &OrdinaryColumn, zone: &Zone) -> Result<ArrayRef> {
         assign_from(&self.values, self.ty.as_ref(), column, zone)
@@ -55,6 +71,7 @@ impl Context<'_> {
         if table.cast_column(at).is_some() {
             return self.assign(table, at, &values.values);
         }
+        values.check_assignable(table, at)?;
         values.assign(&table.definition.columns[at], &self.clock.zone)
     }
 }

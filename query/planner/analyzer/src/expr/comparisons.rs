@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast;
 use expressions::functions::array_search::order_key;
 use expressions::functions::{enums, json};
 use expressions::rules::checked_arithmetic::length_of;
-use typing::SqlType;
+use typing::{SqlType, needs_written_cast};
 use values::error::{Error, Result};
 use values::pg_type as pg;
 
@@ -131,8 +131,28 @@ impl Analyzer<'_> {
         }
     }
 
+    /// Refuses to compare the first value with one that needs a cast, as PostgreSQL does. Parameters
+    /// are exempt, because drivers declare the strings of any type as `text`.
+    fn check_comparable(&self, values: &[Typed], symbol: &str) -> Result<()> {
+        let [first, others @ ..] = values else { return Ok(()) };
+        // A cast of a parameter that is NULL gives a plain constant.
+        let is_exempt = |value: &Typed| value.is_parameter() || value.is_null();
+        let is_refused = |other: &&Typed| {
+            (needs_written_cast(&first.ty, &other.ty) || needs_written_cast(&other.ty, &first.ty))
+                && !is_exempt(first)
+                && !is_exempt(other)
+        };
+        match others.iter().find(is_refused) {
+            Some(other) if !self.has_loose_strings && !self.may_be_stored() => {
+                Err(no_operator(Some(&first.ty), symbol, &other.ty))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns what some values are compared by, under an operator: all in one form.
     pub(crate) fn comparable(&mut self, mut values: Vec<Typed>, symbol: &str) -> Result<Vec<Expr>> {
+        self.check_comparable(&values, symbol)?;
         let is_equality = matches!(symbol, "=" | "<>");
         super::wide_times::refine_coarse_times(&mut values);
         let mut beside = self.type_beside(&values);

@@ -172,7 +172,9 @@ impl Draft<'_> {
         expression: &Expr,
         place: Place,
     ) -> Result<String> {
-        let mark = split_mark(expression).0.unwrap_or(self.scope.unmarked);
+        // A stored expression keeps its mark, because it may have what a new one must not.
+        let old_mark = (self.scope.unmarked == Mark::Old).then_some(Mark::Old);
+        let mark = split_mark(expression).0.or(old_mark);
         let mut expression = unnested(expression).clone();
         change_expressions(&mut expression, &mut |part| {
             if let Expr::CompoundIdentifier(parts) = part
@@ -208,7 +210,7 @@ impl Draft<'_> {
     fn check_times(
         &mut self,
         table: &Table,
-        (expression, mark): (&Expr, Mark),
+        (expression, mark): (&Expr, Option<Mark>),
         place: &Place,
     ) -> Result<()> {
         use ColumnType::{Date, Time, Timestamp, TimestampTz};
@@ -225,7 +227,7 @@ impl Draft<'_> {
             }
             // Under the current rules, the session writes such a literal out before it is stored.
             let is_read_by_writers = match own {
-                Date | Timestamp | TimestampTz => mark == Mark::Old,
+                Date | Timestamp | TimestampTz => mark == Some(Mark::Old),
                 _ => own == Time,
             };
             if is_read_by_writers && literal_text(expression).is_some() {
@@ -236,7 +238,7 @@ impl Draft<'_> {
         let parts =
             instants.doubtful_parts(if keeps_instant { &value } else { expression }, keeps_instant);
         // The old rules take an index of a date or a text AT TIME ZONE.
-        let is_old_index = mark == Mark::Old && !matches!(place, Place::Generated(_));
+        let is_old_index = mark == Some(Mark::Old) && !matches!(place, Place::Generated(_));
         let needs_zone = |part| {
             column_named(part).is_some() || (!is_old_index && instants.converts_local_time(part))
         };
@@ -253,11 +255,10 @@ impl Draft<'_> {
     fn probe(
         &mut self,
         table: &Table,
-        (expression, mark): (&Expr, Mark),
+        (expression, mark): (&Expr, Option<Mark>),
         (place, is_run): (Place, bool),
     ) -> Result<String> {
-        let old_mark = (mark == Mark::Old).then_some(mark);
-        let text = stored_text(&with_mark(expression.clone(), old_mark))?;
+        let text = stored_text(&with_mark(expression.clone(), mark))?;
         let database = self.scope.catalog.database_by_id(table.database);
         let database = database.map_or("", |database| &database.name);
         let (from, value) = match &place {
@@ -282,9 +283,10 @@ impl Draft<'_> {
             None,
             items
                 .into_iter()
-                .map(|item| ast::SelectItem::UnnamedExpr(with_mark(item, old_mark)))
+                .map(|item| ast::SelectItem::UnnamedExpr(with_mark(item, mark)))
                 .collect(),
         );
+        let mark = mark.unwrap_or(self.scope.unmarked);
         self.plan.probes.push(Probe { query, is_run, mark, place });
         Ok(text)
     }

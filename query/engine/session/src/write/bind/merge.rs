@@ -29,7 +29,7 @@ use crate::write::privileges;
 
 /// A MERGE whose names are resolved.
 pub(super) struct Merge<'a> {
-    table: &'a Table<'a>,
+    pub(super) table: &'a Table<'a>,
     pub(super) name: &'a ast::ObjectName,
     alias: ast::Ident,
     /// The names of the relations of the source.
@@ -73,9 +73,11 @@ impl Binder<'_> {
         let target = BoundTable::with_triggers(table, &catalog);
         let rules = RuleBinder::new(self.session, &target.table()?, write).bind_merge()?;
         let target = target.with_rules(rules);
+        let strict_columns;
         let (bound, query) = {
             let table = target.table()?;
             let merge = Box::new(Merge::of(&table, statement)?);
+            strict_columns = self.strict_columns_of_merge(&merge, statement);
             let source = select_from(
                 merge.join.source.clone(),
                 None,
@@ -93,6 +95,7 @@ impl Binder<'_> {
                 .unwrap_or_else(|| self.source_query(query.clone()));
             (BoundMerge { join, clauses }, query)
         };
+        let target = target.with_strict_columns(strict_columns);
         let privileges = privileges::of_merge(statement)?;
         let write =
             BoundWrite { target, privileges, action: BoundAction::Merge(bound), returning: None };
