@@ -478,6 +478,7 @@ class Local(Case):
     def test_a_table_with_sealed_rows_does_not_become_ordinary(self):
         # The chunk of the present week would stay.
         rows = fill(days="10, 40, 2", value="n")
+        run(self.db, "DELETE FROM public.whole WHERE v < 10")
         run(self.db, "DROP TABLE t", "CREATE TABLE t (time timestamptz NOT NULL, k text, v bigint, w bigint)", rows)
         self.create("daily", DAILY.replace("GROUP", "WHERE w > 0 GROUP"))
         run(self.db, DROP.replace("11", "-30"))

@@ -50,7 +50,7 @@ pub(super) struct Proposal<'a> {
 
 /// Returns what the ON CONFLICT of a series table has to do.
 pub(super) fn action_of(bound: &BoundStatement, target: &Target) -> Result<ConflictAction> {
-    let fields = target.stored().filter(|column| !is_key(column)).map(|column| column.id);
+    let fields = target.columns.iter().filter(|column| !is_key(column)).map(|column| column.id);
     ConflictAction::of(&bound.write, fields)
 }
 
