@@ -72,6 +72,7 @@ class OneNode(unittest.TestCase):
                     write(self.db, "temperature", "a", 21.5)
                     write(self.db, "temperature", "b", 1)
                     write(self.db, "humidity", "b", 2)
+                    self.assertEqual(self.rows(), [("a", 21.5, -1), ("b", 1, 2)])
                     self.line(self.other, "humidity", "a", 40)
                 self.assertEqual(self.rows(), [("a", 21.5, 40), ("b", 1, 2)])
 
@@ -93,9 +94,12 @@ class Large(unittest.TestCase):
             db.execute("CREATE TABLE notes (body STRING, quality BIGINT DEFAULT 0, TAGS(k))")
             rows = f"SELECT to_timestamp({START} + n), 'a', {{}} FROM generate_series(1, 30000, {{}}) AS g(n)"
             db.execute(f"INSERT INTO notes (time, k, quality) {rows.format(192, 3)}")
-            db.execute(f"INSERT INTO notes (time, k, body) {rows.format("repeat('x', 1000) || n", 1)}")
+            with db.transaction(), server.connect() as other:
+                db.execute(f"INSERT INTO notes (time, k, body) {rows.format("repeat('x', 1000) || n", 1)}")
+                db.execute(f"INSERT INTO notes (time, k, body) VALUES (to_timestamp({START + 29998}), 'a', 'again')")
+                other.execute(f"UPDATE notes SET quality = 7 WHERE time = to_timestamp({START + 29998})")
             found = db.execute("SELECT quality, count(body) FROM notes GROUP BY 1 ORDER BY 1").fetchall()
-            self.assertEqual(found, [(0, 20_000), (192, 10_000)])
+            self.assertEqual(found, [(0, 20_000), (7, 1), (192, 9_999)])
 
 
 class ThreeNodes(OneNode):

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use cluster::RowLockMode;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
+use model::Reason;
 use ordinary_tables::row::{StoredRow, stored_rows};
 use values::error::Result;
 
@@ -143,11 +144,14 @@ impl<'a> ChangeRun<'a> {
             unchanged(ctx, table, (&keys, &matches.stored)).await?
         };
         writer.assigned = assignments.map(|all| all.columns(table)).unwrap_or_default();
-        let count = matches.old.rows.num_rows();
+        let (count, mut has_function_written) = (matches.old.rows.num_rows(), false);
+        let changes_count =
+            || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
         for row in 0..count {
             ctx.host.pause().await?;
-            let current = matches.row(row)?;
+            let (current, count_before) = (matches.row(row)?, changes_count());
             let new = self.new_rows(&current).await?;
+            has_function_written |= changes_count() != count_before;
             let new = assignments.map(|_| &new);
             if let Some((seen, key)) = matches.stored.get(row).zip(keys.get(row)) {
                 let own = writer.access.written(key);
@@ -158,13 +162,20 @@ impl<'a> ChangeRun<'a> {
                     writer.renew_snapshot(table).await?;
                 }
             }
-            let (_, new) = Box::pin(writer.replace_each(table, &current.old, new)).await?;
+            let (_, new) = match Box::pin(writer.replace_each(table, &current.old, new)).await {
+                Err(error) if error.reason == Reason::StaleRow && has_function_written => {
+                    return Err(changed_meanwhile("a function"));
+                }
+                replaced => replaced?,
+            };
             // A trigger may skip all rows, and RETURNING still needs its columns.
             let kept_count = new.num_rows();
             if kept_count > 0 || (row + 1 == count && written.count() == 0) {
                 let others = current.others.iter().map(|rows| rows.slice(0, kept_count));
                 let inputs: Vec<_> = [new].into_iter().chain(others).collect();
+                let count_before = changes_count();
                 let returned = ctx.returned(self.returning, &inputs, params).await?;
+                has_function_written |= changes_count() != count_before;
                 written.add(ChangedRows { count: kept_count as u64, returned })?;
             }
         }

@@ -31,7 +31,7 @@ impl TypeUses {
     /// Analyzes a query. That reads no rows, and needs no privileges.
     ///
     /// # Errors
-    /// What is wrong with the query.
+    /// Those of the analyzer.
     pub async fn of(session: &Session, mut query: ast::Query) -> Result<Self> {
         let mut all = Self::of_one_pass(session, query.clone()).await?;
         // The analyzer reads only the first of several equal subqueries or keys.

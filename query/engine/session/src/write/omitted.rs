@@ -3,22 +3,27 @@
 //! Only a new row gets a default, so these writes must know which of their keys are stored. They run as an INSERT
 //! of the columns that they name.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use datafusion::arrow::array::Array;
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use model::Points;
-use runtime::database::row_changes::points_of;
+use ordinary_tables::key::series_keys;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::ConflictAction;
+use writer::series::SeriesStore;
 
 use crate::state::Session;
-use crate::state::transaction::checks::Reading;
 use crate::write::bind::{Binder, Triggers};
 use crate::write::conflict::Proposal;
 use crate::write::points::{self, Target};
+use crate::write::returned::rows_of;
+use crate::write::series::{InTransaction, stored_key};
 
 /// A transaction with so many checks gets no more for defaults, because each takes memory.
 const CHECKS_MAX: usize = 10_000;
@@ -33,6 +38,13 @@ pub(super) fn store<'a>(
         if points.is_empty() || !target.has_field_defaults() {
             return points::store(session.database(), target, points).await;
         }
+        if is_in_large_transaction(session, target) {
+            for part in points {
+                let parts = split_by_keys(session, target, &part).await?;
+                points::store(session.database(), target, parts).await?;
+            }
+            return Ok(());
+        }
         let insert = &insert_of(target)?;
         let (statement, binder) =
             (Statement::Insert(insert.clone().into()), Binder::new(session, &[]));
@@ -40,18 +52,30 @@ pub(super) fn store<'a>(
         let action = ConflictAction::None;
         let proposal =
             Proposal { bound, insert, params: &[], target, action, points, numbers: None };
-        if is_in_large_transaction(session, target) {
-            let reading = Reading::begin(session);
-            let changes = proposal.resolve(session, None).await?.changes;
-            drop(reading);
-            let points = changes.iter().filter_map(points_of).cloned().collect();
-            return points::store(session.database(), target, points).await;
-        }
         proposal.store(session).await?;
         // Its statement may go on with further rows.
         session.allow_cancel();
         Ok(())
     })
+}
+
+/// Returns the rows with free keys as they are, and the others without the omitted fields.
+async fn split_by_keys(
+    session: &Arc<Session>,
+    target: &Target,
+    points: &Points,
+) -> Result<Vec<Points>> {
+    let (table, key) = (&target.table, stored_key(&target.table));
+    let rows = rows_of(table, std::slice::from_ref(points))?;
+    let present = InTransaction(session).find(table, &key, &rows).await?;
+    let keys_of = |rows: &RecordBatch| series_keys(rows.project(&key)?.columns(), true);
+    let (keys, taken) = (keys_of(&rows)?, keys_of(&present)?);
+    let taken: HashSet<&[u8]> = taken.iter().flatten().collect();
+    let (stored, new): (Vec<u32>, Vec<u32>) =
+        (0..keys.len() as u32).partition(|row| taken.contains(keys.value(*row as usize)));
+    let mut stored = points.select(&stored);
+    stored.fields.retain(|field| target.columns.iter().any(|named| named.id == field.id));
+    Ok([points.select(&new), stored].into_iter().filter(|part| part.rows() > 0).collect())
 }
 
 /// Returns an INSERT of the named columns, without its rows.

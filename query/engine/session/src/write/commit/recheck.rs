@@ -18,6 +18,7 @@ use runtime::database::row_changes::{is_write, points_of, with_points};
 use sql::statement::Statement;
 use tokio::time::Instant;
 use values::error::{Error, Result};
+use writer::ConflictAction;
 
 use crate::planning;
 use crate::state::Session;
@@ -158,8 +159,13 @@ impl Session {
             {
                 let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
                 // These differ only by the rows of other sessions.
-                let is_same =
-                    matches!(check.expected, Expected::Backfill | Expected::Unchanged(..));
+                let is_same = match check.expected {
+                    Expected::Backfill | Expected::Unchanged(..) => true,
+                    Expected::Inserted { action, .. } => {
+                        action == ConflictAction::None && !check.is_strict
+                    }
+                    _ => false,
+                };
                 if (was_seen || check.is_strict) && !is_same {
                     return Err(self.conflict(table));
                 }

@@ -8,6 +8,7 @@ use catalog::uses::resolve;
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Location;
 use meta::{Dependent, Used};
+use model::user_type::UserType;
 use session::planning::type_uses::TypeUses;
 use sql::ast::{call, element_type, parts, quoted};
 use sql::column_names::postgresql_name;
@@ -34,7 +35,32 @@ impl<'a> Editor<'a> {
     }
 
     pub(super) fn edit(&mut self, node: &mut impl SyntaxNode) -> Result<()> {
+        self.check_is_unambiguous()?;
         visit_mut(node, self).break_value().map_or(Ok(()), Err)
+    }
+
+    /// The analyzer tells composite types by their names alone. An edit that hits the type of another schema
+    /// makes the text invalid, unless that type has a field of the new name too.
+    fn check_is_unambiguous(&self) -> Result<()> {
+        let (change, name) = (self.change, &self.change.old.name);
+        let Some((from, to)) = change.renamed_field() else { return Ok(()) };
+        let has_both = |other: &UserType| {
+            let has =
+                |field| other.fields().is_some_and(|all| all.iter().any(|one| one.name == field));
+            other.name == *name && has(from) && has(to)
+        };
+        let mut schemas = change.before.databases(change.database.tenant);
+        match schemas.find(|schema| schema.enums.iter().any(has_both)) {
+            Some(schema) if self.uses.fields.values().any(|used| used == name) => {
+                let message = format!(
+                    "a stored definition may mean the type \"{name}\" of \"{}\"",
+                    schema.name
+                );
+                Err(Error::new(model::sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .hint("give one of the two types another name first"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns how the values of a written type change.
