@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
+use catalog::uses::bodies;
 use meta::{Catalog, Command, Database, Formats, UsesCommand};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
 use model::user_type::UserType;
@@ -49,7 +50,10 @@ pub(super) async fn alter(
     let database = Arc::clone(before.database_by_id(database).ok_or_else(gone)?);
     let old = database.enums.iter().find(|own| own.name == name).ok_or_else(gone)?.clone();
     let new = match alteration {
-        TypeAlteration::RenameValue { from, to } => with_label(&old, from, to)?,
+        TypeAlteration::RenameValue { from, to } => {
+            let new = with_label(&old, from, to)?;
+            check_bodies(&before, &database, from).map(|()| new)?
+        }
         TypeAlteration::RenameAttribute { from, to } => with_field_name(&old, from, to)?,
         TypeAlteration::AddAttributes(fields) => {
             Box::pin(with_fields(session, &database, &old, fields)).await?
@@ -151,6 +155,16 @@ impl TypeChange {
             body: new.body.clone(),
         }
     }
+}
+
+/// Refuses to rename a label that a bound body may mean. In PostgreSQL such a body follows.
+fn check_bodies(catalog: &Catalog, database: &Database, label: &str) -> Result<()> {
+    let Some(function) = bodies::with_constant(catalog, database.tenant, label) else {
+        return Ok(());
+    };
+    let message = format!("function {} cannot follow the label \"{label}\"", function.name);
+    Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .hint("replace it by one without that string first, and restore it afterwards"))
 }
 
 fn with_label(old: &UserType, from: &str, to: &str) -> Result<UserType> {
