@@ -123,7 +123,9 @@ fn start_nodes(folder: &Path) -> Vec<Server> {
     std::fs::write(&secret, "s".repeat(32)).expect("a secret");
     // The cases describe their databases, and must get the same answers as on one node.
     let settings = folder.join("nodes.toml");
-    std::fs::write(&settings, "[cluster]\ndefault_replicas = 1\n").expect("a file of settings");
+    // On a busy machine, short timeouts would cause elections, which fail open transactions.
+    let text = "[cluster]\ndefault_replicas = 1\nround_trip_ms = 300\n";
+    std::fs::write(&settings, text).expect("a file of settings");
     let mut nodes: Vec<Server> = Vec::new();
     for number in 0..3 {
         let mut arguments = vec!["--rpc-addr".to_owned(), "127.0.0.1:0".to_owned()];
