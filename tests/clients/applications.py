@@ -25,7 +25,7 @@ import psycopg
 import servers
 from clusters import until
 from pods import PodTest, main, start
-from postgres_mode import HERE, MODE, tool
+from postgres_mode import HERE, tool
 
 CACHE = pathlib.Path.home() / ".cache/cnosdb/applications"
 SECONDS = int(os.environ.get("CNOSDB_APPLICATION_SECONDS", "600"))
@@ -58,9 +58,6 @@ class Application(PodTest):
             url = self.enterContext(servers.postgres(fsync="on"))
         else:
             self.nodes = self.pods(3)
-            for pod in self.nodes:
-                settings = pod.folder / "settings.toml"
-                settings.write_text(MODE + settings.read_text())
             start(*self.nodes)
             url = self.nodes[-1].url
         self.port = urllib.parse.urlsplit(url).port

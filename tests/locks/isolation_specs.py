@@ -1,4 +1,4 @@
-"""Runs PostgreSQL's isolation specs there and in PostgreSQL mode: isolation_specs.py CNOSDB_BINARY SPECS [NAME…]
+"""Runs PostgreSQL's isolation specs there and in a plain tenant: isolation_specs.py CNOSDB_BINARY SPECS [NAME…]
 
 SPECS is the folder `src/test/isolation/specs` of PostgreSQL 15's source. A spec agrees if the same steps wait, and each
 gives the same rows, count or SQLSTATE. CNOSDB_PERMUTATIONS of each spec are run, evenly spread; by default 3.
@@ -72,9 +72,10 @@ def events(url, spec, permutation):
     """Runs a permutation in a new database. Yields each step with the results that follow it, and their errors."""
     with contextlib.ExitStack() as stack:
         admin = stack.enter_context(psycopg.connect(url, autocommit=True))
-        admin.execute("CREATE DATABASE spec")
+        is_ours = "CnosDB" in admin.info.parameter_status("server_version")
+        admin.execute("CREATE TENANT spec" if is_ours else "CREATE DATABASE spec")
         stack.callback(drop_shared_objects, admin)
-        stack.callback(admin.execute, "DROP DATABASE spec WITH (FORCE)")
+        stack.callback(admin.execute, "DROP TENANT spec CASCADE" if is_ours else "DROP DATABASE spec WITH (FORCE)")
         opened = (psycopg.connect(url, dbname="spec", autocommit=True) for _ in range(len(spec.sessions) + 1))
         observer, *sessions = (stack.enter_context(contextlib.closing(db)) for db in opened)
         for db, setup in zip([observer, *sessions], [spec.setup, *(one["setup"] for one in spec.sessions)], strict=True):
@@ -109,12 +110,11 @@ def compare(judge, url, spec):
 
 def main(binary, folder, *names):
     counts = collections.Counter()
-    with servers.postgres() as judge, node.started(binary, "postgres = true") as server:
-        url = psycopg.conninfo.make_conninfo(server.url, user="postgres", dbname="postgres")
+    with servers.postgres() as judge, node.started(binary) as server:
         for path in sorted(pathlib.Path(folder).glob("*.spec")):
             if not names or path.stem in names:
                 try:
-                    verdict, difference = compare(judge, url, Spec(path.read_text()))
+                    verdict, difference = compare(judge, server.url, Spec(path.read_text()))
                 except (TimeoutError, psycopg.Error) as error:
                     verdict, difference = "differs", str(error)
                 counts[verdict] += 1
