@@ -154,6 +154,6 @@ pub(crate) struct StateReport {
     /// Steps, each with the rows that stored states stand for.
     pub(super) steps: Vec<(i64, usize)>,
     /// Whether the node knows [`tskv::StateRequest::breaks_ties`], which one of 0.5.0 would ignore.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) can_break_ties: bool,
 }

@@ -60,17 +60,6 @@ pub fn follow(catalog: &Catalog, tenant: TenantId, id: TableId, to: &str) -> Vec
     bound_routines(catalog, tenant).into_iter().filter_map(follow).collect()
 }
 
-/// Finds a function whose bound body has a string constant.
-pub fn with_constant<'a>(
-    catalog: &'a Catalog,
-    tenant: TenantId,
-    text: &str,
-) -> Option<&'a Routine> {
-    let constant = format!("'{}'", text.replace('\'', "''"));
-    let mut all = bound_routines(catalog, tenant).into_iter().map(|(_, routine)| routine);
-    all.find(|routine| routine.body.contains(&constant))
-}
-
 /// Finds the bodies that use the relations which some commands drop.
 pub fn release(catalog: &Catalog, tenant: TenantId, drops: &[&Command]) -> Release {
     let dropped = drops.iter().filter_map(|command| match command {

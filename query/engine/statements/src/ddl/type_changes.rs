@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::deferred::catalog_conflict;
-use catalog::uses::bodies;
 use meta::{Catalog, Command, Database, Formats, UsesCommand};
 use model::ordinary::{ColumnType, OrdinaryColumn, OrdinaryTable};
+use model::routine::Language;
 use model::user_type::UserType;
 use model::{ColumnId, DatabaseId, TableSchema, sqlstate};
 use session::Session;
@@ -157,11 +157,13 @@ impl TypeChange {
     }
 }
 
-/// Refuses to rename a label that a bound body may mean. In PostgreSQL such a body follows.
+/// Refuses to rename a label that an SQL function may mean. In PostgreSQL a body after `RETURN` follows, but
+/// one without names is stored like any other.
 fn check_bodies(catalog: &Catalog, database: &Database, label: &str) -> Result<()> {
-    let Some(function) = bodies::with_constant(catalog, database.tenant, label) else {
-        return Ok(());
-    };
+    let constant = format!("'{}'", label.replace('\'', "''"));
+    let mut all = catalog.databases(database.tenant).flat_map(|schema| &schema.routines);
+    let found = all.find(|one| one.language == Language::Sql && one.body.contains(&constant));
+    let Some(function) = found else { return Ok(()) };
     let message = format!("function {} cannot follow the label \"{label}\"", function.name);
     Err(Error::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .hint("replace it by one without that string first, and restore it afterwards"))
