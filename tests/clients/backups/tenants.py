@@ -36,7 +36,9 @@ def dump_has_only_the_members_of_its_tenant(cluster):
             dump = "\n".join(line for (line,) in rows(root, f"SHOW DDL FOR TENANT {tenant}"))
             assert re.findall(r'CREATE (?:USER|ROLE) IF NOT EXISTS "(\w+)"', dump) == users.split(), dump
             assert len(re.findall("SCRAM-SHA-256| HASH ", dump)) == secrets_count, dump
-            assert not re.search("rex|operator|rival|granted_admin = true", dump), dump
+            # A random salt may spell a name.
+            names = re.sub(r"SCRAM-SHA-256\S*", "", dump)
+            assert not re.search("rex|operator|rival|granted_admin = true", names), dump
 
 
 def backup_of_everything_is_no_file_of_a_tenant(cluster):
