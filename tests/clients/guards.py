@@ -191,9 +191,10 @@ def test_texts_that_libraries_cannot_bear_are_refused(binary):
     cases = {
         "22003": [
             *[f"{digits}::numeric", f"try_cast({digits} AS numeric(9, 2))", f"ARRAY[{digits}]::numeric(9, 2)[]"],
-            *[f"{digits} = v::numeric(9, 2)", f"arrow_cast({digits}, 'Decimal128(9, 2)')"],
+            f"arrow_cast({digits}, 'Decimal128(9, 2)')",
             "('Can''t cast value x to type ' || repeat('List(', 2000000))::int",
         ],
+        "42883": [f"{digits} = v::numeric(9, 2)"],
         "53200": [*(f"'a' {operator} {pattern}" for operator in ("LIKE", "SIMILAR TO", "~")), f"'a' LIKE ANY (ARRAY[{pattern}])"],
         "54001": [f"arrow_cast(NULL, '{names}')"],
     }
@@ -204,6 +205,9 @@ def test_texts_that_libraries_cannot_bear_are_refused(binary):
                     assert (found := outcome(db, f"SELECT {value} FROM plain WHERE id = 1")) == wanted, (value[:80], found)
         result = db.pgconn.exec_params(b"SELECT $1::numeric(9, 2)", [b"9" * 2_000_000])
         assert b"value overflows numeric format" in result.error_message, result.error_message[:80]
+        # A parameter that is declared as text needs no cast.
+        result = db.pgconn.exec_params(b"SELECT $1 = v::numeric(9, 2) FROM plain", [b"9" * 2_000_000], [25])
+        assert b"out of range for type numeric" in result.error_message, result.error_message[:80]
 
 
 def test_the_rows_of_a_copy_are_under_the_guards(binary):
