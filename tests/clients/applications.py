@@ -40,7 +40,8 @@ def run(*command, **options):
 
 def from_pypi(name, *packages):
     if not (CACHE / name / "installed").exists():
-        run(sys.executable, "-m", "venv", CACHE / name)
+        # These releases of dbt and Home Assistant do not run on Python 3.14, so they get that of Debian.
+        run("/usr/bin/python3", "-m", "venv", "--clear", CACHE / name)
         run(CACHE / name / "bin/pip", "install", *packages)
         (CACHE / name / "installed").touch()
     return CACHE / name / "bin"
