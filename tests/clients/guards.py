@@ -206,7 +206,8 @@ def test_texts_that_libraries_cannot_bear_are_refused(binary):
         result = db.pgconn.exec_params(b"SELECT $1::numeric(9, 2)", [b"9" * 2_000_000])
         assert b"value overflows numeric format" in result.error_message, result.error_message[:80]
         # A parameter that is declared as text needs no cast.
-        result = db.pgconn.exec_params(b"SELECT $1 = v::numeric(9, 2) FROM plain", [b"9" * 2_000_000], [25])
+        with guard.bounded("a parameter that is compared with a numeric"):
+            result = db.pgconn.exec_params(b"SELECT $1 = v::numeric(9, 2) FROM plain", [b"9" * 2_000_000], [25])
         assert b"out of range for type numeric" in result.error_message, result.error_message[:80]
 
 

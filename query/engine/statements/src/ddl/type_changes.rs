@@ -160,7 +160,7 @@ impl TypeChange {
 /// Refuses to rename a label that an SQL function may mean. In PostgreSQL a body after `RETURN` follows, but
 /// one without names is stored like any other.
 fn check_bodies(catalog: &Catalog, database: &Database, label: &str) -> Result<()> {
-    let constant = format!("'{}'", label.replace('\'', "''"));
+    let constant = values::quoting::text(label);
     let mut all = catalog.databases(database.tenant).flat_map(|schema| &schema.routines);
     let found = all.find(|one| one.language == Language::Sql && one.body.contains(&constant));
     let Some(function) = found else { return Ok(()) };
