@@ -27,14 +27,20 @@ TURN_ROWS = 50
 COLUMNS = "(time timestamptz, host text, value float8, PRIMARY KEY (time, host))"
 INSERT = "INSERT INTO single (time, host, value) VALUES (%s, %s, 1)"
 UPSERT = f"{INSERT} ON CONFLICT (time, host) DO UPDATE SET value = single.value + 1"
+UPDATE = "UPDATE single SET value = value + 1 WHERE time = %s AND host = %s"
+FILL = "INSERT INTO single (time, host, value) SELECT to_timestamp(n), 'h' || n % 10, 0 FROM generate_series(0, 99) AS numbers (n)"
+SERIES, HYPERTABLE = f"{COLUMNS} USING series", f"{COLUMNS} WITH (tsdb.hypertable)"
+WITH_DEFAULT = "(time timestamptz, host text, value float8, unit text DEFAULT 'kW', PRIMARY KEY (time, host)) USING series"
 # The table, the statement, and how many keys it meets.
 WRITES = {
-    "single rows": ("USING series", INSERT, SINGLE_ROWS),
-    "single rows of a hypertable": ("WITH (tsdb.hypertable)", INSERT, SINGLE_ROWS),
-    "single rows of an ordinary table": ("USING heap", INSERT, SINGLE_ROWS),
-    "upserts": ("USING series", UPSERT, 100),
-    "upserts of a hypertable": ("WITH (tsdb.hypertable)", UPSERT, 100),
-    "upserts with a condition": ("USING series", f"{UPSERT} WHERE single.time <= excluded.time", 100),
+    "single rows": (SERIES, INSERT, SINGLE_ROWS),
+    "single rows that omit a default": (WITH_DEFAULT, INSERT, SINGLE_ROWS),
+    "single rows of a hypertable": (HYPERTABLE, INSERT, SINGLE_ROWS),
+    "single rows of an ordinary table": (f"{COLUMNS} USING heap", INSERT, SINGLE_ROWS),
+    "upserts": (SERIES, UPSERT, 100),
+    "upserts of a hypertable": (HYPERTABLE, UPSERT, 100),
+    "upserts with a condition": (SERIES, f"{UPSERT} WHERE single.time <= excluded.time", 100),
+    "updates": (f"{SERIES}; {FILL}", UPDATE, 100),
 }
 
 
@@ -45,11 +51,11 @@ def spent(pid, work):
     return cpu_seconds(pid) - before
 
 
-def write_in_turn(servers: dict[int, str], storage: str, statement: str, keys: int) -> list[float]:
+def write_in_turn(servers: dict[int, str], definition: str, statement: str, keys: int) -> list[float]:
     """Returns the CPU-seconds of each server. Short turns let a busy moment of the machine meet both."""
     connections = [psycopg.connect(url, autocommit=True) for url in servers.values()]
     for connection in connections:
-        connection.execute(f"DROP TABLE IF EXISTS single; CREATE TABLE single {COLUMNS} {storage}")
+        connection.execute(f"DROP TABLE IF EXISTS single; CREATE TABLE single {definition}")
     began = [cpu_seconds(pid) for pid in servers]
     for first in range(0, SINGLE_ROWS, TURN_ROWS):
         for connection in connections:

@@ -28,8 +28,8 @@ def postgres_binaries():
 
 
 @contextlib.contextmanager
-def postgres(fsync="off", settings=(), binaries=None):
-    """Starts PostgreSQL and yields its URL."""
+def postgres(fsync="off", settings=(), binaries=None, primary=None):
+    """Starts PostgreSQL and yields its URL. With the URL of a `primary`, it is a standby of that."""
     binaries = binaries or postgres_binaries()
     assert binaries, "make test-all installs PostgreSQL"
     with tempfile.TemporaryDirectory() as folder:
@@ -51,7 +51,10 @@ def postgres(fsync="off", settings=(), binaries=None):
             command = [*become, os.path.join(binaries, program), *arguments]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, cwd=folder)
 
-        run("initdb", "-D", "data", "--locale=C.UTF-8", "-U", "root", "--auth=trust", "--no-sync")
+        if primary:
+            run("pg_basebackup", "-D", "data", "-d", primary, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
+        else:
+            run("initdb", "-D", "data", "--locale=C.UTF-8", "-U", "root", "--auth=trust", "--no-sync")
         # The port stays bound until the server has it, so that nobody else is given it.
         with socket.socket() as reserved:
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -61,7 +64,8 @@ def postgres(fsync="off", settings=(), binaries=None):
             options += "".join(f" -c {setting}" for setting in settings)
             run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
         try:
-            run("createdb", "-h", folder, "-p", str(port), "-U", "root", "cnosdb")
+            if not primary:
+                run("createdb", "-h", folder, "-p", str(port), "-U", "root", "cnosdb")
             yield url_of(port)
         finally:
             run("pg_ctl", "-D", "data", "-w", "-m", "immediate", "stop")
