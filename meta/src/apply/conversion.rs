@@ -12,8 +12,8 @@ use model::{TableId, TenantId, UserId};
 use super::{Changes, FIRST_DATABASE};
 use crate::catalog::{
     Acl, AclItem, Catalog, Change, Entity, FIRST_USER_ID, Grant, GrantObject, InstanceRole, Key,
-    Level, PostgresMode, PredefinedRole, Privileges, Role, Securable, SecurableKind, SystemRole,
-    Tenant, User, free_name,
+    Level, PUBLIC_ROLE, PostgresMode, PredefinedRole, Privileges, Role, Securable, SecurableKind,
+    SystemRole, Tenant, User, View, free_name,
 };
 use crate::command::Formats;
 
@@ -49,6 +49,18 @@ pub(super) fn follow(before: &Catalog, list: &mut Vec<Change>) {
 }
 
 impl Catalog {
+    /// Returns the privileges that no level gave on an object before 0.6.0: a grant on a plain view
+    /// did not allow writes through it.
+    pub fn never_granted_by_old(&self, object: Securable) -> Privileges {
+        let view = if let Securable::Relation(id) = object { self.view_by_id(id) } else { None };
+        match view {
+            Some(view) if view.materialized.is_none() && view.snapshot.is_none() => {
+                Privileges::WRITE | Privileges::TRUNCATE | Privileges::EXTEND
+            }
+            _ => Privileges::NONE,
+        }
+    }
+
     /// Returns the catalog as it would be after the conversion. The id of a role depends on its
     /// name, so that it stays while other roles come and go.
     #[must_use]
@@ -128,6 +140,25 @@ fn new_role(catalog: &Catalog, tenant: &Tenant, name: &str) -> User {
     User { name: free, comment: format!("{RENAMED_ROLE}{name}"), ..role }
 }
 
+/// Returns whether a user could replace and drop a view. Having created it did not allow that.
+fn could_alter(catalog: &Catalog, tenant: &Tenant, user: UserId, view: &View) -> bool {
+    let database = catalog.database_by_id(view.database);
+    let parent = database.and_then(|own| catalog.parent_database(own)).map(|parent| parent.id);
+    let covers = |grant: &Grant| match grant.object {
+        GrantObject::Table(id) => id == view.id,
+        GrantObject::Database(id) => id == view.database || Some(id) == parent,
+    };
+    match tenant.members.get(&user) {
+        _ if catalog.user_by_id(user).is_some_and(|user| user.admin) => true,
+        Some(Role::Owner) => true,
+        Some(Role::Custom(name)) => tenant.roles.get(name).is_some_and(|role| {
+            role.inherits == SystemRole::Owner
+                || role.grants.iter().any(|grant| grant.level == Level::All && covers(grant))
+        }),
+        Some(Role::Member) | None => false,
+    }
+}
+
 /// The lists of one tenant, as they are gathered.
 struct Lists<'a> {
     catalog: &'a Catalog,
@@ -138,7 +169,8 @@ struct Lists<'a> {
 }
 
 impl<'a> Lists<'a> {
-    /// Returns the lists before any grant. A view keeps its owner, who also gets its tables.
+    /// Returns the lists before any grant. A view and its tables go to its owner, if that could
+    /// still alter it.
     fn of(catalog: &'a Catalog, tenant: &Tenant) -> Self {
         let own = Acl::new(SecurableKind::Database, FIRST_USER_ID);
         let mut all = BTreeMap::from([(Securable::Database(tenant.id), own)]);
@@ -146,6 +178,11 @@ impl<'a> Lists<'a> {
         for schema in catalog.named_databases(tenant.id) {
             if schema.name == FIRST_DATABASE {
                 all.insert(Securable::Schema(schema.id), Acl::of_public());
+            } else if catalog.securables(schema).any(|one| matches!(one, Securable::Function(..))) {
+                // Each member could call the functions of all databases.
+                let mut acl = Acl::new(SecurableKind::Schema, FIRST_USER_ID);
+                acl.add(AclItem::plain(PUBLIC_ROLE, FIRST_USER_ID, Privileges::USAGE));
+                all.insert(Securable::Schema(schema.id), acl);
             }
             for object in catalog.securables(schema) {
                 let Securable::Relation(id) = object else { continue };
@@ -153,9 +190,12 @@ impl<'a> Lists<'a> {
                 if let (SecurableKind::Sequence, Some(table)) = (kind, main) {
                     sequences.entry(table).or_default().push(id);
                 }
-                let owner = catalog.named_owner(Securable::Relation(main.unwrap_or(id)));
-                let owner = owner.filter(|owner| *owner != FIRST_USER_ID);
-                all.extend(owner.map(|owner| (object, Acl::new(kind, owner))));
+                let Some(view) = catalog.view_by_id(main.unwrap_or(id)) else { continue };
+                let named = catalog.named_owner(Securable::Relation(view.id));
+                if let Some(owner) = named.filter(|owner| *owner != FIRST_USER_ID) {
+                    let stays = could_alter(catalog, tenant, owner, view);
+                    all.insert(object, Acl::new(kind, if stays { owner } else { FIRST_USER_ID }));
+                }
             }
         }
         Self { catalog, tenant: tenant.id, all, sequences }
@@ -185,11 +225,12 @@ impl<'a> Lists<'a> {
                 self.grant(sequence, role, Privileges::USAGE);
             }
         }
-        let acl = self.grant(object, role, level.on(catalog.kind_of(object)));
+        let privileges = level.on(catalog.kind_of(object)) - catalog.never_granted_by_old(object);
+        let acl = self.grant(object, role, privileges);
         let Securable::Relation(id) = object else { return };
-        // Without an owner, it has lent nobody's privileges.
+        // It must not begin to lend the privileges of the first user.
         let view = catalog.view_by_id(id).filter(|view| !view.external && view.snapshot.is_none());
-        if view.is_some() && catalog.named_owner(object).is_none() {
+        if view.is_some() && catalog.named_owner(object) != Some(acl.owner) {
             acl.rows.view.invoker = Some(true);
         }
         self.grant(Securable::Schema(schema), role, Privileges::USAGE);

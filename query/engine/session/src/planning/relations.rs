@@ -175,6 +175,8 @@ impl<'a> Relations<'a> {
         Ok(Some(match unlent {
             _ if catalog.view_security(view.id).is_invoker() => own.user,
             Some(held) if held.contains(Privileges::SELECT) => asking.user,
+            // Such a dump gives the owners of views their privileges only at its end.
+            _ if self.session.restores_old_dump() => own.user,
             _ => self.session.owner_of(view.id),
         }))
     }

@@ -29,6 +29,7 @@ use crate::views;
 use catalog::deferred::catalog_conflict;
 use catalog::uses::check_sources;
 use model::sqlstate;
+use runtime::access::postgres::Actor;
 use runtime::access::{Need, Object};
 use session::Session;
 use session::planning;
@@ -261,6 +262,13 @@ async fn first_plan(
     attempt().map_err(|_| refusal)
 }
 
+/// Returns whether the session has `ALTER` on a table, which needs no `CREATE` on its schema.
+fn holds_alter(session: &Session, table: TableId) -> bool {
+    let (catalog, object) = (session.catalog(), meta::Securable::Relation(table));
+    let actor = Actor::acting(&catalog, session.identity());
+    actor.is_some_and(|actor| actor.held(object).contains(Privileges::ALTER))
+}
+
 /// Returns the definition that CREATE TABLE would store, after all its checks.
 pub(super) async fn planned_definition(
     session: &Arc<Session>,
@@ -336,7 +344,9 @@ fn plan_ddl(
             need @ Need::Define(_),
         ) => {
             session.check(need)?;
-            session.check(Need::Create(database))?;
+            if !table.is_some_and(|id| holds_alter(session, id)) {
+                session.check(Need::Create(database))?;
+            }
             check_states(table)
         }
         (_, need) => session.check(need),
