@@ -187,6 +187,22 @@ class Rule(Case):
         self.db.execute("CREATE TABLE brief.logged (at timestamptz, v int)")
         self.assertRegex("".join(self.notices), "ordinary table.*TTL")
 
+    def test_a_copy_of_an_ordinary_table_does_not_expire(self):
+        self.db.execute("CREATE DATABASE copies WITH TTL '30d'; USE copies")
+        self.db.execute("CREATE TABLE s (id int PRIMARY KEY, time timestamptz); INSERT INTO s VALUES (1, '2001-01-01')")
+        self.db.execute("CREATE TABLE t AS SELECT * FROM s; CREATE TABLE u AS SELECT now() AS time")
+        self.assertEqual([self.kind("t"), self.kind("u")], ["ordinary", "hypertable"])
+        self.assertEqual(self.db.execute("SELECT id FROM t").fetchall(), [(1,)])
+
+    def test_an_empty_table_can_become_a_partition(self):
+        self.compare([
+            "CREATE TABLE t (time timestamptz NOT NULL, v int) PARTITION BY RANGE (time)",
+            "CREATE TABLE u (LIKE t INCLUDING ALL)",
+            "ALTER TABLE t ATTACH PARTITION u FOR VALUES FROM ('2029-01-01') TO ('2030-01-01')",
+            "INSERT INTO t VALUES ('2029-06-01', 1)",
+            "SELECT * FROM u",
+        ])
+
     def test_a_table_of_a_query_loses_no_digit_and_no_row(self):
         amount = "123456789012345678.123456789012"
         self.db.execute("CREATE TABLE s (amount numeric, TAGS(host, request))")

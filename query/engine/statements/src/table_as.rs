@@ -17,6 +17,7 @@ use runtime::access::Need;
 use session::planning::domains::ColumnDomain;
 use session::state::notice::Notice;
 use session::state::transaction::checks::ReadingLeaders;
+use session::state::transaction::compound::tables_read;
 use session::write::implied_time::ImpliedTime;
 use session::{Session, planning};
 use sql::ast::of_query;
@@ -25,7 +26,7 @@ use sql::fragment::Fragment;
 use sql::statement::ordinary::{CreateTable, NewTable, TableKind};
 use sql::statement::{Statement, TableAs};
 use table_definitions::define::column_of_query;
-use table_definitions::define::storage::{self, Storage};
+use table_definitions::define::storage::{self, PlainTable, Storage};
 use values::error::{Error, Result};
 use values::pg_type::{UUID, type_oid};
 use values::sql_type::SqlType;
@@ -168,7 +169,9 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
         has_stray_options: false,
         retention: None,
     };
-    let Storage::Defined(ddl) = storage::choose(&create, plain_table(session))? else {
+    let keeps_rows = database.expires_rows() && reads_only_ordinary(session, &table.query)?;
+    let plain = if keeps_rows { PlainTable::Ordinary } else { plain_table(session) };
+    let Storage::Defined(ddl) = storage::choose(&create, plain)? else {
         return Err(Error::internal("only TAGS or USING makes a series table of a query"));
     };
     if table.with_data {
@@ -185,6 +188,12 @@ async fn fill(session: &Arc<Session>, table: &TableAs, schema: &Schema) -> Resul
     let insert = insert_of(&Fragment::dotted(&table.name), table)?;
     let filled = run_insert(session, &insert).await;
     filled.map_err(|error| ImpliedTime::explain(ImpliedTime::of(&made).as_ref(), error))
+}
+
+/// Returns whether a query reads tables, and only ordinary ones. A copy of their rows must not expire.
+fn reads_only_ordinary(session: &Session, query: &ast::Query) -> Result<bool> {
+    let tables = tables_read(session, query)?;
+    Ok(!tables.is_empty() && !tables.iter().any(|table| table.is_series()))
 }
 
 /// Gives the columns of a new ordinary table the domains of its query.

@@ -35,24 +35,35 @@ pub(super) async fn give_way(session: &Arc<Session>, ddl: &Ddl, refusal: &Error)
         return Ok(false);
     }
     for old in tables_in_the_way(session, ddl) {
-        let Some(definition) = as_ordinary(&old) else { continue };
-        let is_owner =
-            session.check(Need::Own(old.database, meta::Securable::Relation(old.id))).is_ok();
-        let has_windows = outlives_rows(session, &old)
-            || views_over(session, old.id).iter().any(|view| view.materialized.is_some());
-        if !is_owner || has_windows {
-            continue;
-        }
-        lock_whole(session, &old).await?;
-        if is_empty(session, &old).await? {
-            let mut new = TableSchema::clone(&old);
-            new.define(Relation::Table(definition));
-            Box::pin(replace_empty(session, &old, &new)).await?;
+        if let Some(new) = make_ordinary(session, &old).await? {
             tell_of_ordinary(session, &new);
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Makes a table ordinary in the open transaction, if it is an empty implied hypertable.
+pub(super) async fn make_ordinary(
+    session: &Arc<Session>,
+    old: &Arc<TableSchema>,
+) -> Result<Option<TableSchema>> {
+    let Some(definition) = as_ordinary(old) else { return Ok(None) };
+    let is_owner =
+        session.check(Need::Own(old.database, meta::Securable::Relation(old.id))).is_ok();
+    let has_windows = outlives_rows(session, old)
+        || views_over(session, old.id).iter().any(|view| view.materialized.is_some());
+    if !is_owner || has_windows {
+        return Ok(None);
+    }
+    lock_whole(session, old).await?;
+    if !is_empty(session, old).await? {
+        return Ok(None);
+    }
+    let mut new = TableSchema::clone(old);
+    new.define(Relation::Table(definition));
+    Box::pin(replace_empty(session, old, &new)).await?;
+    Ok(Some(new))
 }
 
 /// Returns the table that a statement changes, and then the parents of its foreign keys.

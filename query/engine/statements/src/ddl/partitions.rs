@@ -55,10 +55,11 @@ pub(crate) fn run<'a>(
             }
             PartitionStatement::Alter { parent, name, bounds, .. } => {
                 let (parent, table) = (partitioned(session, parent)?, owned(session, name)?);
-                match bounds {
-                    Some(bounds) => Box::pin(attach(session, &parent, &table, bounds)).await,
-                    None => Box::pin(detach(session, &parent, &table)).await,
-                }
+                let Some(bounds) = bounds else {
+                    return Box::pin(detach(session, &parent, &table)).await;
+                };
+                Box::pin(super::kinds::make_ordinary(session, &table)).await?;
+                Box::pin(attach(session, &parent, &*owned(session, name)?, bounds)).await
             }
             PartitionStatement::AttachIndex { parent, name } => {
                 rules::check_index_pair(session, parent, name)
