@@ -14,6 +14,7 @@ import unittest
 import clusters
 import node
 import psycopg
+from guard_kit import outcome
 from node import refusal
 from pods import main
 
@@ -47,6 +48,15 @@ class Server(unittest.TestCase):
 
     def write(self, status, user, line):
         self.server.post(status, "/write?db=plant", line, auth=(user, ""))
+
+    @contextlib.contextmanager
+    def restored_dump(self):
+        """Yields root's session on a new server, which has restored the output of `dump-ddl`."""
+        dump = subprocess.run([self.server.cli, "-p", str(self.server.port), "dump-ddl"], check=True, capture_output=True).stdout
+        with node.started(sys.argv[1]) as other:
+            (other.folder / "dump.sql").write_bytes(dump)
+            subprocess.run([other.cli, "-p", str(other.port), "restore-dump-ddl", other.folder / "dump.sql"], check=True, capture_output=True)
+            yield self.session("root", server=other)
 
     def owner(self, relation):
         return self.root.execute("SELECT relowner::regrole::text FROM pg_class WHERE oid = %s::regclass", [relation]).fetchone()[0]
@@ -117,17 +127,71 @@ class Grants(Server):
         self.refuses(self.session("ann"), "GRANT READ ON DATABASE hr TO ann", "GRANT SELECT ON ALL RELATIONS IN SCHEMA hr TO ann", "SELECT * FROM hr.pay")
         self.refuses(self.root, "GRANT SELECT ON SCHEMA hr TO ann", sqlstate="0LP01")
 
+    def test_all_on_a_database_neither_passes_nor_changes_policies(self):
+        self.root.execute("""GRANT ALL ON DATABASE hr TO ann; ALTER TABLE hr.pay ADD note text; ALTER TABLE hr.pay ENABLE ROW LEVEL SECURITY;
+            CREATE POLICY open ON hr.pay USING (true); CREATE POLICY small ON hr.pay AS RESTRICTIVE USING (amount < 5)""")
+        ann = self.session("ann")
+        for security in "NO FORCE", "FORCE":
+            self.root.execute(f"ALTER TABLE hr.pay {security} ROW LEVEL SECURITY")
+            self.assertEqual(ann.execute("SELECT * FROM hr.pay").fetchall(), [])
+            changes = ["ADD CHECK (amount < 0)", "ALTER note TYPE int USING note::int", "DROP COLUMN amount CASCADE"]
+            self.refuses(ann, *[f"ALTER TABLE hr.pay {change}" for change in changes])
+        ann.execute("INSERT INTO hr.pay (amount) VALUES (1)")
+
+    def test_cascade_drops_no_policy_of_another_roles_table(self):
+        self.root.execute("GRANT ALL ON SCHEMA hr TO ann; GRANT SELECT ON hr.pay TO ann")
+        ann = self.session("ann")
+        ann.execute("CREATE TABLE hr.allowed (id int)")
+        self.root.execute("""ALTER TABLE hr.pay ENABLE ROW LEVEL SECURITY; CREATE POLICY open ON hr.pay USING (true);
+            CREATE POLICY listed ON hr.pay AS RESTRICTIVE USING (amount < 5 AND EXISTS (SELECT FROM hr.allowed))""")
+        self.refuses(ann, "DROP TABLE hr.allowed CASCADE", "DROP OWNED BY ann CASCADE")
+        self.assertEqual(ann.execute("SELECT * FROM hr.pay").fetchall(), [])
+        self.root.execute("DROP TABLE hr.allowed CASCADE")
+
+    def test_revoke_all_takes_what_write_gave_on_a_sequence(self):
+        self.root.execute("GRANT WRITE ON hr.pay TO ann; REVOKE GRANT OPTION FOR WRITE ON hr.pay FROM ann")
+        self.root.execute("GRANT USAGE ON SCHEMA hr TO bob; GRANT ALL ON hr.pay, hr.pay_id_seq TO bob")
+        ann, bob = self.session("ann"), self.session("bob")
+        ann.execute("INSERT INTO hr.pay (amount) VALUES (8)")
+        self.root.execute("REVOKE ALL ON hr.pay FROM ann, bob")
+        self.refuses(ann, "SELECT setval('hr.pay_id_seq', 500)")
+        bob.execute("SELECT nextval('hr.pay_id_seq')")
+
+    def test_a_grant_on_the_tenant_is_listed_and_revoked_behind_a_database_of_its_name(self):
+        self.root.execute("GRANT READ ON DATABASE cnosdb TO ann")
+        listed = "SELECT database_name, table_name, privilege_type, role_name FROM information_schema.database_privileges"
+        self.assertEqual(self.root.execute(listed).fetchall(), [("cnosdb", "", "READ", "ann")])
+        self.root.execute("CREATE DATABASE cnosdb; REVOKE ALL ON DATABASE cnosdb FROM ann, PUBLIC")
+        self.assertEqual(self.root.execute(listed).fetchall(), [])
+        self.refuses(self.session("ann"), "SELECT * FROM hr.pay")
+
+    def test_read_stays_with_its_grantee_when_a_schema_gets_another_owner(self):
+        self.root.execute("ALTER SCHEMA hr OWNER TO ann; GRANT READ ON DATABASE hr TO ann")
+        listed = "SELECT role_name FROM information_schema.database_privileges WHERE privilege_type LIKE 'READ%'"
+        self.assertEqual(self.root.execute(listed).fetchall(), [("ann",)])
+        self.root.execute("ALTER SCHEMA hr OWNER TO bob")
+        self.assertEqual(self.root.execute(listed).fetchall(), [("ann",)])
+        self.session("ann").execute("SELECT * FROM hr.pay")
+        self.refuses(self.session("ann"), "CREATE TABLE hr.t (a int)")
+        self.refuses(self.session("bob"), "SELECT * FROM hr.pay")
+
+    def test_a_dump_keeps_grants_that_were_passed_on(self):
+        self.root.execute("""CREATE USER cy; GRANT USAGE ON SCHEMA hr TO ann, bob, cy;
+            GRANT SELECT ON hr.pay TO ann WITH GRANT OPTION; SET ROLE ann; GRANT SELECT ON hr.pay TO bob; RESET ROLE;
+            GRANT INSERT ON hr.pay TO cy WITH GRANT OPTION; SET ROLE cy; GRANT INSERT ON hr.pay TO ann WITH GRANT OPTION;
+            SET ROLE ann; GRANT INSERT ON hr.pay TO bob; RESET ROLE; REVOKE USAGE ON SCHEMA hr FROM ann""")
+        grants = "SELECT relacl::text FROM pg_class WHERE relname = 'pay'"
+        with self.restored_dump() as root:
+            self.assertEqual(root.execute(grants).fetchall(), self.root.execute(grants).fetchall())
+
     def test_a_dump_and_a_backup_keep_all_privileges(self):
         self.root.execute("""CREATE ROLE reader; COMMENT ON ROLE reader IS 'kept'; CREATE ROLE boss INHERIT owner; GRANT reader, boss TO ann;
             GRANT READ ON DATABASE plant TO reader; GRANT ALL ON DATABASE hr TO bob; GRANT INSERT ON DATABASE plant TO bob;
             GRANT WRITE, ALTER ON plant.site TO reader; GRANT READ ON DATABASE cnosdb TO reader;
             CREATE USER gone; ALTER VIEW plant.wages OWNER TO gone; ALTER TENANT cnosdb REMOVE USER gone""")
         ddl = definitions(self.root)
-        dump = subprocess.run([self.server.cli, "-p", str(self.server.port), "dump-ddl"], check=True, capture_output=True).stdout
-        with node.started(sys.argv[1]) as other:
-            (other.folder / "dump.sql").write_bytes(dump)
-            subprocess.run([other.cli, "-p", str(other.port), "restore-dump-ddl", other.folder / "dump.sql"], check=True, capture_output=True)
-            self.assertEqual(definitions(self.session("root", server=other)), ddl)
+        with self.restored_dump() as root:
+            self.assertEqual(definitions(root), ddl)
         self.root.execute("BACKUP ALL TO 'kept/'")
         with node.started(sys.argv[1]) as other:
             shutil.copytree(self.server.folder / "data/files/_cluster/kept", other.folder / "data/files/_cluster/kept")
@@ -173,6 +237,10 @@ class Roles(Server):
         self.refuses(self.session("ann"), "SELECT * FROM hr.pay")
         self.root.execute("CREATE TENANT shop; ALTER TENANT shop ADD USER bob AS owner")
         self.refuses(self.root, "ALTER USER bob SET statement_timeout = '1s'", sqlstate="42704")
+
+    def test_a_member_stays_when_only_its_admin_option_is_revoked(self):
+        self.root.execute("GRANT member TO ann; REVOKE ADMIN OPTION FOR member FROM ann")
+        self.session("ann")
 
     def test_a_superuser_cannot_take_over_a_user_that_it_lets_in(self):
         self.root.execute("CREATE USER cy SUPERUSER")
@@ -255,6 +323,57 @@ class Upgrade(unittest.TestCase):
                 self.assertEqual(self.allowed(server), before)
                 renamed = server.connect().execute("SELECT name FROM cluster_schema.problems WHERE kind = 'role'")
                 self.assertEqual(renamed.fetchall(), [("role_cy",)])
+
+    def test_views_functions_and_all_on_a_table_allow_the_same_before_and_after(self):
+        expected = {
+            ("ann", "DELETE FROM plant.wages"): False,
+            ("ann", "INSERT INTO plant.log (id) VALUES (1)"): True,
+            ("ann", "CREATE INDEX ON plant.log (n)"): True,
+            ("ann", "ALTER TABLE plant.log RENAME TO journal"): True,
+            ("bob", "DROP VIEW plant.names"): False,
+            ("bob", "DROP MATERIALIZED VIEW plant.hours"): False,
+            ("bob", "SELECT * FROM plant.hours"): True,
+            ("root", "SELECT * FROM plant.names, plant.ids, plant.hours"): True,
+        }
+
+        def allowed(server):
+            found = {}
+            for user, action in expected:
+                with server.connect(user=user) as db, db.transaction(force_rollback=True):
+                    found[user, action] = outcome(db, action) == "ok"
+            return found
+
+        with node.started(clusters.last_binary()) as server:
+            with server.connect() as root:
+                root.execute(SCHEMA + """; CREATE USER cy; CREATE ROLE keeper; CREATE ROLE writer; CREATE ROLE reader;
+                    CREATE FUNCTION hr.one() RETURNS int LANGUAGE sql AS 'SELECT 1';
+                    CREATE TABLE plant.log (id int PRIMARY KEY, n int DEFAULT hr.one());
+                    GRANT WRITE ON plant.wages TO writer; GRANT ALL ON plant.log TO writer; GRANT READ ON DATABASE plant TO reader;
+                    GRANT ALL ON DATABASE plant TO keeper; GRANT writer TO ann; GRANT keeper TO bob; GRANT keeper TO cy""")
+                with server.connect(user="bob") as bob, server.connect(user="cy") as cy:
+                    bob.execute("CREATE VIEW plant.names AS SELECT name FROM plant.site")
+                    bob.execute("CREATE MATERIALIZED VIEW plant.hours AS SELECT date_trunc('hour', time), max(v) FROM plant.air GROUP BY 1")
+                    cy.execute("CREATE VIEW plant.ids AS SELECT id FROM plant.site")
+                root.execute("GRANT reader TO bob; ALTER TENANT cnosdb REMOVE USER cy")
+            self.assertEqual(allowed(server), expected)
+            server.stop()
+            server.binary = sys.argv[1]
+            server.start()
+            self.assertEqual(allowed(server), expected)
+
+    def test_an_old_dump_with_views_of_a_member_is_restored(self):
+        with node.started(clusters.last_binary()) as old, node.started(sys.argv[1]) as new:
+            with old.connect() as root:
+                root.execute(SCHEMA + "; GRANT owner TO ann; CREATE ROLE writer; GRANT writer TO bob")
+            with old.connect(user="ann") as ann:
+                ann.execute("CREATE VIEW plant.pay AS SELECT * FROM hr.pay; CREATE VIEW plant.upper AS SELECT * FROM plant.pay")
+                ann.execute("GRANT WRITE ON plant.pay TO writer")
+            dump = subprocess.run([old.cli, "-p", str(old.port), "dump-ddl"], check=True, capture_output=True).stdout
+            (new.folder / "dump.sql").write_bytes(dump)
+            subprocess.run([new.cli, "-p", str(new.port), "restore-dump-ddl", new.folder / "dump.sql"], check=True)
+            with new.connect(user="bob") as bob:
+                bob.execute("SELECT * FROM plant.pay")
+                self.assertEqual(refusal(bob, "DELETE FROM plant.pay"), "42501")
 
     def test_grants_hold_on_each_node_of_a_rolling_upgrade(self):
         self.ACTIONS = self.ACTIONS[:-1]

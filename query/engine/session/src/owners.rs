@@ -68,9 +68,11 @@ impl Session {
     pub(crate) fn owner_after_change(&self, object: Securable) -> UserId {
         let (catalog, who) = (self.catalog(), self.identity());
         let old = catalog.acl(object).owner;
-        let is_own =
-            Actor::acting(&catalog, who).is_none_or(|it| it.inherits(old) || !it.owns(object));
-        if is_own { old } else { who.user }
+        let takes_over = Actor::acting(&catalog, who).is_some_and(|actor| {
+            !actor.inherits(old)
+                && (actor.governs() || actor.held(object).contains(Privileges::ALTER))
+        });
+        if takes_over { who.user } else { old }
     }
 
     /// Returns the command that gives a replaced view or function that owner, if it is another.

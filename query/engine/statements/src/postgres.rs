@@ -224,6 +224,13 @@ impl<'a> Draft<'a> {
         found.or_else(|| is_alias().then_some(own)).ok_or_else(|| no_database(name))
     }
 
+    /// Returns whether the user who restores a dump has set the role of a grantor. That role may have
+    /// lost the use of a schema since it granted something there.
+    fn restores_in_other_name(&self) -> bool {
+        let login = self.session.system.identity.user;
+        self.session.restores_ddl() && Actor::of(self.actor.instance, login).governs()
+    }
+
     /// Finds an object. One in a schema takes USAGE on that.
     fn find(&self, kind: SecurableKind, object: &Signature) -> Result<Securable> {
         let (session, name) = (self.session, object.name.join("."));
@@ -259,7 +266,9 @@ impl<'a> Draft<'a> {
             self.catalog.schema_of(found).filter(|id| is_relation || *id != DatabaseId::TEMPORARY);
         let schema = schema
             .ok_or_else(|| Error::unsupported("an owner or a privilege of a temporary function"))?;
-        self.actor.check_holds(Securable::Schema(schema), meta::Privileges::USAGE)?;
+        if !self.restores_in_other_name() {
+            self.actor.check_holds(Securable::Schema(schema), meta::Privileges::USAGE)?;
+        }
         if kind == SecurableKind::Sequence && self.catalog.kind_of(found) != kind {
             return Err(Error::new(WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));
         }

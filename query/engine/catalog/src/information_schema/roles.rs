@@ -49,16 +49,24 @@ impl InformationSchema {
 
     pub(super) fn database_privileges(&self) -> Result<RecordBatch> {
         let (catalog, mut rows) = (self.0.system.catalog(), Vec::new());
-        for database in catalog.databases(self.0.identity.tenant) {
+        let (tenant, tenant_name) = (self.0.identity.tenant, self.tenant_name());
+        let mut add = |database: &str, object: Securable, item: &AclItem| {
+            let table = match object {
+                Securable::Relation(id) => catalog.relation_name(id).map_or("", |(_, it)| it),
+                _ => "",
+            };
+            let role = catalog.role_name(item.grantee).unwrap_or("PUBLIC");
+            let privilege = in_words(item.privileges, catalog.kind_of(object));
+            let cells = [tenant_name.as_str(), database, table, &privilege, role];
+            rows.push(cells.map(str::to_owned).to_vec());
+        };
+        let whole = Securable::Database(tenant);
+        for item in catalog.acl(whole).items.iter().filter(|item| is_on_all_relations(item)) {
+            add(&tenant_name, whole, item);
+        }
+        for database in catalog.databases(tenant) {
             for (object, item) in grants_in(&catalog, database) {
-                let table = match object {
-                    Securable::Relation(id) => catalog.relation_name(id).map_or("", |(_, it)| it),
-                    _ => "",
-                };
-                let role = catalog.role_name(item.grantee).unwrap_or("PUBLIC");
-                let privilege = in_words(item.privileges, catalog.kind_of(object));
-                let cells = [&*self.tenant_name(), &database.name, table, &privilege, role];
-                rows.push(cells.map(str::to_owned).to_vec());
+                add(&database.name, object, &item);
             }
         }
         let names = ["tenant_name", "database_name", "table_name", "privilege_type", "role_name"];
@@ -79,7 +87,9 @@ fn roles_of(instance: Instance<'_>, user: UserId) -> Vec<String> {
 fn grants_in(catalog: &Catalog, database: &Database) -> Vec<(Securable, AclItem)> {
     let given = |object: Securable| {
         let acl = catalog.acl(object);
-        let items = acl.items.iter().filter(|item| item.grantee != acl.owner);
+        let is_schema = matches!(object, Securable::Schema(_));
+        let items = (acl.items.iter())
+            .filter(|item| item.grantee != acl.owner || (is_schema && is_on_all_relations(item)));
         items.map(|item| (object, *item)).collect::<Vec<_>>()
     };
     let is_listed =
@@ -93,6 +103,11 @@ fn grants_in(catalog: &Catalog, database: &Database) -> Vec<(Securable, AclItem)
     });
     all.extend(inner);
     all
+}
+
+/// Returns whether a grant on a schema or a tenant reaches its relations.
+fn is_on_all_relations(item: &AclItem) -> bool {
+    !item.privileges.on_relations().is_empty()
 }
 
 /// Names some privileges by their level, and those beyond it one by one.

@@ -288,9 +288,12 @@ impl<'a> Actor<'a> {
                 .all(|other| other.first() == tenant.first() || !may_enter(catalog, role, other))
     }
 
-    /// Returns whether it has the rights of an object's owner.
+    /// Returns whether it has the rights of an object's owner. `ALTER` does not give those on a
+    /// relation with row-level security, because its DDL reads and rewrites hidden rows.
     pub fn owns(&self, object: Securable) -> bool {
-        self.controls(object) || self.held(object).contains(Privileges::ALTER)
+        self.controls(object)
+            || (self.held(object).contains(Privileges::ALTER)
+                && !effective_acl(self.instance.catalog, object).rows.is_enabled)
     }
 
     /// Returns whether it also decides who may use the object.

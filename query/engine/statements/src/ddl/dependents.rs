@@ -10,6 +10,7 @@ use meta::{Catalog, Command, Dependent, Part, Used, UsesCommand};
 use model::routine::TRIGGER;
 use model::{DatabaseId, TableSchema, sqlstate};
 use runtime::access::Need;
+use runtime::access::postgres::Actor;
 use session::Session;
 use session::planning::uses::bind;
 use session::state::notice::Notice;
@@ -222,8 +223,11 @@ impl Cascade {
             }
             (Dependent::Relation(view), Part::Whole) => Command::DropView { view },
             (Dependent::Policies(id), Part::Policy(policy)) => {
-                let name =
-                    catalog.name_of(meta::Securable::Relation(id)).ok_or_else(writer::stale)?;
+                // The loss of a restrictive policy opens rows, so this takes what DROP POLICY does.
+                let relation = meta::Securable::Relation(id);
+                let actor = Actor::acting(&catalog, session.identity());
+                actor.ok_or_else(writer::stale)?.check_controls(relation)?;
+                let name = catalog.name_of(relation).ok_or_else(writer::stale)?;
                 Command::Acl(name, meta::AclCommand::DropPolicy(policy))
             }
             (Dependent::Functions(database), Part::Function(number)) => {

@@ -133,14 +133,14 @@ impl GrantWriter<'_> {
     /// Adds the grants of a list, without so many at its start.
     fn add_items(&mut self, object: Securable, name: &str, skipped_count: usize) {
         let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
-        let own = acl.items.iter().skip(skipped_count).map(|item| (None, item));
-        let of_columns = acl
-            .columns
-            .iter()
-            .flat_map(|(name, items)| items.iter().map(move |it| (Some(name), it)));
+        let (skipped, listed) = acl.items.split_at(skipped_count);
+        let own = in_order(listed, acl.owner, skipped).into_iter().map(|item| (None, item));
+        let of_columns = acl.columns.iter().flat_map(|(name, items)| {
+            in_order(items, acl.owner, &acl.items).into_iter().map(move |item| (Some(name), item))
+        });
         for (column, item) in own.chain(of_columns) {
             let column = column.map(|name| format!(" ({})", quoting::name(name)));
-            let grants = self.grants(item, (kind, acl.owner), &column.unwrap_or_default(), name);
+            let grants = self.grants(&item, (kind, acl.owner), &column.unwrap_or_default(), name);
             // An administrator grants in the name of the owner.
             match self.users.heir(item.grantor).filter(|_| item.grantor != acl.owner) {
                 Some(grantor) if !grants.is_empty() => {
@@ -210,5 +210,29 @@ impl GrantWriter<'_> {
     /// The first user takes the place of an administrator that the dump leaves out.
     fn owner_name(&self, owner: UserId) -> String {
         self.users.name(owner).unwrap_or_else(|| quoting::name(FIRST_USER))
+    }
+}
+
+/// Splits and orders grants so that each follows the one that gives its grantor the option.
+fn in_order(items: &[AclItem], owner: UserId, earlier: &[AclItem]) -> Vec<AclItem> {
+    let mut given = Acl { items: earlier.to_vec(), ..Acl::empty(owner) };
+    let (mut ordered, mut waiting) = (Vec::new(), items.to_vec());
+    loop {
+        let ordered_count = ordered.len();
+        for item in &mut waiting {
+            let ready = given.grantable_by(&[item.grantor], item.privileges);
+            if !ready.is_empty() {
+                let part = AclItem { privileges: ready, options: item.options & ready, ..*item };
+                given.add(part);
+                ordered.push(part);
+                (item.privileges, item.options) = (item.privileges - ready, item.options - ready);
+            }
+        }
+        waiting.retain(|item| !item.privileges.is_empty());
+        if ordered.len() == ordered_count {
+            // Their grantors have the option through another role.
+            ordered.extend(waiting);
+            return ordered;
+        }
     }
 }

@@ -67,6 +67,7 @@ impl Draft<'_> {
             self.change_acl(object, changes.collect::<Result<_>>()?)?;
             self.grant_columns(object, grant, &grantees, wanted)?;
             self.grant_what_it_needs(object, grant, &grantees, able)?;
+            self.revoke_on_hidden_tenant(object, grant, &grantees)?;
         }
         Ok(())
     }
@@ -207,12 +208,8 @@ impl Draft<'_> {
     fn grantees(&mut self, grant: &Grant) -> Result<Vec<UserId>> {
         let grantee = |role| match role {
             &RoleName::Public => Ok(PUBLIC_ROLE),
-            _ if grant.kind == SecurableKind::Database && !grant.revoke => self.admitted(role),
-            _ if grant.revoke => match self.outsider(role).filter(|_| self.databases_are_schemas())
-            {
-                Some(user) if self.actor.governs() => Ok(user.id),
-                _ => self.role(role),
-            },
+            _ if grant.revoke => self.former_grantee(role),
+            _ if grant.kind == SecurableKind::Database => self.admitted(role),
             _ => self.grantee(role),
         };
         let all = grant.grantees.iter().map(grantee).collect::<Result<Vec<_>>>()?;

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use meta::{
-    AclCommand, Catalog, Command, PredefinedRole, RoleChange, Securable, SecurableName, User,
-    UserChange,
-};
+use meta::{Catalog, Command, PredefinedRole, RoleChange, Securable, User, UserChange};
 use model::sqlstate::UNDEFINED_OBJECT;
 use model::{TenantId, UserId};
 use runtime::access::Need;
@@ -45,12 +42,11 @@ pub(crate) async fn change_member(
 impl<'a> Draft<'a> {
     fn add_member(&mut self, user: &User, name: &str, replaces_roles: bool) -> Result<()> {
         let instance = self.actor.instance;
-        if !self.databases_are_schemas() && ["owner", "member"].contains(&name) {
+        if ["owner", "member"].contains(&name) && instance.predefined_named(name).is_none() {
             self.change_role(user.id, RoleChange::Admit);
-            let old = self.catalog.acl(Securable::Database(self.tenant)).owner;
-            let (database, give) =
-                (SecurableName::Database(self.tenant), AclCommand::Owner(old, user.id));
-            self.commands.extend((name == "owner").then_some(Command::Acl(database, give)));
+            if name == "owner" {
+                self.change_owner(Securable::Database(self.tenant), user.id);
+            }
             return Ok(());
         }
         let role = self.granted_role(&RoleName::Named(name.to_owned()))?;
@@ -81,24 +77,36 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Finds a role that gets a privilege, another role or an object. Who governs a tenant without
-    /// separate databases may name any user, who enters it by that.
+    /// Finds a role that gets a privilege, another role or an object. Who governs the tenant may
+    /// name a guest, who enters it by that.
     pub(super) fn grantee(&mut self, role: &RoleName) -> Result<UserId> {
-        match self.outsider(role).filter(|_| self.databases_are_schemas() && self.actor.governs()) {
+        match self.guest(role).filter(|_| self.actor.governs()) {
             Some(user) => self.let_in(user).map(|()| user.id),
             None => self.role(role),
         }
     }
 
+    /// Finds a role that loses a privilege or another role. It may have left the tenant.
+    pub(super) fn former_grantee(&self, role: &RoleName) -> Result<UserId> {
+        let guest = self.guest(role).filter(|_| self.actor.governs());
+        guest.map_or_else(|| self.role(role), |user| Ok(user.id))
+    }
+
     /// Finds a role that gets a database or a privilege on one. An administrator may name another user, who joins the instance.
     pub(super) fn admitted(&mut self, role: &RoleName) -> Result<UserId> {
-        match self.outsider(role).filter(|_| self.actor.is_admin && !self.databases_are_schemas()) {
+        match self.outsider(role).filter(|_| self.actor.is_admin && self.guest(role).is_none()) {
             Some(user) => {
                 check_is_of_no_instance(self.catalog, user.id)?;
                 self.let_in(user).map(|()| user.id)
             }
             None => self.grantee(role),
         }
+    }
+
+    /// Returns a user who is no member of the tenant, but may be named in it. A tenant with separate
+    /// databases knows only its own roles.
+    pub(super) fn guest(&self, role: &RoleName) -> Option<&'a Arc<User>> {
+        self.outsider(role).filter(|_| self.databases_are_schemas())
     }
 
     /// Returns the user of a name, if that is of no role of the instance.

@@ -1,8 +1,8 @@
 //! OWNER TO, REASSIGN OWNED and DROP OWNED.
 
 use meta::{
-    AclChange, AclCommand, Catalog, Command, InstanceCommand, ModeChange, Privileges, Securable,
-    SecurableKind, SecurableName,
+    AclChange, AclCommand, AclItem, Catalog, Command, InstanceCommand, Level, ModeChange,
+    Privileges, Securable, SecurableKind, SecurableName,
 };
 use model::sqlstate::DEPENDENT_OBJECTS_STILL_EXIST;
 use model::{TenantId, UserId};
@@ -131,12 +131,27 @@ impl Draft<'_> {
                 .check_holds(Securable::Schema(schema), Privileges::CREATE)?,
             _ => {}
         }
-        self.commands.extend(
-            self.catalog
-                .name_of(object)
-                .map(|name| Command::Acl(name, AclCommand::Owner(from, to))),
-        );
+        self.change_owner(object, to);
         Ok(())
+    }
+
+    /// Adds the commands that change an owner. The new one takes over the grants to the old one,
+    /// except those on all relations of a schema or a tenant, which are no part of owning it.
+    pub(super) fn change_owner(&mut self, object: Securable, to: UserId) {
+        let Some(name) = self.catalog.name_of(object) else { return };
+        let (acl, kind) = (self.catalog.acl(object), self.catalog.kind_of(object));
+        let from = acl.owner;
+        let to_owner = acl.items.iter().filter(|item| item.grantee == from);
+        let held: Privileges = to_owner.map(|item| item.privileges).collect();
+        let (mut commands, kept) = (vec![AclCommand::Owner(from, to)], held.on_relations());
+        if matches!(object, Securable::Schema(_) | Securable::Database(_)) && !kept.is_empty() {
+            let entry = Level::within(held, kind).unwrap_or(Level::Read).on(kind) & kind.all();
+            let revoke = AclChange::Revoke(AclItem::plain(from, from, kept));
+            let grant = AclChange::Grant(AclItem::plain(from, to, kept | entry));
+            commands.insert(0, AclCommand::Change(from, vec![revoke]));
+            commands.push(AclCommand::Change(to, vec![grant]));
+        }
+        self.commands.extend(commands.into_iter().map(|one| Command::Acl(name.clone(), one)));
     }
 
     /// Finds roles whose privileges the current one has.

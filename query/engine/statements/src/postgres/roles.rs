@@ -173,10 +173,8 @@ impl<'a> Draft<'a> {
     pub(super) fn grant_roles(&mut self, grant: &RoleGrant) -> Result<()> {
         let mut members = Vec::new();
         for member in &grant.members {
-            let id = match self.outsider(member).filter(|_| grant.revoke && self.actor.governs()) {
-                Some(user) if self.databases_are_schemas() => user.id,
-                _ => self.grantee(member)?,
-            };
+            let id =
+                if grant.revoke { self.former_grantee(member)? } else { self.grantee(member)? };
             members.push(self.user_of(id)?);
         }
         for role in &grant.roles {
@@ -211,7 +209,8 @@ impl<'a> Draft<'a> {
         let own = instance.roles.get(&member.id);
         // All who have entered are members.
         if role == PredefinedRole::Member.id() {
-            let leaves = grant.revoke && own.is_some() && member.scope.is_none();
+            let leaves =
+                grant.revoke && !grant.is_of_option && own.is_some() && member.scope.is_none();
             return if leaves { self.remove_member(member.id) } else { Ok(()) };
         }
         let had = own.and_then(|own| own.member_of.get(&role)).copied();
@@ -241,7 +240,7 @@ impl<'a> Draft<'a> {
 
     /// Finds a role that is not predefined. Without separate databases, an administrator finds any user.
     pub(super) fn user(&self, role: &RoleName) -> Result<&'a Arc<User>> {
-        match self.outsider(role).filter(|_| self.databases_are_schemas()) {
+        match self.guest(role) {
             Some(user) if self.actor.is_admin => Ok(user),
             _ => self.user_of(self.role(role)?),
         }

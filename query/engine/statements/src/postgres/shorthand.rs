@@ -1,6 +1,8 @@
 //! The privileges that a GRANT or a REVOKE stands for, with those that PostgreSQL lacks.
 
-use meta::{Level, Privileges, Securable, SecurableKind};
+use std::sync::Arc;
+
+use meta::{AclItem, Database, Level, Privileges, Securable, SecurableKind};
 use model::UserId;
 use model::sqlstate::INVALID_GRANT_OPERATION;
 use runtime::access::postgres::denied;
@@ -24,6 +26,9 @@ impl Draft<'_> {
             if is_old && grant.privileges.is_none() {
                 wanted = wanted | Level::All.on(kind);
             }
+            if is_old {
+                wanted = wanted - self.catalog.never_granted_by_old(object);
+            }
         } else if !wanted.on_relations().is_empty() {
             // The owner of a schema does not own the tables that others create there.
             if !self.actor.governs() {
@@ -46,9 +51,12 @@ impl Draft<'_> {
         grantees: &[UserId],
         privileges: Privileges,
     ) -> Result<()> {
-        // Before 0.6.0, each grant on a table did.
-        let is_whole = grant.level.is_some() || self.session.restores_old_dump();
-        let (Securable::Relation(id), true) = (object, is_whole) else { return Ok(()) };
+        let Securable::Relation(id) = object else { return Ok(()) };
+        let grantees: Vec<_> =
+            grantees.iter().filter(|one| self.reaches_beyond(object, grant, **one)).collect();
+        if grantees.is_empty() {
+            return Ok(());
+        }
         let schema = self.catalog.schema_of(object).filter(|_| !grant.revoke && !id.is_temporary());
         let schema = schema.map(|id| (Securable::Schema(id), Privileges::USAGE));
         let sequences = self.catalog.sequences_of(id).map(|sequence| {
@@ -64,12 +72,49 @@ impl Draft<'_> {
         for (object, wanted) in schema.into_iter().chain(sequences) {
             let acl = self.catalog.acl(object);
             let Ok((grantor, able)) = self.actor.grantor(object, wanted) else { continue };
-            let lacking =
-                grantees.iter().filter(|one| grant.revoke || !acl.held_by(&[**one]).contains(able));
+            let lacking = (grantees.iter().copied())
+                .filter(|one| grant.revoke || !acl.held_by(&[**one]).contains(able));
             let changes = lacking.map(|grantee| change_of(&plain, grantor, *grantee, able));
             self.change_acl(object, changes.collect::<Result<_>>()?)?;
         }
         Ok(())
+    }
+
+    /// Returns whether a statement on a table also concerns a grantee's privileges on its sequences.
+    fn reaches_beyond(&self, table: Securable, grant: &Grant, grantee: UserId) -> bool {
+        if grant.revoke && grant.is_of_option {
+            return false;
+        }
+        // PostgreSQL's own grants have no EXTEND, and its REVOKE ALL leaves sequences alone.
+        let has_write = |item: &AclItem| {
+            item.grantee == grantee && item.privileges.contains(Privileges::EXTEND)
+        };
+        let revokes_all = grant.revoke && grant.privileges.is_none();
+        grant.level.is_some()
+            || (revokes_all && self.catalog.acl(table).items.iter().any(has_write))
+            // Before 0.6.0, each grant on a table did.
+            || self.session.restores_old_dump()
+    }
+
+    /// Lets `REVOKE … ON DATABASE` also take what was granted on all relations of the tenant, if a
+    /// database has the tenant's name and so hides it.
+    pub(super) fn revoke_on_hidden_tenant(
+        &mut self,
+        object: Securable,
+        grant: &Grant,
+        grantees: &[UserId],
+    ) -> Result<()> {
+        let (Securable::Schema(id), SecurableKind::Database, true) =
+            (object, grant.kind, grant.revoke && self.actor.governs())
+        else {
+            return Ok(());
+        };
+        let is_namesake = |schema: &Arc<Database>| schema.name == self.actor.instance.tenant.name;
+        if !self.catalog.database_by_id(id).is_some_and(is_namesake) {
+            return Ok(());
+        }
+        let wanted = self.wanted(grant, object)?.on_relations();
+        self.revoke_as_owner(Securable::Database(self.tenant), grant, grantees, wanted)
     }
 
     /// Lets `REVOKE … ON ALL TABLES IN SCHEMA` also take what was granted on the schema for all of them.
@@ -87,11 +132,21 @@ impl Draft<'_> {
         let wanted = privileges_for(grant, grant.kind)?;
         for name in schemas {
             let schema = Securable::Schema(self.session.user_database(name)?.id);
-            let owner = self.catalog.acl(schema).owner;
-            let changes = grantees.iter().map(|grantee| change_of(grant, owner, *grantee, wanted));
-            self.change_acl(schema, changes.collect::<Result<_>>()?)?;
+            self.revoke_as_owner(schema, grant, grantees, wanted)?;
         }
         Ok(())
+    }
+
+    fn revoke_as_owner(
+        &mut self,
+        object: Securable,
+        grant: &Grant,
+        grantees: &[UserId],
+        privileges: Privileges,
+    ) -> Result<()> {
+        let owner = self.catalog.acl(object).owner;
+        let changes = grantees.iter().map(|grantee| change_of(grant, owner, *grantee, privileges));
+        self.change_acl(object, changes.collect::<Result<_>>()?)
     }
 }
 
