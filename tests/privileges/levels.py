@@ -122,6 +122,15 @@ class Grants(Server):
         self.refuses(ann, "DELETE FROM plant.site")
         ann.execute("ALTER TABLE plant.air ADD FIELD w DOUBLE; DROP TABLE plant.part")
 
+    def test_a_member_cannot_claim_to_restore_a_dump_to_read_a_view_as_another_role(self):
+        self.root.execute("GRANT ALL ON SCHEMA plant TO ann; GRANT READ ON hr.pay TO ann")
+        ann = self.session("ann")
+        ann.execute("CREATE VIEW plant.copied AS SELECT amount FROM hr.pay")
+        self.root.execute("""CREATE FUNCTION plant.total() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT sum(amount) FROM plant.copied';
+            REVOKE SELECT ON hr.pay FROM ann""")
+        ann.execute("SET check_function_bodies = off; SET cnosdb.old_dump = always")
+        self.refuses(ann, "SELECT plant.total()")
+
     def test_the_owner_of_a_schema_cannot_open_the_tables_of_others(self):
         self.root.execute("ALTER SCHEMA hr OWNER TO ann")
         self.refuses(self.session("ann"), "GRANT READ ON DATABASE hr TO ann", "GRANT SELECT ON ALL RELATIONS IN SCHEMA hr TO ann", "SELECT * FROM hr.pay")

@@ -104,6 +104,12 @@ impl Session {
         self.catalog().acl(Securable::Relation(relation)).owner
     }
 
+    /// Returns whether the user who logged in governs the tenant, whatever the current role is.
+    pub fn login_governs(&self) -> bool {
+        let catalog = self.catalog();
+        Actor::acting(&catalog, self.system.identity).is_some_and(|actor| actor.governs())
+    }
+
     /// Finds a role of the tenant, or else a user of the server.
     pub fn role_or_user(&self, name: &str) -> Option<UserId> {
         let catalog = self.catalog();

@@ -224,13 +224,6 @@ impl<'a> Draft<'a> {
         found.or_else(|| is_alias().then_some(own)).ok_or_else(|| no_database(name))
     }
 
-    /// Returns whether the user who restores a dump has set the role of a grantor. That role may have
-    /// lost the use of a schema since it granted something there.
-    fn restores_in_other_name(&self) -> bool {
-        let login = self.session.system.identity.user;
-        self.session.restores_ddl() && Actor::of(self.actor.instance, login).governs()
-    }
-
     /// Finds an object. One in a schema takes USAGE on that.
     fn find(&self, kind: SecurableKind, object: &Signature) -> Result<Securable> {
         let (session, name) = (self.session, object.name.join("."));
@@ -266,7 +259,8 @@ impl<'a> Draft<'a> {
             self.catalog.schema_of(found).filter(|id| is_relation || *id != DatabaseId::TEMPORARY);
         let schema = schema
             .ok_or_else(|| Error::unsupported("an owner or a privilege of a temporary function"))?;
-        if !self.restores_in_other_name() {
+        // A dump sets the role of each grantor, which may have lost the use of the schema since.
+        if !(session.restores_ddl() && session.login_governs()) {
             self.actor.check_holds(Securable::Schema(schema), meta::Privileges::USAGE)?;
         }
         if kind == SecurableKind::Sequence && self.catalog.kind_of(found) != kind {

@@ -176,7 +176,7 @@ impl<'a> Relations<'a> {
             _ if catalog.view_security(view.id).is_invoker() => own.user,
             Some(held) if held.contains(Privileges::SELECT) => asking.user,
             // Such a dump gives the owners of views their privileges only at its end.
-            _ if self.session.restores_old_dump() => own.user,
+            _ if self.session.restores_old_dump() && self.session.login_governs() => own.user,
             _ => self.session.owner_of(view.id),
         }))
     }
