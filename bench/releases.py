@@ -13,6 +13,7 @@ import dataclasses
 import pathlib
 import statistics
 import sys
+import time
 from collections.abc import Callable
 
 import access_paths
@@ -26,6 +27,8 @@ from shop import Connection, run
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/clients"))
 import node
 
+# A server is idle if it takes at most so much CPU time within so many seconds.
+IDLE_CPU_MS, IDLE_SECONDS = 2, 0.1
 AGGREGATES = ["sum(x * 0.1)", "sum(n * 0.1)", "avg(n)", "sum(n)", "max(n * 1.8 + 32)", "sum(n / 10.0)"]
 ARITHMETIC = {aggregate: f"SELECT {aggregate} FROM m" for aggregate in AGGREGATES} | {
     # The filter keeps statistics and window states from answering.
@@ -88,6 +91,13 @@ def cpu_ms[**Arguments](server: node.Node, work: Callable[Arguments, object], *a
     return float(server.cpu_seconds() - before) * 1e3
 
 
+def settle(servers: list[node.Node]) -> None:
+    """Waits for the flushes and merges of the servers, whose CPU time would count as that of a query."""
+    for server in servers:
+        while cpu_ms(server, time.sleep, IDLE_SECONDS) > IDLE_CPU_MS:
+            pass
+
+
 def report(name: str, before: float, after: float) -> float:
     print(f"{name:34}{before:10.1f}{after:10.1f}{after / before:7.2f}", flush=True)
     return after / before
@@ -103,6 +113,7 @@ def compare(job: Job, binaries: list[str], runs: int) -> None:
             # The first runs are planned, and may start a flush.
             if len({run(db, query).rowcount for _, db in sessions * 2}) != 1:
                 sys.exit(f"The numbers of rows differ: {query}")
+            settle(servers)
             times = [[cpu_ms(server, run, db, query) for server, db in sessions] for _ in range(runs)]
             ratios.append(report(name, *map(min, zip(*times, strict=True))))
         print(f"{'queries: geometric mean; worst':47}{statistics.geometric_mean(ratios):7.2f}{max(ratios):7.2f}\n", flush=True)

@@ -248,6 +248,19 @@ class Reads(Beside):
             statement = of_shop(random.Random(SEED), template)
             self.assertTrue(any(reuses_a_plan(statement) for _ in range(6)), statement)
 
+    def test_a_cached_plan_takes_the_sums_of_bigints_from_statistics(self):
+        with started(sys.argv[1]) as server, server.connect() as db:
+            db.execute("CREATE TABLE m (n BIGINT, TAGS(k))")
+            db.execute("INSERT INTO m (time, k, n) SELECT to_timestamp(g), 'k' || g % 2, g FROM generate_series(1, 140000) g")
+            db.execute("COMPACT DATABASE public")
+            decoded = r'memory_bytes{consumer="decoded_cache"}'
+            before = counted(server, decoded)
+            for _ in range(4):
+                self.assertEqual(db.execute("SELECT sum(n), avg(n) FROM m").fetchall(), [(9_800_070_000, 70_000.5)])
+                self.assertEqual(db.execute("SELECT sum(n) FROM m GROUP BY k ORDER BY k").fetchall(), [(4_900_070_000,), (4_900_000_000,)])
+            self.assertGreater(plans(server, "hits"), 0)
+            self.assertEqual(counted(server, decoded), before)
+
     def test_a_cached_plan_runs_its_subquery_each_time(self):
         query = "SELECT count(*), sum(n) FROM sales WHERE maker = (SELECT maker FROM chosen WHERE n = {})"
         self.both("CREATE TABLE chosen (n int, maker int)", "INSERT INTO chosen VALUES (1, 5), (2, 6), (3, NULL), (4, 1), (4, 2)")

@@ -10,7 +10,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use datafusion::physical_expr::expressions::lit;
+use datafusion::physical_expr::expressions::{CastExpr, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -44,6 +44,18 @@ pub fn fuse_arithmetic(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
         Ok(Transformed::yes(Arc::new(aggregate.with_new_aggr_exprs(calls)) as Plan))
     };
     plan.transform_up(rewrite).data()
+}
+
+/// Returns the operand and the type of a cast, also of one that this rule has replaced. A cached
+/// plan asks for statistics only when it is filled.
+pub(crate) fn cast_parts(expr: &Expression) -> Option<(&Expression, &DataType)> {
+    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        return Some((cast.expr(), cast.cast_type()));
+    }
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let [integers, factor] = call.args() else { return None };
+    let is_one = matches!(factor.shape(), Shape::Literal(ScalarValue::Decimal128(Some(1), _, 0)));
+    (is_one && Kernel::Scaled.is(call.fun())).then(|| (integers, call.return_type()))
 }
 
 fn fused_call(

@@ -8,13 +8,14 @@ use cluster::ScanRequest;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
-use datafusion::physical_expr::expressions::{CastExpr, Literal};
+use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use expressions::functions::stored::{self, FROM_STORED, to_stored};
 use model::{Column, DeclaredType, TableSchema, ValueType};
 use values::declared::date_of_days;
 
 use crate::plan_nodes::index_of;
+use crate::rules::scaled_integers::cast_parts;
 use crate::scan::TskvScanExec;
 
 type Expression = Arc<dyn PhysicalExpr>;
@@ -42,11 +43,11 @@ pub(crate) fn as_stored<'a>(
     argument: &'a Expression,
     scan: &'a TskvScanExec,
 ) -> Option<(&'a Expression, Option<&'a DataType>)> {
-    let cast = argument.downcast_ref::<CastExpr>();
-    let column = cast.map_or(argument, CastExpr::expr);
+    let cast = cast_parts(argument);
+    let column = cast.map_or(argument, |(operand, _)| operand);
     let field = index_of(column).and_then(|at| Some((scan.field(at)?.1, scan.declared_type(at))));
     let Some((stored, declared)) = field else { return Some((argument, None)) };
-    let Some(wanted) = cast.map(CastExpr::cast_type) else { return Some((column, declared)) };
+    let Some((_, wanted)) = cast else { return Some((column, declared)) };
     match (declared, wanted) {
         (Some(DataType::Int16 | DataType::Int32), DataType::Int64)
         | (Some(DataType::Float32), DataType::Float64) => Some((column, None)),
