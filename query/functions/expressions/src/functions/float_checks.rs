@@ -30,17 +30,28 @@ const SQUARED_MAX: f64 = 1e140;
 
 pub(super) fn scalar() -> [Arc<ScalarUDF>; 4] {
     [
-        checking(ADDED, 1, |arrays| check_size(&arrays[0], ADDED_MAX)),
-        checking(SQUARED, 1, |arrays| check_size(&arrays[0], SQUARED_MAX)),
-        checking(TOTAL, 3, check_total),
-        checking(ANGLE, 1, check_angle),
+        checking(ADDED, 1, ADDED_MAX, |arrays| check_size(&arrays[0], ADDED_MAX)),
+        checking(SQUARED, 1, SQUARED_MAX, |arrays| check_size(&arrays[0], SQUARED_MAX)),
+        checking(TOTAL, 3, f64::MAX, check_total),
+        checking(ANGLE, 1, f64::MAX, check_angle),
     ]
 }
 
-/// Makes a function that returns its first argument, with a NaN that sorts above all numbers.
-fn checking(name: &str, count: usize, check: fn(&[ArrayRef]) -> Result<()>) -> Arc<ScalarUDF> {
+/// Makes a function that returns its first argument, with a NaN that sorts above all numbers. It is
+/// checked unless all its values are numbers up to `usual_max`.
+fn checking(
+    name: &str,
+    count: usize,
+    usual_max: f64,
+    check: fn(&[ArrayRef]) -> Result<()>,
+) -> Arc<ScalarUDF> {
     let compute = move |arguments: &[ColumnarValue]| {
         let arrays = ColumnarValue::values_to_arrays(arguments)?;
+        let values = arrays[0].as_primitive::<Float64Type>().values();
+        // Counting has vector instructions; stopping at the first has not.
+        if values.iter().filter(|value| value.abs() <= usual_max).count() == values.len() {
+            return scalar_if(arguments, Arc::clone(&arrays[0]));
+        }
         check(&arrays)?;
         scalar_if(arguments, with_one_nan(&arrays[0]))
     };
@@ -49,16 +60,6 @@ fn checking(name: &str, count: usize, check: fn(&[ArrayRef]) -> Result<()>) -> A
 }
 
 fn check_total(arrays: &[ArrayRef]) -> Result<()> {
-    if arrays[0]
-        .as_primitive::<Float64Type>()
-        .values()
-        .iter()
-        .filter(|one| !one.is_finite())
-        .count()
-        == 0
-    {
-        return Ok(());
-    }
     let [totals, least, greatest] = [0, 1, 2].map(|at| {
         arrays[at].as_primitive::<Float64Type>().iter().map(|one| one.map(f64::is_finite))
     });
@@ -73,10 +74,7 @@ fn check_total(arrays: &[ArrayRef]) -> Result<()> {
 
 fn check_size(values: &ArrayRef, most: f64) -> Result<()> {
     let values = values.as_primitive::<Float64Type>();
-    // Counting has vector instructions; stopping at the first has not.
-    if values.values().iter().filter(|value| value.abs() > most).count() > 0
-        && values.iter().flatten().any(|value| value.is_finite() && value.abs() > most)
-    {
+    if values.iter().flatten().any(|value| value.is_finite() && value.abs() > most) {
         let message = format!("value out of range: this aggregate takes doubles up to {most:e}");
         return Err(
             Error::new(NUMERIC_VALUE_OUT_OF_RANGE, message).hint("cast its argument to numeric")

@@ -1,7 +1,7 @@
 //! Floats as PostgreSQL computes them: a result beyond their range is an error, there is one NaN, above
 //! all numbers, and -0 equals 0.
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Datum, Float64Array};
 use datafusion::arrow::compute::kernels::numeric::{add, div, mul, sub};
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::compute::{cast, nullif};
@@ -67,25 +67,37 @@ impl FloatOperation {
         result.is_normal().then_some(result)
     }
 
-    pub(crate) fn compute(self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
+    /// Returns whether it is one of the four operators, which take a constant as it is.
+    pub(crate) fn is_operator(self) -> bool {
+        !matches!(self, Self::Least | Self::Greatest | Self::NullIf)
+    }
+
+    pub(crate) fn compute(self, left: &dyn Datum, right: &dyn Datum) -> Result<ArrayRef> {
+        let ((lefts, is_left_constant), (rights, is_right_constant)) = (left.get(), right.get());
         let results = match self {
             Self::Add => add(left, right)?,
             Self::Subtract => sub(left, right)?,
             Self::Multiply => mul(left, right)?,
             Self::Divide => div(left, right)?,
-            Self::Least | Self::Greatest | Self::NullIf => return self.choose(left, right),
+            Self::Least | Self::Greatest | Self::NullIf => return self.choose(lefts, rights),
         };
-        let wide = doubles(&results)?;
+        let (wide, lefts, rights) = (doubles(&results)?, doubles(lefts)?, doubles(rights)?);
         let may_underflow = !matches!(self, Self::Add | Self::Subtract);
-        let is_suspect = |value: f64| !value.is_finite() | (may_underflow & (value == 0.0));
+        // A zero that comes from a zero is no underflow, and measurements have many.
+        let operands = if is_left_constant { &rights } else { &lefts };
+        let pairs = wide.values().iter().zip(operands.values());
+        let is_suspect = |(result, operand): &(&f64, &f64)| {
+            !result.is_finite() | (may_underflow & (**result == 0.0) & (**operand != 0.0))
+        };
         // Counting has vector instructions; stopping at the first has not.
-        if wide.values().iter().filter(|value| is_suspect(**value)).count() == 0 {
+        if pairs.clone().filter(is_suspect).count() == 0 {
             return Ok(results);
         }
-        let (left, right) = (doubles(left)?, doubles(right)?);
-        for row in (0..wide.len()).filter(|row| is_suspect(wide.value(*row)) && wide.is_valid(*row))
+        for (row, _) in
+            pairs.enumerate().filter(|(row, pair)| is_suspect(pair) && wide.is_valid(*row))
         {
-            let (left, right) = (left.value(row), right.value(row));
+            let left = lefts.value(if is_left_constant { 0 } else { row });
+            let right = rights.value(if is_right_constant { 0 } else { row });
             if self == Self::Divide && right == 0.0 && !left.is_nan() {
                 return Err(Error::new(DIVISION_BY_ZERO, "division by zero"));
             }
@@ -101,7 +113,7 @@ impl FloatOperation {
     }
 
     /// Of two equal values, the left one stays.
-    fn choose(self, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
+    fn choose(self, left: &dyn Array, right: &dyn Array) -> Result<ArrayRef> {
         let is_below = |one: f64, other: f64| one < other || (other.is_nan() && !one.is_nan());
         let gives_way = |pair: (Option<f64>, Option<f64>)| match (self, pair) {
             (Self::Least, (Some(own), Some(other))) => is_below(other, own),
@@ -115,11 +127,11 @@ impl FloatOperation {
         Ok(if self == Self::NullIf {
             nullif(left, &replaced)?
         } else {
-            zip(&replaced, right, left)?
+            zip(&replaced, &right, &left)?
         })
     }
 }
 
-fn doubles(floats: &ArrayRef) -> Result<Float64Array> {
+fn doubles(floats: &dyn Array) -> Result<Float64Array> {
     Ok(cast(floats, &DataType::Float64)?.as_primitive().clone())
 }

@@ -359,6 +359,14 @@ impl ScalarUDFImpl for Function {
             (Kernel::Scaled, [integers, ColumnarValue::Scalar(factor), offset @ ..]) => {
                 scaled::multiply(&integers.to_array(1)?, factor, offset.first())?
             }
+            (
+                Kernel::Float(operation),
+                [ColumnarValue::Array(left), ColumnarValue::Scalar(right)],
+            ) if operation.is_operator() => operation.compute(left, &right.to_scalar()?)?,
+            (
+                Kernel::Float(operation),
+                [ColumnarValue::Scalar(left), ColumnarValue::Array(right)],
+            ) if operation.is_operator() => operation.compute(&left.to_scalar()?, right)?,
             (Kernel::Listed(at), all) => compute_listed(at, all, layout)?,
             (Kernel::Cast, [values, like]) => match layout {
                 Layout::Words => columns::to_free(&values.to_array(rows)?, Layout::Words)?,
