@@ -88,7 +88,7 @@ use crate::pg_catalog::objects::{Objects, user_id, user_oid};
 use crate::pg_catalog::rows::Rows;
 use crate::pg_catalog::texts::Texts;
 use crate::pg_catalog::texts::on_demand::{OnDemand, text_columns};
-use crate::search_path::SearchPath;
+use crate::search_path::{SearchPath, UsablePath};
 use crate::settings::role::{CurrentRole, Loan};
 use crate::temporary::Temporary;
 use runtime::access::{Identity, Need, check};
@@ -141,6 +141,7 @@ pub struct SystemCatalog {
     pub(crate) settings: Arc<dyn ShownSettings>,
     pub statistics: Arc<TenantStatistics>,
     pub(crate) measurements: Mutex<crate::sizes::Measurements>,
+    usable_path: Mutex<Option<UsablePath>>,
     kept: Mutex<CachedCatalog>,
     deferred: Mutex<Option<Arc<Deferred>>>,
     /// The unfinished copies of tables that the session fills.
@@ -171,6 +172,7 @@ impl SystemCatalog {
             prepared: prepared::PreparedTexts::default(),
             settings,
             transaction: Mutex::default(),
+            usable_path: Mutex::default(),
             kept: Mutex::default(),
             deferred: Mutex::default(),
             copies: Mutex::default(),
@@ -231,17 +233,17 @@ impl SystemCatalog {
 
     /// Returns the search path, with only the schemas that exist and may be used.
     pub fn search_path(&self) -> SearchPath {
-        let (mut path, catalog) = (self.settings.search_path(), self.lasting_catalog());
+        let (path, catalog, who) =
+            (self.settings.search_path(), self.lasting_catalog(), self.acting());
         let is_usable = |schema: &Arc<meta::Database>| {
             let need = Need::Use(meta::Securable::Schema(schema.id), meta::Privileges::USAGE);
-            check(&catalog, self.acting(), need).is_ok()
+            check(&catalog, who, need).is_ok()
         };
-        path.retain(|name| {
+        UsablePath::get(&mut self.usable_path.lock(), path, (&catalog, who), |name| {
             catalog.database(self.identity.tenant, name).is_some_and(is_usable)
                 || crate::SYSTEM_SCHEMAS.contains(&name.as_str())
                 || [meta::TEMPORARY_SCHEMA, crate::timescale::SCHEMA].contains(&name.as_str())
-        });
-        path
+        })
     }
 
     pub fn deferred(&self) -> Option<Arc<Deferred>> {

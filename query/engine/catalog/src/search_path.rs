@@ -1,8 +1,11 @@
 //! The setting `search_path`: its text, and the schemas in which it has bare names looked up.
 
+use std::sync::{Arc, Weak};
+
 use expressions::functions::postgres::quoted_ident;
-use meta::TEMPORARY_SCHEMA;
+use meta::{Catalog, TEMPORARY_SCHEMA};
 use model::sqlstate::INVALID_PARAMETER_VALUE;
+use runtime::access::Identity;
 use sql::parser::PG_CATALOG;
 use values::error::{Error, Result};
 
@@ -15,7 +18,7 @@ const NAMES_MAX: usize = 256;
 
 /// Where a session looks for names without a schema.
 #[derive(Clone, Debug)]
-pub struct SearchPath(Vec<String>);
+pub struct SearchPath(Arc<[String]>);
 
 /// The last path that a session has read, because each statement looks up several names.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +26,36 @@ pub(crate) struct ParsedPath {
     text: String,
     role: String,
     path: Option<SearchPath>,
+}
+
+/// The schemas of a path that a user could use when that was last checked.
+#[derive(Debug)]
+pub(crate) struct UsablePath {
+    written: SearchPath,
+    catalog: Weak<Catalog>,
+    who: Identity,
+    usable: SearchPath,
+}
+
+impl UsablePath {
+    /// Returns the schemas that are usable. It asks again only if the path, the catalog or the user is another.
+    pub(crate) fn get(
+        last: &mut Option<Self>,
+        written: SearchPath,
+        (catalog, who): (&Arc<Catalog>, Identity),
+        is_usable: impl FnMut(&&String) -> bool,
+    ) -> SearchPath {
+        last.take_if(|last| {
+            !Arc::ptr_eq(&last.written.0, &written.0)
+                || last.catalog.as_ptr() != Arc::as_ptr(catalog)
+                || last.who != who
+        });
+        let check = || {
+            let usable = SearchPath(written.0.iter().filter(is_usable).cloned().collect());
+            Self { written, catalog: Arc::downgrade(catalog), who, usable }
+        };
+        last.get_or_insert_with(check).usable.clone()
+    }
 }
 
 impl ParsedPath {
@@ -44,12 +77,7 @@ impl SearchPath {
                 all.push(name);
             }
         }
-        Self(all)
-    }
-
-    /// Removes the schemas that are not wanted.
-    pub(crate) fn retain(&mut self, is_wanted: impl FnMut(&String) -> bool) {
-        self.0.retain(is_wanted);
+        Self(all.into())
     }
 
     /// Returns the schemas that the setting names.
