@@ -2,12 +2,14 @@
 //!
 //! A binary value is read by way of its text, unless its bytes are those of the wanted physical type.
 
+use std::borrow::Cow;
+
 use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use model::time::EPOCH_2000_US;
 use query::wire_type::{BinaryArray, Codec, WireType, malformed};
 use query::{
-    Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Zone, array_parameter,
-    parameter_of_text, uuid, wide_form,
+    Encoding, Error, Moment, NUMERIC, Result, ScalarValue, Session, Statement, Zone,
+    array_parameter, parameter_of_text, uuid, wide_form,
 };
 
 /// Reads a parameter as the type the statement wants.
@@ -22,7 +24,7 @@ pub(crate) fn parameter(
     };
     let read = |wanted: &DataType| match is_binary {
         true => binary(bytes, wanted, sent, settings),
-        false => of_text(&settings.decode(bytes)?, wanted, sent, settings),
+        false => of_text(&settings.text_of(bytes)?, wanted, sent, settings),
     };
     // A time that the narrow form cannot hold gets the wide one.
     read(wanted).or_else(|_| read(&wide_form(wanted)))
@@ -77,14 +79,27 @@ fn binary_list(
 
 /// How texts are read, those of instants too.
 pub(crate) struct InputSettings {
-    pub(crate) encoding: Encoding,
-    pub(crate) zone: Zone,
-    pub(crate) now_ns: i64,
+    encoding: Encoding,
+    zone: Zone,
+    now_ns: i64,
 }
 
 impl InputSettings {
+    /// Returns those for the parameters of a statement that runs now.
+    pub(crate) fn of(session: &Session, statement: &Statement) -> Self {
+        Self {
+            encoding: session.client_encoding(),
+            zone: query::parameter_zone(session, Some(statement)),
+            now_ns: session.now_ns(),
+        }
+    }
+
+    fn text_of<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, str>> {
+        Ok(self.encoding.decode(bytes)?)
+    }
+
     fn decode(&self, bytes: &[u8]) -> Result<String> {
-        Ok(self.encoding.decode(bytes)?.into_owned())
+        self.text_of(bytes).map(Cow::into_owned)
     }
 }
 

@@ -15,6 +15,7 @@ use query::Error;
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::inbox::Inbox;
+use crate::pipeline::Pace;
 use crate::replication;
 
 /// Answers one message. The caller reports an error, and sets the state that follows it.
@@ -41,6 +42,7 @@ pub(crate) async fn dispatch(
             Box::pin(during_copy(connection, message, socket, is_extended)).await
         }
         (_, Message::Sync(_)) => {
+            inbox.pace = Pace::default();
             connection.on_sync(socket).await?;
             socket.set_state(State::ReadyForQuery);
             Ok(())
@@ -51,7 +53,7 @@ pub(crate) async fn dispatch(
         (_, Message::Parse(parse)) => connection.on_parse(socket, parse).await,
         (_, Message::Bind(bind)) => connection.on_bind(socket, bind).await,
         (_, Message::Describe(describe)) => connection.on_describe(socket, describe).await,
-        (_, Message::Execute(execute)) => connection.on_execute(socket, execute).await,
+        (_, Message::Execute(execute)) => connection.on_execute(socket, inbox, execute).await,
         (_, Message::Close(close)) => connection.on_close(socket, close).await,
         (_, Message::Flush(_)) => Ok(socket.flush().await?),
         // Such as the remaining rows of a COPY that has failed.

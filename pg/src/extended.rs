@@ -22,22 +22,33 @@ use pgwire::messages::extendedquery::{
 };
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use query::wire_type::{Codec, WireType};
-use query::{Error, FetchCount, Output, Prepared, ScalarValue, Session, Statement};
+use query::{Error, FetchCount, LongInsert, Output, Prepared, ScalarValue, Session, Statement};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::data_rows::DataRows;
 use crate::description::{Revalidation, check_described, row_description};
 use crate::encode::{Form, Style};
+use crate::inbox::Inbox;
 use crate::simple::{copying, tag, tag_of_rows};
 use crate::{copy, decode};
 
 /// A prepared statement, as pgwire keeps it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct WireStatement {
-    prepared: Arc<Prepared>,
-    parameters: Vec<WireType>,
+    pub(crate) prepared: Arc<Prepared>,
+    pub(crate) parameters: Vec<WireType>,
     /// `None` for a statement without rows, and for one of PREPARE.
     revalidation: Option<Arc<Revalidation>>,
+    /// Present for an INSERT without a name.
+    pub(crate) unnamed: Option<Arc<UnnamedInsert>>,
+}
+
+/// The part that is kept of the Parse of an INSERT without a name.
+pub(crate) struct UnnamedInsert {
+    /// A pipeline may send it again for each row.
+    pub(crate) message: Parse,
+    /// Present if only the shape of its rows is prepared.
+    pub(crate) long: Option<LongInsert>,
 }
 
 fn missing_statement(name: &str) -> PgWireError {
@@ -86,9 +97,14 @@ impl Connection {
             .collect();
         let types: Vec<_> = declared.iter().map(|ty| ty.as_ref()?.declared_form()).collect();
         let version = session.catalog_version();
-        let prepared = query::prepare(session, &message.query, &types, &message.type_oids).await;
-        let located = |error| wire_error(query::located(error, &message.query));
-        let prepared = prepared.map_err(located)?;
+        let (prepared, long) = match prepare_long_insert(session, &message).await {
+            Some((prepared, long)) => (Ok(prepared), Some(long)),
+            None => {
+                (query::prepare(session, &message.query, &types, &message.type_oids).await, None)
+            }
+        };
+        let prepared =
+            prepared.map_err(|error| wire_error(query::located(error, &message.query)))?;
         let source = || query::PreparedBy::Protocol {
             text: message.query.as_str().into(),
             declared: types.clone(),
@@ -104,9 +120,15 @@ impl Connection {
             }
         };
         let parameters = parameter_types(session, &prepared, &declared);
-        let statement =
-            WireStatement { prepared, parameters, revalidation: revalidation.map(Arc::new) };
-        put_statement(client, message.name.as_deref(), statement);
+        let (name, revalidation) = (message.name.clone(), revalidation.map(Arc::new));
+        let is_insert = matches!(prepared.statement.as_deref(), Some(Statement::Insert(_)));
+        let unnamed =
+            (is_insert && name.is_none()).then(|| Arc::new(UnnamedInsert { message, long }));
+        put_statement(
+            client,
+            name.as_deref(),
+            WireStatement { prepared, parameters, revalidation, unnamed },
+        );
         client.feed(PgWireBackendMessage::ParseComplete(ParseComplete::new())).await?;
         Ok(())
     }
@@ -194,6 +216,7 @@ impl Connection {
     pub(crate) async fn on_execute(
         &self,
         client: &mut Socket,
+        inbox: &mut Inbox,
         message: Execute,
     ) -> PgWireResult<()> {
         let name = message.name.as_deref().unwrap_or(DEFAULT_NAME);
@@ -211,7 +234,10 @@ impl Connection {
         }
         // Zero and below: all rows.
         let rows_max = usize::try_from(message.max_rows).unwrap_or(0);
-        let outcome = self.run_portal(client, &portal, rows_max).await;
+        let outcome = match self.run_pipelined(client, inbox, &portal, rows_max).await {
+            Ok(false) => self.run_portal(client, &portal, rows_max).await,
+            ran => ran.map(drop),
+        };
         if outcome.is_err() {
             *portal.state.lock().await = failed(name);
         }
@@ -289,6 +315,17 @@ impl Connection {
     }
 }
 
+/// Prepares only the shape of a long INSERT without a name or parameters. Errors are left to its whole text.
+async fn prepare_long_insert(
+    session: &Arc<Session>,
+    message: &Parse,
+) -> Option<(Prepared, LongInsert)> {
+    let is_bare = message.name.is_none() && message.type_oids.is_empty();
+    let long = is_bare.then(|| LongInsert::read(session, &message.query))??;
+    let template = query::prepare(session, &long.template_text, &[], &[]).await.ok()?;
+    Some((Prepared { parameters: Vec::new(), oids: Vec::new(), ..template }, long))
+}
+
 /// Returns the type of each parameter: the declared one, or else that of its place.
 fn parameter_types(
     session: &Session,
@@ -358,10 +395,20 @@ impl Connection {
             put_statement(
                 client,
                 Some(name),
-                WireStatement { prepared: kept, parameters, revalidation: None },
+                WireStatement { prepared: kept, parameters, revalidation: None, unnamed: None },
             );
         }
         client.portal_store().get_statement(name).ok_or_else(|| missing_statement(name))
+    }
+
+    /// Returns whether a Bind that names the statement of a portal would find the same one.
+    pub(crate) fn is_still_prepared(
+        &self,
+        client: &mut Socket,
+        portal: &Portal<WireStatement>,
+    ) -> bool {
+        let name = Some(portal.statement.id.as_str()).filter(|name| *name != DEFAULT_NAME);
+        matches!(self.statement(client, name), Ok(Entry::Value(found)) if Arc::ptr_eq(&found, &portal.statement))
     }
 
     /// Passes over rows of a portal, or closes it, where a statement names one as if it were a cursor.
@@ -436,16 +483,11 @@ impl Connection {
         let prepared = &portal.statement.statement.prepared;
         let Some(statement) = &prepared.statement else { return Ok(None) };
         let session = self.session()?;
-        let style = Style::of(session);
         let _clock =
             portal.parameters.iter().zip(&prepared.parameters).find_map(|(text, wanted)| {
                 query::StatementClock::for_parameter(session, text.as_deref()?, wanted)
             });
-        let settings = decode::InputSettings {
-            encoding: style.encoding,
-            zone: query::parameter_zone(session, Some(&**statement)),
-            now_ns: session.now_ns(),
-        };
+        let settings = decode::InputSettings::of(session, statement);
         let types = prepared.parameters.iter().zip(&portal.statement.statement.parameters);
         let params = portal.parameters.iter().zip(types).enumerate().map(|(at, (bytes, types))| {
             let is_binary = portal.parameter_format.is_binary(at);
@@ -456,7 +498,12 @@ impl Connection {
             })
         });
         let params: Vec<ScalarValue> = params.collect::<PgWireResult<_>>()?;
-        let output = self.execute(client, statement, &params, "").await;
+        let output = match portal.statement.statement.unnamed.as_deref() {
+            Some(UnnamedInsert { message, long: Some(long) }) => {
+                self.execute_long(client, long, &message.query).await
+            }
+            _ => self.execute(client, statement, &params, "").await,
+        };
         // Notices belong to the statement that gave them, also where it failed.
         self.send_asides(client).await?;
         let output = output?;
@@ -489,7 +536,7 @@ impl Connection {
 }
 
 /// Returns how the columns of a portal are written.
-fn result_forms(
+pub(crate) fn result_forms(
     session: &Session,
     portal: &Portal<WireStatement>,
     columns: &arrow::datatypes::Schema,

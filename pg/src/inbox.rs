@@ -12,12 +12,16 @@ use pgwire::messages::PgWireFrontendMessage;
 use pgwire::messages::startup::PasswordMessageFamily;
 use query::{Encoding, Error};
 use tokio::io::AsyncReadExt;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::codec::Decoder;
 
 use crate::connection::Socket;
+use crate::pipeline::Pace;
 
 /// The least room for what is read at once.
 const READ_BYTES: usize = 8 << 10;
+/// The same within a pipeline.
+const PIPELINE_READ_BYTES: usize = 32 << 10;
 /// How long a Sync may take that was sent with its Execute but did not arrive with it.
 const SYNC_TIMEOUT: Duration = Duration::from_millis(5);
 /// The longest token, with its length and its zero byte. pgwire would read only 10,000 bytes.
@@ -33,12 +37,31 @@ pub(crate) enum Incoming {
 /// What was read of a socket and not understood yet.
 pub(crate) struct Inbox {
     buffer: BytesMut,
+    /// How many of the Executes before the next Sync run together.
+    pub(crate) pace: Pace,
 }
 
 impl Inbox {
     /// Takes over what was read of a socket so far.
     pub(crate) fn new(socket: &mut Socket) -> Self {
-        Self { buffer: std::mem::take(socket.read_buffer_mut()) }
+        Self { buffer: std::mem::take(socket.read_buffer_mut()), pace: Pace::default() }
+    }
+
+    /// Returns the bytes of the messages that follow.
+    pub(crate) fn unread(&self) -> &[u8] {
+        &self.buffer
+    }
+
+    /// Passes over whole messages that are answered.
+    pub(crate) fn skip(&mut self, bytes_count: usize) {
+        self.buffer.advance(bytes_count);
+    }
+
+    /// Waits for further bytes. Returns false if none came in time; [`Self::next`] meets an error again.
+    pub(crate) async fn read_more(&mut self, socket: &mut Socket, deadline: Instant) -> bool {
+        self.buffer.reserve(PIPELINE_READ_BYTES);
+        let read = timeout_at(deadline, socket.get_mut().read_buf(&mut self.buffer)).await;
+        matches!(read, Ok(Ok(1..)))
     }
 
     /// Returns whether Sync has arrived with nothing before it but Close and Flush, which some drivers send there.

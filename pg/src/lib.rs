@@ -15,6 +15,7 @@
 //! | `certificate` | the server's certificate, which can be renewed                        |
 //! | `simple`     | the simple query protocol                                              |
 //! | `extended`   | parse, bind, describe, execute                                         |
+//! | `pipeline`   | repeated Executes of one INSERT, as a batch                            |
 //! | `copy`       | COPY, both ways                                                        |
 //! | `replication` | replication commands, and the stream of a slot                        |
 //! | `data_rows`  | batches to DataRow messages, column by column                          |
@@ -38,6 +39,7 @@ mod extended;
 mod float_digits;
 mod inbox;
 mod outlet;
+mod pipeline;
 mod places;
 mod plaintext;
 mod replication;

@@ -11,7 +11,7 @@ use pgwire::error::PgWireResult;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
-use query::{Error, Output, Script, Session, Statement, TransactionState};
+use query::{Error, LongInsert, Output, Script, Session, Statement, TransactionState};
 
 use crate::connection::{Connection, Socket, wire_error};
 use crate::copy;
@@ -22,8 +22,13 @@ use crate::encode::{Form, Style};
 impl Connection {
     pub(crate) async fn on_query(&self, client: &mut Socket, query: Query) -> PgWireResult<()> {
         let text = query.query.as_str();
-        let Script { statements, params } =
-            query::read_script(self.session()?, text).await.map_err(wire_error)?;
+        let long_insert = LongInsert::read(self.session()?, text);
+        let Script { statements, params } = match &long_insert {
+            Some(insert) => {
+                Script { statements: vec![insert.template.clone()], params: Vec::new() }
+            }
+            None => query::read_script(self.session()?, text).await.map_err(wire_error)?,
+        };
         if statements.is_empty() {
             let empty = PgWireBackendMessage::EmptyQueryResponse(EmptyQueryResponse::new());
             client.feed(empty).await?;
@@ -37,7 +42,10 @@ impl Connection {
                 send_execution_response(client, tag).await?;
                 continue;
             }
-            let output = self.execute(client, statement, &params, text).await;
+            let output = match &long_insert {
+                Some(insert) => self.execute_long(client, insert, text).await,
+                None => self.execute(client, statement, &params, text).await,
+            };
             // Notices belong to the statement that gave them, also where it failed.
             self.send_asides(client).await?;
             let output = output?;
@@ -80,6 +88,19 @@ impl Connection {
         let output = copy.unwrap_or_else(|| query::execute(session, statement, params)).await;
         client.set_transaction_status(transaction_status(session));
         self.drop_deallocated(client, session, statement);
+        output.map_err(|error| self.statement_error(query::located(error, text)))
+    }
+
+    /// Does [`Self::execute`] for an INSERT that was read from `text`.
+    pub(crate) async fn execute_long(
+        &self,
+        client: &mut Socket,
+        insert: &LongInsert,
+        text: &str,
+    ) -> PgWireResult<Output> {
+        let session = self.session()?;
+        let output = insert.execute(session, text).await;
+        client.set_transaction_status(transaction_status(session));
         output.map_err(|error| self.statement_error(query::located(error, text)))
     }
 

@@ -72,6 +72,9 @@ pub use statements::event_tables::EventTable;
 pub use statements::execute::execute;
 pub use statements::iceberg::listing as iceberg;
 pub use statements::ingest::{IfExists, Ingest, IngestTarget};
+pub use statements::insert_batches::{
+    Attempt, Batch, BatchBuilder, LongInsert, execute_batch, may_batch,
+};
 pub use statements::output::Output;
 pub use statements::parameters::input::{
     StatementClock, array_parameter, parameter_of_text, parameter_of_value, parameter_zone,

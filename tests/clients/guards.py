@@ -230,6 +230,9 @@ def test_the_rows_of_a_copy_are_under_the_guards(binary):
                 except psycopg.Error as error:
                     found = error.sqlstate
                 assert found == expected, (statement, found)
+        with guard.member() as db, guard.bounded("a default for many rows", cpu_seconds=3):
+            found = outcome(db, "INSERT INTO filled (time, k, v) SELECT to_timestamp(g), 'a', 1 FROM generate_series(1, 8000) g")
+            assert found == "53200", found
 
 
 def test_views_that_multiply_are_refused(binary):

@@ -141,7 +141,7 @@ impl CellBuilder {
     }
 
     /// Begins values of a type. A type that tables do not have is gathered as text.
-    pub(crate) fn of_type(data_type: &DataType) -> Self {
+    pub fn of_type(data_type: &DataType) -> Self {
         let values = match data_type {
             DataType::Timestamp(TimeUnit::Nanosecond, zone) => {
                 Values::Time(Vec::new(), zone.clone())

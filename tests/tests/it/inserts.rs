@@ -127,3 +127,8 @@ fn one_rule_chooses_the_kind_of_a_table_and_its_rows_are_those_of_postgresql() {
 fn bound_writes_store_the_values_of_postgresql_and_are_reused_and_explained() {
     crate::clients::unittest("writes/bound_writes.py", &[]);
 }
+
+#[test]
+fn batches_of_drivers_get_the_answers_of_postgresql() {
+    crate::clients::unittest("writes/batches.py", &["Pipelines", "Writers", "LongStatements"]);
+}

@@ -491,8 +491,12 @@ fn only_the_analyzer_plans_queries_and_its_patterns_name_every_field() {
 #[test]
 fn the_writer_does_not_depend_on_sqlparser() {
     // DataFusion exports the parser, so the manifest cannot tell. These functions read only strings.
-    let allowed =
-        ["use sql::marks::is_old;", "use sql::marks::unmarked;", "use sql::normalize::is_moving;"];
+    let allowed = [
+        "use sql::marks::is_old;",
+        "use sql::marks::unmarked;",
+        "use sql::marks::{marked, unmarked};",
+        "use sql::normalize::is_moving;",
+    ];
     let files: Vec<_> = sources()
         .into_iter()
         .filter(|(path, _)| path.starts_with("query/executor/writer"))

@@ -5,7 +5,7 @@
 //! | `dispatch`   | chooses how an INSERT, UPDATE or DELETE is kept apart from other writers     |
 //! | `bind`       | from the syntax of a write to the `BoundWrite` that the writer runs          |
 //! | `constraint_queries` | the statements behind the constraints of hypertables                 |
-//! | `insert`     | INSERT: literal rows without the planner, all others through it              |
+//! | `insert`     | INSERT into a series table: when its rows are appended without a read        |
 //! | `change`     | DELETE, UPDATE and TRUNCATE of series: their locks, and tombstones           |
 //! | `current_row` | UPDATE and DELETE of the row that a cursor is on                            |
 //! | `series`     | the rows of the writer to changes of series; unique keys                     |
@@ -14,7 +14,7 @@
 //! | `lines`      | rows that front ends decoded themselves; schemas grow as these need          |
 //! | `new_buckets` | buckets for statements that load many rows                                   |
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
-//! | `defaults`   | what a new row gets where it leaves a column out                             |
+//! | `defaults`   | what a loaded row gets where it leaves a column out                          |
 //! | `omitted`    | rows that omit fields with defaults, which a stored row must not get         |
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
@@ -26,7 +26,6 @@
 //! | `late_rows`  | new rows that such a view leaves out                                         |
 //! | `emptiness`  | whether a table has rows                                                     |
 //! | `implied_time` | the hint for a time that only a hypertable refuses                         |
-//! | `time_unit`  | the refusal of a time that counts in another unit than its database          |
 //! | `bounds`     | times and ages as a time column stores them                                  |
 //! | `conflict`   | INSERTs that must see the stored rows: their locks                           |
 //! | `grouped`    | small INSERTs that look for their keys, and commit with other sessions       |
@@ -67,8 +66,7 @@ pub mod rewrite;
 mod series;
 pub mod state_rows;
 pub mod statement_now;
-mod time_unit;
 pub mod watched_times;
 
-pub use dispatch::{bind_statement, run, table_of};
+pub use dispatch::{bind_statement, run, run_for, table_of};
 pub use emptiness::has_rows;

@@ -104,7 +104,7 @@ async fn collect(
         batches.push(batch);
     }
     let rows = concat_batches(&rows.schema(), &batches)?;
-    Ok(ChangedRows { count: rows.num_rows() as u64, returned: Some(rows) })
+    Ok(ChangedRows::new(rows.num_rows() as u64, Some(rows)))
 }
 
 /// Lets the name of a part stand for its rows, until what is returned is dropped.

@@ -12,6 +12,7 @@ use sql::parser::DISCARD_TEMP;
 use sql::statement::Statement;
 use sql::statement::definition::Definition;
 use values::error::Result;
+use writer::Batch;
 
 use crate::backups;
 use crate::ddl::ordinary::truncate_tables;
@@ -95,21 +96,26 @@ pub fn execute<'a>(
             (_, false) => session.fail_transaction().await,
             _ => {}
         }
-        session.settings.lock().end_statement();
-        if !session.is_in_block() {
-            let is_undone = matches!(output, Err(_) | Ok(Output::Done("ROLLBACK")));
-            let statistics = &session.system.statistics;
-            let ended = if is_undone { &statistics.rollbacks } else { &statistics.commits };
-            ended.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        }
+        end_statement(session, matches!(output, Err(_) | Ok(Output::Done("ROLLBACK"))));
         output
     })
+}
+
+/// Ends what lasts for a statement, and counts its transaction if that has ended too.
+pub(crate) fn end_statement(session: &Session, is_undone: bool) {
+    session.settings.lock().end_statement();
+    if !session.is_in_block() {
+        let statistics = &session.system.statistics;
+        let ended = if is_undone { &statistics.rollbacks } else { &statistics.commits };
+        ended.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    }
 }
 
 async fn write_rows(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
+    batch: Option<&Batch>,
 ) -> Result<Output> {
     // Before the write, because after its commit the same lookup misses the CPU's caches.
     let table = write::table_of(session, statement);
@@ -126,7 +132,10 @@ async fn write_rows(
         session.system.count_rows(table.object_id(), Activity::Deleted, pruned.count);
         return Ok(output::changed(output::tag_of(statement), pruned));
     }
-    let written = write::run(session, statement, params).await?;
+    let mut written = write::run_for(session, statement, params, batch).await?;
+    if let Some(batch) = batch {
+        batch.trace().skipped = Some(std::mem::take(&mut written.skipped));
+    }
     let activity = match statement {
         Statement::Insert(_) => Activity::Inserted,
         Statement::Update(_) => Activity::Updated,
@@ -243,6 +252,16 @@ pub(crate) async fn run(
     statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<Output> {
+    run_for(session, statement, params, None).await
+}
+
+/// Runs a statement, for all rows of a batch if there is one.
+pub(crate) async fn run_for(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+    batch: Option<&Batch>,
+) -> Result<Output> {
     if transaction::ends(statement) {
         return transaction::control(session, statement).await;
     }
@@ -272,7 +291,7 @@ pub(crate) async fn run(
     let permit = write::privileges::permit(session, written, statement)?;
     transaction::check_read_only(session, statement)?;
     cursors::note_write(session, statement);
-    run_by_kind(session, statement, params).await.map_err(|mut error| {
+    run_by_kind(session, statement, params, batch).await.map_err(|mut error| {
         if let Some(details) = error.details.as_mut().filter(|_| permit.hides_rows) {
             details.text = None;
         }
@@ -328,6 +347,7 @@ async fn run_by_kind(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
+    batch: Option<&Batch>,
 ) -> Result<Output> {
     let _all_rows = is_maintenance(statement).then(|| session.begin_maintenance());
     let _refresh = RefreshGuard::enter(session, statement);
@@ -342,7 +362,7 @@ async fn run_by_kind(
             Ok(Output::Rows(rows))
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-            write_rows(session, statement, params).await
+            write_rows(session, statement, params, batch).await
         }
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,

@@ -5,6 +5,7 @@
 //! | `prepare`     | finding a statement's parameters and columns                             |
 //! | `templates`   | repeated texts of the simple protocol, as prepared statements            |
 //! | `execute`     | running a statement                                                      |
+//! | `insert_batches` | running an INSERT of one row for many: a pipeline, or a long VALUES   |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language |
 //! | `promql`      | the requests of PromQL, and the check of a rule                          |
 //! | `parameters`, `columns` | what front ends need to bind values and to describe tables     |
@@ -47,6 +48,7 @@ mod external;
 mod functions;
 pub mod iceberg;
 pub mod ingest;
+pub mod insert_batches;
 mod jobs;
 mod lease;
 mod lock;

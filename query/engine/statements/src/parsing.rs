@@ -8,7 +8,7 @@ use values::error::Result;
 use crate::supervision::Preparation;
 
 /// A shorter text is parsed sooner than its thread's tasks move elsewhere.
-const LONG_BYTES: usize = 256 << 10;
+pub(crate) const LONG_BYTES: usize = 256 << 10;
 
 /// Reads all statements of a text.
 ///

@@ -2,6 +2,7 @@
 
 mod weak_demands;
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use crate::parsing::parse_one;
@@ -11,7 +12,7 @@ use datafusion::sql::parser::Statement as DfStatement;
 use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use model::TableSchema;
+use model::{Column, TableSchema};
 use sql::statement::Statement;
 use sql::statement::backups::Promotion;
 use sql::statement::routines::RoutineStatement;
@@ -37,11 +38,16 @@ use session::planning::plan_cache;
 use session::state::prepared::Prepared;
 use session::state::recent_statements::{Lookup, TEXT_BYTES_MAX};
 use session::write::bind::describe::describe;
-use session::write::insert::parameter_columns;
+use session::write::points::Target;
 use session::write::{self, insert};
+
+/// The longest INSERT that is remembered. Drivers repeat those of thousands of parameters.
+const KEPT_INSERT_BYTES_MAX: usize = 1 << 20;
 
 /// The outcome of a Parse message that repeats.
 struct ParsedText {
+    text: Box<str>,
+    oids: Vec<u32>,
     declared: Vec<Option<DataType>>,
     prepared: Prepared,
 }
@@ -61,11 +67,12 @@ pub fn prepare<'a>(
         // If it cannot be confirmed, the statement is refused once it is parsed, or when it runs.
         session.database().meta().confirm().await;
         // Drivers declare the type of each value, so one text may come with several.
-        let key = (text.len() <= TEXT_BYTES_MAX).then(|| format!("${oids:?}{text}"));
+        let hash = || BuildHasherDefault::<DefaultHasher>::default().hash_one((text, oids));
+        let key = may_repeat(text).then(|| format!("${:x}", hash()));
         let lookup =
             key.map_or(Lookup::Miss, |key| session.kept.recent.find::<ParsedText>(session, &key));
         if let Lookup::Hit(known) = &lookup
-            && known.declared == declared
+            && (&*known.text, &*known.oids, &*known.declared) == (text, oids, declared)
             && let Some(statement) = &known.prepared.statement
         {
             transaction::check_not_failed(session, statement)?;
@@ -78,11 +85,20 @@ pub fn prepare<'a>(
             && session.notices_count() == notices_count
             && prepared.statement.as_ref().is_some_and(|own| is_described_by_catalog(session, own))
         {
-            let parsed = ParsedText { declared: declared.to_vec(), prepared: prepared.clone() };
-            vacancy.fill(session, Arc::new(parsed), prepared.size_bytes());
+            let (oids, declared) = (oids.to_vec(), declared.to_vec());
+            let parsed =
+                ParsedText { text: text.into(), oids, declared, prepared: prepared.clone() };
+            vacancy.fill(session, Arc::new(parsed), prepared.size_bytes() + text.len());
         }
         Ok(prepared)
     })
+}
+
+/// Returns whether a text is worth remembering.
+fn may_repeat(text: &str) -> bool {
+    let is_insert = text.trim_start().get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert"));
+    text.len() <= TEXT_BYTES_MAX
+        || (is_insert && text.len() <= KEPT_INSERT_BYTES_MAX && text.contains('$'))
 }
 
 /// Does [`prepare`] for a parsed statement, whose declared types need no casts.
@@ -281,7 +297,7 @@ pub(crate) async fn describe_query(
     })
 }
 
-/// The rows of a series table go straight to its columns. The writer has the other clauses.
+/// The parameters of a series table's rows get the types of their columns, without a plan.
 async fn prepare_series_insert(
     session: &Session,
     table: &TableSchema,
@@ -353,6 +369,25 @@ async fn insert_parameters(
         return Ok(Box::pin(describe_query(session, query, declared)).await?.parameters);
     }
     Ok(types.into_iter().map(|found| found.unwrap_or(DataType::Utf8)).collect())
+}
+
+/// Returns the columns that parameters standing alone in VALUES are for, by parameter number.
+fn parameter_columns<'a>(insert: &ast::Insert, target: &'a Target) -> Vec<Option<&'a Column>> {
+    let mut columns: Vec<Option<&Column>> = Vec::new();
+    let Some(source) = &insert.source else { return columns };
+    let ast::SetExpr::Values(values) = source.body.as_ref() else { return columns };
+    for (expression, column) in
+        values.rows.iter().flat_map(|row| row.content.iter().zip(&target.columns))
+    {
+        if let ast::Expr::Value(value) = expression
+            && let ast::Value::Placeholder(name) = &value.value
+            && let Some(number) = values::parameter::placeholder(name)
+        {
+            columns.resize(columns.len().max(number), None);
+            columns[number - 1].get_or_insert(column);
+        }
+    }
+    columns
 }
 
 /// Returns whether preparing a statement plans a query, which may take long: that is not done on the threads

@@ -222,12 +222,12 @@ fn write<'a>(
         let open = session.open_table(table);
         let delete = name.clause("DELETE FROM {0} WHERE id BETWEEN $1 AND $2").statement()?;
         for ids in &edit.removed {
-            change(session, &delete, &[(*ids.start()).into(), (*ids.end()).into()]).await?;
+            change(session, &delete, &[(*ids.start()).into(), (*ids.end()).into()], None).await?;
         }
         let insert =
             name.clause("INSERT INTO {0} VALUES ($1, $2, $3, $4, $5, $6, $7, $8)").statement()?;
         for row in edit.into_rows(session.database().now_ns()) {
-            change(session, &insert, &row).await?;
+            change(session, &insert, &row, None).await?;
         }
         drop(open);
         if !is_sealed {

@@ -131,6 +131,24 @@ impl Supervision {
         )
     }
 
+    /// Admits a batch of so many writes, which [`Self::run`] does not count.
+    pub(crate) async fn admit_writes(&self, count: u32) -> Result<()> {
+        self.admission.statement(&self.running, RateGroup::CoordWrites).await?;
+        let others = self.admission.take(RateGroup::CoordWrites, u64::from(count) - 1).await;
+        others.inspect_err(|_| self.give_back_writes(1))
+    }
+
+    /// Undoes [`Self::admit_writes`].
+    pub(crate) fn give_back_writes(&self, count: u32) {
+        self.admission.give_back(RateGroup::CoordWrites, count.into());
+    }
+
+    /// Counts it as so many statements.
+    pub(crate) fn count_writes(&self, count: u32) {
+        self.usage.add(Counted::Writes, count.into());
+        self.running.outcome.set_calls(count);
+    }
+
     /// Fails once the statement is cancelled or out of time. Work that never waits calls this regularly.
     pub fn check(&self) -> Result<()> {
         self.running.check()?;

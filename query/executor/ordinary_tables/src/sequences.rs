@@ -38,8 +38,8 @@ struct Block {
     defined: Option<Sequence>,
     next: i64,
     left: usize,
-    /// The number that was handed out last.
-    given: i64,
+    /// The numbers that this node has handed out.
+    given: State,
     /// Its last number.
     end: i64,
 }
@@ -88,9 +88,33 @@ impl Sequences {
             }
             numbers.push(block.next);
             (block.given, block.next, block.left) =
-                (block.next, block.next.wrapping_add(increment), block.left - 1);
+                ((block.next, true), block.next.wrapping_add(increment), block.left - 1);
         }
         Ok(numbers)
+    }
+
+    /// Takes back numbers that nobody has seen, unless later ones were handed out since.
+    pub async fn take_back(&self, sequence: &TableSchema, numbers: &[i64]) {
+        let (Some(defined), Some(first), Some(last)) =
+            (sequence.sequence(), numbers.first(), numbers.last())
+        else {
+            return;
+        };
+        if !numbers.is_sorted_by(|one, next| one.checked_add(defined.increment) == Some(*next)) {
+            return;
+        }
+        if sequence.id.is_temporary() {
+            let mut all = self.temporary.lock();
+            if let Some(state) = all.get_mut(&sequence.id).filter(|it| **it == (*last, true)) {
+                *state = (*first, false);
+            }
+            return;
+        }
+        let mut block = self.block(sequence.id).lock_owned().await;
+        if block.version == sequence.version && block.given == (*last, true) {
+            (block.given, block.next) = ((*first, false), *first);
+            block.left += numbers.len();
+        }
     }
 
     /// Drops this node's block, because another node has set the number.
@@ -122,7 +146,7 @@ impl Sequences {
             return Ok(());
         }
         let mut block = self.block(sequence.id).lock_owned().await;
-        block.left = 0;
+        *block = Block::default();
         store(cluster, sequence, Vec::new(), (value, is_called)).await.map_err(storage_error)
     }
 
@@ -170,7 +194,7 @@ impl Sequences {
 impl Block {
     async fn state(&self, cluster: &Cluster, sequence: &TableSchema) -> Result<State> {
         let (state, _) = load(cluster, sequence).await?;
-        Ok(if self.left > 0 && state == (self.end, true) { (self.given, true) } else { state })
+        Ok(if self.left > 0 && state == (self.end, true) { self.given } else { state })
     }
 }
 
@@ -205,7 +229,7 @@ async fn take_block(
                     defined: Some(defined.clone()),
                     next,
                     left,
-                    given: next,
+                    given: (next, false),
                     end,
                 });
             }

@@ -7,6 +7,8 @@ mod arrays;
 mod native;
 mod records;
 pub(super) mod series;
+mod series_values;
+mod time_unit;
 pub(super) mod typed;
 
 use std::borrow::Cow;
@@ -58,10 +60,14 @@ impl Clock {
         Self { zone: zone.with_now(Some(began_ns)), now_ns }
     }
 
-    /// Returns `now()` in a zone, as fine as PostgreSQL's clock.
+    /// Returns `now()` in a zone.
     pub(crate) fn now_in(&self, zone: Arc<str>) -> ScalarValue {
-        let now_ns = self.zone.now_ns().unwrap_or(self.now_ns) / 1_000 * 1_000;
-        ScalarValue::TimestampNanosecond(Some(now_ns), Some(zone))
+        ScalarValue::TimestampNanosecond(Some(self.now_in_microseconds()), Some(zone))
+    }
+
+    /// Returns the nanoseconds of `now()`, rounded down as PostgreSQL's clock is.
+    pub(crate) fn now_in_microseconds(&self) -> i64 {
+        self.zone.now_ns().unwrap_or(self.now_ns) / MICROSECOND_NS * MICROSECOND_NS
     }
 }
 

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -151,7 +152,7 @@ pub struct KeyLookup {
 /// An INSERT.
 pub struct BoundInsert {
     pub source: InsertSource,
-    /// One for each column; NULL if the statement never needs it. Empty for [`InsertSource::Points`].
+    /// One for each column; NULL if the statement never needs it.
     pub defaults: Vec<BoundDefault>,
     pub on_conflict: Option<BoundConflict>,
     /// Whether it calls a function that must see the rows written so far.
@@ -169,8 +170,16 @@ pub enum InsertSource {
         /// Whether each row gets its defaults before the query computes the next.
         is_row_by_row: bool,
     },
-    /// The session builds the points of a series table, and passes them to [`crate::insert_rows`].
-    Points,
+    /// The elements of some arrays, side by side. Each array has the position of its column.
+    Arrays(Vec<(usize, BoundArray)>),
+}
+
+/// An argument of `unnest`.
+pub enum BoundArray {
+    /// The parameter at a position.
+    Parameter(usize),
+    /// The strings of a literal.
+    Elements(ArrayRef),
 }
 
 /// The rows of VALUES, by column.
@@ -187,7 +196,7 @@ pub struct BoundValues {
 /// The columns that the values of an INSERT are for.
 pub struct InsertTargets {
     pub columns: Vec<usize>,
-    /// Whether the statement names them, so that each needs a value.
+    /// Whether each needs a value: the statement names them, or they are those of a series table.
     pub are_listed: bool,
     pub overriding: Option<Overriding>,
 }

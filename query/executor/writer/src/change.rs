@@ -176,7 +176,7 @@ impl<'a> ChangeRun<'a> {
                 let count_before = changes_count();
                 let returned = ctx.returned(self.returning, &inputs, params).await?;
                 has_function_written |= changes_count() != count_before;
-                written.add(ChangedRows { count: kept_count as u64, returned })?;
+                written.add(ChangedRows::new(kept_count as u64, returned))?;
             }
         }
         drop(pinned_reads);
@@ -211,7 +211,7 @@ impl<'a> ChangeRun<'a> {
             writer.replace(table, &old, assignments.map(|_| &new)).await?;
             writer.finish().await?;
         }
-        Ok(ChangedRows { count: new.num_rows() as u64, returned })
+        Ok(ChangedRows::new(new.num_rows() as u64, returned))
     }
 }
 

@@ -9,6 +9,7 @@ use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::SessionState;
+use datafusion::logical_expr::ColumnarValue;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::physical_plan::PhysicalExpr;
@@ -27,18 +28,20 @@ use values::interval_style::IntervalStyle;
 
 use crate::bound::Subplan;
 use crate::expression::ExpressionCache;
+use crate::table::RecentTables;
 use crate::{Context, Table, TypedArray, batch_of, with_zone};
 
 /// The most expressions that a session keeps.
 const KEPT_MAX: usize = 256;
 /// Volatile functions that depend on neither the statement nor the session.
-pub(super) const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
+pub const RANDOM: [&str; 3] = ["random", "uuid", "gen_random_uuid"];
 
 /// The expressions that a session keeps.
 #[derive(Debug, Default)]
 pub struct Compiled {
     of_tables: Mutex<HashMap<Meaning, Option<Planned>>>,
     pub of_statements: ExpressionCache,
+    pub targets: RecentTables,
 }
 
 /// An expression of a table's definition, which the session analyzes.
@@ -294,7 +297,11 @@ pub(super) fn evaluated(
     expression: &Arc<dyn PhysicalExpr>,
     rows: &RecordBatch,
 ) -> Result<ArrayRef> {
-    Ok(expression.evaluate(rows)?.into_array(rows.num_rows())?)
+    let values = expression.evaluate(rows)?;
+    if let ColumnarValue::Scalar(value) = &values {
+        values::token::check_room(value.size().saturating_mul(rows.num_rows()))?;
+    }
+    Ok(values.into_array(rows.num_rows())?)
 }
 
 pub(super) fn truth_values(values: &ArrayRef) -> Result<BooleanArray> {

@@ -159,8 +159,10 @@ impl<'a> OnConflict<'a> {
         let mut order: Vec<usize> = (0..positions.len()).collect();
         order.sort_unstable_by_key(|at| positions[*at]);
         ctx.row_numbers.rearrange(count, noted_count, &positions, &order);
+        let mut kept = order.iter().map(|at| positions[*at]).peekable();
+        let skipped = (0..count).filter(|row| kept.next_if_eq(row).is_none()).collect();
         let all = take_rows(&concat_rows(&table.columns, written)?, order)?;
-        Ok(Unwritten { writer, replaced, inserted: new, all })
+        Ok(Unwritten { writer, replaced, inserted: new, all, skipped })
     }
 
     /// Divides rows of series into runs of those with a conflict and those without, so that their

@@ -7,13 +7,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, Int64Array, new_null_array};
+use datafusion::arrow::datatypes::FieldRef;
 use datafusion::arrow::record_batch::RecordBatch;
 use model::ordinary::OrdinaryColumn;
 use values::column_types::arrow_type;
 use values::error::Result;
 
-use crate::assign::assign;
 use crate::bound::{BoundDefault, BoundValue};
+use crate::cells::Destination;
 use crate::projection::join_rows;
 use crate::{Context, Table, stale};
 
@@ -46,30 +47,32 @@ impl BoundDefault {
 impl Context<'_> {
     /// Binds the default of a column, and returns it for so many rows.
     pub(super) async fn defaults(&self, column: &OrdinaryColumn, count: usize) -> Result<ArrayRef> {
-        self.default_values(&self.host.bind_default(column)?, column, count).await
+        self.default_values(&self.host.bind_default(column)?, column.into(), count).await
     }
 
     /// Returns a default for so many rows.
     pub(super) async fn default_values(
         &self,
         default: &BoundDefault,
-        column: &OrdinaryColumn,
+        to: Destination<'_>,
         count: usize,
     ) -> Result<ArrayRef> {
-        let nulls = || Ok(new_null_array(&arrow_type(&column.column_type), count));
+        let nulls = || Ok(new_null_array(&arrow_type(&to.column.column_type), count));
         match default {
             _ if count == 0 => nulls(),
             BoundDefault::Value(BoundValue::Null) => nulls(),
-            BoundDefault::Value(value) => self.repeat_value(value, column, count, &[]),
+            BoundDefault::Value(value) => self.repeat_value(value, to, count, &[]),
             BoundDefault::Sequence(id) => {
                 let sequence = self.catalog.table_by_id(*id).ok_or_else(stale)?;
-                let numbers: ArrayRef =
-                    Arc::new(Int64Array::from(self.host.numbers(sequence, count).await?));
-                assign(&numbers, column, &self.clock.zone)
+                let numbers = self.host.numbers(sequence, count).await?;
+                if let Some(run) = self.batch {
+                    run.batch.trace().numbers.push((*id, numbers.clone()));
+                }
+                self.assign_constants(&(Arc::new(Int64Array::from(numbers)) as _), to)
             }
             BoundDefault::Expression { text, subplan, .. } => {
                 let values = Box::pin(self.repeat(text, &**subplan, count)).await?;
-                values.assign(column, &self.clock.zone)
+                self.assign_computed(&values, to)
             }
         }
     }
@@ -117,10 +120,24 @@ impl Context<'_> {
         mut given: Vec<Option<ArrayRef>>,
         count: usize,
     ) -> Result<RecordBatch> {
-        let columns = &table.definition.columns;
+        self.fill_defaults(table, defaults, &mut given, count).await?;
+        let or_nulls = |(values, field): (Option<ArrayRef>, &FieldRef)| {
+            values.unwrap_or_else(|| new_null_array(field.data_type(), count))
+        };
+        table.batch(given.into_iter().zip(table.columns.fields()).map(or_nulls).collect(), count)
+    }
+
+    /// Gives the columns without values their defaults, unless these are NULL.
+    pub(super) async fn fill_defaults(
+        &self,
+        table: &Table<'_>,
+        defaults: &[BoundDefault],
+        given: &mut [Option<ArrayRef>],
+        count: usize,
+    ) -> Result<()> {
         let is_computed =
             |at: &usize| given[*at].is_none() && !matches!(defaults[*at], BoundDefault::Value(_));
-        let computed: Vec<usize> = (0..columns.len()).filter(is_computed).collect();
+        let computed: Vec<usize> = (0..given.len()).filter(is_computed).collect();
         if count > 1
             && computed.len() > 1
             && BoundDefault::depend_on_order(computed.iter().map(|at| &defaults[*at]))
@@ -129,19 +146,18 @@ impl Context<'_> {
             for row in &mut rows {
                 self.host.pause().await?;
                 for at in &computed {
-                    row.push(Some(self.default_values(&defaults[*at], &columns[*at], 1).await?));
+                    let to = table.destination(*at);
+                    row.push(Some(self.default_values(&defaults[*at], to, 1).await?));
                 }
             }
             computed.iter().zip(join_rows(&rows)?).for_each(|(at, values)| given[*at] = values);
         }
-        let mut arrays = Vec::with_capacity(columns.len());
-        for (at, values) in given.into_iter().enumerate() {
-            arrays.push(match values {
-                Some(values) => values,
-                None => self.default_values(&defaults[at], &columns[at], count).await?,
-            });
+        for (at, (values, default)) in given.iter_mut().zip(defaults).enumerate() {
+            if values.is_none() && !matches!(default, BoundDefault::Value(BoundValue::Null)) {
+                *values = Some(self.default_values(default, table.destination(at), count).await?);
+            }
         }
-        table.batch(arrays, count)
+        Ok(())
     }
 
     /// Computes the generated columns of rows.

@@ -89,7 +89,7 @@ fn explain_insert(table: &Table<'_>, insert: &BoundInsert) -> Explanation {
         }
         InsertSource::Query { is_streamed: true, .. } => "streamed from a query".to_owned(),
         InsertSource::Query { .. } => "of a query".to_owned(),
-        InsertSource::Points => "points of series".to_owned(),
+        InsertSource::Arrays(_) => "of arrays".to_owned(),
     };
     node.details.push(("Rows", rows));
     node.details.extend(insert.writes_row_by_row.then(row_by_row));

@@ -1,5 +1,7 @@
 //! Runs an INSERT: completes the rows of its source, resolves their conflicts, and writes them.
 
+mod columns;
+pub(crate) mod parts;
 mod row_by_row;
 mod source;
 
@@ -44,6 +46,14 @@ pub(super) struct Unwritten<'a> {
     pub(super) inserted: RecordBatch,
     /// Both kinds, in the order in which they were proposed.
     pub(super) all: RecordBatch,
+    /// As in [`ChangedRows`]. Rows that have passed triggers are not told apart.
+    pub(super) skipped: Vec<usize>,
+}
+
+impl<'a> Unwritten<'a> {
+    fn inserted(writer: Writer<'a>, inserted: RecordBatch, all: RecordBatch) -> Self {
+        Self { writer, replaced: None, inserted, all, skipped: Vec::new() }
+    }
 }
 
 /// Makes and checks the rows of an INSERT, for a caller that locks them before [`insert_rows`].
@@ -167,15 +177,12 @@ impl<'a> InsertRun<'a> {
         let table = self.table;
         self.announce(ctx).await?;
         Box::pin(ctx.lock_inserted(table, contended, &rows, self.conflict_action())).await?;
-        let Unwritten { mut writer, replaced, inserted, all } = match &self.on_conflict {
+        let Unwritten { mut writer, replaced, inserted, all, skipped } = match &self.on_conflict {
             _ if table.definition.triggers.iter().any(|one| !one.is_for_statement) => {
                 Box::pin(self.triggered(ctx, rows, params)).await?
             }
             Some(on_conflict) => Box::pin(on_conflict.run(ctx, &rows, params)).await?,
-            None => {
-                let writer = Writer::of(ctx, table).await?;
-                Unwritten { writer, replaced: None, inserted: rows.clone(), all: rows }
-            }
+            None => Unwritten::inserted(Writer::of(ctx, table).await?, rows.clone(), rows),
         };
         let count = all.num_rows() as u64;
         // First, because the subqueries of RETURNING do not see what the statement writes.
@@ -185,7 +192,7 @@ impl<'a> InsertRun<'a> {
         }
         writer.insert(table, &inserted).await?;
         writer.finish().await?;
-        Ok(ChangedRows { count, returned })
+        Ok(ChangedRows { count, returned, skipped })
     }
 
     /// Writes rows through the table's triggers, and leaves only the end of the statement to do.
@@ -200,7 +207,7 @@ impl<'a> InsertRun<'a> {
         let mut numbers = ctx.replay_numbers(self.returning, rows.num_rows());
         if !numbers.is_active() {
             let all = self.write_triggered(ctx, &mut writer, rows, params).await?;
-            return Ok(Unwritten { writer, replaced: None, inserted, all });
+            return Ok(Unwritten::inserted(writer, inserted, all));
         }
         let mut written = Vec::new();
         for row in 0..rows.num_rows() {
@@ -211,7 +218,7 @@ impl<'a> InsertRun<'a> {
         }
         numbers.finish(ctx);
         let all = concat_batches(&table.columns, &written)?;
-        Ok(Unwritten { writer, replaced: None, inserted, all })
+        Ok(Unwritten::inserted(writer, inserted, all))
     }
 
     /// Returns the rows as their triggers and ON CONFLICT have left them.
@@ -268,7 +275,7 @@ impl<'a> InsertRun<'a> {
             Writer::of(ctx, self.table).await?.insert(self.table, &rows).await?;
             count += rows.num_rows() as u64;
         }
-        Ok(ChangedRows { count, returned: None })
+        Ok(ChangedRows::counted(count))
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `bound`      | a write as the session has bound it; `explain` describes it            |
 //! | `expression` | its typed expressions                                                  |
 //! | `projection` | their values over rows: SET, conditions, RETURNING                     |
+//! | `batch`      | the parameters of many rows, which run as one INSERT                   |
 //! | `cells`      | columns of literals and parameters                                     |
 //! | `defaults`   | defaults and generated columns                                         |
 //! | `row_numbers` | the numbers of sequences that each row has taken, for RETURNING       |
@@ -36,6 +37,7 @@
 //! Invariant: the queries of a statement never see its writes. After an error the caller undoes those.
 
 mod assign;
+mod batch;
 mod binary;
 pub mod bound;
 mod cells;
@@ -95,15 +97,17 @@ use values::error::{Error, Result};
 pub use assign::series::{in_column, series_cast};
 pub use assign::typed::TypedArray;
 pub use assign::{Clock, bare_name, first_text, is_text, texts};
+pub use batch::{Batch, BatchBuilder, BatchColumn, BatchRun, BatchTrace, needs_single_rows};
 pub use binary::series_binary_reader;
 use bound::{BoundAction, BoundDefault, BoundWrite, Projection, Subplan};
 use change::ChangeRun;
-pub use compiled::{AnalyzedExpression, Compiled, Styles, TableExpression};
+pub use compiled::{AnalyzedExpression, Compiled, RANDOM, Styles, TableExpression};
 pub use conflict::ConflictAction;
 pub use copy::{CopiedRows, Load, ObjectRows};
 pub use explain::Explanation;
 use hypertable::ChildAction;
 use insert::InsertRun;
+pub use insert::parts::{SourcePart, SourceParts};
 pub use insert::{insert_rows, propose};
 use merge::MergeRun;
 pub use merge::merge_sources;
@@ -118,7 +122,7 @@ pub use row_by_row::WrittenRows;
 pub use row_numbers::{Numbers, RowNumbers};
 use series::{RowsBound, SeriesStore};
 pub use statement_triggers::Announced;
-pub use table::{BoundTable, LazySchema, Table, TableDefinition};
+pub use table::{BoundTable, LazySchema, RecentTables, Table, TableDefinition};
 pub use triggers::Firing;
 pub use unfinished::Unfinished;
 pub use violations::{existing_check, existing_null, generated_always};
@@ -135,6 +139,9 @@ pub trait Host: Send + Sync {
 
     /// Returns whether `session_replication_role` has turned off triggers and foreign keys.
     fn is_replica(&self) -> bool;
+
+    /// Tells the client that a number was read as a time in 1970.
+    fn tell_of_number_in_1970(&self);
 
     /// Binds the default of a column.
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault>;
@@ -285,6 +292,8 @@ pub struct Context<'a> {
     pub is_alone: bool,
     /// Present if a change of series must be small.
     pub rows_bound: Option<&'a RowsBound>,
+    /// Present if an INSERT of one row runs for many.
+    pub batch: Option<BatchRun<'a>>,
 }
 
 /// What a statement did.
@@ -294,12 +303,19 @@ pub struct ChangedRows {
     pub count: u64,
     /// What RETURNING makes of them.
     pub returned: Option<RecordBatch>,
+    /// The positions of the proposed rows that ON CONFLICT has neither inserted nor updated.
+    pub skipped: Vec<usize>,
 }
 
 impl ChangedRows {
-    /// Returns what a statement without RETURNING did.
+    /// Returns what a statement did that has skipped no row.
+    pub fn new(count: u64, returned: Option<RecordBatch>) -> Self {
+        Self { count, returned, skipped: Vec::new() }
+    }
+
+    /// Returns the same without RETURNING.
     pub fn counted(count: u64) -> Self {
-        Self { count, returned: None }
+        Self::new(count, None)
     }
 }
 

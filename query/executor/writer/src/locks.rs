@@ -105,7 +105,8 @@ impl Context<'_> {
 
     /// Returns whether so many keys are locked although they need not be.
     pub(super) fn has_room_for(&self, count: usize) -> bool {
-        count <= OPTIONAL_KEYS_MAX
+        let are_statements = self.batch.is_some_and(|run| run.batch.are_statements());
+        (count <= OPTIONAL_KEYS_MAX || are_statements)
             && self.host.locked_keys_count() < OPTIONAL_KEYS_OF_TRANSACTION_MAX
     }
 

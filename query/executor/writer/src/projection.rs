@@ -201,7 +201,7 @@ impl Context<'_> {
                     self.assign_typed(table, *at, &TypedArray::from_column(rows, position))?
                 }
                 BoundValue::Default => Box::pin(self.defaults(&columns[*at], count)).await?,
-                constant => self.repeat_value(constant, &columns[*at], count, params)?,
+                constant => self.repeat_value(constant, (&columns[*at]).into(), count, params)?,
             });
         }
         Ok(given)

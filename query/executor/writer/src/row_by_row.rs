@@ -44,7 +44,7 @@ impl WrittenRows {
     pub fn finish(self) -> Result<ChangedRows> {
         let first = self.returned.first();
         let returned = first.map(|first| concat_batches(first.schema_ref(), &self.returned));
-        Ok(ChangedRows { count: self.count, returned: returned.transpose()? })
+        Ok(ChangedRows::new(self.count, returned.transpose()?))
     }
 }
 

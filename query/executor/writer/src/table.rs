@@ -5,19 +5,28 @@
 
 use std::borrow::Cow;
 use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatch;
-use model::ordinary::{ColumnType, Index, IndexKey, IndexKind, OrdinaryTable};
+use model::ordinary::{ColumnDefault, ColumnType, Index, IndexKey, IndexKind, OrdinaryTable};
 use model::{Column, ColumnId, ColumnKind, TableSchema, ValueType};
+use parking_lot::Mutex;
+use sql::marks::{marked, unmarked};
 use values::column_types;
 use values::error::{Error, Result, nearest};
 
+use crate::cells::{Destination, SeriesColumn};
 use crate::row_rules::RowRules;
 use crate::series::is_key;
 use crate::{SERIES_HINT, batch_of};
+
+/// For how many tables a session keeps what it has derived.
+const RECENT_TABLES_MAX: usize = 8;
+
+/// The definition of a table, if it differs from the stored one, and the schema of its rows.
+type Derived = OnceLock<(Option<OrdinaryTable>, SchemaRef)>;
 
 /// The columns, constraints and triggers of a table.
 pub struct TableDefinition<'a> {
@@ -25,16 +34,25 @@ pub struct TableDefinition<'a> {
     definition: Cow<'a, OrdinaryTable>,
 }
 
-/// The target of a bound write. What is derived from it is computed once, and only if it is needed,
-/// because a blind append needs none of it.
+/// The target of a bound write. What is derived from it is computed once, and only if it is needed.
 pub struct BoundTable {
     schema: Arc<TableSchema>,
     fires_triggers: bool,
     may_orphan: bool,
     rules: Option<Box<RowRules>>,
     strict_columns: Vec<usize>,
-    /// The definition, if it differs from the stored one, and the schema of the rows.
-    derived: OnceLock<(Option<OrdinaryTable>, SchemaRef)>,
+    derived: Arc<Derived>,
+}
+
+/// The last targets of a session, so that statements which run only once share what is derived from them.
+#[derive(Debug, Default)]
+pub struct RecentTables(Mutex<Vec<RecentTable>>);
+
+#[derive(Debug)]
+struct RecentTable {
+    schema: Weak<TableSchema>,
+    fires_triggers: bool,
+    derived: Arc<Derived>,
 }
 
 /// A definition with the Arrow schema of its rows.
@@ -107,15 +125,32 @@ impl BoundTable {
             may_orphan: false,
             rules: None,
             strict_columns: Vec::new(),
-            derived: OnceLock::new(),
+            derived: Arc::default(),
         }
+    }
+
+    /// Returns it with what was derived for an earlier write of the same version of its table.
+    #[must_use]
+    pub fn among(self, recent: &RecentTables) -> Self {
+        let (mut all, fires_triggers) = (recent.0.lock(), self.fires_triggers);
+        let is_same = |other: &&RecentTable| {
+            other.schema.as_ptr() == Arc::as_ptr(&self.schema)
+                && other.fires_triggers == fires_triggers
+        };
+        if let Some(known) = all.iter().find(is_same) {
+            return Self { derived: Arc::clone(&known.derived), ..self };
+        }
+        all.truncate(RECENT_TABLES_MAX - 1);
+        let (schema, derived) = (Arc::downgrade(&self.schema), Arc::clone(&self.derived));
+        all.insert(0, RecentTable { schema, fires_triggers, derived });
+        self
     }
 
     /// Returns it with a definition of only some columns.
     #[must_use]
     pub fn narrowed(self, definition: OrdinaryTable) -> Self {
         let columns = column_types::schema(&definition);
-        Self { derived: OnceLock::from((Some(definition), columns)), ..self }
+        Self { derived: Arc::new(OnceLock::from((Some(definition), columns))), ..self }
     }
 
     /// Returns it with its [`Table::strict_columns`].
@@ -185,7 +220,8 @@ fn is_sequence(schema: &TableSchema) -> Error {
     Error::new("42809", format!("cannot change sequence \"{}\"", schema.name))
 }
 
-/// Adds what only a series table has: its stored key, and integers without a sign.
+/// Adds what only a series table has: its stored key, integers without a sign, and defaults that have
+/// the current rules without a mark.
 fn add_storage(definition: &mut OrdinaryTable, table: &TableSchema) {
     let keys = table.columns.iter().filter(|column| is_key(column));
     let key = (!table.keyless).then(|| {
@@ -197,6 +233,11 @@ fn add_storage(definition: &mut OrdinaryTable, table: &TableSchema) {
     for (column, stored) in definition.columns.iter_mut().zip(&table.columns) {
         if stored.kind == ColumnKind::Field(ValueType::U64) {
             column.column_type = ColumnType::Native(DataType::UInt64);
+        }
+        if let Some(ColumnDefault::Expression(text)) = &mut column.default
+            && unmarked(text) == text
+        {
+            *text = marked(text);
         }
     }
 }
@@ -220,8 +261,21 @@ impl<'a> Table<'a> {
 
     /// Returns a column of a series table, if it takes whatever a cast takes.
     pub fn cast_column(&self, at: usize) -> Option<&'a Column> {
-        let name = self.schema.is_plain_series().then(|| &self.definition.columns[at].name)?;
-        self.schema.column(name).filter(|column| column.exact_type.is_none())
+        self.series_column(at).filter(|column| column.exact_type.is_none())
+    }
+
+    fn series_column(&self, at: usize) -> Option<&'a Column> {
+        let defined = self.schema.is_plain_series().then(|| &self.definition.columns[at])?;
+        // The positions differ only in a narrowed definition.
+        let beside = self.schema.columns.get(at).filter(|column| column.id == defined.id);
+        beside.or_else(|| self.schema.column(&defined.name))
+    }
+
+    /// Returns a column with the rules by which the values of an INSERT are converted for it.
+    pub(crate) fn destination(&self, at: usize) -> Destination<'a> {
+        let series =
+            self.series_column(at).map(|stored| SeriesColumn { table: self.schema, stored });
+        Destination { column: &self.definition.columns[at], series }
     }
 
     /// Returns its name, without the database.

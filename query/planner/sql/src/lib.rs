@@ -11,6 +11,7 @@
 //! | `column_names` | the names that PostgreSQL gives to columns of a result                    |
 //! | `normalize`    | queries without their constants: one plan serves all that differ in these |
 //! | `shape`        | a text without its literals, which finds its prepared statement           |
+//! | `value_lists`  | a long INSERT as one row of parameters, and a column of literals for each |
 //! | `tree`         | a shared syntax tree, with the values that are derived from it            |
 //! | `relations`    | the tables that a statement names, and what WITH hides of them            |
 //! | `assignments`  | the list of SET                                                           |
@@ -61,6 +62,7 @@ pub mod stored_expressions;
 pub mod timescale_functions;
 pub mod traversal;
 pub mod tree;
+pub mod value_lists;
 pub mod view_sources;
 pub mod visit;
 pub mod windowed;

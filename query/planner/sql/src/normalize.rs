@@ -291,8 +291,10 @@ pub fn constant(expr: &ast::Expr) -> Option<Constant> {
 
 /// Returns whether a string may mean another time whenever it is read.
 pub fn is_moving(text: &str) -> bool {
-    text.split(|c: char| !c.is_ascii_alphabetic())
-        .any(|word| MOVING.iter().any(|moving| word.eq_ignore_ascii_case(moving)))
+    let mut words = text.as_bytes().split(|byte| !byte.is_ascii_alphabetic());
+    words.any(|word| {
+        !word.is_empty() && MOVING.iter().any(|moving| word.eq_ignore_ascii_case(moving.as_bytes()))
+    })
 }
 
 /// Returns whether no string of a node [`is_moving`].

@@ -73,6 +73,11 @@ impl SessionSequences {
         Ok(numbers)
     }
 
+    /// Lets [`Self::next`] hand out numbers again whose rows were undone before a client could see them.
+    pub async fn take_back(&self, sequence: &TableSchema, numbers: &[i64]) {
+        self.system.sequences(sequence).take_back(sequence, numbers).await;
+    }
+
     /// Returns what `currval` gives for each sequence. The number of `lastval` comes last.
     pub fn current(&self) -> Vec<(TableId, i64)> {
         let given = self.given.lock();

@@ -166,6 +166,14 @@ impl Admission {
         )))
     }
 
+    /// Undoes [`Self::take`], for work that is undone and will be admitted again.
+    pub fn give_back(&self, group: RateGroup, count: u64) {
+        if let Some(bucket) = self.database.quotas().buckets.lock().get(&(self.tenant, group)) {
+            let mut tokens = bucket.lock();
+            tokens.left = tokens.left.saturating_add(whole(count));
+        }
+    }
+
     /// Admits rows of so many bytes to a database, by the tenant's rate and disk.
     ///
     /// # Errors

@@ -88,6 +88,8 @@ impl From<String> for StatementText {
 #[derive(Debug, Default)]
 pub struct Outcome {
     rows: AtomicU64,
+    /// Set for a batch.
+    calls: OnceLock<u32>,
     has_failed: AtomicBool,
     tag: OnceLock<&'static str>,
 }
@@ -96,6 +98,11 @@ impl Outcome {
     /// Counts rows that it has returned or changed.
     pub fn add_rows(&self, count: u64) {
         self.rows.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Has it counted as so many statements, which share its time. A batch that is undone has none.
+    pub fn set_calls(&self, count: u32) {
+        self.calls.get_or_init(|| count);
     }
 
     /// Notes that it has ended with an error.
@@ -110,6 +117,10 @@ impl Outcome {
 
     pub(crate) fn rows(&self) -> u64 {
         self.rows.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn calls(&self) -> u32 {
+        self.calls.get().copied().unwrap_or(1)
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -149,14 +160,16 @@ impl Drop for Running {
         self.token.end();
         if let Some(all) = self.all.upgrade() {
             all.statements.lock().remove(&self.id);
-            let duration = self.since.elapsed();
+            let calls = self.outcome.calls();
+            let Some(duration) = self.since.elapsed().checked_div(calls) else { return };
             self.record(&all.slow, duration);
             let mut ended = all.ended.lock();
             let totals = ended.entry(self.kind).or_default();
-            totals.count += 1;
+            totals.count += u64::from(calls);
             let seconds = duration.as_secs_f64();
-            totals.seconds += seconds;
-            totals.buckets[BUCKET_SECONDS.partition_point(|bound| *bound < seconds)] += 1;
+            totals.seconds += seconds * f64::from(calls);
+            let bucket = BUCKET_SECONDS.partition_point(|bound| *bound < seconds);
+            totals.buckets[bucket] += u64::from(calls);
         }
     }
 }

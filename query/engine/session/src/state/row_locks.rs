@@ -23,6 +23,23 @@ pub(crate) struct StatementRows<'a> {
     count: usize,
 }
 
+/// While it lives, a write fails instead of waiting for a row. A batch of statements takes its locks
+/// in another order than they would, and so could cause deadlocks that they cannot.
+pub(crate) struct NotWaiting<'a>(&'a Session);
+
+impl<'a> NotWaiting<'a> {
+    pub(crate) fn begin(session: &'a Session) -> Self {
+        session.transaction.lock().refuses_waits = true;
+        Self(session)
+    }
+}
+
+impl Drop for NotWaiting<'_> {
+    fn drop(&mut self) {
+        self.0.transaction.lock().refuses_waits = false;
+    }
+}
+
 impl<'a> StatementRows<'a> {
     pub(crate) fn begin(session: &'a Session) -> Self {
         Self { session, count: session.actor.rows.count() }
@@ -86,6 +103,11 @@ impl Session {
     ) -> Result<()> {
         keys.sort_unstable();
         keys.dedup();
-        self.lock_rows(LockedRows::Keys(&keys), self.write_locking(mode, is_alone)).await.map(drop)
+        let mut options = self.write_locking(mode, is_alone);
+        if self.transaction.lock().refuses_waits {
+            options.if_busy = IfBusy::GiveUp;
+        }
+        let is_locked = self.lock_rows(LockedRows::Keys(&keys), options).await?;
+        if is_locked { Ok(()) } else { Err(writer::needs_single_rows()) }
     }
 }

@@ -101,6 +101,8 @@ pub struct Transaction {
     pub(crate) keeps_order: bool,
     /// Set while an INSERT plans a query that must not compute its rows ahead.
     pub(crate) is_on_demand: bool,
+    /// Set by `NotWaiting`.
+    pub(crate) refuses_waits: bool,
     pub checks: Checks,
     /// Set while a part of a statement with several changes runs.
     compound: Option<Arc<compound::Compound>>,

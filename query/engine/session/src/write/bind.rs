@@ -3,13 +3,16 @@
 //!
 //! `insert`, `change` and `merge` resolve the names of their statements, which `describe` reads
 //! too. `assignments`, `constants`, `projection` and `returning` bind their values, and `subplans`
-//! has the queries that remain. `sequence_order` decides which writes compute their values row by
-//! row, `row_by_row` which store them so, and `strict_columns` which columns refuse strings.
+//! has the queries that remain. `arrays` binds the arguments of `unnest`. `sequence_order` decides
+//! which writes compute their values row by row, `row_by_row` which store them so, `batches` which
+//! run for many rows at once, and `strict_columns` which columns refuse strings.
 //!
 //! Invariant: binding sees the types of the parameters, but not their values.
 
 mod arbiters;
+mod arrays;
 mod assignments;
+mod batches;
 mod change;
 mod conflict;
 mod constants;
@@ -26,7 +29,7 @@ mod strict_columns;
 mod subplans;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use analyzer::with_types;
 use datafusion::arrow::datatypes::DataType;
@@ -40,9 +43,9 @@ use runtime::database::session_memory::Lease;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::BoundTable;
-use writer::bound::{BoundWrite, Projection, Subplan};
+use writer::bound::BoundWrite;
 
-pub(super) use self::assignments::with_rounded_half;
+pub use self::batches::has_one_row;
 pub(super) use self::change::SeriesQueries;
 use self::row_rules::RuleBinder;
 use crate::state::Session;
@@ -62,19 +65,8 @@ pub struct BoundStatement {
     pub source: Option<Statement>,
     /// Present for an UPDATE or DELETE of series.
     pub(super) series_queries: Option<Arc<SeriesQueries>>,
-    /// The rows of an INSERT into a series table. They are bound when a run finds more than constants.
-    pub(super) series_rows: OnceLock<SeriesRows>,
     /// Whether ON CONFLICT or RETURNING has a subquery.
     pub(super) has_subquery: bool,
-}
-
-/// The computed rows of an INSERT into a series table.
-pub(super) enum SeriesRows {
-    Together(Projection),
-    /// Queries that compute one row at a time, because RETURNING reads their numbers of sequences.
-    OneByOne(Vec<Arc<dyn Subplan>>),
-    /// The same, because their functions must see the rows written so far.
-    WrittenOneByOne(Vec<Arc<dyn Subplan>>),
 }
 
 /// Whether a write fires the triggers of its table.
@@ -198,6 +190,7 @@ impl<'a> Binder<'a> {
                 }
                 Triggers::Skip => BoundTable::without_triggers(Arc::clone(table)),
             };
+            let target = target.among(&self.session.compiled.targets);
             let rules = match self.session.restricted_write(table.id) {
                 Some(write) => RuleBinder::new(self.session, &target.table()?, write)
                     .bind_write(privileges::of_statement(statement))?,
@@ -220,13 +213,7 @@ impl<'a> Binder<'a> {
 
 impl BoundStatement {
     fn new(write: BoundWrite, source: Option<Statement>) -> Self {
-        Self {
-            write,
-            source,
-            series_queries: None,
-            series_rows: OnceLock::new(),
-            has_subquery: false,
-        }
+        Self { write, source, series_queries: None, has_subquery: false }
     }
 }
 

@@ -38,14 +38,15 @@ use crate::write::bind::{BoundStatement, SeriesQueries, Triggers, bind_checked};
 use crate::write::change::downsampled::History;
 use crate::write::dispatch::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
-use crate::write::insert::{convert, in_column};
 use crate::write::late_rows::check_change;
 use crate::write::ordinary::{Writing, atomically};
 use crate::write::points::Target;
+use crate::write::points::convert;
 use crate::write::returned::ChangedRows;
 use crate::write::series::Buffer;
 use model::sqlstate;
 use runtime::access::{Need, Object};
+use writer::in_column;
 
 /// In a transaction a DELETE names up to so many rows one by one, so that rows which others add until COMMIT stay.
 const NAMED_ROWS_MAX: u64 = 100_000;

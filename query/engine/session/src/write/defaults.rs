@@ -1,4 +1,4 @@
-//! Defaults of columns: what a new row gets where it leaves a column out.
+//! The defaults of series: what a loaded row gets where it leaves a column out. The writer has those of INSERT.
 //!
 //! An expression is evaluated once for each statement, as `now()` is, or once for each row where it is volatile, as
 //! `gen_random_uuid()` is.
@@ -15,16 +15,18 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::sql::sqlparser::ast;
+use intake::cells::Cell;
 use model::sqlstate;
 use model::{Column, ColumnId, ColumnKind, TableSchema};
+use sql::ast::{bare, literal_text};
 use sql::marks::{Mark, read_marked, split_mark, unmarked, with_mark};
 use sql::visit::visit_expressions;
 use values::error::{Error, Result};
+use writer::in_column;
 
 use crate::planning;
 use crate::state::Session;
-use crate::write::insert::{Literal, convert, in_column, literal};
-use crate::write::points::{Target, WriteContext, one_value};
+use crate::write::points::{Target, WriteContext, convert, one_value};
 use crate::write::statement_now::StatementNow;
 
 /// The defaults of a table's columns, ready to be given to rows.
@@ -67,11 +69,6 @@ impl Defaults {
             all.push(ColumnDefault { column: column.id, value });
         }
         Ok(Self(all.into()))
-    }
-
-    /// Returns whether a column has a default.
-    pub(crate) fn has(&self, column: &Column) -> bool {
-        self.0.iter().any(|default| default.column == column.id)
     }
 
     /// Returns the values of a column for so many rows; `None` where it has no default.
@@ -183,21 +180,12 @@ pub(super) fn is_subquery(expression: &ast::Expr) -> ControlFlow<()> {
     }
 }
 
-/// Returns the expression that stands for the default of a column, NULL where it has none.
-pub(crate) fn expression(column: &Column) -> Result<ast::Expr> {
-    match &column.default {
-        Some(text) => read_default(text),
-        None => Ok(ast::Expr::Value(ast::Value::Null.with_empty_span())),
-    }
-}
-
 /// Reads a stored default. A computed one gets a mark, so that it is analyzed as it was when it was
 /// stored.
 fn read_default(text: &str) -> Result<ast::Expr> {
     use ast::Expr::{BinaryOp, Cast, Function};
     let default = read_marked(text)?;
-    let is_computed =
-        matches!(sql::ast::bare(&default), BinaryOp { .. } | Cast { .. } | Function(_));
+    let is_computed = matches!(bare(&default), BinaryOp { .. } | Cast { .. } | Function(_));
     let needs_mark = is_computed && !is_now(&default);
     Ok(with_mark(default, needs_mark.then_some(Mark::Current)))
 }
@@ -208,11 +196,8 @@ async fn value(
     column: &Column,
     target: &Target,
 ) -> Result<Value> {
-    let is_read =
-        |one: &Literal<'_>| column.exact_type.is_none() || !matches!(one, Literal::Bool(_));
-    if let Some(literal) = literal(split_mark(&expression).1, &[])?.filter(is_read) {
-        let value = one_value(column, literal.cell(), target)?;
-        return Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?));
+    if let Some(value) = literal_value(split_mark(&expression).1, column, target) {
+        return Ok(Value::Constant(ScalarValue::try_from_array(&value?, 0)?));
     }
     if column.kind == ColumnKind::Time && is_now(&expression) {
         let zone = Some(model::schema::TIME_ZONE.into());
@@ -237,6 +222,41 @@ async fn value(
     }
     let value = convert(&evaluated(&projected.expr, 1)?, column, target)?;
     Ok(Value::Constant(ScalarValue::try_from_array(&value, 0)?))
+}
+
+/// Reads a default that is a literal.
+fn literal_value(
+    default: &ast::Expr,
+    column: &Column,
+    target: &Target,
+) -> Option<Result<ArrayRef>> {
+    let read = |cell: Cell<'_>| Some(one_value(column, cell, target));
+    if let Some(text) = literal_text(default).or_else(|| timestamp_text(default)) {
+        return read(Cell::Text(text));
+    }
+    let (is_negated, unsigned) = match bare(default) {
+        ast::Expr::UnaryOp { op: ast::UnaryOperator::Minus, expr } => (true, &**expr),
+        other => (false, other),
+    };
+    let ast::Expr::Value(literal) = unsigned else { return None };
+    match (&literal.value, is_negated) {
+        (ast::Value::Number(digits, _), true) => read(Cell::Number(&format!("-{digits}"))),
+        (ast::Value::Number(digits, _), false) => read(Cell::Number(digits)),
+        (ast::Value::Boolean(value), false) if column.exact_type.is_none() => {
+            read(Cell::Bool(*value))
+        }
+        (ast::Value::Null, false) => read(Cell::Null),
+        _ => None,
+    }
+}
+
+/// Returns the text of `TIMESTAMP '…'`, which a series table reads as it does a string.
+pub(super) fn timestamp_text(expression: &ast::Expr) -> Option<&str> {
+    let ast::Expr::TypedString(typed) = bare(expression) else { return None };
+    match (&typed.data_type, &typed.value.value) {
+        (ast::DataType::Timestamp(..), ast::Value::SingleQuotedString(text)) => Some(text),
+        _ => None,
+    }
 }
 
 /// Evaluates an expression without columns for so many rows.

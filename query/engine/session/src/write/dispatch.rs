@@ -10,10 +10,10 @@ use model::TableSchema;
 use sql::ast::{parts, target_name};
 use sql::statement::Statement;
 use values::error::{Error, Result};
-use writer::ChangedRows;
+use writer::{Batch, ChangedRows};
 
 use crate::state::Session;
-use crate::state::row_locks::StatementRows;
+use crate::state::row_locks::{NotWaiting, StatementRows};
 use crate::write::bind::{BoundStatement, bind_checked};
 use crate::write::statement_now::StatementNow;
 use crate::write::{insert, ordinary};
@@ -24,7 +24,18 @@ pub fn run<'a>(
     statement: &'a Statement,
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<ChangedRows>> {
+    run_for(session, statement, params, None)
+}
+
+/// Does [`run`], for all rows of a batch if there is one. `params` are then those of its first row.
+pub fn run_for<'a>(
+    session: &'a Arc<Session>,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+    batch: Option<&'a Batch>,
+) -> BoxFuture<'a, Result<ChangedRows>> {
     Box::pin(async move {
+        let _impatient = batch.filter(|it| it.are_statements()).map(|_| NotWaiting::begin(session));
         session.take_snapshot().await?;
         let may_replace_rows = session.is_in_block() && !matches!(statement, Statement::Delete(_));
         let table = may_replace_rows.then(|| table_of(session, statement).ok()).flatten();
@@ -33,7 +44,7 @@ pub fn run<'a>(
         // Each attempt finds the table as it is now.
         loop {
             if ordinary::target(session, statement).is_some() {
-                match ordinary::change(session, statement, params).await {
+                match ordinary::change(session, statement, params, batch).await {
                     // It has become another kind of table while the statement waited.
                     Err(error)
                         if error.names_unknown()
@@ -42,7 +53,9 @@ pub fn run<'a>(
                 }
             }
             let changed = match statement {
-                Statement::Insert(rows) => insert::insert(session, statement, rows, params).await,
+                Statement::Insert(rows) => {
+                    insert::insert(session, statement, rows, params, batch).await
+                }
                 _ => locked_change::attempt(session, statement, params, attempt).await,
             };
             match changed {
@@ -64,7 +77,7 @@ pub fn bind_statement<'a>(
         let triggers = ordinary::triggers_of(&session.catalog(), &table, statement);
         let bound = bind_checked(session, &table, triggers, statement, params).await?;
         if let (Statement::Insert(rows), true) = (statement, table.is_plain_series()) {
-            // The columns of points are found apart from the bound write.
+            // It refuses a list of columns without the time.
             insert::target(session, rows)?;
         }
         Ok(bound)

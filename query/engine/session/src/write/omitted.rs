@@ -28,6 +28,11 @@ use crate::write::series::{InTransaction, stored_key};
 /// A transaction with so many checks gets no more for defaults, because each takes memory.
 const CHECKS_MAX: usize = 10_000;
 
+/// Returns whether the rows of a target are stored together with the read of their keys.
+pub(super) fn reads_keys(session: &Session, target: &Target) -> bool {
+    target.has_field_defaults() && !is_in_large_transaction(session, target)
+}
+
 /// Does [`points::store`], but a stored row keeps its values of the omitted fields.
 pub(super) fn store<'a>(
     session: &'a Arc<Session>,

@@ -42,7 +42,7 @@ use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 use writer::{
-    AnalyzedExpression, Clock, Context, Firing, Host, Styles, Table, TableDefinition,
+    AnalyzedExpression, Batch, Clock, Context, Firing, Host, Styles, Table, TableDefinition,
     TableExpression,
 };
 
@@ -146,7 +146,7 @@ pub async fn check_points(
         return Ok(());
     }
     let (writing, definition) = (Writing::of(session), TableDefinition::of(table)?);
-    let ctx = writing.context_over(&writing.series);
+    let ctx = writing.series_context();
     for points in points {
         let is_unknown = |column: &Column| {
             !table.keyless && points.fields.iter().all(|field| field.id != column.id)
@@ -187,6 +187,7 @@ pub fn change<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
+    batch: Option<&'a Batch>,
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     let is_alone = !session.is_in_block();
     let table = move || {
@@ -200,7 +201,8 @@ pub fn change<'a>(
             let (writing, table) = (Writing { is_alone, ..Writing::of(session) }, table()?);
             let triggers = triggers_of(&writing.catalog, &table, statement);
             let bound = bind_checked(session, &table, triggers, statement, params).await?;
-            let ctx = writing.context()?;
+            let ctx =
+                Context { batch: bound.admit(session, statement, batch)?, ..writing.context()? };
             if let (Statement::Insert(insert), Triggers::Skip) = (statement, triggers)
                 && !bound.write.target.has_rules()
                 && !bound.write.writes_row_by_row()
@@ -358,7 +360,7 @@ pub async fn settings_of_entries(
     index: &model::ordinary::Index,
 ) -> Result<Option<KeySettings>> {
     let writing = Writing::of(session);
-    writing.context_over(&writing.series).settings_of_entries(table, index).await
+    writing.series_context().settings_of_entries(table, index).await
 }
 
 /// Runs the BEFORE or the AFTER triggers of TRUNCATE.
@@ -466,14 +468,19 @@ impl<'a> Writing<'a> {
             let message = "ordinary tables need transactions, which the cluster cannot start now";
             return Err(Error::new("57P03", message).hint("look at SHOW NODES, and try again"));
         }
-        Ok(self.context_over(&self.series))
+        Ok(self.series_context())
     }
 
     /// Returns the context of a write of series. Only their foreign keys need a transaction.
+    pub(super) fn series_context(&self) -> Context<'_> {
+        self.context_over(&self.series)
+    }
+
+    /// Does [`Self::series_context`] with another store.
     pub(super) fn context_over<'c>(&'c self, series: &'c dyn SeriesStore) -> Context<'c> {
         let session = self.session;
-        let no_changes = || Arc::new(Changes::new(&session.runtime().memory_pool));
-        let changes = session.row_changes().unwrap_or_else(no_changes);
+        let pool = &session.runtime().memory_pool;
+        let changes = session.row_changes().unwrap_or_else(|| Arc::new(Changes::new(pool)));
         let postponed = Arc::clone(&session.transaction.lock().postponed);
         Context {
             host: self,
@@ -488,9 +495,10 @@ impl<'a> Writing<'a> {
             announced: Default::default(),
             row_numbers: Default::default(),
             clock: Clock::new(session.zone(), session.now_ns()),
-            memory: MemoryConsumer::new("changed rows").register(&session.runtime().memory_pool),
+            memory: MemoryConsumer::new("changed rows").register(pool),
             is_alone: self.is_alone,
             rows_bound: None,
+            batch: None,
         }
     }
 }
@@ -502,6 +510,14 @@ impl Host for Writing<'_> {
 
     fn is_replica(&self) -> bool {
         self.session.settings.lock().is_replica()
+    }
+
+    fn tell_of_number_in_1970(&self) {
+        if self.session.is_first_number_in_1970() {
+            self.session.notice(Notice::plain(
+                "a time lies in 1970: numbers count in the database's precision; to_timestamp(n) reads seconds",
+            ));
+        }
     }
 
     fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {

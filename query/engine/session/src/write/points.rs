@@ -6,11 +6,10 @@ use cluster::{Consistency, Transaction};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray, new_null_array,
 };
-use datafusion::arrow::datatypes::{
-    DataType, Float64Type, Int64Type, TimestampNanosecondType, UInt64Type,
-};
+use datafusion::arrow::compute::cast;
 use datafusion::common::ScalarValue;
 use execution::storage_error::storage_error;
+use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
 use intake::cells::{Cell, CellBuilder, CellReader};
 use intake::declared::spelling;
@@ -26,11 +25,11 @@ use values::error::{Error, Result, nearest};
 use values::floats::with_one_nan;
 use values::geometry;
 use values::time_zone::Zone;
+use writer::{Clock, in_column, series_cast};
 
 use crate::state::Session;
 use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, check_unaltered, writes};
 use crate::write::defaults::Defaults;
-use crate::write::insert::{convert, in_column};
 use model::calendar::Calendar;
 use runtime::access::Object;
 use runtime::database::QueryRuntime;
@@ -71,8 +70,6 @@ pub struct WriteContext {
 pub(crate) struct RowsBuilder {
     target: Target,
     rows: Rows,
-    /// Reads literals; a decoder has a reader of its own.
-    reader: CellReader,
     /// What was wrong with a default of a row that has ended.
     failed: Option<Error>,
     /// How many rows were older than the TTL. `None` if such rows are refused.
@@ -138,18 +135,23 @@ impl Target {
     ///
     /// # Errors
     /// 23502 for a column that refuses NULL and has no default.
-    pub fn with_defaults(mut self, defaults: Defaults) -> Result<Self> {
+    pub fn with_defaults(self, defaults: Defaults) -> Result<Self> {
+        Ok(Self { defaults, ..self.with_omitted()? })
+    }
+
+    /// Does [`Self::with_defaults`] for rows that come with their defaults.
+    pub(super) fn with_omitted(mut self) -> Result<Self> {
         if !self.table.has_constraints() {
             return Ok(self);
         }
         let is_named = |column: &Column| self.columns.iter().any(|named| named.id == column.id);
         let omitted = self.table.columns.iter().filter(|column| !is_named(column));
         let (filled, empty): (Vec<_>, Vec<_>) =
-            omitted.cloned().partition(|column| defaults.has(column));
+            omitted.cloned().partition(|column| column.default.is_some());
         if let Some(column) = empty.iter().find(|column| column.not_null) {
             return Err(null_value(&column.name, &self.table.name));
         }
-        (self.omitted, self.defaults) = (filled, defaults);
+        self.omitted = filled;
         Ok(self)
     }
 
@@ -203,7 +205,7 @@ impl Target {
         Self { database, table, columns, omitted, defaults, intake }
     }
 
-    /// Turns one array a column, in the columns' Arrow types, into points.
+    /// Turns one array a column, in the columns' Arrow types, into points. Those of the omitted columns may follow.
     /// With `i64::MIN` as `now_ns`, no time is too old or too new.
     pub fn points(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Vec<Points>> {
         let rows = arrays.first().map_or(0, |array| array.len());
@@ -234,7 +236,8 @@ impl Target {
 
     fn part(&self, arrays: &[ArrayRef], now_ns: i64) -> Result<Points> {
         let rows = arrays.first().map_or(0, |array| array.len());
-        let omitted = self.omitted.iter().map(|column| self.default_values(column, rows));
+        let lacking = self.omitted.iter().skip(arrays.len().saturating_sub(self.columns.len()));
+        let omitted = lacking.map(|column| self.default_values(column, rows));
         let omitted = omitted.collect::<Result<Vec<_>>>()?;
         let columns = self.columns.iter().chain(&self.omitted);
         let all = columns.zip(arrays.iter().chain(&omitted));
@@ -457,6 +460,22 @@ pub(crate) fn null_value(column: &str, table: &str) -> Error {
     Error::new("23502", message)
 }
 
+/// Casts an array to the type that rows of a column are held in. Integers are times in the precision.
+pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
+    let clock = Clock { zone: target.intake.zone.clone(), now_ns: target.intake.now_ns };
+    series_cast(array, &target.table, column, &clock, target.database.options.precision.ns())
+}
+
+/// Does [`convert`] for values that have the type of their column already.
+pub(super) fn in_stored_form(values: &ArrayRef, column: &Column) -> Result<ArrayRef> {
+    let stored = column.arrow();
+    Ok(match column.exact_type {
+        Some(_) => to_stored(values, stored.data_type())?,
+        None if values.data_type() == stored.data_type() => Arc::clone(values),
+        None => cast(values, stored.data_type())?,
+    })
+}
+
 /// Returns a value as an array of one, in the type that a column's rows are held in.
 pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Result<ArrayRef> {
     let mut builder = CellBuilder::of_column(column);
@@ -478,13 +497,7 @@ fn read_exactly(values: ArrayRef, column: &Column, target: &Target) -> Result<Ar
 impl RowsBuilder {
     pub(crate) fn new(target: Target) -> Self {
         let rows = Rows::new(target.table.id, &target.columns, &target.omitted);
-        Self {
-            rows,
-            reader: CellReader::of_sql(target.calendar()),
-            target,
-            failed: None,
-            skipped: None,
-        }
+        Self { rows, target, failed: None, skipped: None }
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -500,43 +513,9 @@ impl RowsBuilder {
         self.rows.bytes()
     }
 
-    /// Adds the value of a column of the current row.
-    pub(crate) fn push(&mut self, at: usize, cell: Cell<'_>) -> Result<()> {
-        Ok(self.rows.push(at, cell, &mut self.reader)?)
-    }
-
-    /// Adds the default of a column of the current row, NULL where it has none.
-    pub(crate) fn push_default(&mut self, at: usize) -> Result<()> {
-        let value = self.target.default_values(&self.target.columns[at], 1)?;
-        if value.is_null(0) {
-            return self.push(at, Cell::Null);
-        }
-        match value.data_type() {
-            DataType::Int64 => self.push(at, Cell::I64(value.as_primitive::<Int64Type>().value(0))),
-            DataType::UInt64 => {
-                let digits = value.as_primitive::<UInt64Type>().value(0).to_string();
-                self.push(at, Cell::Number(&digits))
-            }
-            DataType::Float64 => {
-                self.push(at, Cell::F64(value.as_primitive::<Float64Type>().value(0)))
-            }
-            DataType::Boolean => self.push(at, Cell::Bool(value.as_boolean().value(0))),
-            DataType::Utf8 => self.push(at, Cell::Text(value.as_string::<i32>().value(0))),
-            _ => {
-                let time = value.as_primitive::<TimestampNanosecondType>().value(0);
-                self.push(at, Cell::Time(time))
-            }
-        }
-    }
-
     /// Returns where a decoder pushes the cells of the current row.
     pub(crate) fn cells(&mut self) -> &mut Rows {
         &mut self.rows
-    }
-
-    /// Returns whether a number was read as a time in 1970.
-    pub(crate) fn landed_in_1970(&self) -> bool {
-        self.reader.landed_in_1970()
     }
 
     /// Ends the current row.

@@ -14,10 +14,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster::UncommittedChange;
-use datafusion::arrow::compute::cast;
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::table::context::StoredRows;
-use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
 use model::{Column, Points, TableSchema};
 use parking_lot::Mutex;
@@ -34,7 +32,7 @@ use crate::write::change::Computed;
 use crate::write::expired::{check_visible, note_late_rows, note_late_write, stamped};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
-use crate::write::points::{Target, WriteContext, admit, store, times_of};
+use crate::write::points::{Target, WriteContext, admit, in_stored_form, store, times_of};
 use crate::write::returned::rows_of;
 
 /// A write of more rows is a load, which waits for new buckets.
@@ -280,11 +278,7 @@ fn points_of(
         let values = given.next_if(|(field, _)| *field.name() == column.name);
         if let Some((_, values)) = values.filter(|_| is_key(column) || is_chosen(column)) {
             columns.push(column);
-            arrays.push(with_one_nan(&match column.exact_type {
-                Some(_) => to_stored(values, column.arrow().data_type())?,
-                None if values.data_type() == column.arrow().data_type() => Arc::clone(values),
-                None => cast(values, column.arrow().data_type())?,
-            }));
+            arrays.push(with_one_nan(&in_stored_form(values, column)?));
         }
     }
     let mut target = Cow::Borrowed(target);

@@ -18,7 +18,7 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::Notice;
-use crate::write::insert::convert;
+use crate::write::points::convert;
 use crate::write::points::{Target, WriteContext};
 use crate::write::watched_times::watch;
 

@@ -34,8 +34,14 @@ pub struct StatementClock<'a>(&'a Session);
 impl<'a> StatementClock<'a> {
     /// Stops the clock if the text of a parameter is a time that depends on it.
     pub fn for_parameter(session: &'a Session, text: &[u8], wanted: &DataType) -> Option<Self> {
-        let moves = base_type(wanted).is_temporal() && str::from_utf8(text).is_ok_and(is_moving);
-        moves.then(|| Self::stop(session))
+        Self::is_read_by(text, wanted).then(|| Self::stop(session))
+    }
+
+    /// Returns whether [`Self::for_parameter`] stops it.
+    pub fn is_read_by(text: &[u8], wanted: &DataType) -> bool {
+        let is_time =
+            wanted.is_temporal() || (wanted.is_nested() && base_type(wanted).is_temporal());
+        is_time && str::from_utf8(text).is_ok_and(is_moving)
     }
 
     pub(crate) fn stop(session: &'a Session) -> Self {
@@ -132,10 +138,18 @@ pub fn parameter_of_text(
                 parameter_of_text(text, &DataType::Float64, session_zone, now_ns).map_err(|_| error)
             }
         }),
+        DataType::Float64
+            if let Ok(number) = text.parse::<f64>()
+                && number.is_finite() =>
+        {
+            Ok(number.into())
+        }
         DataType::Float64 => match cast(text)? {
             ScalarValue::Float64(Some(number)) if number.is_infinite() => as_literal(),
             number => Ok(number),
         },
+        DataType::Int32 if let Ok(number) = text.parse::<i32>() => Ok(number.into()),
+        DataType::Int64 if let Ok(number) = text.parse::<i64>() => Ok(number.into()),
         DataType::UInt64 if let Ok(number) = text.parse::<u64>() => Ok(number.into()),
         _ if is_numeric(wanted) => first(&read_numerics(&[Some(text.to_owned())], wanted)?),
         DataType::Binary => bytes_of(text).map(|bytes| ScalarValue::Binary(Some(bytes))),

@@ -20,6 +20,7 @@ use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::parse_zoned_timestamp;
 
 use super::{Clock, assign};
+use crate::cells::SeriesColumn;
 use crate::{Context, Table, stale};
 
 impl Context<'_> {
@@ -30,17 +31,26 @@ impl Context<'_> {
         at: usize,
         values: &ArrayRef,
     ) -> Result<ArrayRef> {
-        let Some(column) = table.cast_column(at) else {
+        let Some(stored) = table.cast_column(at) else {
             return assign(values, &table.definition.columns[at], &self.clock.zone);
         };
-        let database = self.catalog.database_by_id(table.schema.database).ok_or_else(stale)?;
-        series_cast(values, table.schema, column, &self.clock, database.options.precision.ns())
-            .and_then(|stored| as_declared(stored, column))
-            .map_err(|error| in_column(error, column))
+        let converted = self.cast_for_series(values, SeriesColumn { table: table.schema, stored });
+        converted.map_err(|error| in_column(error, stored))
+    }
+
+    pub(super) fn cast_for_series(
+        &self,
+        values: &ArrayRef,
+        SeriesColumn { table, stored }: SeriesColumn<'_>,
+    ) -> Result<ArrayRef> {
+        let database = self.catalog.database_by_id(table.database).ok_or_else(stale)?;
+        let unit_ns = database.options.precision.ns();
+        as_declared(series_cast(values, table, stored, &self.clock, unit_ns)?, stored)
     }
 }
 
-fn as_declared(stored: ArrayRef, column: &Column) -> Result<ArrayRef> {
+/// Converts the stored strings of a column to its declared type.
+pub(super) fn as_declared(stored: ArrayRef, column: &Column) -> Result<ArrayRef> {
     if column.declared.is_none() {
         return Ok(stored);
     }

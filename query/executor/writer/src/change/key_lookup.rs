@@ -106,12 +106,12 @@ fn compared(
     use ColumnType::{I16, I32, I64, Inet, Macaddr, Text, Uuid, Varchar};
     let string = |text: &str| ScalarValue::from(text).to_array().ok();
     let assigned = |value: ArrayRef| assign(&value, column, &ctx.clock.zone).ok();
-    let value = match (&column.column_type, ctx.cell(value, &[], params).ok()?) {
+    let value = match (&column.column_type, Cell::of(value, &[], params).ok()?) {
         (I16 | I32 | I64, Cell::Number(digits) | Cell::Text(digits)) => {
             assigned(ScalarValue::from(digits.parse::<i64>().ok()?).to_array().ok()?)?
         }
         (I16 | I32 | I64, Cell::Typed(value)) if value.data_type().is_signed_integer() => {
-            assigned(value)?
+            assigned(value.to_array().ok()?)?
         }
         (Text | Varchar(_), Cell::Text(text)) => string(text)?,
         (Uuid | Inet | Macaddr, Cell::Text(text)) => assigned(string(text)?)?,

@@ -117,7 +117,7 @@ impl<'a, 'run> RowWriter<'a, 'run> {
     async fn add_result(&mut self, rows: RecordBatch) -> Result<()> {
         let count = rows.num_rows() as u64;
         let returned = self.writer.ctx.returned(self.run.returning, &[rows], self.params).await?;
-        self.written.add(ChangedRows { count, returned })
+        self.written.add(ChangedRows::new(count, returned))
     }
 
     /// Checks the foreign keys, and runs the AFTER triggers of the rows.

@@ -21,7 +21,7 @@ use crate::{Context, SERIES_HINT, Table, TypedArray};
 const ARRAY_BYTES: usize = 128;
 
 /// The values of each column of the table that gets any, and the number of rows.
-type SourceColumns = (Vec<Option<ArrayRef>>, usize);
+pub(super) type SourceColumns = (Vec<Option<ArrayRef>>, usize);
 
 impl InsertRun<'_> {
     pub(super) async fn read_source(
@@ -30,9 +30,10 @@ impl InsertRun<'_> {
         params: &[ScalarValue],
     ) -> Result<SourceColumns> {
         match &self.insert.source {
-            InsertSource::Values(values) => match &values.row_order {
-                None => self.read_by_column(ctx, values, params).await,
-                Some(order) => Box::pin(self.read_by_row(ctx, values, order, params)).await,
+            InsertSource::Values(values) => match (&values.row_order, ctx.batch) {
+                (None, None) => self.read_by_column(ctx, values, params).await,
+                (None, Some(run)) => self.read_batch(ctx, values, run),
+                (Some(order), _) => Box::pin(self.read_by_row(ctx, values, order, params)).await,
             },
             InsertSource::Query { subplan, targets, is_row_by_row: true, .. } => {
                 Box::pin(self.read_query_by_row(ctx, &**subplan, targets, params)).await
@@ -41,9 +42,7 @@ impl InsertRun<'_> {
                 let rows = ctx.collect(&**subplan, &[], params).await?;
                 Ok((targets.assign(ctx, self.table, &rows)?, rows.num_rows()))
             }
-            InsertSource::Points => {
-                Err(Error::internal("the session makes the rows of a series table"))
-            }
+            InsertSource::Arrays(arrays) => self.read_arrays(ctx, arrays, params),
         }
     }
 
@@ -65,10 +64,10 @@ impl InsertRun<'_> {
         }
         let mut given = vec![None; self.table.definition.columns.len()];
         for (at, cells) in &values.columns {
-            let column = &self.table.definition.columns[*at];
+            let to = self.table.destination(*at);
             let cells = cells
                 .iter()
-                .map(|value| ctx.cell(value, &computed, params))
+                .map(|value| Cell::of(value, &computed, params))
                 .collect::<Result<Vec<_>>>()?;
             for cell in &cells {
                 if let Cell::Computed(value) = cell {
@@ -78,9 +77,9 @@ impl InsertRun<'_> {
             let defaults_count = cells.iter().filter(|cell| matches!(cell, Cell::Default)).count();
             let defaults = match defaults_count {
                 0 => None,
-                count => Some(ctx.default_values(&self.insert.defaults[*at], column, count).await?),
+                count => Some(ctx.default_values(&self.insert.defaults[*at], to, count).await?),
             };
-            let mut array = ctx.column_of(&cells, column, defaults)?;
+            let mut array = ctx.column_of(&cells, to, defaults)?;
             if let Some(length) = set_length.filter(|length| *length != array.len()) {
                 ctx.memory.try_grow(array_bytes(&array).saturating_mul(length))?;
                 array = take(&array, &UInt32Array::from_value(0, length), None)?;
@@ -116,19 +115,20 @@ impl InsertRun<'_> {
         number: usize,
         params: &[ScalarValue],
     ) -> Result<Vec<Option<ArrayRef>>> {
-        let columns = &self.table.definition.columns;
-        let mut row = vec![None; columns.len()];
+        let mut row = vec![None; self.table.definition.columns.len()];
         for &at in order {
+            let to = self.table.destination(at);
             let cells = values.columns.iter().find(|(position, _)| *position == at);
             let array = match cells.map(|(_, cells)| &cells[number]) {
                 None | Some(BoundValue::Default) => {
-                    ctx.default_values(&self.insert.defaults[at], &columns[at], 1).await?
+                    ctx.default_values(&self.insert.defaults[at], to, 1).await?
                 }
                 Some(BoundValue::Computed(position)) => {
                     let computed = ctx.project(&values.computed[*position], &[], params).await?;
-                    ctx.assign_typed(self.table, at, &computed[0])?
+                    computed[0].check_assignable(self.table, at)?;
+                    ctx.assign_computed(&computed[0], to)?
                 }
-                Some(constant) => ctx.repeat_value(constant, &columns[at], 1, params)?,
+                Some(constant) => ctx.repeat_value(constant, to, 1, params)?,
             };
             if array.len() != 1 {
                 return Err(misplaced_set());
@@ -180,7 +180,9 @@ impl InsertTargets {
             return Err(if may_have_time { error.hint(SERIES_HINT) } else { error });
         }
         if width < self.columns.len() && self.are_listed {
-            return Err(Error::syntax("INSERT has more target columns than expressions"));
+            let error = Error::syntax("INSERT has more target columns than expressions");
+            let hint = "name the columns that get values: without a list, a series table needs all";
+            return Err(if table.schema.is_plain_series() { error.hint(hint) } else { error });
         }
         Ok(())
     }

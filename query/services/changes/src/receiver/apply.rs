@@ -16,7 +16,7 @@ use session::Session;
 use session::write::change::hold_deletes;
 use session::write::change::published::is_published;
 use session::write::hypertable::has_row_constraints;
-use session::write::insert::convert;
+use session::write::points::convert;
 use session::write::points::{Target, WriteContext, admit, store};
 use sql::fragment::Fragment;
 use statements::execute::execute;

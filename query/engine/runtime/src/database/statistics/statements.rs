@@ -50,7 +50,7 @@ struct Shard {
 }
 
 impl StatementStatistics {
-    /// Counts a run that has ended.
+    /// Counts a run that has ended. `duration` is that of each of its calls.
     pub(crate) fn record(&self, run: &Running, normalized: &str, duration: Duration) {
         let (language, user) = (Language::of_kind(run.kind), run.who.user);
         let hash = hash_bytes(normalized.as_bytes())
@@ -117,11 +117,12 @@ impl StatementTotals {
 
     fn add(&mut self, run: &Running, duration: Duration) {
         let (ms, old_mean) = (duration.as_secs_f64() * 1e3, self.mean_ms());
-        self.calls += 1;
+        let calls = run.outcome.calls();
+        self.calls += u64::from(calls);
         self.errors += u64::from(run.outcome.has_failed());
         self.rows += run.outcome.rows();
-        self.total_ms += ms;
-        self.squares += (ms - old_mean) * (ms - self.mean_ms());
+        self.total_ms += ms * f64::from(calls);
+        self.squares += (ms - old_mean) * (ms - self.mean_ms()) * f64::from(calls);
         (self.min_ms, self.max_ms) = (self.min_ms.min(ms), self.max_ms.max(ms));
         self.last_ns = self.last_ns.max(run.start_ns);
     }

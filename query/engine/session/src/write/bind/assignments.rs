@@ -151,7 +151,7 @@ pub(super) fn column_value(table: &Table<'_>, at: usize, value: Expr) -> Result<
 
 /// Returns a literal such as 2.5 for an integer field of a series table, cast so that it is rounded
 /// away from zero. As a double, it would go to the even neighbour. `None` for any other value.
-pub(crate) fn with_rounded_half(value: &Expr, column: &Column) -> Option<Expr> {
+fn with_rounded_half(value: &Expr, column: &Column) -> Option<Expr> {
     let is_integer = matches!(column.kind, ColumnKind::Field(ValueType::I64 | ValueType::U64));
     let Constant::Number(digits) = is_integer.then(|| constant(bare(value)))?? else { return None };
     (digits.parse::<f64>().ok()?.fract().abs() == 0.5)

@@ -14,7 +14,7 @@ use model::extension_type::ExtensionType::{Bit, VarBit};
 use model::ordinary::{ColumnDefault, ColumnType, OrdinaryColumn};
 use model::sqlstate::UNDEFINED_PARAMETER;
 use sql::assignments::is_default;
-use sql::ast::{element_type, literal_text, parts};
+use sql::ast::{bare, element_type, literal_text, parts};
 use sql::visit::{SyntaxNode, called_functions, visit_expressions};
 use sql::written::read_expression;
 use values::column_types::arrow_type;
@@ -24,11 +24,11 @@ use values::parameter::placeholder;
 use values::pg_type::REGCLASS;
 use values::types::short_name;
 use writer::bound::{BoundDefault, BoundValue, SequenceUse};
-use writer::{bare_name, is_text};
+use writer::{Table, bare_name, is_text};
 
 use super::Binder;
 use super::subplans::DefaultQuery;
-use crate::write::defaults::is_now;
+use crate::write::defaults::{is_now, timestamp_text};
 
 impl Binder<'_> {
     /// Binds a value for a column. Returns `None` if it has to be computed.
@@ -70,8 +70,49 @@ impl Binder<'_> {
         })
     }
 
-    /// Binds the default of a column of an ordinary table or a hypertable.
+    /// Does [`Self::bind_constant`] for a cell of VALUES. Most columns of a series table read constants
+    /// by rules of their own, so they keep the casts that might give another value.
+    pub(super) fn bind_inserted_constant(
+        &self,
+        expression: &Expr,
+        table: &Table<'_>,
+        at: usize,
+    ) -> Result<Option<BoundValue>> {
+        let column = &table.definition.columns[at];
+        if let Some(text) = timestamp_text(expression).filter(|_| table.schema.is_plain_series()) {
+            return Ok(Some(BoundValue::Text(text.to_owned())));
+        }
+        let Some(stored) = table.cast_column(at) else {
+            return self.bind_constant(expression, column);
+        };
+        let is_cast = matches!(bare(expression), Expr::Cast { .. });
+        let reads_strings_alike = stored.declared.is_none()
+            && matches!(
+                column.column_type,
+                ColumnType::TimestampTz | ColumnType::F64 | ColumnType::Text
+            );
+        let is_unchanged = |value: &BoundValue| match value {
+            BoundValue::Text(_) => reads_strings_alike,
+            BoundValue::Parameter(position) => match &self.parameter_types[*position] {
+                DataType::Utf8 => reads_strings_alike,
+                given => *given == arrow_type(&column.column_type),
+            },
+            other => !matches!(other, BoundValue::Number(_)),
+        };
+        Ok(self.bind_constant(expression, column)?.filter(|value| !is_cast || is_unchanged(value)))
+    }
+
+    /// Binds the default of a column.
     pub(crate) fn bind_default(&self, column: &OrdinaryColumn) -> Result<BoundDefault> {
+        self.bind_default_by(column, |expression| self.bind_constant(expression, column))
+    }
+
+    /// Does [`Self::bind_default`] with another way to bind a constant.
+    pub(super) fn bind_default_by(
+        &self,
+        column: &OrdinaryColumn,
+        bind_constant: impl FnOnce(&Expr) -> Result<Option<BoundValue>>,
+    ) -> Result<BoundDefault> {
         let text = match &column.default {
             None | Some(ColumnDefault::Generated(_)) => return Ok(BoundDefault::NULL),
             Some(ColumnDefault::Serial(sequence) | ColumnDefault::Identity { sequence, .. }) => {
@@ -80,7 +121,7 @@ impl Binder<'_> {
             Some(ColumnDefault::Expression(text)) => text,
         };
         let expression = read_expression(text)?;
-        Ok(match self.bind_constant(&expression, column)? {
+        Ok(match bind_constant(&expression)? {
             None | Some(BoundValue::Default | BoundValue::Parameter(_)) => {
                 BoundDefault::Expression {
                     text: text.clone(),

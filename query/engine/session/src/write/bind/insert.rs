@@ -5,21 +5,19 @@ use std::sync::Arc;
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::Privileges;
 use model::ordinary::OrdinaryColumn;
-use sql::ast::{element_type, literal_text, of_query, quoted, template};
+use sql::ast::{of_query, quoted, template};
 use sql::parser::insert::{self as parsed, overriding};
 use sql::statement::Statement;
 use sql::visit::{called_functions, visit_expressions};
-use values::array::parse_array;
 use values::error::{Error, Result};
 use writer::bound::{
     BoundAction, BoundDefault, BoundInsert, BoundValue, BoundValues, BoundWrite, InsertSource,
     InsertTargets, Overriding, Projection, Returning, Subplan,
 };
-use writer::{BoundTable, Table, is_text};
+use writer::{BoundTable, Table};
 
 use super::assignments::{column_name, has_set};
 use super::conflict::OnConflict;
-use super::constants::is_own_type;
 use super::projection::numbered_items;
 use super::sequence_order::{may_meet, use_of};
 use super::subplans::ScalarQuery;
@@ -42,7 +40,7 @@ pub(super) struct Insert<'a> {
 
 /// The values of an INSERT, before the computed ones are bound.
 #[derive(Default)]
-struct ValueLists<'a> {
+struct RowsOfValues<'a> {
     /// For each target, its value in each row.
     columns: Vec<Vec<BoundValue>>,
     rows_count: usize,
@@ -52,32 +50,19 @@ struct ValueLists<'a> {
 impl Binder<'_> {
     pub(super) async fn bind_insert(
         &self,
-        mut target: BoundTable,
+        target: BoundTable,
         statement: &ast::Insert,
         privileges: Privileges,
     ) -> Result<BoundStatement> {
-        let mut bound = BoundInsert {
-            source: InsertSource::Points,
-            defaults: Vec::new(),
-            on_conflict: None,
-            writes_row_by_row: false,
+        let (bound, returning, strict_columns) = {
+            let table = target.table()?;
+            let insert = Insert::of(&table, statement, Some(self.session))?;
+            let mut bound = self.bind_source(&insert)?;
+            let returning = self.bind_clauses(&insert, &mut bound).await?;
+            (bound, returning, self.strict_columns_of_insert(&insert))
         };
-        // A blind append needs nothing of the writer, not even the definition of its table.
-        let is_append = target.schema().is_plain_series()
-            && statement.on.is_none()
-            && statement.returning.is_none();
-        let mut returning = None;
-        if !is_append {
-            let strict_columns = {
-                let table = target.table()?;
-                let insert = Insert::of(&table, statement, Some(self.session))?;
-                returning = self.bind_clauses(&insert, &mut bound).await?;
-                self.strict_columns_of_insert(&insert)
-            };
-            target = target.with_strict_columns(strict_columns);
-        }
         let is_query = |source: &&ast::Query| {
-            !matches!(bound.source, InsertSource::Values(_))
+            matches!(bound.source, InsertSource::Query { .. })
                 && !matches!(*source.body, ast::SetExpr::Values(_))
         };
         let source = statement
@@ -87,21 +72,19 @@ impl Binder<'_> {
             .map(|source| of_query(Box::new(source.clone())));
         let has_subquery = visit_expressions(&statement.on, is_subquery).is_break()
             || visit_expressions(&statement.returning, is_subquery).is_break();
+        let target = target.with_strict_columns(strict_columns);
         let write =
             BoundWrite { target, privileges, action: BoundAction::Insert(bound), returning };
         Ok(BoundStatement { has_subquery, ..BoundStatement::new(write, source) })
     }
 
-    /// Fills in `bound`, and returns RETURNING.
+    /// Adds ON CONFLICT to `bound`, and returns RETURNING.
     async fn bind_clauses(
         &self,
         insert: &Insert<'_>,
         bound: &mut BoundInsert,
     ) -> Result<Option<Returning>> {
         let Insert { table, statement, .. } = *insert;
-        if !table.schema.is_plain_series() {
-            self.bind_source(insert, bound)?;
-        }
         if let Some(conflict) = &insert.on_conflict {
             let own = bound.on_conflict.insert(self.bind_conflict(conflict, &insert.alias)?);
             if let Some(((assignments, _), update)) =
@@ -123,39 +106,46 @@ impl Binder<'_> {
         Ok(Some(self.bind_returning(table, (insert.alias.clone(), schema), &[], items).await))
     }
 
-    /// Fills in the source and the defaults.
-    fn bind_source(&self, insert: &Insert<'_>, bound: &mut BoundInsert) -> Result<()> {
+    /// Binds the source and the defaults.
+    fn bind_source(&self, insert: &Insert<'_>) -> Result<BoundInsert> {
         let Insert { table, statement, .. } = *insert;
         let targets = InsertTargets {
             columns: insert.targets.clone(),
-            are_listed: !statement.columns.is_empty(),
+            are_listed: !statement.columns.is_empty() || table.schema.is_plain_series(),
             overriding: overriding(statement).map(bind_overriding),
         };
         let lists = match (statement.source.as_deref(), insert.values()) {
-            (None, _) => ValueLists { rows_count: 1, ..ValueLists::default() },
+            (None, _) => RowsOfValues { rows_count: 1, ..RowsOfValues::default() },
             (_, Some(values)) => self.bind_lists(table, &targets, values)?,
-            (Some(source), None) => match insert.unnested(source) {
-                Some(columns) => {
-                    ValueLists { rows_count: columns[0].len(), columns, computed: Vec::new() }
-                }
-                None => {
-                    bound.defaults = self.bind_defaults(table, &[])?;
-                    self.bind_query_source(table, statement, source, targets, bound);
-                    return Ok(());
-                }
-            },
+            (Some(source), None) => {
+                let defaults = self.bind_defaults(table, &[])?;
+                let needed = defaults.iter().enumerate();
+                let needed = needed.filter(|(at, _)| !targets.columns.contains(at));
+                let Some(arrays) =
+                    self.bind_arrays(insert, source, &targets, needed.map(|one| one.1))
+                else {
+                    return Ok(self.bind_query_source(table, statement, source, targets, defaults));
+                };
+                let source = InsertSource::Arrays(arrays);
+                return Ok(BoundInsert {
+                    source,
+                    defaults,
+                    on_conflict: None,
+                    writes_row_by_row: false,
+                });
+            }
         };
-        self.bind_values_source(insert, &targets, lists, bound)
+        self.bind_values_source(insert, &targets, lists)
     }
 
     fn bind_values_source(
         &self,
         insert: &Insert<'_>,
         targets: &InsertTargets,
-        lists: ValueLists<'_>,
-        bound: &mut BoundInsert,
-    ) -> Result<()> {
+        lists: RowsOfValues<'_>,
+    ) -> Result<BoundInsert> {
         let Insert { table, statement, .. } = *insert;
+        let mut writes_row_by_row = false;
         let mut values = BoundValues {
             columns: Vec::new(),
             rows_count: lists.rows_count,
@@ -179,7 +169,7 @@ impl Binder<'_> {
                 && !computed.iter().copied().any(has_set)
             {
                 values.row_order = Some(insert.row_order(rows_count));
-                bound.writes_row_by_row = sees_writes;
+                writes_row_by_row = sees_writes;
             }
         }
         let has_lookup =
@@ -199,8 +189,8 @@ impl Binder<'_> {
             };
             values.computed.push(Projection { expressions, subplan });
         }
-        (bound.source, bound.defaults) = (InsertSource::Values(values), defaults);
-        Ok(())
+        let source = InsertSource::Values(values);
+        Ok(BoundInsert { source, defaults, on_conflict: None, writes_row_by_row })
     }
 
     /// Returns whether one value is a subquery, and no other must share its snapshot. By itself that
@@ -216,7 +206,7 @@ impl Binder<'_> {
         table: &Table<'_>,
         targets: &InsertTargets,
         values: &'v ast::Values,
-    ) -> Result<ValueLists<'v>> {
+    ) -> Result<RowsOfValues<'v>> {
         let width = values.rows.first().map_or(0, |row| row.content.len());
         if values.rows.iter().any(|row| row.content.len() != width) {
             return Err(Error::syntax("VALUES lists must all be the same length"));
@@ -229,14 +219,14 @@ impl Binder<'_> {
             for ((expression, at), cells) in
                 row.content.iter().zip(&targets.columns).zip(&mut columns)
             {
-                let constant = self.bind_constant(expression, &table.definition.columns[*at])?;
+                let constant = self.bind_inserted_constant(expression, table, *at)?;
                 cells.push(constant.unwrap_or_else(|| {
                     computed.push(expression);
                     BoundValue::Computed(computed.len() - 1)
                 }));
             }
         }
-        Ok(ValueLists { columns, rows_count, computed })
+        Ok(RowsOfValues { columns, rows_count, computed })
     }
 
     /// Binds the default of each column, unless `given` has a value for it in every row.
@@ -252,7 +242,7 @@ impl Binder<'_> {
             || is_given(at)
         {
             true => Ok(BoundDefault::NULL),
-            false => self.bind_default(column),
+            false => self.bind_default_by(column, |it| self.bind_inserted_constant(it, table, at)),
         };
         table.definition.columns.iter().enumerate().map(bind).collect()
     }
@@ -335,77 +325,11 @@ impl<'a> Insert<'a> {
         }
         of_query(Box::new(query))
     }
-
-    /// Reads `SELECT * FROM UNNEST('{…}'::type[], …)`, Django's bulk insert, which the planner is slow to read.
-    fn unnested(&self, source: &ast::Query) -> Option<Vec<Vec<BoundValue>>> {
-        let ast::SetExpr::Select(select) = source.body.as_ref() else { return None };
-        let ([ast::SelectItem::Wildcard(_)], [from]) =
-            (select.projection.as_slice(), select.from.as_slice())
-        else {
-            return None;
-        };
-        let ast::TableFactor::UNNEST {
-            array_exprs,
-            with_ordinality: false,
-            with_offset: false,
-            ..
-        } = &from.relation
-        else {
-            return None;
-        };
-        let is_ungrouped =
-            matches!(&select.group_by, ast::GroupByExpr::Expressions(by, _) if by.is_empty());
-        let is_whole = select.selection.is_none()
-            && select.top.is_none()
-            && select.distinct.is_none()
-            && select.having.is_none();
-        if !(is_plain(source)
-            && is_ungrouped
-            && is_whole
-            && from.joins.is_empty()
-            && array_exprs.len() == self.targets.len())
-        {
-            return None;
-        }
-        let arrays = array_exprs.iter().zip(&self.targets);
-        let arrays = arrays.map(|(array, at)| elements(array, &self.table.definition.columns[*at]));
-        let mut columns = arrays.collect::<Option<Vec<_>>>()?;
-        let count = columns.iter().map(Vec::len).max()?;
-        columns.iter_mut().for_each(|column| column.resize(count, BoundValue::Null));
-        Some(columns)
-    }
 }
 
 /// Returns whether a query has all rows of its body, as they come.
 pub(super) fn is_plain(query: &ast::Query) -> bool {
     query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
-}
-
-/// Returns the elements of an array literal that is cast to the type of a column, perhaps by way of integers.
-fn elements(array: &Expr, column: &OrdinaryColumn) -> Option<Vec<BoundValue>> {
-    let Expr::Cast { expr, data_type: ast::DataType::Array(element), .. } = array else {
-        return None;
-    };
-    if !is_own_type(element_type(element)?, &column.column_type) {
-        return None;
-    }
-    let mut literal = expr.as_ref();
-    loop {
-        literal = match literal {
-            Expr::Nested(inner) => inner,
-            Expr::Cast { expr, data_type: ast::DataType::Array(inner), .. } => {
-                let inner = element_type(inner)?;
-                let name = inner.to_string().to_lowercase();
-                // As an integer, `007` is spelled `7`.
-                let keeps_value = !is_text(&column.column_type)
-                    && matches!(values::types::short_name(&name), "int2" | "int4" | "int8");
-                (keeps_value || is_own_type(inner, &column.column_type)).then_some(expr)?
-            }
-            _ => break,
-        };
-    }
-    let element = |text: Option<String>| text.map_or(BoundValue::Null, BoundValue::Text);
-    Some(parse_array(literal_text(literal)?)?.into_iter().map(element).collect())
 }
 
 pub(super) fn bind_overriding(written: parsed::Overriding) -> Overriding {

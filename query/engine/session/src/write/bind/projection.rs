@@ -29,7 +29,7 @@ use writer::expression::{BoundExpression, CompiledExpression, ExpressionKey};
 
 use super::Binder;
 use super::inputs::Parameterized;
-use super::subplans::{SourceQuery, ValuesQuery};
+use super::subplans::ValuesQuery;
 use crate::planning;
 use crate::state::Session;
 
@@ -94,29 +94,6 @@ impl Binder<'_> {
         cast_parameters(&mut items, &self.cast_types());
         let subplan = Arc::new(ValuesQuery { session: self.link(), names, items });
         Projection { expressions: None, subplan }
-    }
-
-    /// Binds the source of an INSERT into a series table. Only a single row of VALUES is compiled,
-    /// because several get common types.
-    pub(crate) fn bind_series_rows(&self, source: ast::Query) -> Projection {
-        let expressions = match source.body.as_ref() {
-            ast::SetExpr::Values(values)
-                if source.with.is_none() && super::insert::is_plain(&source) =>
-            {
-                match values.rows.as_slice() {
-                    [row] if !row.content.is_empty() => {
-                        self.compile(&[], &Vec::from_iter(&row.content))
-                    }
-                    _ => None,
-                }
-            }
-            _ => None,
-        };
-        let query = sql::ast::of_query(Box::new(source));
-        Projection {
-            expressions,
-            subplan: Arc::new(SourceQuery { session: self.link(), query, keeps_order: false }),
-        }
     }
 
     /// Returns `None` if only a query can compute one of the expressions, or tell what is wrong with it.

@@ -5,17 +5,16 @@
 //! because it may run only once.
 
 use datafusion::sql::sqlparser::ast;
-use model::TableSchema;
 use sql::assignments::is_default;
-use sql::visit::{called_functions, directly_called_functions};
+use sql::visit::directly_called_functions;
 use values::error::Result;
 use writer::Table;
 use writer::bound::BoundDefault;
 
+use super::Binder;
 use super::assignments::has_set;
 use super::change::Change;
 use super::returning::can_be_carried;
-use super::{Binder, SeriesRows};
 
 impl Binder<'_> {
     /// Returns whether an INSERT has such a call. `called` are the functions of its source.
@@ -27,6 +26,11 @@ impl Binder<'_> {
         defaults: impl IntoIterator<Item = &'d BoundDefault>,
         has_one_row: bool,
     ) -> bool {
+        // A series table resolves the conflicts of all rows together, and only its values call users' functions.
+        if table.schema.is_plain_series() {
+            let has_rows_apart = !has_one_row && statement.on.is_none();
+            return has_rows_apart && self.session.may_see_writes(table.schema, &called);
+        }
         called.extend(defaults.into_iter().flat_map(BoundDefault::functions).cloned());
         called.extend(directly_called_functions(&statement.on));
         // Only RETURNING comes after the write of the first row.
@@ -57,26 +61,5 @@ impl Binder<'_> {
         Ok(self.session.may_see_writes(table.schema, &called)
             && change.others.iter().all(can_be_carried)
             && !change.assigned().iter().any(|(_, value)| has_set(value)))
-    }
-
-    /// Binds the computed rows of an INSERT into a series table.
-    pub(crate) fn bind_series_source(
-        &self,
-        table: &TableSchema,
-        statement: &ast::Insert,
-        source: ast::Query,
-    ) -> SeriesRows {
-        let has_one_row =
-            matches!(&*source.body, ast::SetExpr::Values(values) if values.rows.len() == 1);
-        if !has_one_row
-            && statement.on.is_none()
-            && self.session.may_see_writes(table, &called_functions(&source))
-        {
-            return SeriesRows::WrittenOneByOne(self.bind_on_demand(&source));
-        }
-        match self.returns_own_numbers(&source, statement.returning.as_deref()) {
-            true => SeriesRows::OneByOne(self.bind_on_demand(&source)),
-            false => SeriesRows::Together(self.bind_series_rows(source)),
-        }
     }
 }

@@ -9,7 +9,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, Expr, SelectItem};
 use model::TableId;
-use sql::ast::{of_query, template};
+use sql::ast::of_query;
 use sql::visit::called_functions;
 use values::error::Result;
 use writer::Table;
@@ -20,9 +20,8 @@ use writer::bound::{
 
 use super::Binder;
 use super::assignments::{Assignments, has_set};
-use super::insert::is_plain;
 use super::projection::item_value;
-use super::subplans::{Opening, SessionLink};
+use super::subplans::{Opening, SessionLink, SourceQuery};
 
 /// A query that computes no row before it is asked for it.
 struct OnDemand {
@@ -60,38 +59,6 @@ impl Binder<'_> {
         read
     }
 
-    /// Returns whether RETURNING reads a sequence that the source of an INSERT advances.
-    pub(super) fn returns_own_numbers(
-        &self,
-        source: &ast::Query,
-        returning: Option<&[SelectItem]>,
-    ) -> bool {
-        let read = self.sequences_read(returning);
-        !read.is_empty() && may_meet(&read, &self.find_sequence_use(&[source]).advanced)
-    }
-
-    /// Binds the source of a series INSERT as queries that compute their rows one by one.
-    pub(super) fn bind_on_demand(&self, source: &ast::Query) -> Vec<Arc<dyn Subplan>> {
-        let on_demand = |query: ast::Query| -> Arc<dyn Subplan> {
-            let query = self.source_query(of_query(Box::new(query)));
-            Arc::new(OnDemand { session: self.link(), query })
-        };
-        match source.body.as_ref() {
-            // A plan computes all rows of VALUES at once.
-            ast::SetExpr::Values(values) if source.with.is_none() && is_plain(source) => {
-                let rows =
-                    values.rows.chunks(1).map(|row| ast::Values { rows: row.to_vec(), ..*values });
-                rows.map(|row| ast::Query {
-                    body: Box::new(ast::SetExpr::Values(row)),
-                    ..template()
-                })
-                .map(on_demand)
-                .collect()
-            }
-            _ => vec![on_demand(source.clone())],
-        }
-    }
-
     /// Returns whether an INSERT of several rows shows the order of its values, defaults and RETURNING.
     pub(super) fn shows_order(
         &self,
@@ -116,10 +83,8 @@ impl Binder<'_> {
         statement: &ast::Insert,
         query: &ast::Query,
         targets: InsertTargets,
-        bound: &mut BoundInsert,
-    ) {
-        let defaults = &bound.defaults;
-        let mut subplan = self.source_query(of_query(Box::new(query.clone())));
+        defaults: Vec<BoundDefault>,
+    ) -> BoundInsert {
         let list = query.body.as_select().map(|select| &select.projection);
         let list = list.filter(|list| list.iter().all(|item| item_value(item).is_some()));
         let given =
@@ -130,7 +95,13 @@ impl Binder<'_> {
         let (values, omitted) = (self.find_sequence_use(&[query]), use_of(omitted));
         let is_row_by_row =
             self.shows_order(table, &values, &omitted, statement.returning.as_deref());
-        if sees_writes || (is_row_by_row && (values.reads_current || !values.advanced.is_empty())) {
+        let is_on_demand =
+            sees_writes || (is_row_by_row && (values.reads_current || !values.advanced.is_empty()));
+        // No default of a series table numbers its rows.
+        let keeps_order = is_on_demand || !table.schema.is_plain_series();
+        let (session, query) = (self.link(), of_query(Box::new(query.clone())));
+        let mut subplan: Arc<dyn Subplan> = Arc::new(SourceQuery { session, query, keeps_order });
+        if is_on_demand {
             subplan = Arc::new(OnDemand { session: self.link(), query: subplan });
         }
         let may_omit_more = list.is_none() && !targets.are_listed;
@@ -143,8 +114,8 @@ impl Binder<'_> {
             && statement.returning.is_none()
             && !is_row_by_row
             && !may_see_writes;
-        bound.source = InsertSource::Query { subplan, targets, is_streamed, is_row_by_row };
-        bound.writes_row_by_row = sees_writes;
+        let source = InsertSource::Query { subplan, targets, is_streamed, is_row_by_row };
+        BoundInsert { source, defaults, on_conflict: None, writes_row_by_row: sees_writes }
     }
 
     /// Has the list of a SET computed row by row, if RETURNING reads a sequence that it advances.

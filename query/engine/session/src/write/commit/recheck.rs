@@ -230,7 +230,7 @@ impl Session {
                 (!is_strict).then(Vec::new)
             }
             (Expected::Inserted { proposed, action, count }, Statement::Insert(insert)) => {
-                let target = insert::writable_target(self, insert).await?;
+                let target = insert::writable_target(self, insert)?;
                 if proposed.iter().any(|points| points.table != target.table.id) {
                     return Ok(None);
                 }

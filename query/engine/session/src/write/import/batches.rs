@@ -27,10 +27,11 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::write::import::Import;
-use crate::write::insert::{convert, in_column};
 use crate::write::points::Target;
+use crate::write::points::convert;
 use runtime::files::format::FileForm;
 use runtime::files::listing::Listing;
+use writer::in_column;
 
 impl Import {
     /// Reads a file of columns.

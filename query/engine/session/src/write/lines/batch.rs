@@ -15,8 +15,9 @@ use model::{Column, ColumnKind, Points, RowBatch, SeriesKey, TableSchema, ValueT
 use values::error::{Error, Result};
 
 use crate::write::defaults::Defaults;
-use crate::write::insert::{convert, in_column};
+use crate::write::points::convert;
 use crate::write::points::{Target, null_value};
+use writer::in_column;
 
 const TAG_SUFFIX: &str = "::tag";
 const FIELD_SUFFIX: &str = "::field";
