@@ -26,6 +26,8 @@ STATEMENT_ROWS = 1_000
 INSERT = "INSERT INTO readings (time, host, a, b, c)"
 SKIP = "ON CONFLICT (host, time) DO NOTHING"
 UPSERT = "ON CONFLICT (host, time) DO UPDATE SET a = excluded.a, b = excluded.b, c = excluded.c"
+ADD = "ON CONFLICT (host, time) DO UPDATE SET a = readings.a + excluded.a"
+ASSIGN = "ON CONFLICT (host, time) DO UPDATE SET a = $3, b = $4, c = $5"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -131,8 +133,10 @@ WAYS = [
     Way("JDBC batch", by_jdbc),
     Way("JDBC batch, rewritten", functools.partial(by_jdbc, rewrites=True)),
     Way("JDBC batch, upserts", by_jdbc, UPSERT),
+    Way("JDBC batch, sums", by_jdbc, ADD),
     Way("JDBC batch, DO NOTHING", by_jdbc, SKIP),
     Way("executemany", functools.partial(by_psycopg, send_many, DRIVER_BATCH_ROWS)),
+    Way("executemany, SET a = $3", functools.partial(by_psycopg, send_many, DRIVER_BATCH_ROWS), ASSIGN),
     long_statements("literals", send_literals),
     long_statements("literals with casts", functools.partial(send_literals, cast="::timestamptz")),
     long_statements("parameters", send_parameters),

@@ -253,6 +253,16 @@ impl Error {
         Self::Partial { parts, first: self.to_string(), kind: self.kind(), reason: self.reason() }
     }
 
+    /// Returns whether the error of a group's write holds for each of its statements: the rows may be stored, or no
+    /// rows could be. After any other, nothing is stored, and a statement may fare better alone.
+    pub fn concerns_all(&self) -> bool {
+        match self {
+            Self::Partial { .. } => true,
+            Self::LockLost | Self::Busy | Self::Ended { .. } | Self::BucketDropped { .. } => false,
+            other => other.kind() == ErrorKind::Unavailable,
+        }
+    }
+
     pub(crate) fn internal(error: impl ToString) -> Self {
         Self::Internal(error.to_string())
     }

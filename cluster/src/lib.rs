@@ -126,11 +126,12 @@ pub use tskv::{
     ValueTest, VnodeScan, join_ranges,
 };
 pub use write::Consistency;
+pub use write::groups::is_small;
 use write::hand_off::HandOff;
 pub use write::messages::HandedOff;
-pub use write::quotas;
 use write::series_limit::KnownSeries;
 pub use write::stamps::{PUT_BACK, add_stamp};
+pub use write::{queues, quotas};
 
 /// The service that vnodes of a replica set speak to each other by.
 const VNODES: &str = "vnode-raft";
@@ -208,6 +209,7 @@ pub struct Cluster {
     pub(crate) missed_catalog: AtomicU64,
     /// Held while a large step of a commit is applied.
     pub(crate) resolving: tokio::sync::Mutex<()>,
+    pub(crate) write_queues: write::groups::WriteQueues,
     /// Numbers the files of transactions.
     pub(crate) spill_files: AtomicU64,
     pub(crate) this: Weak<Self>,
@@ -297,6 +299,7 @@ impl ClusterNode {
                 committed_catalog: AtomicU64::new(0),
                 missed_catalog: AtomicU64::new(0),
                 resolving: tokio::sync::Mutex::default(),
+                write_queues: Default::default(),
                 spill_files: AtomicU64::new(0),
                 coordinator: transaction::commit::Coordinator::default(),
                 gate: transaction::commit_gate::CommitGate::default(),

@@ -1,6 +1,7 @@
 //! The write path below the query layer: make buckets, wait for memory, split, propose.
 //!
 //! - `router`: which bucket and shard each row of a batch belongs to
+//! - `queues`, `groups`: small writes that share a command
 //! - `messages`, `host`: the requests to a leader, and what the leader does with them
 //! - `hand_off`: writes that no majority could take
 //! - `quotas`: a tenant's limits on disk, buckets and series, before anything is created
@@ -8,9 +9,11 @@
 //! - `schema_check`: rows checked against a definition that became stricter
 //! - `stamps`: rows checked against a drop that would hide them
 
+pub(crate) mod groups;
 pub(crate) mod hand_off;
 mod host;
 pub(crate) mod messages;
+pub mod queues;
 pub mod quotas;
 pub(crate) mod router;
 pub(crate) mod schema_check;
@@ -34,10 +37,11 @@ use tskv::{Outcome, encode_write};
 use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
+use crate::replicas::leader::Search;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::APPLY_TIMEOUT;
 use crate::rpc::{Response, done, not_answered};
-use crate::write::messages::WriteRequest;
+use crate::write::messages::{ProposeOptions, WriteRequest};
 use crate::write::router::{Part, missing_bucket, split};
 use crate::write::schema_check::{OUTDATED, check_rows};
 
@@ -64,12 +68,21 @@ pub enum Consistency {
 }
 
 /// The rows of one command: for one replica set, of tables with a key or of tables without.
+#[derive(Debug)]
 struct SetWrite {
     bucket: Arc<Bucket>,
     replica_set: ReplicaSet,
     keyless: bool,
     batches: Vec<Points>,
     made_for: Arc<[Arc<TableSchema>]>,
+    /// Whether they are those of several statements.
+    is_group: bool,
+}
+
+impl SetWrite {
+    fn unconfirmed(&self, cause: String) -> Error {
+        Error::unconfirmed(format!("bucket {}", self.bucket.id), cause)
+    }
 }
 
 impl Cluster {
@@ -156,11 +169,18 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the replica set of some rows, if they all belong to one that exists.
+    pub fn only_replica_set(&self, database: DatabaseId, points: &Points) -> Option<ReplicaSetId> {
+        let parts = split(&self.meta.catalog(), database, points.clone()).ok()?;
+        let [only] = parts.as_slice() else { return None };
+        Some(only.replica_set.id)
+    }
+
     /// Writes parts to where they belong since their buckets have ended.
     async fn write_again(
         self: &Arc<Self>,
         database: DatabaseId,
-        mut refused: Vec<SetWrite>,
+        mut refused: Vec<Arc<SetWrite>>,
         consistency: Consistency,
     ) -> Result<()> {
         let mut ends = 0;
@@ -172,7 +192,7 @@ impl Cluster {
             let mut parts = Vec::new();
             for part in refused {
                 self.wait_for_end(&part.bucket).await?;
-                parts.extend(self.place_all(database, part.batches, &part.made_for).await?);
+                parts.extend(self.place_all(database, part.batches.clone(), &part.made_for).await?);
             }
             self.meta.publish().await;
             refused = self.write_parts(parts, consistency).await?;
@@ -183,13 +203,13 @@ impl Cluster {
     /// Writes parts of a batch. Returns those that were refused, for their bucket has ended.
     async fn write_parts(
         self: &Arc<Self>,
-        mut parts: Vec<SetWrite>,
+        mut parts: Vec<Arc<SetWrite>>,
         consistency: Consistency,
-    ) -> Result<Vec<SetWrite>> {
+    ) -> Result<Vec<Arc<SetWrite>>> {
         if parts.len() == 1
             && let Some(part) = parts.pop()
         {
-            return match self.write_part(&part, consistency).await {
+            return match self.write_in_group(&part, consistency).await {
                 Ok(()) => Ok(Vec::new()),
                 Err(error) if self.was_ended(&part, &error) => Ok(vec![part]),
                 Err(error) => Err(error),
@@ -200,7 +220,7 @@ impl Cluster {
             let (cluster, turns) = (Arc::clone(self), Arc::clone(&turns));
             tokio::spawn(async move {
                 let _turn = turns.acquire().await;
-                let outcome = cluster.write_part(&part, consistency).await;
+                let outcome = cluster.write_in_group(&part, consistency).await;
                 (part, outcome)
             })
         });
@@ -234,19 +254,19 @@ impl Cluster {
         database: DatabaseId,
         batches: Vec<Points>,
         made_for: &Arc<[Arc<TableSchema>]>,
-    ) -> Result<Vec<SetWrite>> {
+    ) -> Result<Vec<Arc<SetWrite>>> {
         let mut writes = BTreeMap::new();
         for points in batches.into_iter().filter(|points| points.rows() > 0) {
             for Part { bucket, replica_set, points } in self.place(database, points).await? {
                 let keyless = points.keyless;
                 let write = writes.entry((replica_set.id, keyless));
-                let made_for = Arc::clone(made_for);
+                let (made_for, batches) = (Arc::clone(made_for), Vec::new());
                 let empty =
-                    SetWrite { bucket, replica_set, keyless, batches: Vec::new(), made_for };
+                    SetWrite { bucket, replica_set, keyless, batches, made_for, is_group: false };
                 write.or_insert(empty).batches.push(points);
             }
         }
-        Ok(writes.into_values().collect())
+        Ok(writes.into_values().map(Arc::new).collect())
     }
 
     /// Splits a batch, making the buckets it needs.
@@ -322,12 +342,12 @@ impl Cluster {
             return Ok(());
         }
         let only_durable = consistency == Consistency::One;
-        let proposed = self.propose_checked(set, &command, only_durable, &check).await;
+        let options =
+            ProposeOptions { only_durable, is_impatient: part.is_group, ..Default::default() };
+        let proposed = self.propose_checked(set, &command, options, &check).await;
         let index = proposed.map_err(|error| match error {
             // Who repeats it would store such rows again.
-            Error::Unanswered(first) if part.keyless => {
-                Error::unconfirmed(format!("bucket {}", part.bucket.id), first)
-            }
+            Error::Unanswered(first) if part.keyless => part.unconfirmed(first),
             error => error,
         })?;
         if consistency == Consistency::All {
@@ -341,15 +361,11 @@ impl Cluster {
         &self,
         set: (&Bucket, &ReplicaSet),
         command: &Bytes,
-        only_durable: bool,
+        mut options: ProposeOptions,
         check: &(dyn Fn() -> Result<Option<u64>> + Sync),
     ) -> Result<u64> {
-        loop {
-            let how = (only_durable, check()?);
-            if let Some(index) = self.propose_until(set, command.clone(), how).await? {
-                return Ok(index);
-            }
-        }
+        options.checked = check()?;
+        self.propose_with(set, command, options, check).await
     }
 
     /// Waits until all members of a replica set have applied an index.
@@ -389,40 +405,38 @@ impl Cluster {
     /// Proposes a command where its replica set is led, and makes of its outcome what a writer is told.
     /// A repetition, after an answer that did not come, is known by its id and applied once.
     pub(crate) async fn propose(&self, set: (&Bucket, &ReplicaSet), command: Bytes) -> Result<u64> {
-        self.propose_until(set, command, (false, None)).await?.ok_or(Error::Busy)
+        self.propose_with(set, &command, ProposeOptions::default(), &|| Ok(None)).await
     }
 
-    /// Returns `None` if the rows must be `checked` against the newer catalog that this node has now.
-    pub(crate) async fn propose_until(
+    /// Does [`Self::propose`]. If the leader knows a newer catalog, this node gets it, and `recheck` must return the
+    /// version that the command is then checked against.
+    pub(crate) async fn propose_with(
         &self,
         (bucket, set): (&Bucket, &ReplicaSet),
-        command: Bytes,
-        (only_durable, checked): (bool, Option<u64>),
-    ) -> Result<Option<u64>> {
-        fits_an_entry(&command)?;
-        let here = |hosted: Arc<HostedVnode>| {
-            let command = command.clone();
-            async move {
-                let how = (bucket.id, None, only_durable, checked);
-                let (outcome, index) = self.propose_here(&hosted, how, command).await?;
+        command: &Bytes,
+        mut options: ProposeOptions,
+        recheck: &(dyn Fn() -> Result<Option<u64>> + Sync),
+    ) -> Result<u64> {
+        fits_an_entry(command)?;
+        let mut search = Search::new(self, bucket, set);
+        loop {
+            let asked = &options;
+            let here = |hosted: Arc<HostedVnode>| async move {
+                let (outcome, index) =
+                    self.propose_here(&hosted, bucket.id, asked, command.clone()).await?;
                 Ok((self.proposed(outcome, index), Bytes::new()))
+            };
+            let request =
+                |vnode| WriteRequest::Propose { vnode, bucket: bucket.id, options: asked.clone() };
+            let (_, response, _) = self.ask_by(&mut search, request, command, here).await?;
+            self.note_answer(&response);
+            if !matches!(response, Response::Proposed { outcome: OUTDATED, .. }) {
+                return applied(bucket.id, response);
             }
-        };
-        let bucket_id = bucket.id;
-        let request = |vnode| WriteRequest::Propose {
-            vnode,
-            bucket: bucket_id,
-            lock: None,
-            only_durable,
-            checked,
-        };
-        let (_, response, _) = self.ask_leader((bucket, set), request, &command, here).await?;
-        self.note_answer(&response);
-        if matches!(response, Response::Proposed { outcome: OUTDATED, .. }) {
             Box::pin(self.follow_leaders_catalog()).await;
-            return Ok(None);
+            options.checked = recheck().map_err(|error| search.refusal(error, command))?;
+            search.restart();
         }
-        applied(bucket.id, response).map(Some)
     }
 
     /// Wakes upkeep where a vnode, or all of them together, hold much in memory.

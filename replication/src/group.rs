@@ -139,6 +139,7 @@ impl Group {
                 Arc::clone(&elections),
                 durable,
                 distances,
+                Arc::downgrade(&machine),
             );
             let proposer = tokio::spawn(proposer.run(queue, stopped));
             let candidate = network.clone().map(|network| {
@@ -204,7 +205,7 @@ impl Group {
         Box::pin(async move { Ok(self.propose_within(command, Bounds::default()).await?.0) })
     }
 
-    /// Proposes a command under conditions. Returns the index of its entry too.
+    /// Proposes a command under conditions. Returns the index of its entry too, or 0 if its precondition has failed.
     ///
     /// # Errors
     /// As `propose`; `NotLeader` also where the term is another one.

@@ -13,6 +13,7 @@
 //! | `group`   | one group: open, propose, snapshot, close                   |
 //! | `config`  | the settings of groups                                      |
 //! | `proposer` | proposals, gathered into entries                           |
+//! | `preconditions` | the leader's test of commands, before they enter the log |
 //! | `members` | who is in a group and who leads it                          |
 //! | `elections` | when a member stands for election                         |
 //! | `heartbeats` | one message to a node for all quiet groups               |
@@ -53,6 +54,7 @@ mod members;
 mod messages;
 mod network;
 mod pipeline;
+mod preconditions;
 mod proposer;
 mod recovery;
 mod restoration;
@@ -71,7 +73,7 @@ pub use error::{Error, Result};
 pub use group::{Group, Origin, Purge};
 pub use host::{Hosted, RaftHost};
 pub use log::{Completion, LogStore, told};
-pub use machine::{Image, Machine};
+pub use machine::{Image, Machine, Proposed};
 pub use members::{GroupStatus, MemberStatus};
 pub use network::{Network, Pieces};
 pub use proposer::Bounds;

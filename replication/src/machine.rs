@@ -26,6 +26,15 @@ pub struct Image {
     pub data: Bytes,
 }
 
+/// A command of the next entry, which its leader may still leave out.
+#[derive(Clone, Debug)]
+pub struct Proposed {
+    /// The command.
+    pub command: Bytes,
+    /// As in [`crate::Bounds`].
+    pub precondition: Option<Bytes>,
+}
+
 /// What a group replicates.
 pub trait Machine: Send + Sync + 'static {
     /// Returns the raft state given to the last `apply`.
@@ -44,6 +53,15 @@ pub trait Machine: Send + Sync + 'static {
     fn last_snapshot(&self) -> io::Result<Option<Image>>;
     /// Replaces all data; the files the image names were fetched.
     fn install(&self, image: Image) -> impl Future<Output = io::Result<()>> + Send;
+
+    /// Tests the preconditions of the next entry's commands, in their order. It is called on the leader, once all
+    /// earlier entries are applied. Returns a reply for each command that must stay out of the log.
+    fn test_preconditions(
+        &self,
+        _entry: Vec<Proposed>,
+    ) -> impl Future<Output = io::Result<Vec<Option<Bytes>>>> + Send {
+        async { Err(io::Error::new(io::ErrorKind::Unsupported, "commands have no preconditions")) }
+    }
 
     /// Brings here the files that an image names, before it is installed. What was fetched already,
     /// by an attempt that broke off, is not fetched again. An image that is all data names none.
@@ -75,6 +93,10 @@ pub(crate) trait DynMachine: Send + Sync {
     fn snapshot(&self) -> BoxFuture<'_, io::Result<Image>>;
     fn last_snapshot(&self) -> io::Result<Option<Image>>;
     fn install(&self, image: Image) -> BoxFuture<'_, io::Result<()>>;
+    fn test_preconditions(
+        &self,
+        entry: Vec<Proposed>,
+    ) -> BoxFuture<'_, io::Result<Vec<Option<Bytes>>>>;
     fn fetch<'a>(&'a self, image: &'a Image, from: Pieces) -> BoxFuture<'a, io::Result<()>>;
     fn read_piece<'a>(
         &'a self,
@@ -108,6 +130,13 @@ impl<M: Machine> DynMachine for M {
 
     fn install(&self, image: Image) -> BoxFuture<'_, io::Result<()>> {
         Machine::install(self, image).boxed()
+    }
+
+    fn test_preconditions(
+        &self,
+        entry: Vec<Proposed>,
+    ) -> BoxFuture<'_, io::Result<Vec<Option<Bytes>>>> {
+        Machine::test_preconditions(self, entry).boxed()
     }
 
     fn fetch<'a>(&'a self, image: &'a Image, from: Pieces) -> BoxFuture<'a, io::Result<()>> {

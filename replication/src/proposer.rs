@@ -3,7 +3,7 @@
 //! Commands that arrive while one entry is under way share the next, and with it one fsync, one
 //! message and one apply. With distant members, the next begins earlier: see `pipeline`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,10 +20,11 @@ use crate::config::{TERM_TIMEOUT, TIMEOUT};
 use crate::elections::Elections;
 use crate::error::{Error, Result};
 use crate::log::{Durable, told};
-use crate::machine::Raft;
+use crate::machine::{DynMachine, Raft};
 use crate::messages::Message;
 use crate::network::{APPEND_TIMEOUT, Network, node_of};
 use crate::pipeline::{Distances, ENTRIES_PER_ROUND_TRIP};
+use crate::preconditions::Preconditions;
 use crate::transport::transfer_time;
 use crate::types::{Commands, LARGE_BYTES, Metrics, TypeConfig, Vote};
 use crate::votes::other_voters;
@@ -58,6 +59,8 @@ pub struct Bounds {
     pub guard: Option<Box<dyn std::any::Any + Send>>,
     /// Told once the command is durable in this member's log, whether or not it is ever committed.
     pub durable: Option<oneshot::Sender<()>>,
+    /// For [`crate::Machine::test_preconditions`]. It does not enter the log.
+    pub precondition: Option<Bytes>,
 }
 
 pub(crate) struct Proposer {
@@ -69,14 +72,37 @@ pub(crate) struct Proposer {
     distances: Arc<Distances>,
     /// Places for entries that are durable here and not committed yet, while others follow.
     ahead: Arc<Semaphore>,
+    preconditions: Preconditions,
 }
 
 /// Commands that share an entry, and what comes with them.
+#[derive(Default)]
 struct Gathered {
     commands: Commands,
     replies: Vec<oneshot::Sender<Result<(Bytes, u64)>>>,
     guards: Vec<Option<Box<dyn std::any::Any + Send>>>,
     durable: Vec<oneshot::Sender<()>>,
+}
+
+impl Proposal {
+    pub(crate) fn answer(self, answer: Result<(Bytes, u64)>) {
+        if self.reply.send(answer).is_err() {
+            tracing::debug!("nobody waits for this proposal any more");
+        }
+    }
+}
+
+impl Gathered {
+    fn of(proposals: Vec<Proposal>) -> Self {
+        let mut all = Self::default();
+        for Proposal { command, reply, bounds } in proposals {
+            all.commands.0.push(command);
+            all.replies.push(reply);
+            all.guards.push(bounds.guard);
+            all.durable.extend(bounds.durable);
+        }
+        all
+    }
 }
 
 impl Proposer {
@@ -86,10 +112,12 @@ impl Proposer {
         elections: Arc<Elections>,
         durable: Durable,
         distances: Arc<Distances>,
+        machine: Weak<dyn DynMachine>,
     ) -> Self {
         let entry_bytes = if network.is_some() { ENTRY_BYTES_SENT } else { ENTRY_BYTES };
         let ahead = Arc::new(Semaphore::new(ENTRIES_AHEAD_MAX));
-        Self { raft, network, elections, entry_bytes, durable, distances, ahead }
+        let preconditions = Preconditions { raft: raft.clone(), machine };
+        Self { raft, network, elections, entry_bytes, durable, distances, ahead, preconditions }
     }
 
     pub(crate) async fn run(
@@ -97,7 +125,7 @@ impl Proposer {
         mut queue: mpsc::Receiver<Proposal>,
         mut stop: oneshot::Receiver<()>,
     ) {
-        let mut under_way = JoinSet::new();
+        let (mut under_way, mut applied_term) = (JoinSet::new(), None);
         loop {
             let first = tokio::select! {
                 biased;
@@ -110,8 +138,13 @@ impl Proposer {
             };
             let Some(first) = first else { break };
             self.wait_until_writable().await;
-            if let Some(first) = self.admit(first) {
-                self.propose(self.gather(first, &mut queue), &mut under_way).await;
+            let mut proposals = self.gather(first, &mut queue);
+            if proposals.iter().any(|one| one.bounds.precondition.is_some()) {
+                proposals = self.preconditions.passing(proposals, applied_term).await;
+                proposals = proposals.into_iter().filter_map(|one| self.in_term(one)).collect();
+            }
+            if !proposals.is_empty() {
+                applied_term = self.propose(Gathered::of(proposals), &mut under_way).await;
             }
         }
         while under_way.join_next().await.is_some() {}
@@ -126,8 +159,8 @@ impl Proposer {
         }
     }
 
-    /// Proposes one entry, and returns once the next may follow.
-    async fn propose(&self, entry: Gathered, under_way: &mut JoinSet<()>) {
+    /// Proposes one entry, and returns once the next may follow. Returns its term if it is applied by then.
+    async fn propose(&self, entry: Gathered, under_way: &mut JoinSet<()>) -> Option<u64> {
         let Gathered { commands, replies, guards, mut durable } = entry;
         let (raft, bytes) = (&self.raft, commands.bytes());
         let (place, durable_here) = self.place_ahead(&mut durable, replies.len()).unzip();
@@ -136,8 +169,11 @@ impl Proposer {
         tokio::select! {
             biased;
             written = &mut writing => {
+                let applied = written.as_ref().and_then(|written| written.as_ref().ok());
+                let applied_term = applied.map(|entry| entry.log_id.leader_id.term);
                 answer(replies, written);
                 drop(guards);
+                return applied_term;
             }
             () = told(durable_here) => {
                 tokio::spawn(answer_later(raft.clone(), writing, replies, (guards, place)));
@@ -160,6 +196,7 @@ impl Proposer {
             }
             () = self.announce_lead(bytes) => {}
         }
+        None
     }
 
     /// Writes an entry. Returns `None` if nobody knows whether it is committed.
@@ -199,23 +236,15 @@ impl Proposer {
     }
 
     /// Gathers what waits behind a proposal, up to the size of an entry.
-    fn gather(&self, first: Proposal, queue: &mut mpsc::Receiver<Proposal>) -> Gathered {
-        let mut bytes = first.command.len();
-        let mut all = Gathered {
-            commands: Commands(vec![first.command]),
-            replies: vec![first.reply],
-            guards: vec![first.bounds.guard],
-            durable: first.bounds.durable.into_iter().collect(),
-        };
+    fn gather(&self, first: Proposal, queue: &mut mpsc::Receiver<Proposal>) -> Vec<Proposal> {
+        let mut all = Vec::from_iter(self.admit(first));
+        let mut bytes: usize = all.iter().map(|first| first.command.len()).sum();
         while bytes < self.entry_bytes
             && let Ok(next) = queue.try_recv()
         {
             let Some(next) = self.admit(next) else { continue };
             bytes += next.command.len();
-            all.commands.0.push(next.command);
-            all.replies.push(next.reply);
-            all.guards.push(next.bounds.guard);
-            all.durable.extend(next.bounds.durable);
+            all.push(next);
         }
         all
     }
@@ -269,16 +298,16 @@ impl Proposer {
 
     /// Takes what is not wanted any more, or not in this term, out of the way.
     fn admit(&self, proposal: Proposal) -> Option<Proposal> {
-        if proposal.reply.is_closed() {
-            return None;
-        }
+        if proposal.reply.is_closed() { None } else { self.in_term(proposal) }
+    }
+
+    /// Refuses a proposal that is bound to another term.
+    fn in_term(&self, proposal: Proposal) -> Option<Proposal> {
         let now = self.raft.metrics().borrow().current_term;
         if proposal.bounds.term.is_none_or(|term| term == now) {
             return Some(proposal);
         }
-        if proposal.reply.send(Err(Error::NotLeader { leader: None })).is_err() {
-            tracing::debug!("nobody waits for this proposal any more");
-        }
+        proposal.answer(Err(Error::NotLeader { leader: None }));
         None
     }
 }

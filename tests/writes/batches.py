@@ -45,6 +45,11 @@ CONFLICTS = [
     "ON CONFLICT (time, k) DO UPDATE SET n = t.n + excluded.n",
     "ON CONFLICT (time, k) DO UPDATE SET n = excluded.n WHERE t.n < excluded.n",
 ]
+# These have the parameters of their own row.
+BOUND_CONFLICTS = [
+    "ON CONFLICT (time, k) DO UPDATE SET n = $3, x = $4",
+    "ON CONFLICT (time, k) DO UPDATE SET n = t.n + $3 WHERE t.x < $4",
+]
 COUNTING_TRIGGER = """
     CREATE FUNCTION count_rows() RETURNS trigger LANGUAGE plpgsql AS
         $$ BEGIN NEW.x := (SELECT count(*) FROM t); RETURN NEW; END $$;
@@ -129,15 +134,23 @@ class Pipelines(Case):
         rng = random.Random(SEED)
         checked = KEYED.replace("n bigint", "id serial, n bigint CHECK (n <> 13)")
         tables = [
-            (checked, HEAP, "", ["", *CONFLICTS]),
-            (checked, HYPERTABLE, "", ["", *CONFLICTS]),
+            (checked, HEAP, "", ["", *CONFLICTS, *BOUND_CONFLICTS]),
+            (checked, HYPERTABLE, "", ["", *CONFLICTS, *BOUND_CONFLICTS]),
+            (KEYED, HYPERTABLE, "", ["", *CONFLICTS]),
             (checked.partition(", PRIMARY")[0], HYPERTABLE, "", [""]),
-            (KEYED, SERIES, "", CONFLICTS),
+            (KEYED, SERIES, "", [*CONFLICTS, *BOUND_CONFLICTS]),
         ]
         for columns, storage, then, conflicts in tables:
             with self.table(columns, storage, then):
                 for _ in range(ROUNDS):
                     self.compare_random_batch(rng, conflicts)
+
+    def test_each_upsert_of_a_batch_has_its_own_parameters(self):
+        rows = [(time_of(number), "a", number * 7 % 11, number % 3) for number in range(5, 25)]
+        for storage, conflict in itertools.product([HEAP, HYPERTABLE, SERIES], BOUND_CONFLICTS):
+            with self.table(KEYED, storage):
+                messages = repeated(f"{INSERT} {CONFLICTS[0]}", plain_rows(20)) + repeated(f"{INSERT} {conflict}", rows)
+                self.compare(lambda server, messages=messages: server.run(messages), conflict)
 
     def test_rows_that_depend_on_earlier_ones_see_only_these(self):
         with self.table(KEYED, HEAP, COUNTING_TRIGGER):

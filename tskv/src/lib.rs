@@ -8,6 +8,7 @@
 //! | `vnode`      | one replica: open, apply                                                  |
 //! | `reopening`  | what a vnode keeps in memory between two openings                         |
 //! | `brief`      | entries that are applied without a thread that may block                  |
+//! | `free_keys`  | the test of new rows' keys, before their command enters the log           |
 //! | `memcache`   | rows not yet in a file                                                    |
 //! | `tombstone`  | recorded deletes                                                          |
 //! | `series_ranges` | time ranges by series, for deletes and for replaced rows               |
@@ -65,6 +66,7 @@ mod decoded;
 mod error;
 mod fill;
 mod flush;
+mod free_keys;
 #[cfg(test)]
 mod fuzz;
 mod held;
@@ -113,6 +115,7 @@ pub use decoded::DecodedCache;
 pub use disk;
 pub use error::{Error, Result};
 pub use fill::Fill;
+pub use free_keys::{Blocking, Candidate};
 pub use history::Position;
 pub use image::backup::{
     PinnedFiles, StagedImage, TableIds, first_tsm_file, image_files, reopened,

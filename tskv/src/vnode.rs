@@ -520,7 +520,7 @@ impl Vnode {
     }
 
     /// Returns the rows a batch names, of series there are, sorted.
-    fn known_rows(&self, points: &Points) -> Result<Vec<(u32, i64)>> {
+    pub(crate) fn known_rows(&self, points: &Points) -> Result<Vec<(u32, i64)>> {
         let ids = self.series.find(&points.series)?;
         let rows = points.row_series.iter().zip(&points.times);
         let mut rows: Vec<(u32, i64)> =

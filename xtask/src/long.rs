@@ -103,6 +103,8 @@ const RUNS: &[&str] = &[
     "batches_of_drivers CNOSDB_BATCH_ROUNDS=200",
     "batches_of_drivers CNOSDB_WRITE_NODES=3",
     "writes/batches.py LeaderKills",
+    "one_writer_wins_each_key CNOSDB_WRITE_NODES=3",
+    "writes/racing_keys.py LeaderKills",
     "clients/further_types.py 3",
     "no_write_is_lost_to CNOSDB_REWRITES=20",
     "clients/nesting.py long",

@@ -260,7 +260,7 @@ impl Place<'_> {
         };
         let (id, now) = (cluster.vnodes.next_write(self.set.id), cluster.clock.now_ns());
         let command = blocking(move || unused.into_command(&vnode, id, now)).await?;
-        let bounds = Bounds { term: Some(term), guard: Some(Box::new(guard)), durable: None };
+        let bounds = Bounds { term: Some(term), guard: Some(Box::new(guard)), ..Bounds::default() };
         Box::pin(cluster.propose_bounded(hosted, (self.bucket.id, false), bounds, command)).await?;
         Ok(true)
     }

@@ -109,9 +109,17 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A transaction must not be reported as failed if only its repetition was refused.
-    fn refusal(&self, error: Error, command: &[u8]) -> Error {
-        if self.is_in_doubt(command) {
+    /// Begins anew, for the same command.
+    pub(crate) fn restart(&mut self) {
+        *self = Self {
+            may_be_done: self.may_be_done,
+            ..Self::new(self.cluster, self.bucket, self.set)
+        };
+    }
+
+    /// A transaction or a write must not be reported as failed if only its repetition was refused.
+    pub(crate) fn refusal(&self, error: Error, command: &[u8]) -> Error {
+        if self.is_in_doubt(command) || self.is_write_in_doubt(command) {
             return Error::Unanswered(error.to_string());
         }
         error
@@ -119,10 +127,14 @@ impl<'a> Search<'a> {
 
     /// The same for a refusal at apply. It leaves no trace in the session, so the other copy may still be applied.
     fn answer<T>(&self, response: Response<T>, command: &[u8]) -> Result<Response<T>> {
-        let is_refusal = |code| Outcome::from_code(code).is_some_and(Outcome::is_refusal);
+        let is_unsure = |outcome: Outcome| match outcome {
+            // The other refusals of a write last, so they meet the other copy too.
+            Outcome::Busy if self.is_write_in_doubt(command) => true,
+            outcome => outcome.is_refusal() && self.is_in_doubt(command),
+        };
         match response {
             Response::Proposed { outcome, .. }
-                if self.is_in_doubt(command) && is_refusal(outcome) =>
+                if Outcome::from_code(outcome).is_some_and(is_unsure) =>
             {
                 Err(Error::Unanswered(
                     "it was sent twice, and only one copy was refused".to_owned(),
@@ -134,6 +146,10 @@ impl<'a> Search<'a> {
 
     fn is_in_doubt(&self, command: &[u8]) -> bool {
         self.may_be_done && commit_step(command) == Some(CommitStep::Whole)
+    }
+
+    fn is_write_in_doubt(&self, command: &[u8]) -> bool {
+        self.may_be_done && tskv::is_plain_write(command)
     }
 
     fn place(&mut self) -> Result<VnodePlace> {
@@ -266,7 +282,20 @@ impl Cluster {
     where
         F: Future<Output = Answered<R::Reply>>,
     {
-        let mut search = Search::new(self, bucket, set);
+        self.ask_by(&mut Search::new(self, bucket, set), request, payload, here).await
+    }
+
+    /// Does [`Self::ask_leader`] by a search, which remembers whether an earlier request may have had its effect.
+    pub(crate) async fn ask_by<R: Request, F>(
+        &self,
+        search: &mut Search<'_>,
+        request: impl Fn(VnodeId) -> R,
+        payload: &[u8],
+        here: impl Fn(Arc<HostedVnode>) -> F,
+    ) -> Result<(NodeId, Response<R::Reply>, Bytes)>
+    where
+        F: Future<Output = Answered<R::Reply>>,
+    {
         // A large command whose leader changes under way is sent again: its travel does not count.
         let mut allowance = 2 * transfer_time(payload.len());
         loop {

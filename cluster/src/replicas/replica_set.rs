@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use replication::{Completion, Image, LogStore, Machine, Pieces};
+use model::TableId;
+use replication::{Completion, Image, LogStore, Machine, Pieces, Proposed};
 use tokio::sync::Mutex;
 use tskv::wal::VnodeLog;
-use tskv::{Progress, Vnode};
+use tskv::{Blocking, Candidate, Outcome, Progress, Vnode};
 
 use crate::replicas::copies::FetchPacer;
 
@@ -113,6 +114,20 @@ fn image(progress: Option<Progress>) -> Image {
     Image { raft_state: progress.map(|progress| progress.raft_state), data: Bytes::new() }
 }
 
+fn reply(outcome: Outcome) -> Bytes {
+    Bytes::copy_from_slice(&[outcome.code()])
+}
+
+/// Returns the precondition of a command that must write only new rows in some tables, if there are any.
+pub(crate) fn only_new_rows(tables: &[TableId]) -> Option<Bytes> {
+    (!tables.is_empty()).then(|| tables.iter().flat_map(|table| table.0.to_le_bytes()).collect())
+}
+
+fn candidate(Proposed { command, precondition }: Proposed) -> Candidate {
+    let (ids, _) = precondition.as_deref().unwrap_or_default().as_chunks();
+    Candidate { command, new_rows: ids.iter().map(|id| TableId(u32::from_le_bytes(*id))).collect() }
+}
+
 impl Machine for VnodeMachine {
     fn applied(&self) -> io::Result<Option<Bytes>> {
         Ok(self.vnode.progress().map(|progress| progress.raft_state))
@@ -131,8 +146,18 @@ impl Machine for VnodeMachine {
             None => self.blocking(move |vnode| vnode.apply(progress, &commands)).await,
         };
         self.log.evict(index);
-        let reply = |outcome: tskv::Outcome| Bytes::copy_from_slice(&[outcome.code()]);
         Ok(outcomes?.into_iter().map(reply).collect())
+    }
+
+    async fn test_preconditions(&self, entry: Vec<Proposed>) -> io::Result<Vec<Option<Bytes>>> {
+        let entry: Vec<Candidate> = entry.into_iter().map(candidate).collect();
+        let mut refusals = self.vnode.test_keys(&entry, Blocking::Refused).map_err(other)?;
+        if refusals.is_none() {
+            refusals =
+                self.blocking(move |vnode| vnode.test_keys(&entry, Blocking::Allowed)).await?;
+        }
+        let refusals = refusals.ok_or_else(|| io::Error::other("a test of keys has no verdict"))?;
+        Ok(refusals.into_iter().map(|outcome| outcome.map(reply)).collect())
     }
 
     async fn snapshot(&self) -> io::Result<Image> {

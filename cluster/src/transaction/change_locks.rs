@@ -30,7 +30,7 @@ use crate::replicas::waits::LOCK_TIMEOUT;
 use crate::rpc::{LockId, Response, done, failed, not_answered};
 use crate::transaction::messages::TransactionRequest;
 use crate::transaction::write_set::{Placed, SetChanges, UncommittedChange, changes_of};
-use crate::write::messages::{WriteReply, WriteRequest};
+use crate::write::messages::{ProposeOptions, WriteReply, WriteRequest};
 use crate::write::{applied, fits_an_entry};
 
 /// A lock whose owner is gone ends after this long.
@@ -199,31 +199,26 @@ impl Cluster {
     pub(crate) async fn propose_under(
         &self,
         lock: Option<&ChangeLock>,
-        SetChanges { bucket, set, checked, .. }: &SetChanges,
+        SetChanges { bucket, set, options, .. }: &SetChanges,
         command: Bytes,
     ) -> Result<u64> {
         let Some(LockedSet { holder, .. }) = lock.and_then(|lock| lock.sets.get(&set.id)) else {
-            let proposed = Box::pin(self.propose_until((bucket, set), command, (false, *checked)));
-            return proposed.await?.ok_or(Error::Busy);
+            // With a newer catalog, the commit places its changes again.
+            let (set, recheck) = ((&**bucket, set), || Err(Error::Busy));
+            return Box::pin(self.propose_with(set, &command, options.clone(), &recheck)).await;
         };
         fits_an_entry(&command)?;
-        let lock = Some(holder.lock);
+        let options = ProposeOptions { lock: Some(holder.lock), checked: None, ..options.clone() };
         let response: Response<WriteReply> = if holder.is_here() {
             let hosted = self.vnode(bucket, set).await?;
-            match self.propose_here(&hosted, (bucket.id, lock, false, None), command).await {
+            match self.propose_here(&hosted, bucket.id, &options, command).await {
                 Ok((outcome, index)) => self.proposed(outcome, index),
                 Err(error @ Error::Replication(_)) => failed(&error),
                 Err(error) => return Err(error),
             }
         } else {
             let peers = self.peers.as_ref().ok_or_else(|| Error::internal("no other nodes"))?;
-            let request = WriteRequest::Propose {
-                vnode: holder.vnode,
-                bucket: bucket.id,
-                lock,
-                only_durable: false,
-                checked: None,
-            };
+            let request = WriteRequest::Propose { vnode: holder.vnode, bucket: bucket.id, options };
             let search = Search::new(self, bucket, set);
             let answer = tokio::select! {
                 answer = peers.ask(holder.node, &request, &command, PROPOSE_TIMEOUT + 2 * transfer_time(command.len())) => answer,
@@ -248,16 +243,19 @@ impl Cluster {
         }
     }
 
-    /// Learns the outcome of a proposal under a lock that got no answer; `None` if it stays unknown.
+    /// Learns the outcome of a proposal that got no answer; `None` if it stays unknown.
     ///
-    /// It is valid only in the term of its lock. So what a later leader lacks will never be applied.
+    /// Under a lock it is valid only in the term of that. So what a later leader lacks will never be applied.
     pub(crate) async fn find_write(
         &self,
         lock: Option<&ChangeLock>,
         SetChanges { bucket, set, .. }: &SetChanges,
         id: WriteId,
     ) -> Option<Result<u64>> {
-        let holder = lock?.sets.get(&set.id).filter(|_| set.vnodes.len() > 1)?.holder.node;
+        if set.vnodes.len() == 1 {
+            return None;
+        }
+        let holder = lock.and_then(|lock| lock.sets.get(&set.id)).map(|locked| locked.holder.node);
         let here = |hosted: Arc<HostedVnode>| async move {
             Ok((self.find_write_here(hosted.replica.vnode.id(), id).await?, Bytes::new()))
         };
@@ -266,7 +264,7 @@ impl Cluster {
         let (leader, response, _) = tokio::time::timeout(TIMEOUT, asked).await.ok()?.ok()?;
         self.note_answer(&response);
         match response {
-            Response::LockLost => (leader != holder).then_some(Err(Error::LockLost)),
+            Response::LockLost => (leader != holder?).then_some(Err(Error::LockLost)),
             response => applied(bucket.id, response).ok().map(Ok),
         }
     }

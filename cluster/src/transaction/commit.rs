@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meta::{Catalog, Command, NodeLoad};
+use meta::{Catalog, Command, Formats, NodeLoad};
 use model::{DatabaseId, ReplicaSetId, TableId, TableSchema};
 use rowstore::{CONTROL_TABLE, RowChanges};
 use tskv::encode_transaction;
@@ -25,6 +25,7 @@ use crate::transaction::table_set::encode_rows;
 use crate::transaction::table_swap::{bucket_guards, was_replaced};
 use crate::transaction::write_set::{Placed, RowChange, SetChanges, UncommittedChange, load};
 use crate::write::Consistency;
+use crate::write::messages::ProposeOptions;
 use crate::write::schema_check::check_tables;
 pub(crate) use two_phase::Coordinator;
 
@@ -53,6 +54,12 @@ pub struct Transaction {
     pub consistency: Consistency,
     /// If it relies on table locks, the term of their keeper. It commits in no other.
     pub lock_term: Option<u64>,
+    /// The tables in which it writes only new rows. If one of their keys may be taken, it fails with
+    /// `ConditionFailed`. Needs [`Cluster::tests_keys`].
+    pub new_rows: Vec<TableId>,
+    /// Whether it fails with `Busy` instead of waiting for other writers. Its caller can then wait where a cancel and
+    /// `lock_timeout` reach it, or divide a group of statements.
+    pub is_impatient: bool,
 }
 
 /// What the catalog decides together with the outcome of a transaction.
@@ -66,13 +73,18 @@ pub(crate) struct Decision<'a> {
 type Applied = Vec<(ReplicaSetId, u64)>;
 
 impl Cluster {
-    /// Returns whether a version of [`meta::Formats`] may be used. Once it is true, older nodes cannot join.
+    /// Returns whether a version of [`Formats`] may be used. Once it is true, older nodes cannot join.
     pub fn enable_formats(&self, version: u32) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.meta.catalog().uses_formats(version)
                 || (self.all_nodes_read(version).await
                     && self.meta.submit(&Command::EnableFormats(version)).await.is_ok())
         })
+    }
+
+    /// Returns whether all leaders heed [`Transaction::new_rows`].
+    pub fn tests_keys(&self) -> bool {
+        self.meta.catalog().uses_formats(Formats::TESTED_KEYS)
     }
 
     /// Returns whether each node has said that it reads a version: lately, or else when it joined.
@@ -104,8 +116,9 @@ impl Cluster {
     }
 
     async fn run_commit(self: Arc<Self>, transaction: Transaction) -> Result<()> {
-        let Transaction { changes, rows, mut lock, catalog, made_for, consistency, lock_term } =
-            transaction;
+        let Transaction { changes, rows, mut lock, catalog, made_for, .. } = transaction;
+        let Transaction { consistency, lock_term, new_rows, is_impatient, .. } = transaction;
+        let options = ProposeOptions { new_rows, is_impatient, ..ProposeOptions::default() };
         let (mut ddl, has_read) = (flatten(catalog), lock.is_some());
         if !changes.is_empty() || rows.iter().any(|(_, rows)| !rows.writes.is_empty()) {
             check_writable(&self.meta.catalog())?;
@@ -131,7 +144,9 @@ impl Cluster {
             let (catalog, mut placed) = self.place_changes(&changes).await?;
             check(&catalog)?;
             let checked = made_for.first().map(|_| self.checked_version(&catalog));
-            placed.values_mut().for_each(|changes| changes.checked = checked);
+            placed
+                .values_mut()
+                .for_each(|one| one.options = ProposeOptions { checked, ..options.clone() });
             self.place_rows(&rows, &mut placed).await?;
             if let Some(lock) = lock.as_ref().filter(|_| !ddl.is_empty()) {
                 // DDL relies on what was read until it is decided, and only a `prepare` outlasts a leader.
@@ -160,6 +175,7 @@ impl Cluster {
                         self.wait_for_end(&refused.bucket).await?;
                     }
                 }
+                Err(Error::Busy) if is_impatient => return Err(Error::Busy),
                 Err(Error::Busy | Error::LockLost) => {}
                 Err(error) => return Err(error),
             }

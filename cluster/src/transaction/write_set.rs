@@ -15,6 +15,7 @@ use tskv::{
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::transaction::spill::{SpilledPart, SpilledRows};
+use crate::write::messages::ProposeOptions;
 use crate::write::router::{missing_bucket, split};
 
 /// The most held changes that a scan takes to one replica set.
@@ -83,8 +84,7 @@ pub(crate) struct SetChanges {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) set: ReplicaSet,
     pub(crate) commands: Vec<Encoded>,
-    /// The version of the catalog that they were checked against, if they need that.
-    pub(crate) checked: Option<u64>,
+    pub(crate) options: ProposeOptions,
     /// The rows that the last command deletes, if that is all it does.
     deleted: Option<Points>,
 }
@@ -339,7 +339,7 @@ pub(crate) fn changes_of<'a>(
         bucket: Arc::clone(bucket),
         set: set.clone(),
         commands: Vec::new(),
-        checked: None,
+        options: ProposeOptions::default(),
         deleted: None,
     })
 }

@@ -294,7 +294,8 @@ impl Cluster {
     ) -> Result<bool> {
         fits_an_entry(&command)?;
         if !self.hand_off.is_away(set.id) {
-            let proposed = Box::pin(self.propose_checked((bucket, set), &command, false, check));
+            let proposed =
+                Box::pin(self.propose_checked((bucket, set), &command, Default::default(), check));
             match tokio::time::timeout(TIMEOUT, proposed).await {
                 Ok(Ok(_)) => return Ok(true),
                 Ok(Err(error @ Error::Ended { .. })) => return Err(error),
@@ -385,7 +386,7 @@ impl Cluster {
         };
         // Under its first id a write might be taken for one so old that nobody knows whether it was applied.
         let command = self.write_command(set.1.id, rows);
-        let proposed = self.propose_checked(set, &command, false, &check);
+        let proposed = self.propose_checked(set, &command, Default::default(), &check);
         let late = |_| Error::of_kind(ErrorKind::Unavailable, "no majority answers");
         // It travels to the leader, and from there to the others.
         let patience = TIMEOUT + 2 * transfer_time(command.len());

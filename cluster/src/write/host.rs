@@ -18,16 +18,19 @@ use crate::change_log::host as log_host;
 use crate::error::{Error, Result};
 use crate::maintenance::flushes;
 use crate::replicas::change_queue::ChangeScope;
+use crate::replicas::replica_set::only_new_rows;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::{APPLY_TIMEOUT, LOCK_TIMEOUT, wait_for_resolved};
 use crate::rpc::service::Handler;
-use crate::rpc::{Answered, LockId, Response};
+use crate::rpc::{Answered, Response};
 use crate::transaction::change_locks::host::{HeldLock, exclude_writers};
-use crate::write::messages::{WriteReply, WriteRequest};
+use crate::write::messages::{ProposeOptions, WriteReply, WriteRequest};
 use crate::write::schema_check::OUTDATED;
 
 /// How long a `prepare` waits for a lock. Not long: the holder may be waiting for it in another replica set.
 const PREPARE_TIMEOUT: Duration = Duration::from_millis(20);
+/// How long an impatient command waits for one.
+const IMPATIENT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a group may take to answer a proposal, apart from the time for its bytes.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -54,13 +57,20 @@ impl Drop for BrokenOff {
     }
 }
 
+impl ProposeOptions {
+    fn bounds(&self, term: Option<u64>, guard: impl Send + 'static) -> Bounds {
+        let precondition = only_new_rows(&self.new_rows);
+        Bounds { term, guard: Some(Box::new(guard)), durable: None, precondition }
+    }
+}
+
 impl Handler for WriteRequest {
     async fn answer(self, cluster: &Arc<Cluster>, payload: Bytes) -> Answered<WriteReply> {
         let response = match self {
-            Self::Propose { vnode, bucket, lock, only_durable, checked } => {
+            Self::Propose { vnode, bucket, options } => {
                 let hosted = cluster.vnode_by_id(vnode).await?;
-                let how = (bucket, lock, only_durable, checked);
-                let (outcome, index) = cluster.propose_here(&hosted, how, payload).await?;
+                let (outcome, index) =
+                    cluster.propose_here(&hosted, bucket, &options, payload).await?;
                 cluster.proposed(outcome, index)
             }
             Self::Applied { vnode, index } => {
@@ -85,9 +95,11 @@ impl Cluster {
     pub(crate) async fn propose_here(
         &self,
         hosted: &Arc<HostedVnode>,
-        (bucket, lock, only_durable, checked): (BucketId, Option<LockId>, bool, Option<u64>),
+        bucket: BucketId,
+        options: &ProposeOptions,
         command: Bytes,
     ) -> Result<(u8, u64)> {
+        let &ProposeOptions { lock, only_durable, checked, .. } = options;
         let _arriving = self.admit_command(&command).map_err(|refusal| match lock {
             _ if hosted.group.leads() => refusal,
             // The disk of a follower is no reason to refuse a write.
@@ -114,8 +126,7 @@ impl Cluster {
             if locked.replica.vnode.id() != hosted.replica.vnode.id() {
                 return Err(Error::LockLost);
             }
-            let bounds =
-                Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
+            let bounds = options.bounds(Some(term), (guard, series));
             return match self.propose_bounded(hosted, (bucket, false), bounds, command).await {
                 Err(Error::Replication(replication::Error::NotLeader { .. })) => {
                     Err(Error::LockLost)
@@ -130,8 +141,9 @@ impl Cluster {
         // Kept until the command is applied, even where the writer waits no longer: who changes rows must see it.
         let shared = hosted.replica.changes.admit(&command);
         let is_prepare = step == Some(CommitStep::Prepare);
-        let shared = if is_prepare {
-            tokio::time::timeout(PREPARE_TIMEOUT, shared).await.ok()
+        let shared = if is_prepare || options.is_impatient {
+            let limit = if is_prepare { PREPARE_TIMEOUT } else { IMPATIENT_TIMEOUT };
+            tokio::time::timeout(limit, shared).await.ok()
         } else {
             Some(shared.await)
         };
@@ -140,10 +152,10 @@ impl Cluster {
             return Ok((OUTDATED, 0));
         }
         self.refuse_dropped_tables(hosted, &command, checked).await?;
-        let bounds = Bounds { guard: Some(Box::new((shared, series))), ..Bounds::default() };
+        let bounds = options.bounds(None, (shared, series));
         let proposed =
             self.propose_bounded(hosted, (bucket, only_durable), bounds, command.clone()).await?;
-        if proposed.0 != Outcome::Busy.code() || is_prepare {
+        if proposed.0 != Outcome::Busy.code() || is_prepare || options.is_impatient {
             return Ok(proposed);
         }
         // Without the lock, so that a transaction that is stuck does not stop other writers.
@@ -153,7 +165,7 @@ impl Cluster {
             // Its coordinator repeats it under a new id: other commits may have pushed this one out of the session's window.
             return Ok(proposed);
         }
-        Box::pin(self.propose_alone(hosted, bucket, checked, command)).await
+        Box::pin(self.propose_alone(hosted, bucket, options, command)).await
     }
 
     /// Proposes under the change lock, so that a stream of transactions cannot starve a write.
@@ -161,9 +173,10 @@ impl Cluster {
         &self,
         hosted: &Arc<HostedVnode>,
         bucket: BucketId,
-        checked: Option<u64>,
+        options: &ProposeOptions,
         command: Bytes,
     ) -> Result<(u8, u64)> {
+        let checked = options.checked;
         let series = Box::pin(self.reserve_series(hosted, &command)).await?;
         let (guard, term) =
             Box::pin(exclude_writers(hosted, ChangeScope::of_command(&command))).await?;
@@ -171,8 +184,7 @@ impl Cluster {
             return Ok((OUTDATED, 0));
         }
         self.refuse_dropped_tables(hosted, &command, checked).await?;
-        let bounds =
-            Bounds { term: Some(term), guard: Some(Box::new((guard, series))), durable: None };
+        let bounds = options.bounds(Some(term), (guard, series));
         self.propose_bounded(hosted, (bucket, false), bounds, command).await
     }
 

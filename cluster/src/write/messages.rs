@@ -1,7 +1,7 @@
 //! The requests of the write path to other nodes, and their replies.
 // FORMAT: docs/formats/rpc.md, v1
 
-use model::{BucketId, NodeId, ReplicaSetId, VnodeId};
+use model::{BucketId, NodeId, ReplicaSetId, TableId, VnodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::{LockId, Request};
@@ -21,20 +21,34 @@ pub struct HandedOff {
     pub oldest_ns: i64,
 }
 
+/// How a leader proposes a command.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ProposeOptions {
+    /// The change lock that its writer holds.
+    pub(crate) lock: Option<LockId>,
+    /// Whether it is answered once it is durable at the leader, instead of once it is applied.
+    #[serde(default)]
+    pub(crate) only_durable: bool,
+    /// The version of the catalog that its rows were checked against.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checked: Option<u64>,
+    /// The tables in which it must write only new rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) new_rows: Vec<TableId>,
+    /// Whether it is busy instead of waiting for a prepared transaction, or long for a change lock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_impatient: bool,
+}
+
 /// A request about writes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum WriteRequest {
-    /// Propose the payload to the replica set of a vnode, which leads; under a lock, or none; answer once
-    /// it is applied, or durable there.
+    /// Propose the payload to the replica set of a vnode, which leads.
     Propose {
         vnode: VnodeId,
         bucket: BucketId,
-        lock: Option<LockId>,
-        #[serde(default)]
-        only_durable: bool,
-        /// The version of the catalog that its rows were checked against.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        checked: Option<u64>,
+        #[serde(flatten)]
+        options: ProposeOptions,
     },
     /// Answer once a vnode has applied an index.
     Applied { vnode: VnodeId, index: u64 },

@@ -12,6 +12,7 @@
 mod flips;
 mod groups;
 mod heartbeats;
+mod new_rows;
 mod node;
 mod raft_log;
 mod table_sets;

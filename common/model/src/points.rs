@@ -11,7 +11,9 @@ use arrow::array::{
     Int64Array, StringArray, UInt64Array,
 };
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
+use arrow::compute::concat;
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
+use arrow::error::ArrowError;
 use arrow::record_batch::RecordBatch;
 use foldhash::fast::RandomState;
 
@@ -84,6 +86,38 @@ impl SeriesDictionary {
 }
 
 impl Points {
+    /// Returns whether other rows are of the same table, and have the same fields.
+    pub fn is_like(&self, other: &Self) -> bool {
+        let shape = |field: &PointsColumn| (field.id, field.value_type);
+        self.table == other.table
+            && self.fields.iter().map(shape).eq(other.fields.iter().map(shape))
+    }
+
+    /// Joins one or more batches that are [alike](Self::is_like), in their order.
+    ///
+    /// # Errors
+    /// Strings that do not fit one array.
+    pub fn concat(batches: &[&Self]) -> Result<Self, ArrowError> {
+        let (mut series, mut row_series) = (SeriesDictionary::default(), Vec::new());
+        for points in batches {
+            let numbers: Vec<u32> = points.series.iter().map(|key| series.number(key)).collect();
+            row_series.extend(points.row_series.iter().map(|number| numbers[*number as usize]));
+        }
+        let fields = batches[0].fields.iter().enumerate().map(|(at, field)| {
+            let values: Vec<&dyn Array> =
+                batches.iter().map(|points| points.fields[at].values.as_ref()).collect();
+            Ok(PointsColumn { values: concat(&values)?, ..field.clone() })
+        });
+        Ok(Self {
+            table: batches[0].table,
+            keyless: batches[0].keyless,
+            series: series.into_keys(),
+            row_series,
+            times: batches.iter().flat_map(|points| points.times.iter().copied()).collect(),
+            fields: fields.collect::<Result<_, ArrowError>>()?,
+        })
+    }
+
     /// Returns the number of rows.
     pub fn rows(&self) -> usize {
         self.times.len()

@@ -132,3 +132,8 @@ fn bound_writes_store_the_values_of_postgresql_and_are_reused_and_explained() {
 fn batches_of_drivers_get_the_answers_of_postgresql() {
     crate::clients::unittest("writes/batches.py", &["Pipelines", "Writers", "LongStatements"]);
 }
+
+#[test]
+fn one_writer_wins_each_key_and_none_harms_its_group() {
+    crate::clients::unittest("writes/racing_keys.py", &["Keys", "Groups"]);
+}

@@ -85,7 +85,12 @@ impl RowReader {
         let groups = || series.iter().flat_map(|id| self.groups_of(*id));
         series.len() <= SERIES_EXPECTED_MAX
             && groups().nth(GROUPS_FEW).is_none()
-            && self.files.iter().all(|source| source.file.content.base().is_none())
+            && !self.reads_cold_rows()
+    }
+
+    /// Returns whether some of its files lie in a cold store.
+    pub(crate) fn reads_cold_rows(&self) -> bool {
+        self.files.iter().any(|source| source.file.content.base().is_some())
     }
 
     /// Returns how many of some series, at least the first, are known to have the first's estimate.

@@ -13,6 +13,7 @@ mod crash;
 mod damage;
 mod damaged_log;
 mod ended;
+mod free_keys;
 mod images;
 mod keyless;
 mod ordered;

@@ -7,6 +7,7 @@ pub mod early_reads;
 pub(crate) mod ends;
 mod hidden_chunks;
 pub mod key_filter;
+pub mod key_scan;
 mod lookups;
 mod nearest_buckets;
 pub(crate) mod pushdown;
@@ -429,8 +430,18 @@ impl TableRead {
         options: &ReadOptions,
         bound_values: &[ScalarValue],
     ) -> Result<Option<TskvScanExec>> {
+        let Some(request) = self.request(bound_values)? else { return Ok(None) };
+        self.open_request(request, cluster, options, bound_values).await.map(Some)
+    }
+
+    async fn open_request(
+        &self,
+        mut request: ScanRequest,
+        cluster: &Arc<Cluster>,
+        options: &ReadOptions,
+        bound_values: &[ScalarValue],
+    ) -> Result<TskvScanExec> {
         let ReadTable { database, table, schema, .. } = &self.table;
-        let Some(mut request) = self.request(bound_values)? else { return Ok(None) };
         let (asked, now) = (request.times, cluster.old_by_ns());
         let reads_expired = self.table.reads_expired(options);
         let min = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
@@ -478,7 +489,7 @@ impl TableRead {
             ..unused
         };
         let scan = if self.table.key_filters.is_empty() { scan } else { scan.estimated() };
-        self.seek_ends(scan.with_state_use(states), bound_values).map(Some)
+        self.seek_ends(scan.with_state_use(states), bound_values)
     }
 
     /// Returns what the table has only as states within the `asked` times. It takes the scans of

@@ -6,17 +6,19 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef};
-use datafusion::arrow::compute::cast;
+use datafusion::arrow::compute::{cast, take};
 use datafusion::common::ScalarValue;
 use model::TableId;
+use model::points::array_bytes;
 use model::sqlstate::DATA_EXCEPTION;
 use model::time::MICROSECOND_NS;
 use parking_lot::{Mutex, MutexGuard};
 use values::error::{Error, Result};
 
-use crate::Clock;
+use crate::{Clock, indices};
 
 /// The values of the parameters of an INSERT, for many rows.
+#[derive(Debug)]
 pub struct Batch {
     columns: Vec<BatchColumn>,
     rows_count: usize,
@@ -25,6 +27,7 @@ pub struct Batch {
 }
 
 /// The values of one parameter.
+#[derive(Debug)]
 pub struct BatchColumn {
     pub values: ArrayRef,
     /// Whether they are the digits of number literals.
@@ -32,7 +35,7 @@ pub struct BatchColumn {
 }
 
 /// The notes that the run of a batch leaves for its caller.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct BatchTrace {
     /// The positions of the rows that wrote nothing, once the run has ended well.
     pub skipped: Option<Vec<usize>>,
@@ -48,6 +51,15 @@ pub struct BatchRun<'a> {
     pub batch: &'a Batch,
     /// Whether each row has its own `now()`, a microsecond after that of the row before.
     pub has_own_clocks: bool,
+}
+
+/// The parameters of an expression over some rows.
+#[derive(Clone, Copy)]
+pub(crate) enum Parameters<'a> {
+    /// All rows have the same.
+    Shared(&'a [ScalarValue]),
+    /// Each row has those at its position.
+    OfEachRow(&'a Batch),
 }
 
 /// Gathers the parameters of statements.
@@ -83,6 +95,26 @@ impl Batch {
         Self::new(self.columns.iter().map(head).collect(), rows_count, self.are_statements)
     }
 
+    /// Returns a batch of the rows at some positions.
+    pub(crate) fn take(&self, rows: &[usize]) -> Result<Self> {
+        let positions = indices(rows.iter().copied());
+        let taken = |all: &BatchColumn| {
+            Ok(BatchColumn { values: take(&all.values, &positions, None)?, ..*all })
+        };
+        let columns = self.columns.iter().map(taken).collect::<Result<_>>()?;
+        Ok(Self::new(columns, rows.len(), self.are_statements))
+    }
+
+    /// Returns a run of it in which all rows have the same `now()`.
+    pub fn with_one_clock(&self) -> BatchRun<'_> {
+        BatchRun { batch: self, has_own_clocks: false }
+    }
+
+    /// Returns about how much memory its values take.
+    pub fn bytes(&self) -> usize {
+        self.columns.iter().map(|column| array_bytes(&column.values)).sum()
+    }
+
     /// Returns the parameters of one row.
     ///
     /// # Errors
@@ -110,6 +142,10 @@ impl Batch {
     pub(crate) fn column(&self, position: usize) -> &BatchColumn {
         &self.columns[position]
     }
+}
+
+impl Parameters<'_> {
+    pub(crate) const NONE: Self = Self::Shared(&[]);
 }
 
 impl BatchRun<'_> {

@@ -220,6 +220,8 @@ pub struct BoundConflict {
     pub condition: Option<Projection>,
     /// Whether each assigned column just gets its proposed value, in all rows.
     pub copies_proposed: bool,
+    /// Whether DO UPDATE reads parameters. In a batch, each row has its own.
+    pub has_parameters: bool,
 }
 
 /// A MERGE.

@@ -18,6 +18,7 @@ use ordinary_tables::row::{StoredRow, stored_rows};
 use values::error::Result;
 
 use self::key_lookup::KeyCondition;
+use crate::batch::Parameters;
 use crate::bound::{BoundChange, Returning, divide};
 use crate::row_numbers::NumberReplay;
 use crate::rows::{Found, Writer};
@@ -127,7 +128,15 @@ impl<'a> ChangeRun<'a> {
         let old = &matches.old.rows;
         let Some(assignments) = &self.change.assignments else { return Ok(old.clone()) };
         let inputs = [slice::from_ref(old), &matches.others].concat();
-        self.ctx.updated(self.table, assignments, &inputs, &matches.values, self.params).await
+        self.ctx
+            .updated(
+                self.table,
+                assignments,
+                &inputs,
+                &matches.values,
+                Parameters::Shared(self.params),
+            )
+            .await
     }
 
     /// Writes each row before it computes the next, so that a volatile function sees the earlier ones.

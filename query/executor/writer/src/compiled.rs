@@ -26,6 +26,7 @@ use values::bytes::ByteaOutput;
 use values::error::{Error, Result};
 use values::interval_style::IntervalStyle;
 
+use crate::batch::Parameters;
 use crate::bound::Subplan;
 use crate::expression::ExpressionCache;
 use crate::table::RecentTables;
@@ -182,7 +183,12 @@ impl Context<'_> {
             // Only a query can call a user's function.
             Err(error) if error.sqlstate == model::sqlstate::FEATURE_NOT_SUPPORTED => {
                 let condition = self.host.bind_check(table, text)?;
-                return Box::pin(self.test(&condition, std::slice::from_ref(rows), &[])).await;
+                return Box::pin(self.test(
+                    &condition,
+                    std::slice::from_ref(rows),
+                    Parameters::NONE,
+                ))
+                .await;
             }
             compiled => compiled?.expression,
         };

@@ -11,6 +11,7 @@ use model::ordinary::Index;
 use ordinary_tables::row::RowId;
 use values::error::{Error, Result};
 
+use crate::batch::{Batch, Parameters};
 use crate::bound::{BoundAssignments, BoundConflict, BoundWrite, Projection};
 use crate::exclusion::Occupied;
 use crate::insert::Unwritten;
@@ -26,6 +27,7 @@ pub(super) struct OnConflict<'a> {
     /// What DO UPDATE assigns; `None` for DO NOTHING.
     pub(super) update: Option<&'a BoundAssignments>,
     condition: Option<&'a Projection>,
+    has_parameters: bool,
 }
 
 /// What an INSERT does with a row whose key is taken.
@@ -85,6 +87,7 @@ impl<'a> OnConflict<'a> {
             has_target: conflict.has_target,
             update: conflict.update.as_ref(),
             condition: conflict.condition.as_ref(),
+            has_parameters: conflict.has_parameters,
         }
     }
 
@@ -140,11 +143,15 @@ impl<'a> OnConflict<'a> {
                 let excluded = take_rows(proposed, rows.iter().copied())?;
                 Ok::<_, Error>([own.rows.clone(), excluded])
             };
-            let chosen = self.chosen(ctx, &relations(&existing, &rows)?, &met, params).await?;
+            let own = self.own_parameters(ctx, &rows)?;
+            let own = own.as_ref().map_or(Parameters::Shared(params), Parameters::OfEachRow);
+            let chosen = self.chosen(ctx, &relations(&existing, &rows)?, &met, own).await?;
             positions.extend(chosen.iter().map(|at| rows[*at]));
             let old = existing.take(&chosen)?;
+            let own = self.own_parameters(ctx, &positions)?;
+            let own = own.as_ref().map_or(Parameters::Shared(params), Parameters::OfEachRow);
             let new =
-                ctx.updated(table, assignments, &relations(&old, &positions)?, &[], params).await?;
+                ctx.updated(table, assignments, &relations(&old, &positions)?, &[], own).await?;
             if self.action() == ConflictAction::Move {
                 // These rows may take the keys that were free.
                 writer.arbiters.clear();
@@ -163,6 +170,12 @@ impl<'a> OnConflict<'a> {
         let skipped = (0..count).filter(|row| kept.next_if_eq(row).is_none()).collect();
         let all = take_rows(&concat_rows(&table.columns, written)?, order)?;
         Ok(Unwritten { writer, replaced, inserted: new, all, skipped })
+    }
+
+    /// Returns the parameters of some proposed rows, if each has its own and DO UPDATE reads them.
+    fn own_parameters(&self, ctx: &Context<'_>, rows: &[usize]) -> Result<Option<Batch>> {
+        let run = ctx.batch.filter(|_| self.has_parameters && !rows.is_empty());
+        run.map(|run| run.batch.take(rows)).transpose()
     }
 
     /// Divides rows of series into runs of those with a conflict and those without, so that their
@@ -296,7 +309,7 @@ impl<'a> OnConflict<'a> {
         ctx: &Context<'_>,
         relations: &[RecordBatch],
         owners: &[usize],
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<Vec<usize>> {
         let mut chosen: Vec<usize> = (0..owners.len()).collect();
         if let Some(condition) = self.condition {

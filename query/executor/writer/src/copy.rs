@@ -23,6 +23,7 @@ use values::error::{Error, Result};
 use values::time_zone::Zone;
 
 use crate::assign::assign;
+use crate::batch::Parameters;
 use crate::binary::binary_reader;
 use crate::bound::Projection;
 use crate::row_by_row::slice_row;
@@ -247,7 +248,8 @@ impl Load {
             let columns = &table.definition.columns;
             let known: Vec<_> =
                 (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
-            let holds = Box::pin(ctx.test(filter, &[rows.project(&known)?], &[])).await?;
+            let holds =
+                Box::pin(ctx.test(filter, &[rows.project(&known)?], Parameters::NONE)).await?;
             rows = filter_record_batch(&rows, &holds)?;
         }
         ctx.generated(table, rows).await

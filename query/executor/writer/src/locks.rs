@@ -18,6 +18,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::arrow::record_batch::RecordBatch;
 use execution::storage_error::storage_error;
+use model::hypertable::Hypertable;
 use model::ordinary::{Index, SpaceId, Timing};
 use model::series_key::hash_bytes;
 use model::{DatabaseId, TableSchema, TimeRange};
@@ -30,8 +31,9 @@ use crate::references::{differing, keeps_keys, parent_index, taken};
 use crate::rows::{Found, Writer};
 use crate::{ConflictAction, Context, Table, stale};
 
-/// The most keys that a statement locks if it need not, and the same for a transaction.
-const OPTIONAL_KEYS_MAX: usize = 64;
+/// The most keys that a statement locks if it need not.
+pub const OPTIONAL_KEYS_MAX: usize = 64;
+/// The same for a transaction.
 const OPTIONAL_KEYS_OF_TRANSACTION_MAX: usize = 1_000;
 /// The space in which the rows of series are locked. No definition hands it out.
 const SERIES_ROWS: SpaceId = SpaceId(u32::MAX - 1);
@@ -137,11 +139,13 @@ impl Context<'_> {
         let is_wanted = match table.schema.is_series() {
             false => true,
             true if self.series.may_repeat() || indexes.is_empty() => false,
-            true => resolves || !(self.is_alone || table.upserts()),
+            true => resolves || !table.upserts(),
         };
         if is_wanted && (resolves || self.has_room_for(rows.num_rows())) {
-            let (count, mut keys) =
-                (self.host.locks_count(), self.unique_keys(table, indexes, rows).await?);
+            // The lock of a row of series is that of its stored key too.
+            let is_stored = table.schema.hypertable().is_some_and(Hypertable::has_only_stored_key);
+            let (count, indexes) = (self.host.locks_count(), if is_stored { &[] } else { indexes });
+            let mut keys = self.unique_keys(table, indexes, rows).await?;
             if table.schema.is_series() && !table.schema.keyless {
                 self.lock_series(table, RowLockMode::NoKeyUpdate, rows).await?;
             }

@@ -14,6 +14,7 @@ use ordinary_tables::read::in_schema;
 use ordinary_tables::row::{StoredRow, stored_rows};
 use values::error::{Error, Result};
 
+use crate::batch::Parameters;
 use crate::bound::{BoundAssignments, BoundMerge, MergeAction, MergeClause, divide};
 use crate::change::{unchanged, unless_outdated};
 use crate::rows::{Found, Writer};
@@ -102,7 +103,7 @@ impl<'a> MergeRun<'a> {
             if let Some(condition) = &clause.condition {
                 let (_, relations) =
                     unless_outdated(ctx, table, self.relations(clause, &found, &rows)).await?;
-                let holds = ctx.test(condition, &relations, params).await?;
+                let holds = ctx.test(condition, &relations, Parameters::Shared(params)).await?;
                 let mut holds = holds.iter();
                 (rows, *left) =
                     rows.iter().copied().partition(|_| holds.next() == Some(Some(true)));
@@ -118,11 +119,17 @@ impl<'a> MergeRun<'a> {
                 }
                 MergeAction::Update(all) => {
                     ctx.check_rules(table, |rules| &rules.overwritten, &old).await?;
-                    let new = Some((ctx.updated(table, all, &relations, &[], params).await?, all));
+                    let new = Some((
+                        ctx.updated(table, all, &relations, &[], Parameters::Shared(params))
+                            .await?,
+                        all,
+                    ));
                     replaced.push(Replacement { stored, old, new });
                 }
                 MergeAction::Insert(all) => {
-                    let given = ctx.assigned(table, all, &relations, &[], params).await?;
+                    let given = ctx
+                        .assigned(table, all, &relations, &[], Parameters::Shared(params))
+                        .await?;
                     let new = ctx.with_defaults(table, given, rows.len()).await?;
                     inserted.push(ctx.finished(table, new, &all.values).await?);
                 }

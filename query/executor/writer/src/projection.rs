@@ -11,11 +11,12 @@ use model::ColumnId;
 use model::points::array_bytes;
 use model::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use values::error::{Error, Result};
-use values::token::without_other_tasks;
+use values::token::{self, without_other_tasks};
 
+use crate::batch::Parameters;
 use crate::bound::{BoundAssignments, BoundValue, Projection, Returning};
 use crate::compiled::truth_values;
-use crate::{Clock, Context, Table, TypedArray, batch_of, stale};
+use crate::{BatchRun, Clock, Context, Table, TypedArray, batch_of, needs_single_rows, stale};
 
 /// Compiled expressions take so many rows at once. In between, a statement can be cancelled.
 const COMPUTED_ROWS: usize = 1_024;
@@ -103,8 +104,15 @@ impl Context<'_> {
         &self,
         projection: &Projection,
         inputs: &[RecordBatch],
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<Vec<TypedArray>> {
+        let params = match params {
+            Parameters::Shared(params) => params,
+            Parameters::OfEachRow(batch) => {
+                let projections = std::slice::from_ref(projection);
+                return self.project_each_row(projections, inputs, batch.with_one_clock());
+            }
+        };
         if let Some(columns) =
             self.evaluate_in_parts(projection, inputs, params, |_| Ok(())).await?
         {
@@ -114,12 +122,45 @@ impl Context<'_> {
         Ok(TypedArray::from_columns(&rows, rows.num_columns()))
     }
 
+    /// Evaluates compiled expressions with the parameters and the clock of each row of a batch, which must have one.
+    pub(super) fn project_each_row(
+        &self,
+        projections: &[Projection],
+        inputs: &[RecordBatch],
+        run: BatchRun<'_>,
+    ) -> Result<Vec<TypedArray>> {
+        run.note_clocks(&self.clock);
+        let inputs = inputs.iter().map(|rows| self.in_zone(rows)).collect::<Result<Vec<_>>>()?;
+        let cells_of = |row: usize| {
+            token::check()?;
+            let (params, clock) = (run.batch.row(row)?, run.clock_of(&self.clock, row));
+            let inputs: Vec<_> = inputs.iter().map(|rows| rows.slice(row, 1)).collect();
+            let mut cells = Vec::new();
+            for projection in projections {
+                let computed = projection.evaluate(&inputs, &params, &clock);
+                cells.extend(computed.ok_or_else(needs_single_rows)?);
+            }
+            self.memory
+                .try_grow(cells.iter().map(|cell| cell.values.get_array_memory_size()).sum())?;
+            Ok(cells)
+        };
+        let rows: Vec<Vec<TypedArray>> = without_other_tasks(|| {
+            (0..run.batch.rows_count()).map(cells_of).collect::<Result<_>>()
+        })?;
+        let column = |(at, first): (usize, &TypedArray)| {
+            let cells: Vec<&dyn Array> = rows.iter().map(|row| row[at].values.as_ref()).collect();
+            let values = concat(&cells).map_err(|_| needs_single_rows())?;
+            Ok(TypedArray { values, ty: first.ty.clone() })
+        };
+        rows[0].iter().enumerate().map(column).collect()
+    }
+
     /// Computes a condition for each row.
     pub(super) async fn test(
         &self,
         condition: &Projection,
         inputs: &[RecordBatch],
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<BooleanArray> {
         truth_values(&self.project(condition, inputs, params).await?[0].values)
     }
@@ -132,7 +173,7 @@ impl Context<'_> {
         assignments: &BoundAssignments,
         inputs: &[RecordBatch],
         computed: &[TypedArray],
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<RecordBatch> {
         let given = self.assigned(table, assignments, inputs, computed, params).await?;
         let old = &inputs[0];
@@ -151,7 +192,7 @@ impl Context<'_> {
         assignments: &BoundAssignments,
         inputs: &[RecordBatch],
         computed: &[TypedArray],
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<Vec<Option<ArrayRef>>> {
         let count = inputs[0].num_rows();
         if !assignments.is_row_by_row || count < 2 {
@@ -180,7 +221,7 @@ impl Context<'_> {
         assignments: &BoundAssignments,
         inputs: &[RecordBatch],
         mut computed: Vec<TypedArray>,
-        params: &[ScalarValue],
+        params: Parameters<'_>,
     ) -> Result<Vec<Option<ArrayRef>>> {
         let (columns, count) = (&table.definition.columns, inputs[0].num_rows());
         let mut given = vec![None; columns.len()];
@@ -201,7 +242,17 @@ impl Context<'_> {
                     self.assign_typed(table, *at, &TypedArray::from_column(rows, position))?
                 }
                 BoundValue::Default => Box::pin(self.defaults(&columns[*at], count)).await?,
-                constant => self.repeat_value(constant, (&columns[*at]).into(), count, params)?,
+                constant => match (constant, params, (&columns[*at]).into()) {
+                    (_, Parameters::Shared(params), to) => {
+                        self.repeat_value(constant, to, count, params)?
+                    }
+                    (BoundValue::Parameter(position), Parameters::OfEachRow(batch), to) => {
+                        self.assign_constants(&batch.column(*position).values, to)?
+                    }
+                    (_, Parameters::OfEachRow(_), to) => {
+                        self.repeat_value(constant, to, count, &[])?
+                    }
+                },
             });
         }
         Ok(given)

@@ -9,6 +9,7 @@ use std::slice;
 use datafusion::arrow::record_batch::RecordBatch;
 use values::error::{Error, Result};
 
+use crate::batch::Parameters;
 use crate::bound::{BoundWrite, Projection};
 use crate::{Context, Table, take_rows};
 
@@ -63,7 +64,9 @@ impl Context<'_> {
         let Some(rules) = table.rules.filter(|_| rows.num_rows() > 0) else { return Ok(()) };
         let (mut rows, mut failed) = (rows.clone(), None);
         for rule in select(rules) {
-            let holds = Box::pin(self.test(&rule.condition, slice::from_ref(&rows), &[])).await?;
+            let holds =
+                Box::pin(self.test(&rule.condition, slice::from_ref(&rows), Parameters::NONE))
+                    .await?;
             if let Some(row) = holds.iter().position(|value| value != Some(true)) {
                 (rows, failed) = (rows.slice(0, row), Some(rule));
                 if row == 0 {

@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use cluster::{RowChange, UncommittedChange};
-use datafusion::arrow::array::Array;
-use datafusion::arrow::compute::concat;
 use model::Points;
-use model::points::{POINTS_ROWS_MAX, PointsColumn, SeriesDictionary, array_bytes};
+use model::points::{POINTS_ROWS_MAX, array_bytes};
 use values::error::Result;
 
 /// The most bytes of a merged batch.
@@ -68,7 +66,7 @@ pub fn merged(mut changes: Vec<UncommittedChange>) -> Result<Vec<UncommittedChan
         });
         let run: Vec<&Points> = fitting.collect();
         all.push(if run.len() > 1 {
-            with_points(first, concatenated(&run)?)
+            with_points(first, Points::concat(&run)?)
         } else {
             first.clone()
         });
@@ -79,30 +77,5 @@ pub fn merged(mut changes: Vec<UncommittedChange>) -> Result<Vec<UncommittedChan
 
 fn are_alike(one: &UncommittedChange, other: &UncommittedChange) -> bool {
     let (Some(left), Some(right)) = (points_of(one), points_of(other)) else { return false };
-    let id = |field: &PointsColumn| field.id;
-    is_write(one) == is_write(other)
-        && left.table == right.table
-        && left.fields.iter().map(id).eq(right.fields.iter().map(id))
-}
-
-fn concatenated(run: &[&Points]) -> Result<Points> {
-    let mut series = SeriesDictionary::default();
-    let mut row_series = Vec::new();
-    for points in run {
-        let numbers: Vec<u32> = points.series.iter().map(|key| series.number(key)).collect();
-        row_series.extend(points.row_series.iter().map(|number| numbers[*number as usize]));
-    }
-    let fields = run[0].fields.iter().enumerate().map(|(at, field)| {
-        let values: Vec<&dyn Array> =
-            run.iter().map(|points| points.fields[at].values.as_ref()).collect();
-        Ok(PointsColumn { values: concat(&values)?, ..field.clone() })
-    });
-    Ok(Points {
-        table: run[0].table,
-        keyless: run[0].keyless,
-        series: series.into_keys(),
-        row_series,
-        times: run.iter().flat_map(|points| points.times.iter().copied()).collect(),
-        fields: fields.collect::<Result<_>>()?,
-    })
+    is_write(one) == is_write(other) && left.is_like(right)
 }

@@ -24,6 +24,8 @@ use crate::database::advisory_locks::{IfBusy, Owner};
 const REQUEST_KEYS_MAX: usize = 4_096;
 /// A range counts as so many keys, because the keeper searches ranges one by one.
 const KEYS_OF_RANGE: usize = 1_024;
+/// How long a statement that can start again waits for the keeper before it goes on without locks.
+pub const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest wait: a release that was acknowledged on another node may be on its way.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 
@@ -133,6 +135,18 @@ impl RowOwner {
                 locked => locked,
             }
         })
+    }
+
+    /// Returns a request for some keys, which a commit group makes for this session.
+    pub fn request_for(&self, keys: &[Bytes], mode: RowLockMode) -> RowRequest {
+        let spans = keys.iter().map(|key| RowSpan::of_key(key)).collect();
+        RowRequest {
+            tenant: self.tenant,
+            owner: self.owner.id(),
+            mode,
+            spans,
+            keys_count: keys.len(),
+        }
     }
 
     /// Returns how many locks it holds, each of any number of rows.

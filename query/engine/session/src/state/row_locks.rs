@@ -8,14 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::RowLockMode;
 use runtime::database::advisory_locks::IfBusy;
-use runtime::database::row_locks::{AtCommit, LockedRows, RowLockOptions};
+use runtime::database::row_locks::{AtCommit, KEEPER_TIMEOUT, LockedRows, RowLockOptions};
 use sql::locking::{LockingClause, Strength, Waiting};
 use values::error::Result;
 
 use crate::state::Session;
-
-/// How long a statement that can start again waits for the keeper before it goes on without locks.
-const KEEPER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Releases the rows of a statement when it is dropped, unless a transaction has them.
 pub(crate) struct StatementRows<'a> {

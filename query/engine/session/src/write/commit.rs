@@ -1,4 +1,5 @@
-//! COMMIT: locks what the transaction has read, checks it (`recheck`), and hands its changes to the cluster.
+//! COMMIT: locks what the transaction has read, checks it (`recheck`), and hands its changes to the cluster. The keys
+//! of new rows need no lock, because the leaders test them.
 //!
 //! Invariant: once the cluster has the changes, neither a cancel nor a lost connection stops them.
 
@@ -53,8 +54,13 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
         session.end_snapshot()?;
         session.depend_on_claimed_rows().await?;
         let (tables_term, mut attempts) = (Box::pin(session.secure_table_locks()).await?, 1);
+        // Other writers wait while a leader tests keys, so it gets no large load.
+        let mut may_ask_leaders = session.database().cluster().tests_keys()
+            && !held.is_large()
+            && session.deferred().is_none();
         loop {
-            let mut transaction = session.checked_transaction(&held).await?;
+            let mut transaction = session.checked_transaction(&held, may_ask_leaders).await?;
+            let asks_leaders = !transaction.new_rows.is_empty();
             // Last, because the check may have waited.
             let lock_term = tables_term.or(session.actor.rows.confirm().await?);
             transaction.lock_term = lock_term;
@@ -65,6 +71,12 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
             let error = match session.store_transaction(transaction).await {
                 Ok(()) => return Ok(()),
                 Err(cluster::Error::LockLost) if attempts < ATTEMPTS => None,
+                // Only its own lookup, under the locks, tells whether a key is really taken.
+                Err(cluster::Error::ConditionFailed | cluster::Error::Busy) if asks_leaders => {
+                    may_ask_leaders = false;
+                    session.allow_cancel();
+                    None
+                }
                 Err(cluster::Error::Meta(meta::Error::Refused {
                     kind: ErrorKind::Conflict | ErrorKind::NotFound | ErrorKind::AlreadyExists,
                     message,
@@ -138,8 +150,17 @@ impl Session {
         }
     }
 
-    async fn checked_transaction(self: &Arc<Self>, held: &WriteSet) -> Result<Transaction> {
-        let mut read = self.ranges_read();
+    /// Validates the reads of the transaction. If it `asks_leaders`, it leaves them the keys of new rows.
+    async fn checked_transaction(
+        self: &Arc<Self>,
+        held: &WriteSet,
+        asks_leaders: bool,
+    ) -> Result<Transaction> {
+        let mut reads = self.reads();
+        if asks_leaders {
+            reads.leave_keys_to_leaders();
+        }
+        let mut read = reads.ranges();
         let (mut changes, mut lock) =
             (self.of_live_tables(Vec::clone(&held.changes()), held)?, None);
         // A fill must reach every bucket that there is when its column comes to be.
@@ -157,14 +178,18 @@ impl Session {
             let taken =
                 self.transaction.lock().series_lock.take().and_then(|lock| lock.lock().take());
             lock = match taken.filter(|_| read == all) {
-                None => Some(self.lock_within(self.change_scope(&changes), &read, &changes).await?),
+                None => {
+                    let scope = self.change_scope(&reads, &changes);
+                    Some(self.lock_within(scope, &read, &changes).await?)
+                }
                 taken => taken,
             };
         }
         // A block may be old. A batch of INSERTs is spared the round trip, like a single one.
         if lock.is_some() || self.transaction_state() == TransactionState::Explicit {
             self.database().meta().refresh().await;
-            changes = self.of_live_tables(self.recheck(&held.changes(), &read).await?, held)?;
+            changes =
+                self.of_live_tables(self.recheck(&reads, &held.changes(), &read).await?, held)?;
             // A statement that has run again may refer to other parents.
             if lock.is_some() {
                 Box::pin(check_deferred(self)).await?;
@@ -180,7 +205,9 @@ impl Session {
             lock: lock.or(tables_lock),
             catalog,
             consistency: held.consistency(),
-            lock_term: None,
+            is_impatient: !reads.new_rows.is_empty(),
+            new_rows: reads.new_rows,
+            ..Transaction::default()
         })
     }
 
@@ -239,7 +266,8 @@ impl Session {
 
     async fn store_transaction(&self, mut transaction: Transaction) -> cluster::Result<()> {
         let cluster = self.database().cluster();
-        let Transaction { changes, rows, lock, catalog, consistency, made_for, lock_term } =
+        let is_conditional = !transaction.new_rows.is_empty();
+        let Transaction { changes, rows, lock, catalog, consistency, made_for, lock_term, .. } =
             &mut transaction;
         if changes.is_empty() && rows.is_empty() && lock.is_none() && lock_term.is_none() {
             return Ok(self.submit_now(std::mem::take(catalog)).await?);
@@ -249,6 +277,7 @@ impl Session {
                 is_write(change) && points_of(change).is_some_and(|points| !points.keyless)
             };
             let only_inserts = lock.is_none()
+                && !is_conditional
                 && catalog.is_empty()
                 && rows.is_empty()
                 && changes.iter().all(is_keyed_write);

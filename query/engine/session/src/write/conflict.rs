@@ -18,14 +18,15 @@ use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::Points;
 use ordinary_tables::key::series_keys;
+use runtime::database::commit_groups::KeyRule;
 use runtime::database::row_changes::points_of;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::series::{SeriesStore, is_key};
-use writer::{ChangedRows, ConflictAction, RowNumbers, insert_rows};
+use writer::{BatchRun, ChangedRows, ConflictAction, Context, RowNumbers, insert_rows};
 
 use crate::state::Session;
-use crate::state::transaction::checks::{Expected, Matched, Reading, ReadingLeaders};
+use crate::state::transaction::checks::{Expected, Inserted, Matched, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, shrunk, writes};
 use crate::write::bind::BoundStatement;
 use crate::write::change::Computed;
@@ -41,11 +42,19 @@ pub(super) struct Proposal<'a> {
     /// COMMIT binds it again if it has to repeat the statement.
     pub(super) insert: &'a ast::Insert,
     pub(super) params: &'a [ScalarValue],
+    /// Has the parameters of each row instead, if the statement runs for many.
+    pub(super) batch: Option<BatchRun<'a>>,
     pub(super) target: &'a Target,
     pub(super) action: ConflictAction,
     pub(super) points: Vec<Points>,
     /// What the rows have taken from sequences, if the points have them in their order.
     pub(super) numbers: Option<&'a RowNumbers>,
+}
+
+/// What an INSERT stores and returns.
+pub(super) struct Resolved {
+    pub(super) computed: Computed,
+    pub(super) has_met_rows: bool,
 }
 
 /// Returns what the ON CONFLICT of a series table has to do.
@@ -55,16 +64,11 @@ pub(super) fn action_of(bound: &BoundStatement, target: &Target) -> Result<Confl
 }
 
 impl<'a> Proposal<'a> {
-    /// Returns whether it computes nothing for rows whose keys are free.
-    pub(super) fn is_plain(&self) -> bool {
-        matches!(self.action, ConflictAction::None | ConflictAction::Skip)
-            && self.bound.write.returning.is_none()
-    }
-
     /// Returns whether it writes a series table, and its rows need nothing but free keys.
     fn is_ready(&self) -> bool {
         let table = &self.target.table;
-        self.is_plain()
+        matches!(self.action, ConflictAction::None | ConflictAction::Skip)
+            && self.bound.write.returning.is_none()
             && table.is_plain_series()
             && table.checks().is_empty()
             && !self.bound.write.target.has_rules()
@@ -72,14 +76,23 @@ impl<'a> Proposal<'a> {
 
     /// Stores its rows, with those of other sessions if it can.
     pub(super) async fn store(self, session: &'a Arc<Session>) -> Result<ChangedRows> {
-        if self.target.intake.holder.is_none()
-            && !self.bound.write.target.has_rules()
+        if self.target.intake.holder.is_some() {
+            return self.insert(session).await;
+        }
+        if self.is_ready() && grouped::append(session, &self, KeyRule::Free).await? {
+            return Ok(ChangedRows::counted(self.rows_count() as u64));
+        }
+        if !self.bound.write.target.has_rules()
             && self.action != ConflictAction::Move
-            && let Some(rows) = grouped::insert(session, &self, self.is_ready()).await?
+            && let Some(rows) = grouped::resolve(session, &self).await?
         {
             return Ok(rows);
         }
         self.insert(session).await
+    }
+
+    pub(super) fn rows_count(&self) -> usize {
+        self.points.iter().map(Points::rows).sum()
     }
 
     /// Waits for the transactions that write the same keys.
@@ -92,7 +105,7 @@ impl<'a> Proposal<'a> {
             .await
     }
 
-    fn lock_keys(&self, points: &[Points]) -> Result<Vec<Bytes>> {
+    pub(super) fn lock_keys(&self, points: &[Points]) -> Result<Vec<Bytes>> {
         if points.is_empty() {
             return Ok(Vec::new());
         }
@@ -113,23 +126,23 @@ impl<'a> Proposal<'a> {
             self.lock(session, target.intake.holder.is_none()).await?;
             cluster.settle_buckets(database, &self.points).await.map_err(storage_error)?;
             let compute = async {
-                let computed = self.resolve(session, None).await?;
-                let sizes = computed.changes.iter().filter_map(points_of).map(size).collect();
-                target.intake.account(database, sizes).await?;
-                Ok::<_, Error>(computed)
+                let resolved = self.resolve(session, None).await?;
+                let sizes = resolved.computed.changes.iter().filter_map(points_of).map(size);
+                target.intake.account(database, sizes.collect()).await?;
+                Ok::<_, Error>(resolved)
             };
             if target.intake.holder.is_none() {
                 let _leaders = ReadingLeaders::begin(session);
                 let times = times_of(&self.points);
                 let lock = session.lock((database, &target.table), times).await?;
-                let Computed { changes, rows, .. } = compute.await?;
+                let Computed { changes, rows, .. } = compute.await?.computed;
                 session.commit_statement(changes, lock).await?;
                 return Ok(rows);
             }
             let reading = Reading::begin(session);
-            let Computed { changes, rows, .. } = compute.await?;
-            let has_skipped =
-                rows.count < self.points.iter().map(Points::rows).sum::<usize>() as u64;
+            let Resolved { computed: Computed { changes, rows, .. }, has_met_rows } =
+                compute.await?;
+            let has_skipped = rows.count < self.rows_count() as u64;
             if action == ConflictAction::Skip
                 && has_skipped
                 && session.actor.rows.count() > locks_count
@@ -140,14 +153,23 @@ impl<'a> Proposal<'a> {
             let statement =
                 Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
             let is_strict = session.settings.lock().is_serializable();
-            let proposed = match action {
+            let conflict = self.bound.write.on_conflict();
+            let batch = self.batch.filter(|_| conflict.is_some_and(|it| it.has_parameters));
+            let batch = batch.map(|run| run.batch.head(run.batch.rows_count()));
+            let (proposed, are_new) = match action {
                 // Skipped rows stay skipped, whatever becomes of those that they met.
                 ConflictAction::Skip if !is_strict => {
-                    changes.iter().filter_map(points_of).cloned().collect()
+                    (changes.iter().filter_map(points_of).cloned().collect(), true)
                 }
-                _ => self.points.into_iter().map(shrunk).collect(),
+                _ => (self.points.into_iter().map(shrunk).collect(), !has_met_rows),
             };
-            let expected = Expected::Inserted { proposed, action, count: rows.count };
+            let expected = Expected::Inserted(Inserted {
+                proposed,
+                batch,
+                action,
+                count: rows.count,
+                are_new,
+            });
             let check = reading.finish((&statement, params), expected, changes, is_strict)?;
             check_unaltered(&session.database().catalog(), &target.table)?;
             rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
@@ -167,30 +189,32 @@ impl<'a> Proposal<'a> {
         &'a self,
         session: &'a Arc<Session>,
         present: Option<&'a [Points]>,
-    ) -> BoxFuture<'a, Result<Computed>> {
+    ) -> BoxFuture<'a, Result<Resolved>> {
         Box::pin(async move {
             let (Self { params, target, .. }, table) = (self, &self.target.table);
             let schema = Arc::clone(&self.bound.write.target.table()?.columns);
             let present =
                 present.map(|points| rows_in(Arc::clone(&schema), table, points)).transpose()?;
             let (store, writing) = (Buffer::new(session, target, present), Writing::of(session));
-            let (ctx, write) = (writing.context_over(&store), &self.bound.write);
+            let ctx = Context { batch: self.batch, ..writing.context_over(&store) };
+            let write = &self.bound.write;
+            let resolved = |computed| Resolved { computed, has_met_rows: store.has_found_rows() };
             let rows = rows_in(schema, table, &self.points)?;
             if let Some(numbers) = self.numbers {
                 ctx.row_numbers.copy_from(numbers);
             }
             if self.action != ConflictAction::None {
-                return Ok(store
-                    .finish(insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?));
+                let rows = insert_rows(&ctx, write, write.on_conflict(), &rows, params).await?;
+                return Ok(resolved(store.finish(rows)));
             }
             let present = store.find(table, &stored_key(table), &rows).await?;
             if present.num_rows() == 0 && self.is_ready() {
                 let changes = writes(target.database.id, self.points.clone());
                 let rows = ChangedRows::counted(rows.num_rows() as u64);
-                return Ok(Computed { changes, rows, matched: Matched::Named });
+                return Ok(resolved(Computed { changes, rows, matched: Matched::Named }));
             }
             let rows = merged(target, &rows, &present)?;
-            Ok(store.finish(insert_rows(&ctx, write, None, &rows, params).await?))
+            Ok(resolved(store.finish(insert_rows(&ctx, write, None, &rows, params).await?)))
         })
     }
 }

@@ -1,44 +1,77 @@
-//! A small INSERT that must know whether its keys are taken, as a member of a commit group.
+//! A small INSERT whose rows depend on their keys, as a member of a commit group. It must be a transaction by itself.
 //!
 //! Whatever goes wrong before the commit, the statement runs alone instead. So its errors never
 //! depend on other members, whose rows may not get committed.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use cluster::Consistency;
+use cluster::{Consistency, RowChanges, RowLockMode, UncommittedChange};
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
-use model::Points;
-use runtime::database::commit_groups::{self, Outcome};
+use meta::RateGroup;
+use runtime::database::commit_groups::{self, Append, KeyRule, Outcome};
 use runtime::database::row_changes::points_of;
 use values::error::Result;
+use writer::locks::OPTIONAL_KEYS_MAX;
 
 use crate::state::Session;
 use crate::state::transaction::held::writes;
-use crate::write::change::{Computed, keys};
+use crate::write::change::Computed;
 use crate::write::commit::with_hint;
 use crate::write::conflict::Proposal;
 use crate::write::points::{Target, size};
 use crate::write::returned::ChangedRows;
 
-/// The most rows of a member.
-pub(super) const ROWS_MAX: usize = 64;
-/// The most bytes of a member's rows.
-const BYTES_MAX: u64 = 64 << 10;
+/// The most rows of a statement that needs no stored row. Their locks are one request.
+pub(super) const APPENDED_ROWS_MAX: usize = 4_096;
+/// The most rows of a statement that reads those of its keys, and their bytes.
+const RESOLVED_ROWS_MAX: usize = 64;
+const RESOLVED_BYTES_MAX: u64 = 64 << 10;
 
-/// Stores and commits the rows of a statement that is a transaction by itself. Returns `None`, and
-/// has stored nothing, if the statement must run alone. Rows that are *ready* need only free keys.
-pub(super) fn insert<'a>(
+/// Commits rows as they are, without a read. Returns false, and has stored nothing, if that cannot be done: a key may
+/// be taken, or locked.
+pub(super) fn append<'a>(
     session: &'a Arc<Session>,
     proposal: &'a Proposal<'a>,
-    is_ready: bool,
+    keys: KeyRule,
+) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let (Proposal { insert, target, points, .. }, runtime) = (proposal, session.database());
+        let (database, count) = (target.database.id, proposal.rows_count());
+        let is_testable = keys == KeyRule::Any || runtime.cluster().tests_keys();
+        if count > APPENDED_ROWS_MAX || !is_testable || !may_join(session, target) {
+            return Ok(false);
+        }
+        let is_locked = insert.on.is_some()
+            || (target.table.hypertable().is_some() && count <= OPTIONAL_KEYS_MAX);
+        let locks = is_locked.then(|| proposal.lock_keys(points)).transpose()?;
+        let locks =
+            locks.map(|keys| session.actor.rows.request_for(&keys, RowLockMode::NoKeyUpdate));
+        runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
+        let commit = |changes, references| {
+            commit_groups::append(
+                runtime,
+                &target.table,
+                Append { changes, keys, locks, references },
+            )
+        };
+        store(session, target, writes(database, points.clone()), commit).await
+    })
+}
+
+/// Computes rows from the stored ones with their keys, and commits them. Returns `None`, and has stored nothing, if
+/// the statement must run alone.
+pub(super) fn resolve<'a>(
+    session: &'a Arc<Session>,
+    proposal: &'a Proposal<'a>,
 ) -> BoxFuture<'a, Result<Option<ChangedRows>>> {
     Box::pin(async move {
         let Proposal { bound, target, points, .. } = proposal;
         let [proposed] = points.as_slice() else { return Ok(None) };
+        let is_small =
+            proposed.rows() <= RESOLVED_ROWS_MAX && size(proposed).1 <= RESOLVED_BYTES_MAX;
         // A subquery would not see the rows of earlier members.
-        if !may_join(session, target, proposed) || bound.has_subquery {
+        if !is_small || !may_join(session, target) || bound.has_subquery {
             return Ok(None);
         }
         proposal.lock(session, true).await?;
@@ -46,48 +79,49 @@ pub(super) fn insert<'a>(
         runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
         let joined = commit_groups::join(runtime, &target.table, proposed, session.lock_timeout());
         let Some((present, turn)) = joined.await? else { return Ok(None) };
-        let needs_free_keys =
-            bound.write.on_conflict().is_none() && target.table.hypertable().is_some();
-        let are_free =
-            present.is_empty() && keys(proposed).collect::<HashSet<_>>().len() == proposed.rows();
-        if needs_free_keys && !are_free {
+        let resolved = proposal.resolve(session, Some(&present)).await;
+        let Some(resolved) = resolved.ok().filter(|_| has_no_checks(session)) else {
             return Ok(None);
-        }
-        let (changes, rows) = if is_ready && are_free {
-            (writes(database, points.clone()), ChangedRows::counted(proposed.rows() as u64))
-        } else {
-            match proposal.resolve(session, Some(&present)).await {
-                Ok(Computed { changes, rows, .. }) if has_no_checks(session) => (changes, rows),
-                _ => return Ok(None),
-            }
         };
-        let sizes: Vec<_> = changes.iter().filter_map(points_of).map(size).collect();
-        for (_, bytes) in &sizes {
-            session.admission().rows(database, *bytes).await?;
-        }
-        session.check_still_allowed()?;
-        session.actor.mailbox.check_room()?;
-        session.refuse_cancel()?;
-        let references = session.row_changes().and_then(|rows| rows.to_commit().pop());
-        let references = references.map(|(_, references)| references).unwrap_or_default();
-        if turn.commit(changes, references).await.map_err(with_hint)? == Outcome::NotStored {
-            session.allow_cancel();
-            return Ok(None);
-        }
-        sizes.into_iter().for_each(|size| target.intake.count(target.database.id, size));
-        Ok(Some(rows))
+        let Computed { changes, rows, .. } = resolved.computed;
+        let commit = |changes, references| turn.commit(changes, references);
+        Ok(store(session, target, changes, commit).await?.then_some(rows))
     })
 }
 
-fn may_join(session: &Session, target: &Target, proposed: &Points) -> bool {
+/// Admits the changes of a statement, and hands them to its group. Returns whether they are stored.
+async fn store<F: Future<Output = Result<Outcome>>>(
+    session: &Session,
+    target: &Target,
+    changes: Vec<UncommittedChange>,
+    commit: impl FnOnce(Vec<UncommittedChange>, RowChanges) -> F,
+) -> Result<bool> {
+    let sizes: Vec<_> = changes.iter().filter_map(points_of).map(size).collect();
+    for (_, bytes) in &sizes {
+        session.admission().rows(target.database.id, *bytes).await?;
+    }
+    session.check_still_allowed()?;
+    session.actor.mailbox.check_room()?;
+    session.refuse_cancel()?;
+    let references = session.row_changes().and_then(|rows| rows.to_commit().pop());
+    let references = references.map(|(_, references)| references).unwrap_or_default();
+    if commit(changes, references).await.map_err(with_hint)? == Outcome::NotStored {
+        session.allow_cancel();
+        let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
+        session.admission().give_back(RateGroup::CoordDataIn, bytes);
+        return Ok(false);
+    }
+    sizes.into_iter().for_each(|size| target.intake.count(target.database.id, size));
+    Ok(true)
+}
+
+fn may_join(session: &Session, target: &Target) -> bool {
     let is_elsewhere = |rows: Arc<ordinary_tables::changes::Changes>| {
         rows.to_commit().iter().any(|(database, _)| *database != target.database.id)
     };
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
         && !session.routines.calls.are_planned()
-        && proposed.rows() <= ROWS_MAX
-        && size(proposed).1 <= BYTES_MAX
         && target.intake.consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)

@@ -1,23 +1,31 @@
 //! INSERT into a hypertable whose only key is the stored one. Its rows are made first, so that
 //! they can join a commit group, and so that COMMIT can resolve their conflicts again.
 
+use std::slice;
 use std::sync::Arc;
 
+use cluster::Consistency;
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use model::TableSchema;
+use foldhash::HashSet;
 use model::ordinary::Index;
+use model::{Column, TableSchema};
+use runtime::database::commit_groups::KeyRule;
 use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::Result;
+use writer::bound::Returning;
 use writer::hypertable::check_parents;
 use writer::{ChangedRows, ConflictAction, Context, insert_rows, propose};
 
 use crate::state::Session;
 use crate::write::bind::BoundStatement;
-use crate::write::conflict::Proposal;
-use crate::write::expired::{first_hidden_time, note_late_rows};
+use crate::write::change::keys;
+use crate::write::conflict::{Proposal, action_of};
+use crate::write::expired::{first_hidden_time, note_late_rows, stamped};
 use crate::write::grouped;
+use crate::write::points::store;
 use crate::write::series::{new_points, whole_target};
 
 /// Returns whether [`insert`] is for a statement that fires no triggers.
@@ -38,30 +46,105 @@ pub(super) async fn insert(
     let (write, table) = (&bound.write, bound.write.target.schema());
     let (rows, action) = propose(ctx, write, params).await?;
     let target = &whole_target(session, table)?;
-    let may_join = ctx.is_alone
-        && rows.num_rows() <= grouped::ROWS_MAX
-        && ctx.row_numbers.rows_count() < 2
-        && first_hidden_time(target, &rows)?.is_none();
+    let is_late = first_hidden_time(target, &rows)?.is_some();
+    let may_join = ctx.is_alone && !is_late && rows.num_rows() <= grouped::APPENDED_ROWS_MAX;
     let resolves = matches!(action, ConflictAction::Skip | ConflictAction::Update);
-    if rows.num_rows() > 0 && (resolves || (may_join && action == ConflictAction::None)) {
-        let points = new_points(session, target, &rows).await?;
-        let numbers = (points.len() == 1).then_some(&ctx.row_numbers);
-        let proposal = Proposal { bound, insert, params, target, action, points, numbers };
-        if may_join {
-            let has_no_parents = table.definition().is_some_and(|own| own.foreign_keys.is_empty());
-            let is_ready = proposal.is_plain()
-                && (has_no_parents || check_parents(ctx, table, &rows).await.is_ok());
-            if let Some(committed) = grouped::insert(session, &proposal, is_ready).await? {
-                session.forget_changes();
-                return Ok(committed);
-            }
-        }
-        if resolves {
-            note_late_rows(session, target, &rows).await?;
-            return proposal.insert(session).await;
+    if rows.num_rows() == 0 || !(resolves || (may_join && action == ConflictAction::None)) {
+        return insert_rows(ctx, write, write.on_conflict(), &rows, params).await;
+    }
+    let points = new_points(session, target, &rows).await?;
+    let (batch, numbers) = (ctx.batch, (points.len() == 1).then_some(&ctx.row_numbers));
+    let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+    if !is_late && replaces_whole_rows(session, &proposal) {
+        return overwrite(session, ctx, proposal, &rows).await;
+    }
+    if may_join && let Some(committed) = commit_in_group(session, ctx, &proposal, &rows).await? {
+        session.forget_changes();
+        return Ok(committed);
+    }
+    if !resolves {
+        return insert_rows(ctx, write, None, &rows, params).await;
+    }
+    note_late_rows(session, target, &rows).await?;
+    proposal.insert(session).await
+}
+
+/// Commits a statement that is a transaction by itself. Returns `None` if it must run alone.
+async fn commit_in_group(
+    session: &Arc<Session>,
+    ctx: &Context<'_>,
+    proposal: &Proposal<'_>,
+    rows: &RecordBatch,
+) -> Result<Option<ChangedRows>> {
+    let table = &proposal.target.table;
+    let has_no_parents = table.definition().is_some_and(|own| own.foreign_keys.is_empty());
+    if proposal.action != ConflictAction::Update
+        && returns_only_columns(proposal)
+        && (has_no_parents || check_parents(ctx, table, rows).await.is_ok())
+    {
+        let changed = all_written(ctx, proposal, rows).await?;
+        if grouped::append(session, proposal, KeyRule::Free).await? {
+            return Ok(Some(changed));
         }
     }
-    insert_rows(ctx, write, write.on_conflict(), &rows, params).await
+    match proposal.action != ConflictAction::None && ctx.row_numbers.rows_count() < 2 {
+        true => grouped::resolve(session, proposal).await,
+        false => Ok(None),
+    }
+}
+
+/// Returns whether the outcome of an upsert is the same with and without a stored row.
+fn replaces_whole_rows(session: &Session, proposal: &Proposal<'_>) -> bool {
+    let Proposal { bound, target, action, points, .. } = proposal;
+    let (table, ledger) = (&target.table, &target.database.expired);
+    let is_stored_as_given = |column: &Column| !column.codec.is_lossy() && column.shape.is_none();
+    let have_own_keys = || {
+        let keys: HashSet<_> = points.iter().flat_map(keys).collect();
+        keys.len() == proposal.rows_count()
+    };
+    *action == ConflictAction::Update
+        && matches!(action_of(bound, target), Ok(ConflictAction::None))
+        && returns_only_columns(proposal)
+        && !has_row_constraints(table)
+        && table.columns.iter().all(is_stored_as_given)
+        && matches!(target.intake.consistency, Consistency::Quorum | Consistency::All)
+        && ledger.sealed_ahead(table.id).is_none()
+        && session.transaction.lock().snapshot.is_none()
+        && !session.settings.lock().is_serializable()
+        && have_own_keys()
+}
+
+/// Writes rows in the place of those with their keys, without a read.
+async fn overwrite(
+    session: &Arc<Session>,
+    ctx: &Context<'_>,
+    proposal: Proposal<'_>,
+    rows: &RecordBatch,
+) -> Result<ChangedRows> {
+    let changed = all_written(ctx, &proposal, rows).await?;
+    if ctx.is_alone && grouped::append(session, &proposal, KeyRule::Any).await? {
+        session.forget_changes();
+        return Ok(changed);
+    }
+    proposal.lock(session, ctx.is_alone).await?;
+    let Proposal { target, points, .. } = proposal;
+    store(session.database(), target, stamped(session, target, points)).await?;
+    Ok(changed)
+}
+
+/// Returns whether RETURNING, if there is one, can be computed twice without any effect.
+fn returns_only_columns(proposal: &Proposal<'_>) -> bool {
+    matches!(proposal.bound.write.returning, None | Some(Returning::Columns { .. }))
+}
+
+/// Returns the outcome of a statement whose rows are all written as they are proposed.
+async fn all_written(
+    ctx: &Context<'_>,
+    Proposal { bound, params, .. }: &Proposal<'_>,
+    rows: &RecordBatch,
+) -> Result<ChangedRows> {
+    let returned = ctx.returned(bound.write.returning.as_ref(), slice::from_ref(rows), params);
+    Ok(ChangedRows::new(rows.num_rows() as u64, Box::pin(returned).await?))
 }
 
 /// Returns whether a table is a hypertable whose rows must pass the writer whole.
@@ -93,7 +176,7 @@ pub(super) fn may_orphan(
     };
     // Most statements leave the keys alone, and need no search of the other tables.
     let names = assignments.iter().flat_map(|one| match &one.target {
-        ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
+        ast::AssignmentTarget::ColumnName(name) => slice::from_ref(name),
         ast::AssignmentTarget::Tuple(names) => names.as_slice(),
     });
     let assigned: Vec<_> = names.flat_map(|name| parts(name).unwrap_or_default()).collect();

@@ -149,7 +149,9 @@ impl<'a> SeriesInsert<'a> {
             if action == ConflictAction::None {
                 late_rows::check(session, &target.table, &points).await?;
             }
-            let proposal = Proposal { bound, insert, params, target, action, points, numbers };
+            let batch = ctx.batch;
+            let proposal =
+                Proposal { bound, insert, params, batch, target, action, points, numbers };
             return proposal.store(session).await;
         }
         if bound.write.target.has_rules() {

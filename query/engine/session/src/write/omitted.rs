@@ -55,8 +55,8 @@ pub(super) fn store<'a>(
             (Statement::Insert(insert.clone().into()), Binder::new(session, &[]));
         let bound = &binder.bind(&target.table, Triggers::Skip, &statement).await?;
         let action = ConflictAction::None;
-        let proposal =
-            Proposal { bound, insert, params: &[], target, action, points, numbers: None };
+        let (params, batch, numbers) = Default::default();
+        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
         proposal.store(session).await?;
         // Its statement may go on with further rows.
         session.allow_cancel();

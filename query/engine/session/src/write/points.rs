@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use cluster::{Consistency, Transaction};
+use cluster::{Consistency, RowChanges, Transaction};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray, new_null_array,
 };
@@ -33,6 +33,7 @@ use crate::write::defaults::Defaults;
 use model::calendar::Calendar;
 use runtime::access::Object;
 use runtime::database::QueryRuntime;
+use runtime::database::commit_groups::{self, Append, KeyRule, Outcome};
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
 use runtime::database::threads::beside_the_network;
@@ -579,7 +580,11 @@ impl RowsBuilder {
 
 /// Stores points; every row is durable and visible when this returns. Where a later batch fails, the
 /// error says that earlier ones are kept. In a transaction they are held instead.
-pub async fn store(database: &QueryRuntime, target: &Target, points: Vec<Points>) -> Result<()> {
+pub async fn store(
+    database: &Arc<QueryRuntime>,
+    target: &Target,
+    points: Vec<Points>,
+) -> Result<()> {
     if target.intake.holder.is_some() || needs_commit(database, target, &points) {
         return store_atomically(database, target, points).await;
     }
@@ -621,13 +626,15 @@ fn needs_commit(database: &QueryRuntime, target: &Target, points: &[Points]) -> 
 }
 
 fn store_atomically<'a>(
-    database: &'a QueryRuntime,
+    database: &'a Arc<QueryRuntime>,
     target: &'a Target,
     points: Vec<Points>,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let consistency = consistency_of(&target.table, target.intake.consistency)?;
         target.intake.account(target.database.id, points.iter().map(size).collect()).await?;
+        let is_small = matches!(points.as_slice(), [only] if cluster::is_small(only));
+        let may_join = is_small && target.intake.holder.is_none();
         let mut changes = writes(target.database.id, points);
         if let Some(holder) = &target.intake.holder {
             let catalog = database.catalog();
@@ -637,6 +644,13 @@ fn store_atomically<'a>(
         }
         if changes.is_empty() {
             return Ok(());
+        }
+        if may_join && consistency == Consistency::Quorum {
+            let (keys, locks, references) = (KeyRule::Any, None, RowChanges::default());
+            let rows = Append { changes: changes.clone(), keys, locks, references };
+            if commit_groups::append(database, &target.table, rows).await? == Outcome::Committed {
+                return Ok(());
+            }
         }
         let made_for = vec![Arc::clone(&target.table)];
         let transaction = Transaction { changes, made_for, consistency, ..Transaction::default() };

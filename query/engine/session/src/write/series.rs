@@ -12,6 +12,7 @@ mod keys;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::UncommittedChange;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -26,7 +27,7 @@ use writer::{ChangedRows, stale};
 
 use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
-use crate::state::transaction::checks::{Expected, KeyQuery, Matched, NewKeys, Reading};
+use crate::state::transaction::checks::{Expected, Matched, NewKeys, Reading};
 use crate::state::transaction::held::{check_unaltered, deletes, writes};
 use crate::write::change::Computed;
 use crate::write::expired::{check_visible, note_late_rows, note_late_write, stamped};
@@ -46,6 +47,7 @@ pub(super) struct Buffer<'a> {
     /// The rows with the statement's keys, if they are read already.
     present: Option<RecordBatch>,
     computed: Mutex<(Vec<UncommittedChange>, Matched)>,
+    has_found_rows: AtomicBool,
 }
 
 /// Adds each change to the open transaction, with a check of its own.
@@ -57,7 +59,13 @@ impl<'a> Buffer<'a> {
         target: &'a Target,
         present: Option<RecordBatch>,
     ) -> Self {
-        Self { session, target, present, computed: Mutex::new((Vec::new(), Matched::Named)) }
+        let computed = Mutex::new((Vec::new(), Matched::Named));
+        Self { session, target, present, computed, has_found_rows: AtomicBool::new(false) }
+    }
+
+    /// Returns whether its statement has seen any stored row.
+    pub(super) fn has_found_rows(&self) -> bool {
+        self.has_found_rows.load(Ordering::Relaxed)
     }
 
     pub(super) fn finish(&self, rows: ChangedRows) -> Computed {
@@ -92,10 +100,12 @@ impl SeriesStore for Buffer<'_> {
         rows: &'a RecordBatch,
     ) -> BoxFuture<'a, Result<RecordBatch>> {
         Box::pin(async move {
-            match &self.present {
-                Some(present) => Ok(present.clone()),
-                None => keys::find(self.session, self.target, columns, rows).await,
-            }
+            let found = match &self.present {
+                Some(present) => present.clone(),
+                None => keys::find(self.session, self.target, columns, rows).await?,
+            };
+            self.has_found_rows.fetch_or(found.num_rows() > 0, Ordering::Relaxed);
+            Ok(found)
         })
     }
 
@@ -201,8 +211,7 @@ impl SeriesStore for InTransaction<'_> {
                 let (new, reading) =
                     (NewKeys::of(&target, key, rows, None)?, Reading::begin(session));
                 new.check(session, table, key).await?;
-                let query = new.stored.query.clone();
-                reading.finish((&query, &[]), Expected::FreeKeys(new), Vec::new(), false)?;
+                reading.finish_lookup(Expected::FreeKeys(new), Vec::new())?;
             }
             // Storage itself puts a row in the place of one with its stored key.
             if is_late && table.hypertable().is_some_and(|own| !own.has_only_stored_key()) {
@@ -223,9 +232,7 @@ impl SeriesStore for InTransaction<'_> {
         Box::pin(async move {
             let (target, reading) = (whole_target(self.0, table)?, Reading::begin(self.0));
             let changes = changes_if_unchanged(self.0, table, &rows).await?;
-            let query = KeyQuery::of(&target, &stored_key(table), &rows.old, false)?.query;
-            let expected = Expected::Unchanged(target.table, rows);
-            reading.finish((&query, &[]), expected, changes, false)?;
+            reading.finish_lookup(Expected::Unchanged(target.table, rows), changes)?;
             check_unaltered(&self.0.database().catalog(), table)
         })
     }

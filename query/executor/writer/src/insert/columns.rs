@@ -8,13 +8,12 @@ use datafusion::common::ScalarValue;
 use datafusion::common::utils::base_type;
 use sql::normalize::is_moving;
 use values::error::{Error, Result};
-use values::token::{self, without_other_tasks};
 
 use super::InsertRun;
 use super::source::SourceColumns;
 use crate::batch::BatchColumn;
 use crate::bound::{BoundArray, BoundValue, BoundValues};
-use crate::{BatchRun, Context, TypedArray, is_text, needs_single_rows};
+use crate::{BatchRun, Context, is_text, needs_single_rows};
 
 impl InsertRun<'_> {
     /// Reads one row of VALUES for each row of a batch.
@@ -27,7 +26,7 @@ impl InsertRun<'_> {
         let (table, count) = (self.table, run.batch.rows_count());
         let computed = match values.computed.is_empty() {
             true => Vec::new(),
-            false => without_other_tasks(|| compute_each_row(ctx, values, run))?,
+            false => ctx.project_each_row(&values.computed, &[], run)?,
         };
         let mut given = vec![None; table.definition.columns.len()];
         for (at, cells) in &values.columns {
@@ -82,32 +81,6 @@ impl InsertRun<'_> {
         }
         Ok((given, count))
     }
-}
-
-/// Evaluates the compiled expressions of VALUES with the parameters and the clock of each row.
-fn compute_each_row(
-    ctx: &Context<'_>,
-    values: &BoundValues,
-    run: BatchRun<'_>,
-) -> Result<Vec<TypedArray>> {
-    run.note_clocks(&ctx.clock);
-    let mut rows = Vec::with_capacity(run.batch.rows_count());
-    for row in 0..run.batch.rows_count() {
-        token::check()?;
-        let (params, clock) = (run.batch.row(row)?, run.clock_of(&ctx.clock, row));
-        let mut cells = Vec::new();
-        for projection in &values.computed {
-            cells.extend(projection.evaluate(&[], &params, &clock).ok_or_else(needs_single_rows)?);
-        }
-        ctx.memory.try_grow(cells.iter().map(|cell| cell.values.get_array_memory_size()).sum())?;
-        rows.push(cells);
-    }
-    let column = |(at, first): (usize, &TypedArray)| {
-        let cells: Vec<&dyn Array> = rows.iter().map(|row| row[at].values.as_ref()).collect();
-        let values = concat(&cells).map_err(|_| needs_single_rows())?;
-        Ok(TypedArray { values, ty: first.ty.clone() })
-    };
-    rows[0].iter().enumerate().map(column).collect()
 }
 
 /// Returns whether one of some values is a text such as `now`.

@@ -10,6 +10,7 @@ use model::points::{array_bytes, batch_bytes};
 use values::error::{Error, Result};
 
 use super::InsertRun;
+use crate::batch::Parameters;
 use crate::bound::{BoundValue, BoundValues, InsertSource, InsertTargets, Overriding, Subplan};
 use crate::cells::Cell;
 use crate::projection::join_rows;
@@ -55,7 +56,7 @@ impl InsertRun<'_> {
     ) -> Result<SourceColumns> {
         let mut computed = Vec::new();
         for projection in &values.computed {
-            computed.extend(ctx.project(projection, &[], params).await?);
+            computed.extend(ctx.project(projection, &[], Parameters::Shared(params)).await?);
         }
         // A function that returns a set makes several rows of one.
         let set_length = computed.iter().map(|cell| cell.values.len()).find(|length| *length != 1);
@@ -124,7 +125,9 @@ impl InsertRun<'_> {
                     ctx.default_values(&self.insert.defaults[at], to, 1).await?
                 }
                 Some(BoundValue::Computed(position)) => {
-                    let computed = ctx.project(&values.computed[*position], &[], params).await?;
+                    let computed = ctx
+                        .project(&values.computed[*position], &[], Parameters::Shared(params))
+                        .await?;
                     computed[0].check_assignable(self.table, at)?;
                     ctx.assign_computed(&computed[0], to)?
                 }

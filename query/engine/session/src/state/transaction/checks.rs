@@ -11,13 +11,14 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use execution::table::context::{OpenedScan, ScanObserver, TransactionScans};
+use execution::table::key_scan::KeyScan;
 use model::{Points, TableId, TableSchema, TimeRange};
 use parking_lot::Mutex;
 use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
 use values::error::Result;
-use writer::ConflictAction;
 use writer::series::Replacement;
+use writer::{Batch, ConflictAction};
 
 use crate::state::Session;
 use crate::state::transaction::digest::Digest;
@@ -49,7 +50,8 @@ pub struct Checks {
 /// A statement with all that it takes to run it again.
 #[derive(Debug)]
 pub(crate) struct Check {
-    pub statement: Arc<Statement>,
+    /// `None` for a lookup of keys, of which `expected` has all.
+    pub statement: Option<Arc<Statement>>,
     pub params: Vec<ScalarValue>,
     pub(crate) scope: Scope,
     pub now_ns: i64,
@@ -75,13 +77,25 @@ pub(crate) enum Expected {
     /// The rows that an UPDATE or DELETE matched.
     Matched(Matched),
     /// How many of the proposed rows an INSERT stored.
-    Inserted { proposed: Vec<Points>, action: ConflictAction, count: u64 },
+    Inserted(Inserted),
     /// The old values of rows that a statement has replaced, which cannot run again itself.
     Unchanged(Arc<TableSchema>, Replacement),
     /// That no row has the keys which the transaction goes on to write.
     FreeKeys(NewKeys),
     /// Nothing: it fills a new column in whatever rows there are.
     Backfill,
+}
+
+/// An INSERT that has read the stored rows of its keys.
+#[derive(Debug)]
+pub(crate) struct Inserted {
+    pub(crate) proposed: Vec<Points>,
+    /// The parameters of each proposed row, if ON CONFLICT reads them.
+    pub(crate) batch: Option<Batch>,
+    pub(crate) action: ConflictAction,
+    pub(crate) count: u64,
+    /// Whether all `proposed` rows had free keys. Those that DO NOTHING has skipped are left out of them.
+    pub(crate) are_new: bool,
 }
 
 /// The rows that an UPDATE or DELETE matched.
@@ -152,6 +166,18 @@ impl Checks {
 }
 
 impl Check {
+    /// Returns whether it holds for as long as no stored row has the key of one that it has written to a table.
+    pub(crate) fn needs_only_free_keys(&self, table: TableId) -> bool {
+        let has_new_rows = match &self.expected {
+            Expected::FreeKeys(keys) => keys.is_stored_key && keys.table.id == table,
+            Expected::Inserted(Inserted { proposed, are_new, .. }) => {
+                *are_new && proposed.iter().all(|points| points.table == table && !points.keyless)
+            }
+            _ => false,
+        };
+        has_new_rows && !self.is_strict && self.scans.all().iter().all(|scan| scan.table == table)
+    }
+
     /// Notes rows that the client is sent.
     pub(crate) fn note_rows(&self, batch: &RecordBatch) -> Result<()> {
         let mut digest = self.rows.lock();
@@ -265,6 +291,25 @@ impl<'a> Reading<'a> {
         changes: Vec<UncommittedChange>,
         is_strict: bool,
     ) -> Result<Arc<Check>> {
+        self.add_check((Some(statement), params), expected, changes, is_strict)
+    }
+
+    /// Does [`Self::finish`] for a lookup of keys.
+    pub(crate) fn finish_lookup(
+        self,
+        expected: Expected,
+        changes: Vec<UncommittedChange>,
+    ) -> Result<()> {
+        self.add_check((None, &[]), expected, changes, false).map(drop)
+    }
+
+    fn add_check(
+        self,
+        (statement, params): (Option<&Statement>, &[ScalarValue]),
+        expected: Expected,
+        changes: Vec<UncommittedChange>,
+        is_strict: bool,
+    ) -> Result<Arc<Check>> {
         let (session, scans, now_ns) = (self.session, Arc::clone(&self.scans), self.now_ns);
         // It shares the held changes, which would be copied.
         drop(self);
@@ -287,10 +332,10 @@ impl<'a> Reading<'a> {
             |last| last.memory.new_empty(),
         );
         // A batch repeats one statement.
-        let (statement, tree_bytes) = match last.filter(|last| is_same(&last.statement, statement))
-        {
-            Some(last) => (Arc::clone(&last.statement), 0),
-            None => (Arc::new(statement.clone()), text_bytes(statement) * TREE_BYTES_PER_BYTE),
+        let (statement, tree_bytes) = match (statement, last.and_then(|it| it.statement.as_ref())) {
+            (None, _) => (None, 0),
+            (Some(own), Some(last)) if is_same(last, own) => (Some(Arc::clone(last)), 0),
+            (Some(own), _) => (Some(Arc::new(own.clone())), text_bytes(own) * TREE_BYTES_PER_BYTE),
         };
         let params_bytes: usize = params.iter().map(ScalarValue::size).sum();
         reserve(&memory, CHECK_BYTES + tree_bytes + params_bytes + expected.bytes())?;
@@ -333,29 +378,25 @@ impl Drop for ReadingLeaders<'_> {
     }
 }
 
-/// The query of the stored rows that may have some keys.
-#[derive(Debug)]
-pub(crate) struct KeyQuery {
-    pub(crate) table: TableId,
-    pub(crate) query: Statement,
-    pub(crate) params: Vec<ScalarValue>,
-}
-
 /// Keys that a statement writes, and that no other row may have.
 #[derive(Debug)]
 pub(crate) struct NewKeys {
     pub(crate) columns: Vec<ArrayRef>,
     /// The keys that its rows had before.
     pub(crate) vacated: Vec<ArrayRef>,
-    /// In a series table, a missing tag names a series too.
-    pub(crate) nulls_are_equal: bool,
-    pub(crate) stored: KeyQuery,
+    pub(crate) table: Arc<TableSchema>,
+    /// Whether it is the time and the tags, by which storage knows a row.
+    pub(crate) is_stored_key: bool,
+    /// Finds the stored rows that may have them.
+    pub(crate) scan: KeyScan,
 }
 
 impl Expected {
     fn bytes(&self) -> usize {
         match self {
-            Self::Inserted { proposed, .. } => proposed.iter().map(points_bytes).sum(),
+            Self::Inserted(Inserted { proposed, batch, .. }) => {
+                proposed.iter().map(points_bytes).chain(batch.iter().map(Batch::bytes)).sum()
+            }
             Self::FreeKeys(keys) => keys.columns.iter().map(model::points::array_bytes).sum(),
             Self::Unchanged(_, rows) => {
                 let columns = rows.new.iter().chain([&rows.old]).flat_map(RecordBatch::columns);

@@ -61,7 +61,7 @@ impl BoundStatement {
         };
         let are_independent = has_plain_values
             && has_plain_returning
-            && mentioned(&insert.on).is_empty()
+            && (batch.are_statements() || mentioned(&insert.on).is_empty())
             && mentioned(&insert.returning).is_empty()
             && (!has_own_clocks || is_still(&insert.source))
             && bound.on_conflict.as_ref().is_none_or(|conflict| stays_in_place(&table, conflict))

@@ -13,7 +13,7 @@ use writer::bound::BoundConflict;
 use super::Binder;
 use super::arbiters::arbiters;
 use super::assignments::Assignments;
-use super::describe::parameter;
+use super::describe::{mentioned, parameter};
 use crate::state::Session;
 
 /// The name of the rows that an INSERT proposes.
@@ -46,6 +46,7 @@ impl Binder<'_> {
             update: None,
             condition: None,
             copies_proposed: false,
+            has_parameters: false,
         };
         let Some((assignments, selection)) = &conflict.update else { return Ok(bound) };
         let relations =
@@ -53,6 +54,8 @@ impl Binder<'_> {
         bound.update = Some(self.bind_assignments(table, assignments, &relations)?);
         bound.copies_proposed = selection.is_none()
             && assignments.0.iter().all(|(at, value)| is_excluded(table, *at, value));
+        let mut expressions = assignments.0.iter().map(|(_, value)| value).chain(*selection);
+        bound.has_parameters = expressions.any(|one| !mentioned(one).is_empty());
         bound.condition = selection.map(|selection| {
             let is_untyped = parameter(selection).is_some() || literal_text(selection).is_some();
             let typed = is_untyped.then(|| cast_to(selection.clone(), ast::DataType::Boolean));

@@ -18,14 +18,14 @@ use runtime::database::row_changes::{is_write, points_of, with_points};
 use sql::statement::Statement;
 use tokio::time::Instant;
 use values::error::{Error, Result};
-use writer::ConflictAction;
+use writer::{Batch, ConflictAction, needs_single_rows};
 
 use crate::planning;
 use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
 use crate::state::notice::Notice;
 use crate::state::transaction::TransactionState;
-use crate::state::transaction::checks::{Check, Expected, Matched, Reading};
+use crate::state::transaction::checks::{Check, Expected, Inserted, Matched, Reading};
 use crate::state::transaction::digest::Digest;
 use crate::write::bind::{Binder, Triggers};
 use crate::write::change::{Computed, compute_unlocked, keys};
@@ -39,6 +39,15 @@ use catalog::deferred::catalog_conflict;
 /// Other writers wait during the check. Beyond so many statements, it gives up before their patience ends.
 const UNTIMED_STATEMENTS: usize = 100;
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reads of a transaction, by who validates them.
+pub(super) struct Reads {
+    /// The tables in which it needs nothing but free keys for its rows. The leaders test that as they take its changes.
+    pub(super) new_rows: Vec<TableId>,
+    /// The checks of all other tables.
+    checks: Vec<Arc<Check>>,
+    unrepeatable: Vec<OpenedScan>,
+}
 
 /// The present marks of tables, so that a batch of statements asks once.
 #[derive(Default)]
@@ -59,13 +68,31 @@ impl Marks {
     }
 }
 
-impl Session {
-    /// Returns, for each database, the times that checked statements have read.
-    pub(super) fn ranges_read(&self) -> Vec<(DatabaseId, TimeRange)> {
-        let checks = &self.transaction.lock().checks;
-        let scans = checks.all.iter().flat_map(|check| check.scans.all());
+impl Reads {
+    /// Leaves the checks of the tables that need only free keys to the leaders.
+    pub(super) fn leave_keys_to_leaders(&mut self) {
+        let mut needs_only_keys: HashMap<TableId, bool> = HashMap::new();
+        for check in &self.checks {
+            for OpenedScan { table, .. } in check.scans.all() {
+                *needs_only_keys.entry(table).or_insert(true) &= check.needs_only_free_keys(table);
+            }
+        }
+        needs_only_keys.extend(self.unrepeatable.iter().map(|scan| (scan.table, false)));
+        needs_only_keys.retain(|_, needs_only_keys| *needs_only_keys);
+        let is_left = |scan: &OpenedScan| needs_only_keys.contains_key(&scan.table);
+        self.checks.retain(|check| !check.scans.all().iter().any(is_left));
+        self.new_rows = needs_only_keys.into_keys().collect();
+    }
+
+    fn scans(&self) -> impl Iterator<Item = OpenedScan> {
+        let checked = self.checks.iter().flat_map(|check| check.scans.all());
+        checked.chain(self.unrepeatable.iter().cloned())
+    }
+
+    /// Returns, for each database, the times that the session must check.
+    pub(super) fn ranges(&self) -> Vec<(DatabaseId, TimeRange)> {
         let mut ranges: Vec<(DatabaseId, TimeRange)> = Vec::new();
-        for OpenedScan { database, times, .. } in scans.chain(checks.unrepeatable.all()) {
+        for OpenedScan { database, times, .. } in self.scans() {
             match ranges.iter_mut().find(|(known, _)| *known == database) {
                 Some((_, all)) => *all = all.hull(&times),
                 None => ranges.push((database, times)),
@@ -73,15 +100,21 @@ impl Session {
         }
         ranges
     }
+}
+
+impl Session {
+    pub(super) fn reads(&self) -> Reads {
+        let checks = &self.transaction.lock().checks;
+        let (checks, unrepeatable) = (checks.all.clone(), checks.unrepeatable.all());
+        Reads { new_rows: Vec::new(), checks, unrepeatable }
+    }
 
     /// Returns the tables whose writers must wait during the check and the commit.
-    pub(super) fn change_scope(&self, changes: &[UncommittedChange]) -> ChangeScope {
+    pub(super) fn change_scope(&self, reads: &Reads, changes: &[UncommittedChange]) -> ChangeScope {
         if self.deferred().is_some() {
             return ChangeScope::All;
         }
-        let checks = &self.transaction.lock().checks;
-        let scans = checks.all.iter().flat_map(|check| check.scans.all());
-        let read = scans.chain(checks.unrepeatable.all()).map(|scan| scan.table);
+        let read = reads.scans().map(|scan| scan.table);
         ChangeScope::Tables(read.chain(changes.iter().map(UncommittedChange::table)).collect())
     }
 
@@ -105,21 +138,21 @@ impl Session {
     /// 40001 if the client was told something that no longer holds.
     pub(super) async fn recheck(
         self: &Arc<Self>,
+        Reads { checks, unrepeatable, .. }: &Reads,
         held: &[UncommittedChange],
         locked: &[(DatabaseId, TimeRange)],
     ) -> Result<Vec<UncommittedChange>> {
-        let (started, checks) = (Instant::now(), self.transaction.lock().checks.all.clone());
-        let unrepeatable = self.transaction.lock().checks.unrepeatable.all();
+        let started = Instant::now();
         let scans: Vec<_> = checks.iter().map(|check| decisive_scans(check, held)).collect();
-        let mut marks = Marks::of(scans.iter().flatten().chain(&unrepeatable));
-        if let Some(table) = self.first_written(&unrepeatable, &mut marks).await? {
+        let mut marks = Marks::of(scans.iter().flatten().chain(unrepeatable));
+        if let Some(table) = self.first_written(unrepeatable, &mut marks).await? {
             return Err(self.conflict(table));
         }
         let (scope, notifications) = (self.scope(), self.actor.mailbox.unsent_count());
         let (mut changes, mut taken) = (Arc::new(Vec::new()), 0);
         // The tables whose changes differ from those that later statements saw.
         let mut revised: HashSet<TableId> = HashSet::new();
-        for (index, (check, scans)) in checks.into_iter().zip(scans).enumerate() {
+        for (index, (check, scans)) in checks.iter().zip(scans).enumerate() {
             let changed_nothing =
                 check.changes.is_empty() && matches!(check.expected, Expected::Matched(_));
             if changed_nothing && !check.is_strict && revised.is_empty() {
@@ -142,7 +175,7 @@ impl Session {
             let _hidden = ReadingExpired::only(self, check.scope.stored_rows);
             let _now = check.scope.ignores_begin.then(|| StatementNow::begin(self));
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
-            let again = self.run_again(&check, old, !revised.is_empty()).await;
+            let again = self.run_again(check, old, !revised.is_empty()).await;
             let again = again.map_err(|error| {
                 if error.names_unknown() { catalog_conflict(error.message) } else { error }
             })?;
@@ -157,11 +190,11 @@ impl Session {
             if let Some(table) = new.first().or(old.first()).map(UncommittedChange::table)
                 && !Digest::of_changes(old)?.equals(&Digest::of_changes(&new)?)
             {
-                let was_seen = self.transaction.lock().checks.was_read_after(table, &check);
+                let was_seen = self.transaction.lock().checks.was_read_after(table, check);
                 // These differ only by the rows of other sessions.
                 let is_same = match check.expected {
                     Expected::Backfill | Expected::Unchanged(..) => true,
-                    Expected::Inserted { action, .. } => {
+                    Expected::Inserted(Inserted { action, .. }) => {
                         action == ConflictAction::None && !check.is_strict
                     }
                     _ => false,
@@ -215,21 +248,22 @@ impl Session {
         old: &[UncommittedChange],
         follows_revision: bool,
     ) -> Result<Option<Vec<UncommittedChange>>> {
-        let (statement, params) = (check.statement.as_ref(), check.params.as_slice());
+        let (statement, params) = (check.statement.as_deref(), check.params.as_slice());
         let is_strict = check.is_strict || follows_revision;
         let mut rows = if is_strict { Digest::default() } else { Digest::of_each_row() };
         let changes = match (&check.expected, statement) {
-            (Expected::Backfill, _) => {
+            (Expected::Backfill, Some(statement)) => {
                 Some(compute_unlocked(self, statement, params, None).await?.changes)
             }
             (Expected::FreeKeys(keys), _) => keys.first_taken(self).await?.is_none().then(Vec::new),
             (Expected::Unchanged(table, rows), _) => {
                 Some(Box::pin(changes_if_unchanged(self, table, rows)).await?)
             }
-            (Expected::Inserted { proposed, .. }, _) if proposed.is_empty() => {
+            (Expected::Inserted(inserted), _) if inserted.proposed.is_empty() => {
                 (!is_strict).then(Vec::new)
             }
-            (Expected::Inserted { proposed, action, count }, Statement::Insert(insert)) => {
+            (Expected::Inserted(inserted), Some(statement @ Statement::Insert(insert))) => {
+                let Inserted { proposed, batch, action, count, .. } = inserted;
                 let target = insert::writable_target(self, insert)?;
                 if proposed.iter().any(|points| points.table != target.table.id) {
                     return Ok(None);
@@ -237,13 +271,18 @@ impl Session {
                 let (target, action, points) = (&target, *action, proposed.clone());
                 let binder = Binder::new(self, params);
                 let bound = &binder.bind(&target.table, Triggers::Skip, statement).await?;
+                let (batch, numbers) = (batch.as_ref().map(Batch::with_one_clock), None);
                 let proposal =
-                    Proposal { bound, insert, params, target, action, points, numbers: None };
-                let new = proposal.resolve(self, None).await?;
+                    Proposal { bound, insert, params, batch, target, action, points, numbers };
+                let new = match proposal.resolve(self, None).await {
+                    // Its statements cannot run one by one any more.
+                    Err(error) if error.message == needs_single_rows().message => return Ok(None),
+                    resolved => resolved?.computed,
+                };
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 (new.rows.count == *count).then_some(new.changes)
             }
-            (Expected::Matched(matched), _) => {
+            (Expected::Matched(matched), Some(statement)) => {
                 let new = compute_unlocked(self, statement, params, Some(check)).await?;
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 // A client without BEGIN expects no 40001 because rows keep coming in.
@@ -259,7 +298,8 @@ impl Session {
                 let has_others = new.rows.count != matched_count(matched, old);
                 of_same_rows(new, matched, old).filter(|_| !(is_strict && has_others))
             }
-            _ => {
+            (_, None) => return Err(Error::internal("a check lacks its statement")),
+            (_, Some(statement)) => {
                 let mut stream = planning::query(self, statement, params).await?;
                 while let Some(batch) = stream.try_next().await? {
                     rows.add(&batch)?;

@@ -1,0 +1,204 @@
+"""Writers that race for the keys of a hypertable, or share a commit: one wins each key, and none harms another.
+
+    racing_keys.py CNOSDB_BINARY [CLASS]…
+
+CNOSDB_WRITE_NODES sets the number of nodes.
+"""
+
+import collections
+import concurrent.futures
+import contextlib
+import itertools
+import os
+import sys
+import unittest
+
+import psycopg
+from clusters import Cluster, until
+from clusters import rows as rows_of
+from pods import main
+
+COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint"
+KEYED = f"({COLUMNS}, PRIMARY KEY (time, k)) WITH (tsdb.hypertable)"
+INSERT = "INSERT INTO t VALUES (to_timestamp(1767225600 + %s), %s, %s)"
+SKIP = f"{INSERT} ON CONFLICT DO NOTHING"
+REPLACE = f"{INSERT} ON CONFLICT (time, k) DO UPDATE SET n = excluded.n"
+NODES = []
+
+
+def setUpModule():
+    stack = contextlib.ExitStack()
+    unittest.addModuleCleanup(stack.close)
+    cluster = stack.enter_context(Cluster(sys.argv[1]))
+    NODES.extend(cluster.add() for _ in range(int(os.environ.get("CNOSDB_WRITE_NODES", "1"))))
+    with NODES[0].connect() as db:
+        db.execute(f"CREATE DATABASE races WITH SHARD 2 REPLICA {len(NODES)}")
+
+
+def in_threads(count, work):
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        return list(pool.map(work, range(count)))
+
+
+def claim(db, client, second):
+    """Inserts a key in the way of this client. Returns whether it got the key."""
+    try:
+        with db.transaction() if client % 2 else contextlib.nullcontext():
+            return db.execute(SKIP if client % 4 < 2 else INSERT, (second, f"k{second % 3}", client)).rowcount == 1
+    except psycopg.errors.UniqueViolation:
+        return False
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.db = self.connect()
+
+    def connect(self, client=0, database="cnosdb.races"):
+        url = NODES[client % len(NODES)].url.rpartition("/")[0]
+        return self.enterContext(psycopg.connect(f"{url}/{database}", autocommit=True))
+
+    def create(self, definition=KEYED):
+        self.db.execute(f"CREATE TABLE t {definition}")
+        self.addCleanup(self.db.execute, "DROP TABLE IF EXISTS t")
+
+    def stored(self):
+        return dict(self.db.execute("SELECT extract(epoch FROM time)::int - 1767225600, n FROM t").fetchall())
+
+
+class Keys(Case):
+    def test_each_key_goes_to_one_of_its_writers(self):
+        self.create()
+        clients = [self.connect(client) for client in range(8)]
+        won = in_threads(8, lambda client: [(second, client) for second in range(40) if claim(clients[client], client, second)])
+        self.assertEqual(sorted(itertools.chain(*won)), sorted(self.stored().items()))
+        self.assertEqual(len(self.stored()), 40)
+
+    def test_a_single_insert_waits_for_the_transaction_that_has_written_its_key(self):
+        self.create()
+        holder, waiter = self.connect(1), self.connect(2)
+        blockers = f"SELECT pg_blocking_pids({waiter.info.backend_pid})"
+        cases = itertools.product([INSERT, SKIP, REPLACE], ["COMMIT", "ROLLBACK"])
+        outcomes = []
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            for second, (insert, end) in enumerate(cases):
+                holder.execute("BEGIN")
+                holder.execute(INSERT, (second, "a", 1))
+                waiting = pool.submit(waiter.execute, insert, (second, "a", 2))
+                until(lambda: self.db.execute(blockers).fetchone()[0])
+                holder.execute(end)
+                outcomes.append(waiting.exception().sqlstate if waiting.exception() else waiting.result().rowcount)
+        self.assertEqual((outcomes, self.stored()), (["23505", 1, 0, 1, 1, 1], {0: 1, 1: 2, 2: 1, 3: 2, 4: 2, 5: 2}))
+
+    def test_a_commit_fails_for_a_key_that_an_unlocked_write_has_taken(self):
+        self.create()
+        loser = self.connect(1)
+        loser.execute("BEGIN")
+        loser.cursor().executemany(INSERT, [(second, "a", 1) for second in range(10)])
+        self.db.execute("INSERT INTO t SELECT to_timestamp(1767225600 + s), 'a', 2 FROM generate_series(9, 108) s")
+        self.assertRaises(psycopg.errors.SerializationFailure, loser.execute, "COMMIT")
+        self.assertEqual(self.stored(), dict.fromkeys(range(9, 109), 2))
+
+    def test_a_key_is_free_again_after_its_delete_and_taken_in_a_file(self):
+        self.create()
+        self.db.cursor().executemany(INSERT, [(second, "a", 1) for second in range(4)])
+        self.db.execute("COMPACT DATABASE races")
+        self.assertRaises(psycopg.errors.UniqueViolation, self.db.execute, INSERT, (0, "a", 2))
+        delete = "DELETE FROM t WHERE time = to_timestamp(1767225600 + %s)"
+        self.db.execute(delete, (1,))
+        self.db.execute(INSERT, (1, "a", 2))
+        with self.db.transaction():
+            self.db.execute(delete, (2,))
+            self.db.execute(INSERT, (2, "a", 2))
+        with self.db.transaction():
+            self.db.execute(INSERT, (4, "a", 2))
+            self.db.execute(REPLACE, (4, "a", 3))
+            self.db.execute(REPLACE, (3, "a", 3))
+        self.assertEqual(self.stored(), {0: 1, 1: 2, 2: 2, 3: 3, 4: 3})
+
+    def test_one_statement_cannot_write_a_key_twice(self):
+        self.create()
+        twice = "INSERT INTO t VALUES ('2026-01-01 00:00Z', 'a', 1), ('2026-01-01 00:00Z', 'a', 2)"
+        self.assertRaises(psycopg.errors.UniqueViolation, self.db.execute, twice)
+        self.assertRaises(psycopg.errors.CardinalityViolation, self.db.execute, twice + REPLACE.removeprefix(INSERT))
+        self.assertEqual((self.db.execute(twice + SKIP.removeprefix(INSERT)).rowcount, self.stored()), (1, {0: 1}))
+
+    def test_a_commit_that_repeats_a_batch_of_upserts_keeps_the_parameters_of_each_row(self):
+        self.create(f"({COLUMNS}, PRIMARY KEY (time, k)) USING series")
+        adder, seconds = self.connect(1), range(10)
+        self.db.cursor().executemany(INSERT, [(second, "a", 100) for second in seconds])
+        adder.execute("BEGIN")
+        add = f"{INSERT} ON CONFLICT (time, k) DO UPDATE SET n = t.n + %s"
+        adder.cursor().executemany(add, [(second, "a", 0, second) for second in seconds])
+        self.db.cursor().executemany(INSERT, [(second, "a", 200) for second in seconds])
+        adder.execute("COMMIT")
+        self.assertEqual(self.stored(), {second: 200 + second for second in seconds})
+
+
+class Groups(Case):
+    def test_concurrent_small_writes_are_each_stored_once(self):
+        clients = [self.connect(client) for client in range(8)]
+        two_rows = "INSERT INTO t VALUES (to_timestamp(1767225600 + %(at)s), %(k)s, 1), (to_timestamp(1767225600 + %(at)s), %(k)s || 'b', 1)"
+
+        def write(client):
+            for second in range(20):
+                clients[client].execute(INSERT, (second, f"one{client}", 1))
+                clients[client].execute(two_rows, {"at": second, "k": f"two{client}"})
+
+        for definition in KEYED, f"({COLUMNS}) WITH (tsdb.hypertable, tsdb.segmentby = 'k')", f"({COLUMNS}, PRIMARY KEY (time, k)) USING series":
+            with self.subTest(definition):
+                self.create(definition)
+                in_threads(8, write)
+                self.assertEqual(self.db.execute("SELECT count(*), count(DISTINCT (time, k)) FROM t").fetchone(), (480, 480))
+                self.db.execute("DROP TABLE t")
+
+    def test_a_refused_write_harms_no_other_of_its_group(self):
+        self.db.execute("CREATE TENANT small; ALTER TENANT small SET max_series = 1")
+        clients = [self.connect(client, "small.public") for client in range(6)]
+
+        def write(client):
+            outcomes = collections.Counter()
+            for second in range(client * 20, client * 20 + 20):
+                try:
+                    clients[client].execute(INSERT, (second, "known" if client % 2 else "new", 1))
+                    outcomes["stored"] += 1
+                except psycopg.Error as error:
+                    outcomes[error.sqlstate] += 1
+            return outcomes
+
+        clients[0].execute(f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k)) USING series")
+        clients[0].execute(INSERT, (1_000, "known", 1))
+        self.assertEqual(in_threads(6, write), [{"53400": 20}, {"stored": 20}] * 3)
+        self.assertEqual(clients[0].execute("SELECT k, count(*) FROM t GROUP BY k").fetchall(), [("known", 61)])
+
+
+class LeaderKills(unittest.TestCase):
+    def test_no_key_is_won_twice_and_no_winner_is_lost(self):
+        cluster = self.enterContext(Cluster(sys.argv[1]))
+        nodes = [cluster.add() for _ in range(3)]
+        nodes[0].connect().execute(f"CREATE DATABASE d WITH REPLICA 3; CREATE TABLE d.t {KEYED}; INSERT INTO d.t VALUES ('2026-01-01 12:00Z', 'first')")
+        for first, victim in zip(range(0, 180, 60), nodes, strict=True):
+            urls, won = [f"{node.url}.d" for node in nodes if node is not victim], []
+
+            def race(client, first=first, urls=urls, won=won):
+                with psycopg.connect(urls[client // 4], autocommit=True) as db:
+                    for second in range(first, first + 60):
+                        with contextlib.suppress(psycopg.OperationalError):
+                            won.extend([(second, client)] if claim(db, client, second) else [])
+
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                racing = pool.submit(in_threads, 8, race)
+                until(lambda won=won: len(won) >= 15)
+                victim.stop()
+                racing.result()
+            victim.start()
+            db = victim.connect()
+            stored = db.execute("SELECT extract(epoch FROM time)::int - 1767225600, n FROM d.t").fetchall()
+            self.assertEqual((set(won) - set(stored), len(dict(won))), (set(), len(won)))
+            self.assertGreater(len(won), 50)
+        for replica_set in (row for row in rows_of(db, "SHOW REPLICAS") if row["database"] == "d"):
+            sums = [row["checksum"] for row in rows_of(db, f"CHECKSUM GROUP {replica_set['replica_id']}")]
+            self.assertEqual(sums, sums[:1] * 3)
+
+
+if __name__ == "__main__":
+    main()
