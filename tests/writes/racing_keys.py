@@ -20,6 +20,7 @@ from pods import main
 
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint"
 KEYED = f"({COLUMNS}, PRIMARY KEY (time, k)) WITH (tsdb.hypertable)"
+SERIES = f"({COLUMNS}, PRIMARY KEY (time, k)) USING series"
 INSERT = "INSERT INTO t VALUES (to_timestamp(1767225600 + %s), %s, %s)"
 SKIP = f"{INSERT} ON CONFLICT DO NOTHING"
 REPLACE = f"{INSERT} ON CONFLICT (time, k) DO UPDATE SET n = excluded.n"
@@ -98,6 +99,42 @@ class Keys(Case):
         self.assertRaises(psycopg.errors.SerializationFailure, loser.execute, "COMMIT")
         self.assertEqual(self.stored(), dict.fromkeys(range(9, 109), 2))
 
+    def test_a_commit_fails_for_a_key_that_its_update_gives_and_another_has_taken(self):
+        self.create()
+        loser = self.connect(1)
+        self.db.execute(INSERT, (0, "a", 1))
+        loser.execute("BEGIN; UPDATE t SET time = time + interval '1s'")
+        self.db.execute(INSERT, (1, "a", 2))
+        self.assertRaises(psycopg.errors.SerializationFailure, loser.execute, "COMMIT")
+        self.assertEqual(self.stored(), {0: 1, 1: 2})
+
+    def test_an_upsert_of_whole_rows_waits_for_their_locks_and_heeds_its_snapshot(self):
+        other = self.connect(1)
+        for definition in KEYED, SERIES:
+            with self.subTest(definition):
+                self.create(definition)
+                self.db.execute(INSERT, (0, "a", 5))
+                other.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM t")
+                self.db.execute("UPDATE t SET n = n + 10")
+                self.assertRaises(psycopg.errors.SerializationFailure, other.execute, REPLACE, (0, "a", 6))
+                other.execute("ROLLBACK; BEGIN; UPDATE t SET n = n + 10")
+                self.db.execute("SET lock_timeout = 20")
+                self.assertRaises(psycopg.errors.LockNotAvailable, self.db.execute, REPLACE, (0, "a", 6))
+                other.execute("COMMIT")
+                self.assertEqual(self.stored(), {0: 25})
+                self.db.execute("RESET lock_timeout; DROP TABLE t")
+
+    def test_returning_gives_the_rows_that_are_stored_with_their_type_modifiers(self):
+        for storage in "WITH (tsdb.hypertable)", "USING heap":
+            with self.subTest(storage):
+                self.create(f"({COLUMNS}, price numeric(8, 2) DEFAULT 1.005, PRIMARY KEY (time, k)) {storage}")
+                cursor = self.db.execute(f"{INSERT} RETURNING price", (0, "a", 1))
+                (price,) = cursor.description
+                self.assertEqual((str(cursor.fetchone()[0]), price.precision, price.scale), ("1.01", 8, 2))
+                self.assertEqual(self.db.execute(f"{SKIP} RETURNING 1 / n", (0, "a", 0)).fetchall(), [])
+                self.assertEqual(self.db.execute(f"{REPLACE}, price = excluded.price RETURNING n + 1", (0, "a", 2)).fetchall(), [(3,)])
+                self.db.execute("DROP TABLE t")
+
     def test_a_key_is_free_again_after_its_delete_and_taken_in_a_file(self):
         self.create()
         self.db.cursor().executemany(INSERT, [(second, "a", 1) for second in range(4)])
@@ -123,7 +160,7 @@ class Keys(Case):
         self.assertEqual((self.db.execute(twice + SKIP.removeprefix(INSERT)).rowcount, self.stored()), (1, {0: 1}))
 
     def test_a_commit_that_repeats_a_batch_of_upserts_keeps_the_parameters_of_each_row(self):
-        self.create(f"({COLUMNS}, PRIMARY KEY (time, k)) USING series")
+        self.create(SERIES)
         adder, seconds = self.connect(1), range(10)
         self.db.cursor().executemany(INSERT, [(second, "a", 100) for second in seconds])
         adder.execute("BEGIN")
@@ -144,7 +181,7 @@ class Groups(Case):
                 clients[client].execute(INSERT, (second, f"one{client}", 1))
                 clients[client].execute(two_rows, {"at": second, "k": f"two{client}"})
 
-        for definition in KEYED, f"({COLUMNS}) WITH (tsdb.hypertable, tsdb.segmentby = 'k')", f"({COLUMNS}, PRIMARY KEY (time, k)) USING series":
+        for definition in KEYED, f"({COLUMNS}) WITH (tsdb.hypertable, tsdb.segmentby = 'k')", SERIES:
             with self.subTest(definition):
                 self.create(definition)
                 in_threads(8, write)
@@ -165,7 +202,7 @@ class Groups(Case):
                     outcomes[error.sqlstate] += 1
             return outcomes
 
-        clients[0].execute(f"CREATE TABLE t ({COLUMNS}, PRIMARY KEY (time, k)) USING series")
+        clients[0].execute(f"CREATE TABLE t {SERIES}")
         clients[0].execute(INSERT, (1_000, "known", 1))
         self.assertEqual(in_threads(6, write), [{"53400": 20}, {"stored": 20}] * 3)
         self.assertEqual(clients[0].execute("SELECT k, count(*) FROM t GROUP BY k").fetchall(), [("known", 61)])

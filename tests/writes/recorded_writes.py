@@ -21,8 +21,8 @@ RECORDED_CASES = 35
 # These assign a text to a number. The release failed at its value, and PostgreSQL refuses its type.
 # Each has the number of its runs that get that error.
 MISMATCHED = {38: 1, 61: 4, 77: 1, 84: 4, 97: 1}
-# Unlike PostgreSQL, 0.4.0 did not describe the length of a `char(n)` that a prepared write to a temporary table returns.
-CHAR_LENGTH = "(b'd', 1700, -1), (b'c', 1042, -1)", "(b'd', 1700, -1), (b'c', 1042, 7)"
+# Unlike PostgreSQL, 0.4.0 did not describe the length and the precision of columns that a prepared write to a temporary table returns.
+MODIFIERS = "(b'd', 1700, -1), (b'c', 1042, -1)", "(b'd', 1700, 786439), (b'c', 1042, 7)"
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n int, b bigint DEFAULT 4, x float8, s text DEFAULT 'd' || 1, d numeric(12, 3), c char(3)"
 TABLES = {
     "plain": f"TABLE plain ({COLUMNS}, UNIQUE (k), UNIQUE (time, k), CHECK (n <> 13)) USING heap",
@@ -115,7 +115,7 @@ def main(binary, *arguments):
         cases = list(generate(int(arguments[1]), int(arguments[2])))
         wanted = answers(arguments[0], cases)
     else:
-        cases, wanted = json.loads(lzma.decompress(RECORD.read_bytes()).decode().replace(*CHAR_LENGTH))
+        cases, wanted = json.loads(lzma.decompress(RECORD.read_bytes()).decode().replace(*MODIFIERS))
         wanted = [["42804"] * MISMATCHED.get(case[0], 0) + old[MISMATCHED.get(case[0], 0) :] for case, old in zip(cases, wanted, strict=True)]
     differences = [
         f"{case}\n" + "".join(f"  wanted {old}\n  got    {new}\n" for old, new in zip(before, now, strict=False) if old != new)

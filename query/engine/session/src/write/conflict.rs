@@ -57,10 +57,25 @@ pub(super) struct Resolved {
     pub(super) has_met_rows: bool,
 }
 
-/// Returns what the ON CONFLICT of a series table has to do.
-pub(super) fn action_of(bound: &BoundStatement, target: &Target) -> Result<ConflictAction> {
+/// Returns what the ON CONFLICT of a table of series has to do, beyond what storage does by itself.
+pub(super) fn action_of(
+    session: &Session,
+    bound: &BoundStatement,
+    target: &Target,
+) -> Result<ConflictAction> {
     let fields = target.columns.iter().filter(|column| !is_key(column)).map(|column| column.id);
-    ConflictAction::of(&bound.write, fields)
+    let updates = bound.write.on_conflict().is_some_and(|conflict| conflict.update.is_some());
+    // It must not replace a row that has changed since its snapshot.
+    let is_isolated = || {
+        let has_snapshot = session.transaction.lock().snapshot.is_some();
+        has_snapshot || session.settings.lock().is_serializable()
+    };
+    Ok(match ConflictAction::of(&bound.write, fields)? {
+        ConflictAction::None if updates && !target.table.keyless && is_isolated() => {
+            ConflictAction::Update
+        }
+        action => action,
+    })
 }
 
 impl<'a> Proposal<'a> {

@@ -79,13 +79,13 @@ async fn commit_in_group(
     let table = &proposal.target.table;
     let has_no_parents = table.definition().is_some_and(|own| own.foreign_keys.is_empty());
     if proposal.action != ConflictAction::Update
-        && returns_only_columns(proposal)
+        && has_plain_returning(proposal)
+        // These errors count only for the rows whose keys are free.
         && (has_no_parents || check_parents(ctx, table, rows).await.is_ok())
+        && let Ok(changed) = all_written(ctx, proposal, rows).await
+        && grouped::append(session, proposal, KeyRule::Free).await?
     {
-        let changed = all_written(ctx, proposal, rows).await?;
-        if grouped::append(session, proposal, KeyRule::Free).await? {
-            return Ok(Some(changed));
-        }
+        return Ok(Some(changed));
     }
     match proposal.action != ConflictAction::None && ctx.row_numbers.rows_count() < 2 {
         true => grouped::resolve(session, proposal).await,
@@ -103,14 +103,12 @@ fn replaces_whole_rows(session: &Session, proposal: &Proposal<'_>) -> bool {
         keys.len() == proposal.rows_count()
     };
     *action == ConflictAction::Update
-        && matches!(action_of(bound, target), Ok(ConflictAction::None))
-        && returns_only_columns(proposal)
+        && matches!(action_of(session, bound, target), Ok(ConflictAction::None))
+        && has_plain_returning(proposal)
         && !has_row_constraints(table)
         && table.columns.iter().all(is_stored_as_given)
         && matches!(target.intake.consistency, Consistency::Quorum | Consistency::All)
         && ledger.sealed_ahead(table.id).is_none()
-        && session.transaction.lock().snapshot.is_none()
-        && !session.settings.lock().is_serializable()
         && have_own_keys()
 }
 
@@ -133,8 +131,11 @@ async fn overwrite(
 }
 
 /// Returns whether RETURNING, if there is one, can be computed twice without any effect.
-fn returns_only_columns(proposal: &Proposal<'_>) -> bool {
-    matches!(proposal.bound.write.returning, None | Some(Returning::Columns { .. }))
+fn has_plain_returning(proposal: &Proposal<'_>) -> bool {
+    match &proposal.bound.write.returning {
+        Some(Returning::Computed { projection, .. }) => projection.expressions.is_some(),
+        Some(Returning::Columns { .. }) | None => true,
+    }
 }
 
 /// Returns the outcome of a statement whose rows are all written as they are proposed.

@@ -107,7 +107,7 @@ impl<'a> SeriesInsert<'a> {
             true => target.table.keyless,
             false => is_whole(target) || target.table.checks().is_empty(),
         };
-        Ok(needs_no_row && action_of(self.bound, target)? == ConflictAction::None)
+        Ok(needs_no_row && action_of(self.session, self.bound, target)? == ConflictAction::None)
     }
 
     /// Stores each row in the open transaction before the next is computed.
@@ -142,18 +142,19 @@ impl<'a> SeriesInsert<'a> {
         let count = points.iter().map(Points::rows).sum::<usize>() as u64;
         let returning = insert.returning.as_deref();
         let are_told = is_whole(target) || returning.is_none_or(|items| tells_all(target, items));
+        let (action, batch) = (action_of(session, bound, target)?, ctx.batch);
+        let numbers = Some(&ctx.row_numbers);
+        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
         if count > 0
             && (!are_told || !self.is_blind(target)? || omitted::reads_keys(session, target))
         {
-            let (action, numbers) = (action_of(bound, target)?, Some(&ctx.row_numbers));
             if action == ConflictAction::None {
-                late_rows::check(session, &target.table, &points).await?;
+                late_rows::check(session, &target.table, &proposal.points).await?;
             }
-            let batch = ctx.batch;
-            let proposal =
-                Proposal { bound, insert, params, batch, target, action, points, numbers };
             return proposal.store(session).await;
         }
+        proposal.lock(session, target.intake.holder.is_none()).await?;
+        let points = proposal.points;
         if bound.write.target.has_rules() {
             let rows = rows_of(&target.table, &points)?;
             Box::pin(writer::row_rules::check_appended(ctx, &bound.write, &rows)).await?;

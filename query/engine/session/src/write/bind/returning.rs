@@ -166,7 +166,9 @@ impl PlainColumns {
                     return None;
                 }
                 let field = table.columns.field(at);
-                fields.push(field.clone().with_name(name.as_ref().unwrap_or(field.name())));
+                let named = field.clone().with_name(name.as_ref().unwrap_or(field.name()));
+                // Without it, JDBC cannot bound the size of a row, and sends a Sync after each of a batch.
+                fields.push(pg_type::with_modifier(named, SqlType::of_column(field).modifier));
                 positions.push(at);
             }
         }

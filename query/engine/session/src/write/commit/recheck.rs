@@ -13,7 +13,7 @@ use cluster::{ChangeScope, ReadMark, UncommittedChange};
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
-use model::{DatabaseId, Points, TableId, TimeRange};
+use model::{DatabaseId, Points, TableId, TimeRange, sqlstate};
 use runtime::database::row_changes::{is_write, points_of, with_points};
 use sql::statement::Statement;
 use tokio::time::Instant;
@@ -176,9 +176,7 @@ impl Session {
             let _now = check.scope.ignores_begin.then(|| StatementNow::begin(self));
             let reading = Reading::at(self, Arc::clone(&changes), check.now_ns);
             let again = self.run_again(check, old, !revised.is_empty()).await;
-            let again = again.map_err(|error| {
-                if error.names_unknown() { catalog_conflict(error.message) } else { error }
-            })?;
+            let again = again.map_err(|error| self.as_conflict(error, table))?;
             let is_locked = |scan: &OpenedScan| {
                 locked.iter().any(|(database, times)| {
                     *database == scan.database && times.covers(&scan.times)
@@ -308,6 +306,15 @@ impl Session {
             }
         };
         Ok(changes.filter(|_| check.rows.lock().is_within(&rows)))
+    }
+
+    /// Turns the error of a second run into a conflict, if another session has caused it.
+    fn as_conflict(&self, error: Error, table: TableId) -> Error {
+        match error.sqlstate {
+            sqlstate::UNIQUE_VIOLATION => self.conflict(table),
+            _ if error.names_unknown() => catalog_conflict(error.message),
+            _ => error,
+        }
     }
 
     fn conflict(&self, table: TableId) -> Error {
