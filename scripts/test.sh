@@ -3,7 +3,8 @@
 #
 #   scripts/test.sh core [NAME ...]   the tests of `make test`, which need only what the build needs
 #   scripts/test.sh sql [FILE ...]    only SQL cases: it builds no other test
-#   scripts/test.sh extended          the tests that `make test` leaves out
+#   scripts/test.sh extended          the tests that `make test` leaves out, except for the slow ones
+#   scripts/test.sh slow              those of tests/slow.txt, which .ci/run leaves out
 #   scripts/test.sh [NAME ...]        all tests, or those whose names contain one of these
 #
 # Tests that mount a file system are marked #[ignore], so that they never pass without having run.

@@ -73,6 +73,7 @@ jobs:
             ~/.cache/cnosdb/target
           key: dependencies-bookworm-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run
+      - run: scripts/test.sh slow
       - name: Leave our own crates out of the cache
         run: cargo clean --workspace --target-dir ~/.cache/cnosdb/target
 

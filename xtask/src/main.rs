@@ -11,7 +11,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long [NAME …] | package [BINARIES] | test [core | extended | sql] [NAME …]\n\
+const USAGE: &str = "usage: cargo xtask ci | clients [CLIENT …] | long [NAME …] | package [BINARIES] | test [core | extended | slow | sql] [NAME …]\n\
   ci        what CI runs\n\
   clients   installs PostgreSQL's clients, runs them, and writes docs/load/clients.md\n\
   long      crash enumeration, kill -9 and power cuts in their long forms; the Helm chart (as root)\n\

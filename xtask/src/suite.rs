@@ -22,7 +22,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use queue::{Limits, Outcome};
-use selection::{Part, Selection};
+use selection::{Part, SLOW_LIST, Selection};
 
 const OTHER_TESTS: &str = "These were the core tests. `make test-all` adds the other crates, comparisons with other\n\
     programs, the web console and mounted disks. `cargo xtask long` has the long runs.";
@@ -35,7 +35,7 @@ const JOB_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 /// Builds and runs the tests that the arguments select. Returns whether all of them passed.
 pub(crate) fn run(arguments: &[String]) -> Result<bool> {
     let target = std::path::absolute(crate::target_directory())?;
-    let selection = Selection::parse(arguments)?;
+    let selection = Selection::parse(arguments, &fs::read_to_string(SLOW_LIST)?)?;
     let mut jobs = jobs::build_and_list(&selection)?;
     if jobs.is_empty() {
         return Err(Error::other("no tests were found"));

@@ -1,6 +1,6 @@
 //! Chooses tests by the command line.
 //!
-//! Each test belongs to exactly one of two parts, so `core` and then `extended` run all tests once.
+//! Each test belongs to exactly one of three parts, so `core`, `extended` and `slow` run all tests once.
 
 use std::io::{Error, Result};
 
@@ -15,6 +15,9 @@ const CORE: [&str; 7] = [
     "tests weather::",
 ];
 
+/// The file with the names of the slow tests. It is read at run time, so that a change compiles nothing.
+pub(super) const SLOW_LIST: &str = "tests/slow.txt";
+
 /// The part of the suite that runs.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) enum Part {
@@ -22,6 +25,8 @@ pub(super) enum Part {
     All,
     /// The tests of `make test`.
     Core,
+    /// The tests that [`SLOW_LIST`] names.
+    Slow,
     /// All other tests.
     Extended,
     /// The SQL cases, for which no other test program is built.
@@ -36,17 +41,22 @@ pub(super) struct Selection {
     pub(super) filters: Vec<String>,
     /// An ignored test runs only if its name begins with one of these.
     pub(super) ignored_prefixes: Vec<String>,
+    /// The names of the slow tests.
+    slow: Vec<String>,
 }
 
 impl Selection {
-    pub(super) fn parse(arguments: &[String]) -> Result<Self> {
+    pub(super) fn parse(arguments: &[String], slow_list: &str) -> Result<Self> {
         let part = match arguments.first().map(String::as_str) {
             Some("core") => Part::Core,
             Some("extended") => Part::Extended,
+            Some("slow") => Part::Slow,
             Some("sql") => Part::Sql,
             _ => Part::All,
         };
-        let mut selection = Self { part, ..Self::default() };
+        let slow = slow_list.lines().filter(|line| !(line.is_empty() || line.starts_with('#')));
+        let mut selection =
+            Self { part, slow: slow.map(str::to_owned).collect(), ..Self::default() };
         for argument in &arguments[usize::from(part != Part::All)..] {
             if let Some(prefix) = argument.strip_prefix("--with-ignored=") {
                 selection.ignored_prefixes.push(prefix.to_owned());
@@ -66,10 +76,12 @@ impl Selection {
     /// Returns whether the job runs. Its name begins with the directory of its crate.
     pub(super) fn matches(&self, name: &str) -> bool {
         let is_core = CORE.iter().any(|prefix| name.starts_with(prefix));
+        let is_slow = !is_core && self.slow.iter().any(|slow| name.starts_with(slow));
         let is_in_part = match self.part {
             Part::All => true,
             Part::Core => is_core,
-            Part::Extended => !is_core,
+            Part::Slow => is_slow,
+            Part::Extended => !is_core && !is_slow,
             Part::Sql => name.starts_with("sqllogictest"),
         };
         is_in_part
@@ -83,6 +95,8 @@ impl Selection {
             self.filters.iter().map(String::as_str).collect()
         } else if self.part == Part::Core {
             CORE.to_vec()
+        } else if self.part == Part::Slow {
+            self.slow.iter().map(String::as_str).collect()
         } else {
             self.ignored_prefixes.iter().map(String::as_str).collect()
         }
@@ -95,15 +109,22 @@ mod tests {
 
     fn selected(arguments: &str) -> Vec<&'static str> {
         let arguments: Vec<_> = arguments.split_whitespace().map(str::to_owned).collect();
-        let selection = Selection::parse(&arguments).unwrap();
-        let names = ["tskv/wal torn", "tests weather::kill", "tests cluster::kill", "pg types"];
+        let selection = Selection::parse(&arguments, "# A comment\n\ntests cold::\n").unwrap();
+        let names = [
+            "tskv/wal torn",
+            "tests weather::kill",
+            "tests cluster::kill",
+            "pg types",
+            "tests cold::a",
+        ];
         names.into_iter().filter(|name| selection.matches(name)).collect()
     }
 
     #[test]
-    fn the_two_parts_together_have_each_test_once() {
+    fn the_parts_together_have_each_test_once() {
         assert_eq!(selected("core"), ["tskv/wal torn", "tests weather::kill"]);
-        assert_eq!([selected("core"), selected("extended")].concat(), selected(""));
+        assert_eq!(selected("slow"), ["tests cold::a"]);
+        assert_eq!(["core", "extended", "slow"].map(selected).concat(), selected(""));
     }
 
     #[test]
