@@ -227,10 +227,17 @@ class Local(unittest.TestCase):
     def test_two_first_late_rows_cannot_take_one_key_and_a_drop_takes_no_uncommitted_one(self):
         self.hide()
         other = self.nodes[0].connect(options=SESSION)
-        for key, rival in ("x", fill("x", "15, 15")), ("y", DROP):
-            run(self.db, "BEGIN", fill(key, "15, 15"))
-            run(other, rival)
-            self.assertRaises((psycopg.errors.SerializationFailure, psycopg.errors.UniqueViolation), self.db.execute, "COMMIT")
+        run(self.db, "BEGIN", fill("x", "15, 15"))
+        # A small INSERT waits for the key, as in PostgreSQL. COPY takes no row locks, so it overtakes the transaction.
+        run(other, "SET lock_timeout = '100ms'")
+        self.assertRaises(psycopg.errors.LockNotAvailable, run, other, fill("x", "15, 15"))
+        run(other, "RESET lock_timeout")
+        with other.cursor().copy("COPY t (time, k, v, w) FROM STDIN") as copy:
+            copy.write_row(self.db.execute("SELECT time, k, v, w FROM t WHERE k = 'x'").fetchone())
+        self.assertRaises((psycopg.errors.SerializationFailure, psycopg.errors.UniqueViolation), self.db.execute, "COMMIT")
+        run(self.db, "BEGIN", fill("y", "15, 15"))
+        run(other, DROP)
+        self.assertRaises((psycopg.errors.SerializationFailure, psycopg.errors.UniqueViolation), self.db.execute, "COMMIT")
         self.assertEqual(self.totals(), (5, 21))
 
     def test_windows_have_the_late_rows_that_are_older_than_their_step(self):
@@ -398,7 +405,8 @@ class Local(unittest.TestCase):
     def test_the_ttl_waits_for_a_regular_iceberg_copy(self):
         run(self.db, KEEP, f"{KEEP} EVERY '3000 days'", fill("b"), "ALTER DATABASE d SET TTL '11d'", "COMPACT DATABASE d", KEEP)
         self.assertEqual(self.copied(), (40, 40))
-        self.assertEqual(count(self.db, "cluster_schema.problems WHERE kind = 'expiry'"), 1)
+        # Within the grace period only COMPACT meets the hold, and the next round of expiry clears its note.
+        eventually(lambda: run(self.db, "COMPACT DATABASE d") or count(self.db, "cluster_schema.problems WHERE kind = 'expiry'"), 1)
         run(self.db, "DROP SCHEDULE iceberg_d_to_lake", "COMPACT DATABASE d", "ALTER DATABASE d SET TTL 'INF'", KEEP)
         self.assertEqual((self.copied(), count(self.db) < 40), ((40, 40), True))
 
