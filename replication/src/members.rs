@@ -84,21 +84,24 @@ impl Group {
                 matched: matched.or(own),
             }
         });
-        let members: Vec<MemberStatus> = members.collect();
-        let own_lead = self.elections.leads(&metrics).then_some(self.member);
-        let leader = metrics.current_leader.or(own_lead).and_then(|leader| {
-            members.iter().find(|one| one.member == leader).map(|one| (one.member, one.node))
-        });
         let settled = membership.get_joint_config().len() == 1
             && *metrics.membership_config.log_id() <= metrics.last_applied;
         GroupStatus {
             settled,
             term: self.elections.term(&metrics),
-            leader,
+            leader: self.leader_in(&metrics),
             last_index: metrics.last_log_index,
             applied: metrics.last_applied.index(),
-            members,
+            members: members.collect(),
         }
+    }
+
+    /// Returns the member that leads and its node, if both are known.
+    fn leader_in(&self, metrics: &Metrics) -> Option<(u64, NodeId)> {
+        let own_lead = self.elections.leads(metrics).then_some(self.member);
+        let leader = metrics.current_leader.or(own_lead)?;
+        let node = metrics.membership_config.membership().get_node(&leader)?;
+        Some((leader, node_of(node).unwrap_or(NodeId(0))))
     }
 
     /// Returns whether this member has applied all that was acknowledged, without asking another.
@@ -141,11 +144,9 @@ impl Group {
     /// `NotReady` where none is known in time.
     pub fn wait_for_leader(&self, patience: Duration) -> BoxFuture<'_, Result<(u64, NodeId)>> {
         Box::pin(async move {
-            let is_known = |metrics: &Metrics| {
-                metrics.current_leader.is_some() || self.elections.leads(metrics)
-            };
-            self.wait(is_known, patience).await?;
-            let leader = self.status().leader;
+            // The next election may have begun when the wait ends, so later metrics must not be read.
+            let metrics = self.wait(|metrics| self.leader_in(metrics).is_some(), patience).await?;
+            let leader = self.leader_in(&metrics);
             leader.ok_or_else(|| Error::NotReady("the leader is being changed".to_owned()))
         })
     }

@@ -585,6 +585,9 @@ class Writers(PodTest):
                     f"DELETE FROM site WHERE id = {chance.randrange(6)}",
                 ):
                     result = outcome(own, statement)
+                    if result == "40003":
+                        # After a stall it was sent twice, and the second copy was refused. The keys allow a repeat.
+                        result = outcome(own, statement)
                     if statement.startswith("INSERT INTO k") and result == "INSERT 0 1":
                         won.append((turn, number))
                     if result[0].isdigit() and result not in ("23505", "23503", "40001", "40P01"):

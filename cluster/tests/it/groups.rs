@@ -222,7 +222,7 @@ async fn the_lead_is_handed_over_and_no_proposal_is_lost() {
             }
             assert!(attempt < HAND_OVERS, "round {round}: member {leader} leads, not {heir}");
             let handed = few.members[leader].group.hand_over(heir as u64 + 1);
-            let (handed, ()) = tokio::join!(handed, few.propose(leader, b"b"));
+            let (handed, ()) = tokio::join!(handed, few.propose(0, b"b"));
             expected.push(b"b");
             // Whether the heir leads is asked above: it may learn of it later than the old leader.
             match handed {

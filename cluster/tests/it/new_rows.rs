@@ -26,6 +26,11 @@ async fn of_the_commits_that_race_for_a_key_one_is_stored() {
                 Err(error) => panic!("{error}"),
             }
         }
+        // Each may have lost in another shard. Then the keys are still free.
+        if winners.is_empty() && count > 1 {
+            cluster.commit(inserting(&node, times.clone(), 6)).await.unwrap();
+            winners.push(6);
+        }
         let [winner] = winners[..] else { panic!("round {round}: {winners:?}") };
         let rows = node.rows().await.unwrap().into_keys().filter(|(time, _)| times.contains(time));
         let wanted: Vec<_> = times.clone().map(|time| (time, winner)).collect();
