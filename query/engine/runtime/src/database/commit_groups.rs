@@ -43,7 +43,7 @@ pub enum Outcome {
 #[derive(Debug)]
 struct Contribution {
     changes: Vec<UncommittedChange>,
-    /// What their foreign keys expect of ordinary tables, and mark there.
+    /// The conditions and marks that their foreign keys put on ordinary tables.
     references: RowChanges,
     outcome: oneshot::Sender<Result<Outcome>>,
 }

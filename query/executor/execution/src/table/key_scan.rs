@@ -25,7 +25,7 @@ use crate::table::{ReadOptions, TableRead, TskvTable};
 /// Storage is asked for single values of a tag if there are no more than these.
 const LISTED_VALUES_MAX: usize = 100;
 
-/// What storage is asked for, so that it yields all rows with some keys. It may yield others too.
+/// A request to storage that yields all rows with some keys. It may yield others too.
 #[derive(Debug)]
 pub struct KeyScan {
     /// The positions of the columns that are read, in any order.
@@ -67,7 +67,7 @@ impl TskvTable {
     /// Pins the scans of some keys, and returns their rows.
     ///
     /// # Errors
-    /// What the cluster says.
+    /// Those of opening a scan in the cluster.
     pub async fn scan_keys(
         &self,
         keys: &KeyScan,

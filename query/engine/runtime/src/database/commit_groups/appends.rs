@@ -25,7 +25,7 @@ pub struct Append {
     pub keys: KeyRule,
     /// The row locks of their keys. They are not waited for: the statement is not stored instead.
     pub locks: Option<RowRequest>,
-    /// What their foreign keys expect of ordinary tables, and mark there.
+    /// The conditions and marks that their foreign keys put on ordinary tables.
     pub references: RowChanges,
 }
 
