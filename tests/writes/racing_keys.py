@@ -62,6 +62,13 @@ class Case(unittest.TestCase):
         self.db.execute(f"CREATE TABLE t {definition}")
         self.addCleanup(self.db.execute, "DROP TABLE IF EXISTS t")
 
+    def load_without_locks(self, second, n):
+        """Stores a row for a second. So many rows go with it that their keys are not locked; these are deleted again."""
+        self.db.execute(
+            f"INSERT INTO t SELECT to_timestamp(1767225600 + {second}), CASE s WHEN 0 THEN 'a' ELSE 'other' || s END, {n} FROM generate_series(0, 99) s"
+        )
+        self.db.execute("DELETE FROM t WHERE k <> 'a'")
+
     def stored(self):
         return dict(self.db.execute("SELECT extract(epoch FROM time)::int - 1767225600, n FROM t").fetchall())
 
@@ -99,12 +106,15 @@ class Keys(Case):
         self.assertRaises(psycopg.errors.SerializationFailure, loser.execute, "COMMIT")
         self.assertEqual(self.stored(), dict.fromkeys(range(9, 109), 2))
 
-    def test_a_commit_fails_for_a_key_that_its_update_gives_and_another_has_taken(self):
+    def test_an_update_holds_the_key_that_it_gives_against_all_but_unlocked_writes(self):
         self.create()
         loser = self.connect(1)
         self.db.execute(INSERT, (0, "a", 1))
         loser.execute("BEGIN; UPDATE t SET time = time + interval '1s'")
-        self.db.execute(INSERT, (1, "a", 2))
+        self.db.execute("SET lock_timeout = 20")
+        self.assertRaises(psycopg.errors.LockNotAvailable, self.db.execute, INSERT, (1, "a", 2))
+        self.db.execute("RESET lock_timeout")
+        self.load_without_locks(1, 2)
         self.assertRaises(psycopg.errors.SerializationFailure, loser.execute, "COMMIT")
         self.assertEqual(self.stored(), {0: 1, 1: 2})
 
@@ -123,6 +133,18 @@ class Keys(Case):
                 other.execute("COMMIT")
                 self.assertEqual(self.stored(), {0: 25})
                 self.db.execute("RESET lock_timeout; DROP TABLE t")
+
+    def test_a_taken_key_is_reported_before_a_missing_parent(self):
+        self.db.execute("CREATE TABLE parents (id bigint PRIMARY KEY); INSERT INTO parents VALUES (1)")
+        self.addCleanup(self.db.execute, "DROP TABLE parents")
+        self.create(f"({COLUMNS} REFERENCES parents, PRIMARY KEY (time, k)) WITH (tsdb.hypertable)")
+        self.db.cursor().executemany(INSERT, [(0, "a", 1), (1, "a", 1)])
+        self.assertRaises(psycopg.errors.UniqueViolation, self.db.execute, INSERT, (0, "a", 2))
+        self.assertRaises(psycopg.errors.ForeignKeyViolation, self.db.execute, INSERT, (2, "a", 2))
+        moved = "UPDATE t SET n = 2, time = time + %s * interval '1s' WHERE time = to_timestamp(1767225600)"
+        self.assertRaises(psycopg.errors.UniqueViolation, self.db.execute, moved, [1])
+        self.assertRaises(psycopg.errors.ForeignKeyViolation, self.db.execute, moved, [2])
+        self.assertEqual(self.stored(), {0: 1, 1: 1})
 
     def test_returning_gives_the_rows_that_are_stored_with_their_type_modifiers(self):
         for storage in "WITH (tsdb.hypertable)", "USING heap":

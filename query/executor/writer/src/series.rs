@@ -21,7 +21,7 @@ use values::time_zone::Zone;
 use crate::bound::BoundValue;
 use crate::rows::Writer;
 use crate::violations::{self, Shown};
-use crate::{Context, Styles, Table, TableDefinition, stale, take_rows};
+use crate::{ConflictAction, Context, Styles, Table, TableDefinition, stale, take_rows};
 
 /// The most rows that a statement gathers before it stores the first.
 pub const GATHERED_ROWS_MAX: usize = 10_000_000;
@@ -292,7 +292,6 @@ impl Context<'_> {
 impl Writer<'_> {
     pub(super) async fn insert_series(&self, table: &Table<'_>, rows: &RecordBatch) -> Result<()> {
         self.ctx.check_rows(table, rows).await?;
-        self.ctx.check_parents(table, rows, &|_| true).await?;
         let is_blind = self.arbiters.is_empty() && table.upserts();
         if is_blind || (self.arbiters.is_empty() && table.schema.is_plain_series()) {
             Box::pin(self.ctx.check_overwritten(table, rows)).await?;
@@ -300,7 +299,9 @@ impl Writer<'_> {
         let key =
             |index: &Index| Key { was_free: self.arbiters.contains(&index.id), ..table.key(index) };
         let keys = table.unique_indexes().filter(|_| !is_blind).map(key).collect();
-        self.ctx.series.insert(table.schema, rows, keys).await
+        self.ctx.series.insert(table.schema, rows, keys).await?;
+        // As in PostgreSQL, a taken key is reported before a missing parent.
+        self.ctx.check_parents(table, rows, &|_| true).await
     }
 
     pub(super) async fn replace_series(
@@ -313,7 +314,6 @@ impl Writer<'_> {
         if let Some(new) = new {
             written = self.written(table, old, new);
             ctx.check_columns(table, new, &|at| written.contains(&at)).await?;
-            ctx.check_parents(table, new, &|at| written.contains(&at)).await?;
         }
         let keeps_keys = new.is_some() && !written.iter().any(|at| table.is_in_key(*at));
         let mode = if keeps_keys { RowLockMode::NoKeyUpdate } else { RowLockMode::Update };
@@ -322,13 +322,21 @@ impl Writer<'_> {
         let is_moved = |index: &&Index| {
             !is_blind && table.key_columns(index).iter().any(|at| written.contains(at))
         };
+        let moved: Vec<_> = table.unique_indexes().filter(is_moved).collect();
+        if let Some(new) = new.filter(|_| !moved.is_empty()) {
+            Box::pin(ctx.lock_inserted(table, &moved, new, ConflictAction::None)).await?;
+        }
         let rows = Replacement {
             old: old.clone(),
             new: new.cloned(),
             assigned: written.iter().map(|at| columns[*at].name.clone()).collect(),
-            keys: table.unique_indexes().filter(is_moved).map(|index| table.key(index)).collect(),
+            keys: moved.into_iter().map(|index| table.key(index)).collect(),
         };
-        ctx.series.replace(table.schema, rows).await
+        ctx.series.replace(table.schema, rows).await?;
+        match new {
+            Some(new) => ctx.check_parents(table, new, &|at| written.contains(&at)).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns the positions of the columns that an update writes.
