@@ -305,6 +305,9 @@ class Reuse(Case):
         db = self.mode
         db.execute("CREATE TABLE o (id int PRIMARY KEY, n int CHECK (n > 0), at timestamptz DEFAULT now())")
         db.execute(f"CREATE TABLE h ({TIME}, id int, n int, PRIMARY KEY (time, id)) {HYPERTABLE}")
+        db.execute("CREATE TABLE p (id int, n int) PARTITION BY RANGE (id); CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (100)")
+        db.execute("CREATE TABLE under (id int PRIMARY KEY, n int); CREATE VIEW shown AS SELECT id AS key, n FROM under WHERE n > 0")
+        db.execute(f"CREATE TABLE tagged ({TIME}, k text, n int DEFAULT 7, PRIMARY KEY (time, k)) {SERIES}")
         statements = [
             "INSERT INTO o VALUES (%s + 0, 1) RETURNING id * 2",
             "UPDATE o SET n = n + 1, at = now() + interval '1 day' WHERE id = %s RETURNING n",
@@ -312,6 +315,10 @@ class Reuse(Case):
             "DELETE FROM o WHERE id = %s RETURNING at",
             "INSERT INTO o VALUES (-1 * %s, (SELECT n FROM o WHERE id = 0)) RETURNING n",
             "UPDATE h SET n = n + 0 * %s WHERE id = 1 AND time = '2026-01-01Z' RETURNING n",
+            "INSERT INTO p1 VALUES (%s, 3) RETURNING id + n",
+            "INSERT INTO shown VALUES (%s, 1) RETURNING key",
+            "UPDATE shown SET n = n + key WHERE key = %s RETURNING n",
+            "INSERT INTO tagged (k) VALUES (%s::text) RETURNING k",
         ]
         db.execute("INSERT INTO o VALUES (0, 5)")
         counts, answers = [], []
@@ -320,7 +327,7 @@ class Reuse(Case):
             counts.append(analyses())
         self.assertEqual(answers[-1][:3], [32, 2, 136])
         self.assertEqual(len({answer[3] for answer in answers}), 16)
-        self.assertEqual(answers[-1][4:], [5, 136])
+        self.assertEqual(answers[-1][4:], [5, 136, 19, 16, 17, "16"])
         # Background work may change the catalog between two rounds.
         self.assertLessEqual(len(set(counts)), 9, counts)
 
@@ -338,6 +345,36 @@ class Reuse(Case):
         ):
             session.execute(change)
             self.assertEqual([outcome(db, "EXECUTE add") for _ in range(3)], [wanted] * 3, change)
+
+    def test_a_prepared_write_of_a_view_follows_its_definition_and_privileges(self):
+        db, other = self.mode, self.enterContext(NODES[0].connect(dbname="app"))
+        other.execute("CREATE TABLE old_rows (n int DEFAULT 1, s text); CREATE TABLE new_rows (n int DEFAULT 2, s text)")
+        other.execute("CREATE VIEW door AS SELECT * FROM old_rows; CREATE ROLE porter; GRANT INSERT, SELECT ON door TO porter")
+        db.execute("SET ROLE porter; PREPARE enter AS INSERT INTO door (s) VALUES ('a') RETURNING n")
+        for session, change, wanted in (
+            (db, "SELECT 1", [[b"1"]]),
+            (other, "CREATE OR REPLACE VIEW door AS SELECT * FROM new_rows", [[b"2"]]),
+            (other, "CREATE OR REPLACE VIEW door AS SELECT * FROM new_rows WHERE n < 2 WITH CHECK OPTION", b"44000"),
+            (other, "CREATE OR REPLACE VIEW door AS SELECT * FROM old_rows", [[b"1"]]),
+            (other, "REVOKE SELECT ON door FROM porter", b"42501"),
+            (db, "RESET ROLE", [[b"1"]]),
+            (other, "DROP VIEW door; CREATE TABLE door (n int DEFAULT 3, s text)", [[b"3"]]),
+        ):
+            session.execute(change)
+            self.assertEqual([outcome(db, "EXECUTE enter") for _ in range(3)], [wanted] * 3, change)
+
+    def test_a_prepared_insert_into_a_series_table_follows_its_columns(self):
+        db = self.default
+        db.execute("CREATE TABLE growing (n bigint, TAGS(k)); PREPARE grow AS INSERT INTO growing (time, k) VALUES ('2026-01-01', $1) RETURNING n")
+        runs = itertools.count()
+        for change, wanted in (
+            ("SELECT 1", [[None]]),
+            ("ALTER TABLE growing ALTER n SET DEFAULT 4", [[b"4"]]),
+            ("DELETE FROM growing; ALTER TABLE growing ALTER n DROP DEFAULT; ALTER TABLE growing ALTER n SET NOT NULL", b"23502"),
+            ("DROP TABLE growing; CREATE TABLE growing (n bigint, TAGS(other))", b"42703"),
+        ):
+            db.execute(change)
+            self.assertEqual([outcome(db, f"EXECUTE grow ('k{next(runs)}')") for _ in range(3)], [wanted] * 3, change)
 
 
 class Explain(Case):

@@ -140,13 +140,21 @@ pub(crate) fn written_table(
 /// # Errors
 /// 0A000 for ONLY before a partitioned table.
 pub fn redirect(session: &Session, statement: &Statement) -> Result<Option<Statement>> {
-    named_after_only(statement).iter().try_for_each(|name| refuse_only(session, name))?;
+    check_only(session, statement)?;
     let target = sql::ast::target_name(statement)
         .and_then(|name| session.relation_named(&sql::ast::parts(name).ok()?));
     let Some(partition) = target.filter(|one| one.is_partition()) else { return Ok(None) };
     let catalog = session.catalog();
     written_table(&catalog, &partition)?;
     rows_of(&catalog, &partition)?.rewrite(&partition.name, statement.clone()).map(Some)
+}
+
+/// Refuses a statement that names a partitioned table after ONLY.
+///
+/// # Errors
+/// 0A000.
+pub fn check_only(session: &Session, statement: &Statement) -> Result<()> {
+    named_after_only(statement).iter().try_for_each(|name| refuse_only(session, name))
 }
 
 /// Refuses a name after ONLY if it means a partitioned table, which has no rows of its own in PostgreSQL.

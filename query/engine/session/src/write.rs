@@ -2,6 +2,7 @@
 //!
 //! | module       | holds                                                                        |
 //! |--------------|------------------------------------------------------------------------------|
+//! | `destination` | the table that an INSERT, UPDATE or DELETE names                            |
 //! | `dispatch`   | chooses how an INSERT, UPDATE or DELETE is kept apart from other writers     |
 //! | `bind`       | from the syntax of a write to the `BoundWrite` that the writer runs          |
 //! | `constraint_queries` | the statements behind the constraints of hypertables                 |
@@ -44,6 +45,7 @@ pub mod constraint_queries;
 pub mod copy;
 pub mod current_row;
 pub mod defaults;
+mod destination;
 mod dispatch;
 mod emptiness;
 pub mod expired;
@@ -52,7 +54,7 @@ mod grouped;
 pub mod hypertable;
 pub mod implied_time;
 pub mod import;
-pub mod insert;
+mod insert;
 mod late_rows;
 pub mod lines;
 pub(crate) mod new_buckets;
@@ -68,5 +70,6 @@ pub mod state_rows;
 pub mod statement_now;
 pub mod watched_times;
 
-pub use dispatch::{bind_statement, run, run_for, table_of};
+pub use destination::{names_no_table, table_of};
+pub use dispatch::{bind_statement, run, run_for};
 pub use emptiness::has_rows;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster::census::Activity;
 use cluster::{Consistency, ReadFrom};
 use datafusion::common::ScalarValue;
 use futures::future::{BoxFuture, FutureExt};
@@ -22,14 +21,12 @@ use crate::output::Output;
 use crate::parameters::input::StatementClock;
 use crate::parameters::places::check_infinite;
 use crate::parameters::zones::in_session_zone;
-use crate::sealing::deletion::{ViewDelete, warn_of_sealed_windows};
-use crate::sealing::pruning::prune;
 use crate::supervision::Supervision;
 use crate::table_as::create_table_as;
 use crate::{audit, downsampled};
 use crate::{
-    channels, copy, copy_into, cursors, ddl, explain, lock, nodes, output, prepared, running, show,
-    temporary, timescale, transaction, views,
+    channels, copy, copy_into, cursors, ddl, explain, lock, nodes, prepared, running, show,
+    temporary, timescale, transaction, writes,
 };
 use catalog::SYSTEM_SCHEMAS;
 use runtime::access::Need;
@@ -39,7 +36,6 @@ use session::Session;
 use session::planning;
 use session::state::notice::Notice;
 use session::write;
-use session::write::implied_time::ImpliedTime;
 
 /// The tag of TRUNCATE.
 const TRUNCATE: &str = "TRUNCATE TABLE";
@@ -109,46 +105,6 @@ pub(crate) fn end_statement(session: &Session, is_undone: bool) {
         let ended = if is_undone { &statistics.rollbacks } else { &statistics.commits };
         ended.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     }
-}
-
-async fn write_rows(
-    session: &Arc<Session>,
-    statement: &Statement,
-    params: &[ScalarValue],
-    batch: Option<&Batch>,
-) -> Result<Output> {
-    // Before the write, because after its commit the same lookup misses the CPU's caches.
-    let table = write::table_of(session, statement);
-    if table.is_err()
-        && let Some(delete) = ViewDelete::try_from(session, statement)?
-    {
-        return Box::pin(delete.run(session, params)).await;
-    }
-    if let (Ok(table), Statement::Delete(_)) = (&table, statement)
-        && table.is_series()
-        && session.restricted_write(table.id).is_none()
-        && let Some(pruned) = Box::pin(prune(session, table, statement, params)).await?
-    {
-        session.system.count_rows(table.object_id(), Activity::Deleted, pruned.count);
-        return Ok(output::changed(output::tag_of(statement), pruned));
-    }
-    let mut written = write::run_for(session, statement, params, batch).await?;
-    if let Some(batch) = batch {
-        batch.trace().skipped = Some(std::mem::take(&mut written.skipped));
-    }
-    let activity = match statement {
-        Statement::Insert(_) => Activity::Inserted,
-        Statement::Update(_) => Activity::Updated,
-        _ => Activity::Deleted,
-    };
-    if let Ok(table) = table {
-        session.system.count_rows(table.object_id(), activity, written.count);
-        warn_of_sealed_windows(session, &table);
-        if matches!(statement, Statement::Delete(_)) {
-            session::timescale::freshness::tell_of_delete(session, &table);
-        }
-    }
-    Ok(output::changed(output::tag_of(statement), written))
 }
 
 async fn execute_supervised(
@@ -271,13 +227,24 @@ pub(crate) async fn run_for(
     }
     let zoned = in_session_zone(session, statement, params)?;
     let params = zoned.as_deref().unwrap_or(params);
+    if sql::ast::target_name(statement).is_none() {
+        return run_other(session, statement, params).await;
+    }
     let positioned = match sql::current_of::cursor_of(statement) {
         Some(cursor) => {
             Some(Box::pin(write::current_row::resolve(session, statement, cursor, params)).await?)
         }
         None => None,
     };
-    let statement = positioned.as_deref().unwrap_or(statement);
+    writes::run(session, positioned.as_deref().unwrap_or(statement), params, batch).await
+}
+
+/// Runs any statement but a plain INSERT, UPDATE or DELETE of a named relation.
+async fn run_other(
+    session: &Arc<Session>,
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Output> {
     if let Some(name) = downsampled::target(session, statement)
         && let Some(output) = Box::pin(downsampled::run(session, &name, statement, params)).await?
     {
@@ -286,26 +253,10 @@ pub(crate) async fn run_for(
     let narrowed = session::timescale::only::narrowed(session, statement)?;
     let statement = narrowed.as_deref().unwrap_or(statement);
     let _locks = crate::table_locks::lock_targets(session, statement).await?;
-    let of_table = views::write_of_table(session, statement)?;
-    let (written, statement) = (statement, of_table.as_ref().unwrap_or(statement));
-    let permit = write::privileges::permit(session, written, statement)?;
+    session::partitions::check_only(session, statement)?;
     transaction::check_read_only(session, statement)?;
-    cursors::note_write(session, statement);
-    run_by_kind(session, statement, params, batch).await.map_err(|mut error| {
-        if let Some(details) = error.details.as_mut().filter(|_| permit.hides_rows) {
-            details.text = None;
-        }
-        ImpliedTime::explain(implied_time(session, statement).as_ref(), error)
-    })
-}
-
-/// Returns the time of the implied hypertable that a statement writes.
-fn implied_time(session: &Session, statement: &Statement) -> Option<ImpliedTime> {
-    let name = match statement {
-        Statement::Compound(query) => sql::compound::targets(query).next()?,
-        other => sql::ast::target_name(other)?,
-    };
-    ImpliedTime::of(&*session.relation_named(&sql::ast::parts(name).ok()?)?)
+    let output = run_by_kind(session, statement, params).await;
+    output.map_err(|error| writes::with_hint_of_implied_time(session, statement, error))
 }
 
 /// Whether an owner's statement works on all rows, although row-level security is forced.
@@ -347,7 +298,6 @@ async fn run_by_kind(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],
-    batch: Option<&Batch>,
 ) -> Result<Output> {
     let _all_rows = is_maintenance(statement).then(|| session.begin_maintenance());
     let _refresh = RefreshGuard::enter(session, statement);
@@ -362,7 +312,7 @@ async fn run_by_kind(
             Ok(Output::Rows(rows))
         }
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-            write_rows(session, statement, params, batch).await
+            Err(write::names_no_table())
         }
         Statement::Copy(copy) => copy::copy(session, copy, params).await,
         Statement::CopyInto(copy) => Box::pin(copy_into::copy_into(session, copy)).await,

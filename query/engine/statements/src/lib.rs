@@ -5,6 +5,7 @@
 //! | `prepare`     | finding a statement's parameters and columns                             |
 //! | `templates`   | repeated texts of the simple protocol, as prepared statements            |
 //! | `execute`     | running a statement                                                      |
+//! | `writes`      | the route of an INSERT, UPDATE or DELETE to its table                    |
 //! | `insert_batches` | running an INSERT of one row for many: a pipeline, or a long VALUES   |
 //! | `supervision` | listing, counting, limits and cancelling, for statements of any language |
 //! | `promql`      | the requests of PromQL, and the check of a rule                          |
@@ -86,3 +87,4 @@ mod upgrade;
 pub mod upload;
 pub mod view_stores;
 mod views;
+mod writes;

@@ -37,9 +37,9 @@ use session::planning::parameters::with_free_numerics;
 use session::planning::plan_cache;
 use session::state::prepared::Prepared;
 use session::state::recent_statements::{Lookup, TEXT_BYTES_MAX};
+use session::write;
 use session::write::bind::describe::describe;
 use session::write::points::Target;
-use session::write::{self, insert};
 
 /// The longest INSERT that is remembered. Drivers repeat those of thousands of parameters.
 const KEPT_INSERT_BYTES_MAX: usize = 1 << 20;
@@ -204,11 +204,12 @@ async fn prepare_statement_with(
     demands: &[Option<Demand>],
 ) -> Result<Prepared> {
     let of_table = crate::views::write_of_table(session, &statement)?;
-    let _permit = write::privileges::permit_description(
+    let permit = write::privileges::permit_description(
         session,
         &statement,
         of_table.as_ref().unwrap_or(&statement),
     )?;
+    let _loan = permit.enter(session);
     if let Some(of_table) = of_table {
         let prepared = Box::pin(prepare_statement(session, of_table, declared)).await?;
         return Ok(Prepared { statement: Some(Arc::new(statement)), ..prepared });
@@ -300,12 +301,12 @@ pub(crate) async fn describe_query(
 /// The parameters of a series table's rows get the types of their columns, without a plan.
 async fn prepare_series_insert(
     session: &Session,
-    table: &TableSchema,
+    table: &Arc<TableSchema>,
     insert: &ast::Insert,
     declared: &[Option<DataType>],
     demands: &[Option<Demand>],
 ) -> Result<Prepared> {
-    let mut parameters = insert_parameters(session, insert, declared, demands).await?;
+    let mut parameters = insert_parameters(session, table, insert, declared, demands).await?;
     if insert.on.is_none() && insert.returning.is_none() {
         return Ok(Prepared { parameters, ..Prepared::default() });
     }
@@ -325,11 +326,12 @@ async fn prepare_series_insert(
 
 async fn insert_parameters(
     session: &Session,
+    table: &Arc<TableSchema>,
     insert: &ast::Insert,
     declared: &[Option<DataType>],
     demands: &[Option<Demand>],
 ) -> Result<Vec<DataType>> {
-    let target = insert::target(session, insert)?;
+    let target = write::bind::named_columns(session, table, insert)?;
     let mut types: Vec<Option<DataType>> = parameter_columns(insert, &target)
         .into_iter()
         .map(|column| column.map(|column| values::declared::field(column).data_type().clone()))

@@ -17,7 +17,7 @@ use table_definitions::define::Step;
 use values::error::Result;
 
 use crate::ddl::series::may_copy;
-use crate::views;
+use crate::writes::Route;
 
 /// Takes the writers' lock of the tables that an INSERT, UPDATE, DELETE, MERGE or WITH changes.
 pub(crate) async fn lock_targets(
@@ -36,7 +36,11 @@ pub(crate) async fn lock_targets(
             Statement::Compound(query) => sql::compound::targets(query)
                 .filter_map(|name| writable(session, &parts(name).ok()?))
                 .collect(),
-            _ => Vec::from_iter(target_of(session, statement)),
+            _ => Vec::from_iter(match Route::of(session, statement) {
+                Ok(route) => route.locked.clone(),
+                // The holder of the lock may still grant it the privileges.
+                Err(_) => written_table(session, statement, statement),
+            }),
         })
     };
     let is_insert = matches!(statement, Statement::Insert(_));
@@ -148,13 +152,17 @@ fn writable(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
     table.filter(|table| session.may_write(Object::table(table.database, table.id)))
 }
 
-/// Returns the table that a write names, or that is behind the view that it names.
-fn target_of(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
-    let name = parts(target_name(statement)?).ok()?;
+/// Returns the table that a write names, or that is behind the view that it names, if the user may write there.
+/// `of_table` is the statement that it stands for.
+pub(crate) fn written_table(
+    session: &Session,
+    written: &Statement,
+    of_table: &Statement,
+) -> Option<Arc<TableSchema>> {
+    let name = parts(target_name(written)?).ok()?;
     writable(session, &name).or_else(|| {
         let view = session.view_named(&name)?;
-        let of_table = views::write_of_table(session, statement).ok()??;
-        let table = session.relation_named(&parts(target_name(&of_table)?).ok()?)?;
+        let table = session.relation_named(&parts(target_name(of_table)?).ok()?)?;
         let objects = [(view.database, view.id), (table.database, table.id)];
         let mut objects = objects.into_iter().map(|(database, id)| Object::table(database, id));
         objects.any(|object| session.may_write(object)).then_some(table)

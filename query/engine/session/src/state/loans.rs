@@ -51,11 +51,6 @@ impl Session {
         })
     }
 
-    /// Does [`Self::open_table`] for a write through a view, and opens what the view's subqueries read.
-    pub(crate) fn open_through_view(&self, table: TableId, view: TableId) -> Borrowing<'_> {
-        self.borrow_privileges(Loan { target: Some(table), view: Some(view), ..self.system.loan() })
-    }
-
     /// Lets the session see all rows of its own tables, also under FORCE ROW LEVEL SECURITY. Without
     /// that, a change of a table would copy, check or expire only some rows.
     pub fn begin_maintenance(&self) -> Borrowing<'_> {

@@ -47,10 +47,13 @@ use writer::bound::BoundWrite;
 
 pub use self::batches::has_one_row;
 pub(super) use self::change::SeriesQueries;
+pub use self::insert::named_columns;
 use self::row_rules::RuleBinder;
 use crate::state::Session;
 use crate::state::context::ContextCell;
+use crate::write::points::{Target, WriteContext};
 use crate::write::privileges;
+use crate::write::series::whole_target;
 
 /// About what a bound statement takes of memory: itself, and for each column of its table.
 const STATEMENT_BYTES: usize = 8 << 10;
@@ -65,6 +68,8 @@ pub struct BoundStatement {
     pub source: Option<Statement>,
     /// Present for an UPDATE or DELETE of series.
     pub(super) series_queries: Option<Arc<SeriesQueries>>,
+    /// Present for an INSERT into a series table: the columns that it names.
+    series_columns: Option<Target>,
     /// Whether ON CONFLICT or RETURNING has a subquery.
     pub(super) has_subquery: bool,
 }
@@ -199,7 +204,11 @@ impl<'a> Binder<'a> {
             let target = target.with_rules(rules);
             match statement {
                 Statement::Insert(insert) => {
-                    self.bind_insert(target, insert, privileges::of_statement(statement)).await
+                    let named = || named_columns(self.session, table, insert);
+                    let series_columns = table.is_plain_series().then(named).transpose()?;
+                    let verbs = privileges::of_statement(statement);
+                    let bound = self.bind_insert(target, insert, verbs).await?;
+                    Ok(BoundStatement { series_columns, ..bound })
                 }
                 change => self.bind_change(target, change).await,
             }
@@ -213,7 +222,18 @@ impl<'a> Binder<'a> {
 
 impl BoundStatement {
     fn new(write: BoundWrite, source: Option<Statement>) -> Self {
-        Self { write, source, series_queries: None, has_subquery: false }
+        Self { write, source, series_queries: None, series_columns: None, has_subquery: false }
+    }
+
+    /// Returns where the present run of an INSERT into a series table or hypertable stores its points.
+    pub(super) fn inserted_target(&self, session: &Session) -> Result<Target> {
+        // The writer completes the rows of a hypertable.
+        let Some(columns) = &self.series_columns else {
+            return whole_target(session, self.write.target.schema());
+        };
+        let mut target = columns.clone().with_omitted()?;
+        target.intake = WriteContext::of(session);
+        Ok(target)
     }
 }
 
@@ -237,15 +257,19 @@ impl CachedWrite {
     }
 }
 
-fn estimate_bytes(table: &TableSchema, statement: &Statement) -> usize {
-    let tree_bytes = match statement {
+/// Returns the memory that the syntax tree of a write takes.
+pub fn tree_bytes(statement: &Statement) -> usize {
+    match statement {
         Statement::Insert(tree) => heap::measure(|| tree.as_ref().clone()).1,
         Statement::Update(tree) => heap::measure(|| tree.as_ref().clone()).1,
         Statement::Delete(tree) => heap::measure(|| tree.as_ref().clone()).1,
         _ => 0,
-    };
+    }
+}
+
+fn estimate_bytes(table: &TableSchema, statement: &Statement) -> usize {
     let columns_count = table.definition().map_or(table.columns.len(), |table| table.columns.len());
-    STATEMENT_BYTES + TREE_COPIES * tree_bytes + BYTES_FOR_COLUMN * columns_count
+    STATEMENT_BYTES + TREE_COPIES * tree_bytes(statement) + BYTES_FOR_COLUMN * columns_count
 }
 
 /// Returns the types that parameters are cast to, as they were when the statement was prepared. A

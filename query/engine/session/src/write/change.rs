@@ -36,7 +36,7 @@ use crate::state::transaction::checks::{Check, Expected, Matched, Reading, Readi
 use crate::state::transaction::held::{check_unaltered, deletes};
 use crate::write::bind::{BoundStatement, SeriesQueries, Triggers, bind_checked};
 use crate::write::change::downsampled::History;
-use crate::write::dispatch::{name_of, table_of};
+use crate::write::destination::{name_of, table_of};
 use crate::write::hypertable::has_row_constraints;
 use crate::write::late_rows::check_change;
 use crate::write::ordinary::{Writing, atomically};

@@ -6,15 +6,14 @@ use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
-use model::TableSchema;
-use sql::ast::{parts, target_name};
 use sql::statement::Statement;
-use values::error::{Error, Result};
+use values::error::Result;
 use writer::{Batch, ChangedRows};
 
 use crate::state::Session;
 use crate::state::row_locks::{NotWaiting, StatementRows};
 use crate::write::bind::{BoundStatement, bind_checked};
+use crate::write::destination::Destination;
 use crate::write::statement_now::StatementNow;
 use crate::write::{insert, ordinary};
 
@@ -37,31 +36,37 @@ pub fn run_for<'a>(
     Box::pin(async move {
         let _impatient = batch.filter(|it| it.are_statements()).map(|_| NotWaiting::begin(session));
         session.take_snapshot().await?;
+        let mut destination = Destination::of(session, statement)?;
         let may_replace_rows = session.is_in_block() && !matches!(statement, Statement::Delete(_));
-        let table = may_replace_rows.then(|| table_of(session, statement).ok()).flatten();
-        let _now = table.and_then(|table| StatementNow::of_table(session, &table));
+        let table = may_replace_rows.then_some(&destination.table);
+        let _now = table.and_then(|table| StatementNow::of_table(session, table));
         let (_rows, mut attempt) = (StatementRows::begin(session), 1);
-        // Each attempt finds the table as it is now.
         loop {
-            if ordinary::target(session, statement).is_some() {
-                match ordinary::change(session, statement, params, batch).await {
-                    // It has become another kind of table while the statement waited.
-                    Err(error)
-                        if error.names_unknown()
-                            && ordinary::target(session, statement).is_none() => {}
-                    done => return done,
-                }
-            }
+            let Destination { table, needs_transaction, .. } = &destination;
             let changed = match statement {
+                _ if *needs_transaction => {
+                    ordinary::change(session, statement, params, batch).await
+                }
                 Statement::Insert(rows) => {
-                    insert::insert(session, statement, rows, params, batch).await
+                    insert::insert(session, table, (statement, rows), params, batch).await
                 }
                 _ => locked_change::attempt(session, statement, params, attempt).await,
             };
-            match changed {
-                Err(error) if session.may_retry(&error, attempt) => attempt += 1,
-                done => return done,
+            let Err(error) = &changed else { return changed };
+            let is_repeated = match needs_transaction {
+                // It has become another kind of table while the statement waited.
+                true => {
+                    error.names_unknown()
+                        && Destination::of(session, statement)
+                            .is_ok_and(|now| !now.needs_transaction)
+                }
+                false => session.may_retry(error, attempt),
+            };
+            if !is_repeated {
+                return changed;
             }
+            attempt += usize::from(!needs_transaction);
+            destination = Destination::of(session, statement)?;
         }
     })
 }
@@ -73,28 +78,7 @@ pub fn bind_statement<'a>(
     params: &'a [ScalarValue],
 ) -> BoxFuture<'a, Result<Arc<BoundStatement>>> {
     Box::pin(async move {
-        let table = table_of(session, statement)?;
-        let triggers = ordinary::triggers_of(&session.catalog(), &table, statement);
-        let bound = bind_checked(session, &table, triggers, statement, params).await?;
-        if let (Statement::Insert(rows), true) = (statement, table.is_plain_series()) {
-            // It refuses a list of columns without the time.
-            insert::target(session, rows)?;
-        }
-        Ok(bound)
+        let Destination { table, triggers, .. } = Destination::of(session, statement)?;
+        bind_checked(session, &table, triggers, statement, params).await
     })
-}
-
-/// Returns the table that an INSERT, UPDATE or DELETE names.
-pub fn table_of(session: &Session, statement: &Statement) -> Result<Arc<TableSchema>> {
-    match ordinary::target(session, statement) {
-        Some(table) => Ok(table),
-        None => Ok(session.user_table(&name_of(statement)?)?.1),
-    }
-}
-
-pub(super) fn name_of(statement: &Statement) -> Result<Vec<String>> {
-    parts(
-        target_name(statement)
-            .ok_or_else(|| Error::unsupported("a change of anything but a table"))?,
-    )
 }

@@ -9,8 +9,7 @@ use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use intake::replaced::ReplacedRows;
 use model::sqlstate::UNIQUE_VIOLATION;
-use model::{Column, Points};
-use runtime::access::Need;
+use model::{Column, Points, TableSchema};
 use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -25,10 +24,9 @@ use crate::write::conflict::{Proposal, action_of};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::omitted;
-use crate::write::ordinary::{Writing, atomically, check_points, table_named};
-use crate::write::points::{Target, WriteContext, in_stored_form};
+use crate::write::ordinary::{Writing, atomically, check_points};
+use crate::write::points::{Target, in_stored_form};
 use crate::write::returned::{ChangedRows, rows_of};
-use crate::write::series::whole_target;
 
 /// The rows of a large INSERT ... SELECT go into its transaction each time they take so many bytes.
 const PART_BYTES: usize = 4 << 20;
@@ -55,13 +53,13 @@ struct NewRows<'a> {
 /// Runs an INSERT into a series table.
 pub(super) async fn insert(
     session: &Arc<Session>,
-    statement: &Statement,
-    insert: &ast::Insert,
+    table: &Arc<TableSchema>,
+    (statement, insert): (&Statement, &ast::Insert),
     params: &[ScalarValue],
     batch: Option<&Batch>,
 ) -> Result<ChangedRows> {
-    let target = writable_target(session, insert)?;
-    let bound = &*bind_checked(session, &target.table, Triggers::Skip, statement, params).await?;
+    let bound = &*bind_checked(session, table, Triggers::Skip, statement, params).await?;
+    let target = bound.inserted_target(session)?;
     let (run, batch) =
         (SeriesInsert { session, bound, insert, params }, bound.admit(session, statement, batch)?);
     if bound.write.writes_row_by_row() {
@@ -269,35 +267,4 @@ fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
         _ => false,
     };
     items.iter().all(is_told)
-}
-
-/// Returns what the INSERT names, with the columns that get defaults, if the user may write there.
-pub(super) fn writable_target(session: &Session, insert: &ast::Insert) -> Result<Target> {
-    let hypertable = match &insert.table {
-        ast::TableObject::TableName(name) => table_named(session, &sql::ast::parts(name)?),
-        _ => None,
-    };
-    if let Some(table) = hypertable.filter(|table| table.is_series()) {
-        // Its rows were completed, and the privilege was checked, when they were made.
-        return whole_target(session, &table);
-    }
-    let target = target(session, insert)?;
-    if session.restricted_write(target.table.id).is_none() {
-        session.check(Need::insert(target.object()))?;
-    }
-    target.with_omitted()
-}
-
-/// Returns what the INSERT names.
-pub fn target(session: &Session, insert: &ast::Insert) -> Result<Target> {
-    let ast::TableObject::TableName(name) = &insert.table else {
-        return Err(Error::unsupported("INSERT into an expression"));
-    };
-    let (database, table) = session.user_table(&sql::ast::parts(name)?)?;
-    let names = insert.columns.iter().map(|column| {
-        let parts = sql::ast::parts(column)?;
-        parts.last().cloned().ok_or_else(|| Error::syntax("column name expected"))
-    });
-    let names = names.collect::<Result<Vec<_>>>()?;
-    Target::new(database, table, &names, WriteContext::of(session))
 }

@@ -54,6 +54,7 @@ use crate::state::transaction::compound::Compound;
 use crate::state::transaction::snapshot::ReadingNewest;
 use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked};
 use crate::write::commit::commit;
+use crate::write::destination::Destination;
 use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, rows_of};
@@ -92,41 +93,6 @@ impl Drop for ImposedSettings<'_> {
     fn drop(&mut self) {
         self.0.settings.lock().restore(&self.1);
     }
-}
-
-/// Returns the relation that an INSERT, UPDATE or DELETE names, if that needs a transaction: an
-/// ordinary table, a sequence, or a hypertable that gets new rows, fires triggers or has children.
-pub fn target(session: &Session, statement: &Statement) -> Option<Arc<TableSchema>> {
-    let table = table_named(session, &parts(target_name(statement)?).ok()?)?;
-    let is_insert = matches!(statement, Statement::Insert(_));
-    (is_insert || triggers_of(&session.catalog(), &table, statement) == Triggers::Fire)
-        .then_some(table)
-}
-
-/// Decides whether a write must look for triggers, and for the children of the keys that it removes.
-pub(super) fn triggers_of(
-    catalog: &Catalog,
-    table: &TableSchema,
-    statement: &Statement,
-) -> Triggers {
-    let has_effects = !table.is_series()
-        || may_fire(table, statement)
-        || hypertable::may_orphan(catalog, table, statement);
-    if has_effects { Triggers::Fire } else { Triggers::Skip }
-}
-
-/// Returns whether a table has a trigger for the kind of a statement.
-fn may_fire(table: &TableSchema, statement: &Statement) -> bool {
-    let is_caused = |event: &Event| match (statement, event) {
-        (Statement::Insert(insert), Event::Update) => matches!(&insert.on,
-            Some(ast::OnInsert::OnConflict(on)) if on.action != ast::OnConflictAction::DoNothing),
-        (Statement::Insert(_), Event::Insert)
-        | (Statement::Update(_), Event::Update)
-        | (Statement::Delete(_), Event::Delete) => true,
-        _ => false,
-    };
-    let mut triggers = table.definition().into_iter().flat_map(|table| &table.triggers);
-    triggers.any(|one| one.is_enabled && one.events.iter().any(is_caused))
 }
 
 /// Returns the relation of a dotted name, if its new rows follow PostgreSQL's rules.
@@ -182,7 +148,7 @@ pub async fn copy_rows(
     writer::hypertable::copy_rows(&writing.context()?, from, to, selected).await
 }
 
-/// Runs an INSERT, UPDATE or DELETE of its [`target`].
+/// Runs an INSERT, UPDATE or DELETE that needs a transaction.
 pub fn change<'a>(
     session: &'a Arc<Session>,
     statement: &'a Statement,
@@ -190,16 +156,17 @@ pub fn change<'a>(
     batch: Option<&'a Batch>,
 ) -> BoxFuture<'a, Result<ChangedRows>> {
     let is_alone = !session.is_in_block();
-    let table = move || {
-        target(session, statement).ok_or_else(|| {
+    let destination = move || {
+        let found = Destination::of(session, statement).ok();
+        found.filter(|found| found.needs_transaction).ok_or_else(|| {
             let name = target_name(statement).and_then(|name| parts(name).ok()).unwrap_or_default();
             Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")))
         })
     };
     let work = move || -> BoxFuture<'a, _> {
         Box::pin(async move {
-            let (writing, table) = (Writing { is_alone, ..Writing::of(session) }, table()?);
-            let triggers = triggers_of(&writing.catalog, &table, statement);
+            let writing = Writing { is_alone, ..Writing::of(session) };
+            let Destination { table, triggers, .. } = destination()?;
             let bound = bind_checked(session, &table, triggers, statement, params).await?;
             let ctx =
                 Context { batch: bound.admit(session, statement, batch)?, ..writing.context()? };
@@ -213,7 +180,7 @@ pub fn change<'a>(
             writer::run(&ctx, &bound.write, params).await
         })
     };
-    Box::pin(async move { atomically(session, table()?.database, work).await })
+    Box::pin(async move { atomically(session, destination()?.table.database, work).await })
 }
 
 /// Runs a DELETE in the open transaction, and fires no triggers. The caller checks privileges.

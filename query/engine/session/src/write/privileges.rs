@@ -5,6 +5,7 @@
 
 mod restricted;
 
+use catalog::settings::role::Loan;
 use catalog::uses::{read_by, read_through};
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -18,19 +19,27 @@ use sql::statement::Statement;
 use sql::written::written_expression;
 use values::error::Result;
 
-use super::dispatch::name_of;
+use super::destination::name_of;
 use crate::planning::view_owners::{lent_relations, relation_id};
 use crate::state::Session;
 use crate::state::loans::Borrowing;
 
-/// A change whose privileges were checked. It must live as long as that runs.
-#[derive(Default)]
-pub struct Permit<'a> {
-    /// It is borrowed last, and so must be returned first.
-    _described: Option<Borrowing<'a>>,
-    _open: Option<Borrowing<'a>>,
+/// The outcome of checking the privileges of a change. It holds in the context in which it was made.
+#[derive(Clone, Copy, Default)]
+#[must_use]
+pub struct Permit {
+    /// The privileges that the change runs with, unless they are those that the session has.
+    loan: Option<Loan>,
     /// Whether errors must not show rows of the table.
     pub hides_rows: bool,
+}
+
+impl Permit {
+    /// Gives a session the privileges of the change, for as long as the result lives.
+    #[must_use]
+    pub fn enter(self, session: &Session) -> Option<Borrowing<'_>> {
+        self.loan.map(|loan| session.borrow_privileges(loan))
+    }
 }
 
 /// Returns the privileges of a statement's own verbs.
@@ -62,11 +71,7 @@ pub fn of_merge(merge: &ast::Merge) -> Result<Privileges> {
 }
 
 /// Checks a statement as it was written. `of_table` is what it stands for, which differs if it names a view.
-pub fn permit<'a>(
-    session: &'a Session,
-    written: &Statement,
-    of_table: &Statement,
-) -> Result<Permit<'a>> {
+pub fn permit(session: &Session, written: &Statement, of_table: &Statement) -> Result<Permit> {
     let is_change = sql::ast::target_name(written).is_some();
     let Some(table) = is_change.then(|| session.relation_named(&name_of(of_table).ok()?)).flatten()
     else {
@@ -103,13 +108,14 @@ pub fn permit<'a>(
         wanted = wanted | Privileges::SELECT;
     }
     let hides_rows = reading.is_err();
+    let open = Loan { target: Some(table.id), ..session.system.loan() };
     if let Some(partition) = partition {
         session.check(Need::Hold(Object::table(partition.database, partition.id), wanted))?;
         if hides_rows && mentions_count(session, written, table.id)? > 0 {
             reading?;
         }
-        let open = session.open_partition(table.id, partition.id);
-        return Ok(Permit { _described: None, _open: Some(open), hides_rows });
+        let loan = Loan { partition: Some(partition.id), ..open };
+        return Ok(Permit { loan: Some(loan), hides_rows });
     }
     match &view {
         Some(view) => {
@@ -124,29 +130,31 @@ pub fn permit<'a>(
     if hides_rows && mentions_count(session, written, table.id)? > usize::from(view.is_none()) {
         reading?;
     }
-    let open = match view {
+    let loan = match view {
+        // It also opens the relations that the view's subqueries read.
         Some(view) if check_mentions_of_lent(session, written, view.id, &table)? => {
-            session.open_through_view(table.id, view.id)
+            Loan { view: Some(view.id), ..open }
         }
-        _ => session.open_table(table.id),
+        _ => open,
     };
-    Ok(Permit { _described: None, _open: Some(open), hides_rows })
+    Ok(Permit { loan: Some(loan), hides_rows })
 }
 
 /// Does [`permit`] for a statement that is only described. The queries that describe it select
 /// whole rows, but do not run.
-pub fn permit_description<'a>(
-    session: &'a Session,
+pub fn permit_description(
+    session: &Session,
     written: &Statement,
     of_table: &Statement,
-) -> Result<Permit<'a>> {
+) -> Result<Permit> {
     let mut permit = permit(session, written, of_table)?;
-    if let Some(write) = session.system.loan().restricted {
+    let loan = permit.loan.unwrap_or_else(|| session.system.loan());
+    if let Some(write) = loan.restricted {
         // A PIVOT in a subquery does read rows.
         let own_count =
             usize::from(write.view.is_none() && !matches!(written, Statement::Insert(_)));
         if mentions_count(session, written, write.table)? <= own_count {
-            permit._described = Some(session.open_table(write.table));
+            permit.loan = Some(Loan { target: Some(write.table), ..loan });
         }
     }
     Ok(permit)

@@ -147,6 +147,7 @@ async fn explain_statement(
     let of_table = views::write_of_table(session, written)?;
     let statement = of_table.as_ref().unwrap_or(written);
     let permit = write::privileges::permit(session, written, statement)?;
+    let _loan = permit.enter(session);
     let bound = write::bind_statement(session, statement, params).await?;
     // A plan may show keys that it has read.
     let source = bound.source.as_ref().filter(|_| !permit.hides_rows);

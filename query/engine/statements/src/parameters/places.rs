@@ -81,7 +81,8 @@ pub(super) fn survey<'a>(
         places.pending().for_each(|at| known[at] = None);
         let of_table = crate::views::write_of_table(session, statement).ok().flatten();
         let of_table = of_table.as_ref().unwrap_or(statement);
-        let _permit = write::privileges::permit_description(session, statement, of_table);
+        let permit = write::privileges::permit_description(session, statement, of_table);
+        let _loan = permit.ok().and_then(|permit| permit.enter(session));
         session.survey(places, statement, &queries_of(session, of_table, &known)).await
     })
 }

@@ -25,24 +25,29 @@ use values::error::Result;
 use super::{Removal, seal};
 use crate::timescale::ages::refreshed_age;
 
-/// Runs a DELETE of a series table if it prunes under such views. Returns `None` for any other.
-pub(crate) async fn prune(
-    session: &Arc<Session>,
-    table: &TableSchema,
-    statement: &Statement,
-    params: &[ScalarValue],
-) -> Result<Option<ChangedRows>> {
+/// Returns the views with that option over a series table.
+pub(crate) fn views_keeping_pruned(session: &Session, table: &TableSchema) -> Vec<Arc<View>> {
     let catalog = session.catalog();
     let keeps = |view: &Arc<View>| view.materialized.as_ref().is_some_and(|own| own.keeps_pruned);
     if !catalog.views_of_tenant(session.identity().tenant).any(keeps) {
-        return Ok(None);
+        return Vec::new();
     }
     let mut views = views_over(session, table.id);
     views.retain(|view| keeps(view) && !has_downsampled_windows(&catalog, view));
-    if views.is_empty() || pruned_times(session, table, statement, params).await?.is_none() {
+    views
+}
+
+/// Runs a DELETE of a series table if it prunes under those views. Returns `None` for any other.
+pub(crate) async fn prune(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    views: &[Arc<View>],
+    statement: &Statement,
+    params: &[ScalarValue],
+) -> Result<Option<ChangedRows>> {
+    if pruned_times(session, table, statement, params).await?.is_none() {
         return Ok(None);
     }
-    let views = &views;
     let work = || -> BoxFuture<'_, _> {
         Box::pin(async move {
             // Each attempt is another transaction, with another `now()`.

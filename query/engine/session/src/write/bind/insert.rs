@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
 use meta::Privileges;
+use model::TableSchema;
 use model::ordinary::OrdinaryColumn;
 use sql::ast::{of_query, quoted, template};
 use sql::parser::insert::{self as parsed, overriding};
@@ -24,6 +25,7 @@ use super::subplans::ScalarQuery;
 use super::{Binder, BoundStatement};
 use crate::state::Session;
 use crate::write::defaults::is_subquery;
+use crate::write::points::{Target, WriteContext};
 
 /// How many expressions of VALUES one query computes.
 const COMPUTED_AT_ONCE: usize = 200;
@@ -341,4 +343,22 @@ pub(super) fn bind_overriding(written: parsed::Overriding) -> Overriding {
 
 fn is_default(value: &BoundValue) -> bool {
     matches!(value, BoundValue::Default)
+}
+
+/// Returns the columns that an INSERT into a series table names.
+///
+/// # Errors
+/// 42703 and 42701 for a wrong name; 23502 if the time or a tag is left out that needs a value.
+pub fn named_columns(
+    session: &Session,
+    table: &Arc<TableSchema>,
+    insert: &ast::Insert,
+) -> Result<Target> {
+    let database = session.catalog().database_by_id(table.database).cloned();
+    let database = database.ok_or_else(|| ordinary_tables::access::outdated(table))?;
+    let names = insert.columns.iter().map(|column| {
+        sql::ast::parts(column)?.pop().ok_or_else(|| Error::syntax("column name expected"))
+    });
+    let names = names.collect::<Result<Vec<_>>>()?;
+    Target::new(database, Arc::clone(table), &names, WriteContext::default())
 }

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{ChangeScope, ReadMark, UncommittedChange};
+use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
@@ -30,7 +32,7 @@ use crate::state::transaction::digest::Digest;
 use crate::write::bind::{Binder, Triggers};
 use crate::write::change::{Computed, compute_unlocked, keys};
 use crate::write::conflict::Proposal;
-use crate::write::insert;
+use crate::write::destination::table_of;
 use crate::write::points::times_of;
 use crate::write::series::changes_if_unchanged;
 use crate::write::statement_now::StatementNow;
@@ -261,24 +263,10 @@ impl Session {
                 (!is_strict).then(Vec::new)
             }
             (Expected::Inserted(inserted), Some(statement @ Statement::Insert(insert))) => {
-                let Inserted { proposed, batch, action, count, .. } = inserted;
-                let target = insert::writable_target(self, insert)?;
-                if proposed.iter().any(|points| points.table != target.table.id) {
-                    return Ok(None);
-                }
-                let (target, action, points) = (&target, *action, proposed.clone());
-                let binder = Binder::new(self, params);
-                let bound = &binder.bind(&target.table, Triggers::Skip, statement).await?;
-                let (batch, numbers) = (batch.as_ref().map(Batch::with_one_clock), None);
-                let proposal =
-                    Proposal { bound, insert, params, batch, target, action, points, numbers };
-                let new = match proposal.resolve(self, None).await {
-                    // Its statements cannot run one by one any more.
-                    Err(error) if error.message == needs_single_rows().message => return Ok(None),
-                    resolved => resolved?.computed,
-                };
+                let again = self.insert_again(inserted, (statement, insert), params);
+                let Some(new) = Box::pin(again).await? else { return Ok(None) };
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
-                (new.rows.count == *count).then_some(new.changes)
+                Some(new.changes)
             }
             (Expected::Matched(matched), Some(statement)) => {
                 let new = compute_unlocked(self, statement, params, Some(check)).await?;
@@ -306,6 +294,30 @@ impl Session {
             }
         };
         Ok(changes.filter(|_| check.rows.lock().is_within(&rows)))
+    }
+
+    /// Resolves the rows of an INSERT again. Returns `None` if it would store another number of rows.
+    async fn insert_again(
+        self: &Arc<Self>,
+        Inserted { proposed, batch, action, count, .. }: &Inserted,
+        (statement, insert): (&Statement, &ast::Insert),
+        params: &[ScalarValue],
+    ) -> Result<Option<Computed>> {
+        let table = table_of(self, statement)?;
+        if !table.is_series() || proposed.iter().any(|points| points.table != table.id) {
+            return Ok(None);
+        }
+        let binder = Binder::new(self, params);
+        let bound = &binder.bind(&table, Triggers::Skip, statement).await?;
+        let (target, action, points) = (&bound.inserted_target(self)?, *action, proposed.clone());
+        let (batch, numbers) = (batch.as_ref().map(Batch::with_one_clock), None);
+        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+        let again = match proposal.resolve(self, None).await {
+            // Its statements cannot run one by one any more.
+            Err(error) if error.message == needs_single_rows().message => return Ok(None),
+            resolved => resolved?,
+        };
+        Ok(Some(again.computed).filter(|new| new.rows.count == *count))
     }
 
     /// Turns the error of a second run into a conflict, if another session has caused it.

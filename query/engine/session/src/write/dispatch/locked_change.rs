@@ -20,12 +20,12 @@ use writer::locks::series_span;
 use writer::series::RowsBound;
 use writer::{ChangedRows, Context};
 
-use super::name_of;
 use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::write::bind::{BoundStatement, Triggers, bind_checked};
 use crate::write::change;
+use crate::write::destination::name_of;
 use crate::write::ordinary::{Writing, atomically};
 
 /// Does [`change::attempt`] under row locks.

@@ -3,8 +3,6 @@
 //! Such a write does not get its table opened. It gets a [`RestrictedWrite`], by which its binding
 //! marks the table in its source query and gives the writer the rules for new rows.
 
-use std::sync::Arc;
-
 use catalog::settings::role::Loan;
 use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Privileges, View};
@@ -22,19 +20,15 @@ use crate::planning::restrictions::writer_of;
 use crate::planning::uses::columns_named;
 use crate::planning::view_owners::reader_of;
 use crate::state::Session;
-use crate::state::context::ContextCell;
-
-/// The columns of its target that a write reads; `None` if it needs no SELECT.
-type ColumnsRead = Option<Arc<Vec<String>>>;
 
 /// Checks a write, unless nothing restricts it.
-pub(super) fn permit<'a>(
-    session: &'a Session,
+pub(super) fn permit(
+    session: &Session,
     written: &Statement,
     of_table: &Statement,
     table: &TableSchema,
     view: Option<&View>,
-) -> Result<Option<Permit<'a>>> {
+) -> Result<Option<Permit>> {
     let (catalog, own, verbs) = (session.catalog(), session.identity(), of_statement(written));
     let is_restricted = |id: &TableId| catalog.has_restrictions(*id);
     let is_needed = match view {
@@ -57,7 +51,7 @@ pub(super) fn permit<'a>(
     let named = view.map_or(table.id, |view| view.id);
     session.check(Need::Columns(object_of(&catalog, named)?, verbs))?;
     let read = columns_read(session, written, named);
-    check_write(&catalog, own, named, written, read.as_deref())?;
+    check_write(&catalog, own, named, written, read.as_ref())?;
     let mut user = own.user;
     if let Some(view) = view {
         user = check_below(session, view, table, of_table, read.is_some())?;
@@ -68,7 +62,7 @@ pub(super) fn permit<'a>(
     let hides_rows = policies_apply(&catalog, writer_of(session, user, view), table.id)
         || check(&catalog, own, Need::Read(object_of(&catalog, table.id)?)).is_err();
     let loan = Loan { restricted: Some(write), view, ..session.system.loan() };
-    Ok(Some(Permit { _described: None, _open: Some(session.borrow_privileges(loan)), hides_rows }))
+    Ok(Some(Permit { loan: Some(loan), hides_rows }))
 }
 
 /// Checks the privileges of each view on the relation below it. Returns who writes the table.
@@ -181,21 +175,12 @@ fn assigned_columns(catalog: &Catalog, relation: TableId, write: &Statement) -> 
     targets.flat_map(|name| columns_of(catalog, relation, name)).collect()
 }
 
-fn columns_read(session: &Session, write: &Statement, target: TableId) -> ColumnsRead {
+/// Returns the columns of its target that a write reads; `None` if it needs no SELECT.
+fn columns_read(session: &Session, write: &Statement, target: TableId) -> Option<Vec<String>> {
     if matches!(write, Statement::Insert(insert) if insert.on.is_none() && insert.returning.is_none())
     {
         return None;
     }
-    let (cell, context) =
-        (write.derived(ContextCell::<ColumnsRead>::default), session.statement_context());
-    cell.get(&context).unwrap_or_else(|| {
-        let read = find_columns_read(session, write, target).map(Arc::new);
-        cell.set(&context, read.clone());
-        read
-    })
-}
-
-fn find_columns_read(session: &Session, write: &Statement, target: TableId) -> Option<Vec<String>> {
     let analyzed = scope_queries(write).and_then(|queries| {
         // The second query, that of ON CONFLICT, has the target twice.
         let of_query = |(at, query): (usize, &Statement)| match query {
