@@ -134,6 +134,26 @@ class Keys(Case):
                 self.assertEqual(self.stored(), {0: 25})
                 self.db.execute("RESET lock_timeout; DROP TABLE t")
 
+    def test_an_upsert_in_a_snapshot_does_not_replace_a_row_that_comes_before_its_commit(self):
+        other = self.connect(1)
+        for definition, is_stored in (KEYED, False), (SERIES, False), (SERIES, True):
+            with self.subTest(definition, is_stored=is_stored):
+                self.create(definition)
+                if is_stored:
+                    self.db.execute(INSERT, (0, "a", 5))
+                other.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+                other.execute(REPLACE, (0, "a", 6))
+                self.load_without_locks(0, 100)
+                self.assertRaises(psycopg.errors.SerializationFailure, other.execute, "COMMIT")
+                self.assertEqual(self.stored(), {0: 100})
+                # Other keys of its time are no conflict.
+                other.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+                other.execute(REPLACE, (0, "a", 101))
+                self.db.execute(INSERT, (0, "b", 101))
+                other.execute("COMMIT")
+                self.assertEqual(self.db.execute("SELECT n FROM t").fetchall(), [(101,), (101,)])
+                self.db.execute("DROP TABLE t")
+
     def test_a_taken_key_is_reported_before_a_missing_parent(self):
         self.db.execute("CREATE TABLE parents (id bigint PRIMARY KEY); INSERT INTO parents VALUES (1)")
         self.addCleanup(self.db.execute, "DROP TABLE parents")

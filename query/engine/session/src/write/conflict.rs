@@ -27,6 +27,7 @@ use writer::{BatchRun, ChangedRows, ConflictAction, Context, RowNumbers, insert_
 
 use crate::state::Session;
 use crate::state::transaction::checks::{Expected, Inserted, Matched, Reading, ReadingLeaders};
+use crate::state::transaction::digest::Digest;
 use crate::state::transaction::held::{check_unaltered, shrunk, writes};
 use crate::write::bind::BoundStatement;
 use crate::write::change::Computed;
@@ -51,10 +52,11 @@ pub(super) struct Proposal<'a> {
     pub(super) numbers: Option<&'a RowNumbers>,
 }
 
-/// What an INSERT stores and returns.
+/// The outcome of an INSERT that has looked for its keys.
 pub(super) struct Resolved {
     pub(super) computed: Computed,
-    pub(super) has_met_rows: bool,
+    /// The stored rows that it has seen.
+    pub(super) met: Vec<RecordBatch>,
 }
 
 /// Returns what the ON CONFLICT of a table of series has to do, beyond what storage does by itself.
@@ -155,8 +157,7 @@ impl<'a> Proposal<'a> {
                 return Ok(rows);
             }
             let reading = Reading::begin(session);
-            let Resolved { computed: Computed { changes, rows, .. }, has_met_rows } =
-                compute.await?;
+            let Resolved { computed: Computed { changes, rows, .. }, met } = compute.await?;
             let has_skipped = rows.count < self.rows_count() as u64;
             if action == ConflictAction::Skip
                 && has_skipped
@@ -176,15 +177,13 @@ impl<'a> Proposal<'a> {
                 ConflictAction::Skip if !is_strict => {
                     (changes.iter().filter_map(points_of).cloned().collect(), true)
                 }
-                _ => (self.points.into_iter().map(shrunk).collect(), !has_met_rows),
+                _ => (self.points.into_iter().map(shrunk).collect(), met.is_empty()),
             };
-            let expected = Expected::Inserted(Inserted {
-                proposed,
-                batch,
-                action,
-                count: rows.count,
-                are_new,
-            });
+            let is_isolated = is_strict && action == ConflictAction::Update;
+            let (count, met) =
+                (rows.count, is_isolated.then(|| Digest::of_rows(&met)).transpose()?);
+            let inserted = Inserted { proposed, batch, action, count, are_new, met };
+            let expected = Expected::Inserted(inserted);
             let check = reading.finish((&statement, params), expected, changes, is_strict)?;
             check_unaltered(&session.database().catalog(), &target.table)?;
             rows.returned.iter().try_for_each(|rows| check.note_rows(rows))?;
@@ -213,7 +212,7 @@ impl<'a> Proposal<'a> {
             let (store, writing) = (Buffer::new(session, target, present), Writing::of(session));
             let ctx = Context { batch: self.batch, ..writing.context_over(&store) };
             let write = &self.bound.write;
-            let resolved = |computed| Resolved { computed, has_met_rows: store.has_found_rows() };
+            let resolved = |computed| Resolved { computed, met: store.found_rows() };
             let rows = rows_in(schema, table, &self.points)?;
             if let Some(numbers) = self.numbers {
                 ctx.row_numbers.copy_from(numbers);

@@ -12,7 +12,6 @@ mod keys;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::UncommittedChange;
 use datafusion::arrow::record_batch::RecordBatch;
@@ -47,7 +46,7 @@ pub(super) struct Buffer<'a> {
     /// The rows with the statement's keys, if they are read already.
     present: Option<RecordBatch>,
     computed: Mutex<(Vec<UncommittedChange>, Matched)>,
-    has_found_rows: AtomicBool,
+    found: Mutex<Vec<RecordBatch>>,
 }
 
 /// Adds each change to the open transaction, with a check of its own.
@@ -60,12 +59,12 @@ impl<'a> Buffer<'a> {
         present: Option<RecordBatch>,
     ) -> Self {
         let computed = Mutex::new((Vec::new(), Matched::Named));
-        Self { session, target, present, computed, has_found_rows: AtomicBool::new(false) }
+        Self { session, target, present, computed, found: Mutex::default() }
     }
 
-    /// Returns whether its statement has seen any stored row.
-    pub(super) fn has_found_rows(&self) -> bool {
-        self.has_found_rows.load(Ordering::Relaxed)
+    /// Returns the stored rows that its statement has looked up. No batch is empty.
+    pub(super) fn found_rows(&self) -> Vec<RecordBatch> {
+        self.found.lock().clone()
     }
 
     pub(super) fn finish(&self, rows: ChangedRows) -> Computed {
@@ -104,7 +103,9 @@ impl SeriesStore for Buffer<'_> {
                 Some(present) => present.clone(),
                 None => keys::find(self.session, self.target, columns, rows).await?,
             };
-            self.has_found_rows.fetch_or(found.num_rows() > 0, Ordering::Relaxed);
+            if found.num_rows() > 0 {
+                self.found.lock().push(found.clone());
+            }
             Ok(found)
         })
     }

@@ -96,6 +96,9 @@ pub(crate) struct Inserted {
     pub(crate) count: u64,
     /// Whether all `proposed` rows had free keys. Those that DO NOTHING has skipped are left out of them.
     pub(crate) are_new: bool,
+    /// The stored rows that DO UPDATE has met, above READ COMMITTED. It must not replace others, even if its own
+    /// values would be the same.
+    pub(crate) met: Option<Digest>,
 }
 
 /// The rows that an UPDATE or DELETE matched.

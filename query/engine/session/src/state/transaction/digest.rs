@@ -43,6 +43,12 @@ impl Digest {
         Ok(digest)
     }
 
+    pub(crate) fn of_rows(batches: &[RecordBatch]) -> Result<Self> {
+        let mut digest = Self::default();
+        batches.iter().try_for_each(|batch| digest.add(batch))?;
+        Ok(digest)
+    }
+
     pub(crate) fn add(&mut self, batch: &RecordBatch) -> Result<()> {
         row_hashes(batch.columns(), batch.num_rows())?.into_iter().for_each(|hash| self.push(hash));
         Ok(())

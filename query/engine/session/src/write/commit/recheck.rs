@@ -296,10 +296,11 @@ impl Session {
         Ok(changes.filter(|_| check.rows.lock().is_within(&rows)))
     }
 
-    /// Resolves the rows of an INSERT again. Returns `None` if it would store another number of rows.
+    /// Resolves the rows of an INSERT again. Returns `None` if it would store another number of rows, or replace
+    /// rows that its transaction must not see.
     async fn insert_again(
         self: &Arc<Self>,
-        Inserted { proposed, batch, action, count, .. }: &Inserted,
+        Inserted { proposed, batch, action, count, met, .. }: &Inserted,
         (statement, insert): (&Statement, &ast::Insert),
         params: &[ScalarValue],
     ) -> Result<Option<Computed>> {
@@ -317,7 +318,11 @@ impl Session {
             Err(error) if error.message == needs_single_rows().message => return Ok(None),
             resolved => resolved?,
         };
-        Ok(Some(again.computed).filter(|new| new.rows.count == *count))
+        let has_met_others = match met {
+            Some(first) => !first.equals(&Digest::of_rows(&again.met)?),
+            None => false,
+        };
+        Ok(Some(again.computed).filter(|new| new.rows.count == *count && !has_met_others))
     }
 
     /// Turns the error of a second run into a conflict, if another session has caused it.
