@@ -37,7 +37,7 @@ pub(super) fn queries(session: &Session) -> Vec<Series> {
         vec![
             Value::Unsigned(one.id),
             one.text.shown.as_ref().into(),
-            one.database.as_str().into(),
+            one.client.database.as_str().into(),
             format_go_duration(elapsed - elapsed % unit.unwrap_or(1)).into(),
             if one.token.is_cancelled() { "killed" } else { "running" }.into(),
         ]

@@ -1,6 +1,7 @@
 //! Settings of a session: SET, SHOW, RESET. An unknown name is an error, never stored in silence; an application's own
 //! has a dot in it.
 
+pub mod changed;
 pub mod definition;
 mod dumps;
 mod memory;
@@ -33,6 +34,7 @@ use parking_lot::Mutex;
 
 use crate::pg_catalog::ShownSettings;
 use crate::search_path::{self, SearchPath};
+use crate::settings::changed::{BindingSettings, Changed};
 use crate::settings::definition::{Definition, unrecognized};
 use crate::settings::role::ROLE;
 use crate::settings::texts::{checked, shown, switch};
@@ -41,16 +43,12 @@ use crate::settings::texts::{checked, shown, switch};
 pub const STAGE_ROWS: &str = "min_remote_stage_rows";
 /// From how many such rows query nodes share aggregates and joins.
 pub const SHUFFLE_ROWS: &str = "min_shuffle_rows";
-/// What a write waits for.
-const CONSISTENCY: &str = "consistency";
+const BYTEA_OUTPUT: &str = "bytea_output";
+const INTERVAL_STYLE: &str = "IntervalStyle";
 /// The order of day and month in dates that are read.
 const DATE_STYLE: &str = "DateStyle";
 /// Which replicas are read.
 const READ_FROM: &str = "read_from";
-/// How old what any replica tells may be.
-const STALENESS: &str = "max_staleness";
-/// How many digits of a second clients are sent.
-const TIMESTAMP_PRECISION: &str = "timestamp_precision";
 /// The zone that instants are read and written in.
 const TIME_ZONE: &str = "TimeZone";
 /// Where names without a database are looked up.
@@ -59,9 +57,6 @@ const SEARCH_PATH: &str = "search_path";
 const SESSION_USER: &str = "session_authorization";
 /// At `replica`, writes fire no triggers and heed no foreign keys.
 const REPLICATION_ROLE: &str = "session_replication_role";
-/// How long a statement may take where nothing is set.
-const STATEMENT_TIMEOUT_MS: u64 = 3_600_000;
-const DEADLOCK_TIMEOUT_MS: u64 = 1_000;
 /// The most settings of an application's own.
 const OWN_MAX: usize = 256;
 
@@ -71,8 +66,7 @@ pub const SERVER_VERSION: &str = concat!("15.0 (CnosDB ", env!("CARGO_PKG_VERSIO
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// What was set, by name, numbers in their setting's unit.
-    changed: Values,
+    changed: Changed,
     /// What is so because of who connected.
     facts: Values,
     /// What clients were told last; `None` where nothing changed since.
@@ -108,8 +102,6 @@ pub struct Settings {
     system: Weak<crate::SystemCatalog>,
     memory: memory::Counted,
     old_dump_sign: dumps::OldDumpSign,
-    /// The last value of `TimeZone` that was looked up, with its zone.
-    named_zone: RefCell<(Option<String>, Zone)>,
     parsed_path: RefCell<search_path::ParsedPath>,
 }
 
@@ -128,7 +120,7 @@ struct Block {
 /// The settings at one moment, which a rollback returns to.
 #[derive(Clone, Debug)]
 pub struct SavedSettings {
-    changed: Values,
+    changed: Changed,
     block: Option<Block>,
 }
 
@@ -150,6 +142,11 @@ fn key(name: &str) -> Result<(Cow<'static, str>, Option<Definition>)> {
         }
         false => Err(unrecognized(name)),
     }
+}
+
+/// Reads a time as a limit, of which zero means none.
+fn as_limit(time: Duration) -> Option<Duration> {
+    (!time.is_zero()).then_some(time)
 }
 
 impl ShownSettings for Mutex<Settings> {
@@ -238,7 +235,7 @@ impl Settings {
             // As in PostgreSQL one that was set once is empty afterwards, not unknown.
             let value = value.map(|value| self.checked_own(&key, value)).transpose()?;
             let value = value.or_else(|| self.reset_value(&key));
-            self.changed.insert(key, value.unwrap_or_default());
+            self.changed.put(key, Some(value.unwrap_or_default()));
             return Ok(());
         };
         known.check_changes()?;
@@ -253,19 +250,16 @@ impl Settings {
             self.check_is_superuser(REPLICATION_ROLE)?;
         }
         if key == SESSION_USER && !self.role_ids.is_empty() {
-            self.changed.remove(ROLE);
+            self.changed.put(ROLE.into(), None);
         }
-        match checked {
-            None => drop(self.changed.remove(&key)),
-            Some(value) => drop(self.changed.insert(key, value)),
-        }
+        self.changed.put(key, checked);
         self.publish_role();
         Ok(())
     }
 
     /// Returns whether writes fire no triggers and heed no foreign keys.
     pub fn is_replica(&self) -> bool {
-        self.changed.get(REPLICATION_ROLE).is_some_and(|role| role == "replica")
+        self.changed.typed().is_replica
     }
 
     /// Checks a value of a setting; `None` is its default.
@@ -311,7 +305,7 @@ impl Settings {
     pub fn fix_modes(&mut self, modes: Modes) {
         for ((name, _), given) in Modes::SETTINGS.into_iter().zip(modes.values()) {
             let value = given.map_or_else(|| self.get(name).unwrap_or_default(), str::to_owned);
-            self.changed.insert(name.into(), value);
+            self.changed.put(name.into(), Some(value));
         }
     }
 
@@ -331,7 +325,7 @@ impl Settings {
     /// Ends a READ ONLY that was set since a savepoint, as its RELEASE does.
     pub fn restore_access(&mut self, saved: &SavedSettings) {
         if let Some(value) = saved.changed.get(READ_ONLY) {
-            self.changed.insert(READ_ONLY.into(), value.clone());
+            self.changed.put(READ_ONLY.into(), Some(value.clone()));
         }
     }
 
@@ -358,7 +352,7 @@ impl Settings {
         let Some(Block { local, began_ns: _ }) = self.block.take() else { return };
         self.put_back(local);
         for (name, _) in Modes::SETTINGS {
-            self.changed.remove(name);
+            self.changed.put(name.into(), None);
         }
     }
 
@@ -375,10 +369,7 @@ impl Settings {
         }
         self.note_told();
         for (name, value) in local {
-            match value {
-                Some(value) => drop(self.changed.insert(name, value)),
-                None => drop(self.changed.remove(&name)),
-            }
+            self.changed.put(name, value);
         }
         self.publish_role();
     }
@@ -411,12 +402,8 @@ impl Settings {
 
     /// Returns the zone that instants are read and written in.
     pub fn zone(&self) -> Zone {
-        let (name, mut known) = (self.changed.get(TIME_ZONE), self.named_zone.borrow_mut());
-        if known.0.as_ref() != name {
-            *known = (name.cloned(), name.and_then(|name| Zone::named(name)).unwrap_or_default());
-        }
         let began_ns = self.block.as_ref().and_then(|block| block.began_ns);
-        let zone = known.1.clone().with_date_order(self.date_order());
+        let zone = self.changed.typed().zone.clone().with_date_order(self.date_order());
         zone.with_now(began_ns.filter(|_| !self.ignores_begin).or(self.statement_now_ns))
             .with_interval_style(self.interval_style().unwrap_or_default())
             .with_bytea_output(self.bytea_output().unwrap_or_default())
@@ -424,17 +411,17 @@ impl Settings {
 
     /// Returns the style of bytes, unless it is the default.
     pub(crate) fn bytea_output(&self) -> Option<ByteaOutput> {
-        (self.changed.get("bytea_output")? == "escape").then_some(ByteaOutput::Escape)
+        self.changed.typed().bytea_output
     }
 
     /// Returns the style of intervals, if the session has set one.
     pub fn interval_style(&self) -> Option<IntervalStyle> {
-        IntervalStyle::named(self.changed.get("IntervalStyle")?)
+        self.changed.typed().interval_style
     }
 
     /// Returns the order of day, month and year, if the session has set one.
     pub fn date_order(&self) -> Option<DateOrder> {
-        self.changed.get(DATE_STYLE)?.rsplit(' ').next().and_then(DateOrder::named)
+        self.changed.typed().date_order
     }
 
     /// Returns the value of a setting in its own unit.
@@ -505,16 +492,15 @@ impl Settings {
         self.note_told();
         // A transaction keeps its modes.
         let in_block = self.block.is_some();
-        self.changed.retain(|name, _| {
-            *name == ROLE
-                || *name == SESSION_USER
+        let stays = |name: &str| {
+            [ROLE, SESSION_USER].contains(&name)
                 || (in_block && Modes::SETTINGS.iter().any(|mode| mode.0 == name))
-        });
-        let initial =
-            self.initial.iter().filter(|(name, _)| *name != ROLE && *name != SESSION_USER);
-        self.changed.extend(initial.map(|(name, value)| (name.clone(), value.clone())));
-        if let Some(path) = self.reset_value(SEARCH_PATH) {
-            self.changed.insert(SEARCH_PATH.into(), path);
+        };
+        let names = self.changed.keys().chain(self.initial.keys()).cloned();
+        let names: Vec<_> = names.chain([SEARCH_PATH.into()]).filter(|name| !stays(name)).collect();
+        for name in names {
+            let value = self.reset_value(&name);
+            self.changed.put(name, value);
         }
     }
 
@@ -554,14 +540,9 @@ impl Settings {
         self.changed.get("cnosdb.optimizer").is_none_or(|value| value == "on")
     }
 
-    /// Returns the changed settings that the meaning of a statement may depend on. Those of an
-    /// application and the modes of a transaction are left out, because they change often.
-    pub fn for_binding(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all = self.changed.iter().map(|(name, value)| (name.as_ref(), value.as_str()));
-        all.filter(|(name, _)| match name.split_once('.') {
-            Some((prefix, _)) => matches!(prefix, "cnosdb" | "timescaledb"),
-            None => Modes::SETTINGS.iter().all(|mode| mode.0 != *name),
-        })
+    /// Returns the changed settings that the meaning of a statement may depend on.
+    pub fn for_binding(&self) -> &BindingSettings {
+        self.changed.for_binding()
     }
 
     /// Returns whether queries may use cached plans.
@@ -572,12 +553,7 @@ impl Settings {
 
     /// Returns what writes wait for.
     pub fn consistency(&self) -> Consistency {
-        match self.changed.get(CONSISTENCY).map(String::as_str) {
-            Some("any") => Consistency::Any,
-            Some("one") => Consistency::One,
-            Some("all") => Consistency::All,
-            _ => Consistency::Quorum,
-        }
+        self.changed.typed().consistency
     }
 
     /// Returns which replicas are read.
@@ -588,57 +564,46 @@ impl Settings {
             Some("unconfirmed") => return ReadFrom::UNCONFIRMED,
             _ => return ReadFrom::Leader,
         }
-        ReadFrom::Any { stale: self.millis(STALENESS, 0) }
-    }
-
-    /// Returns a time; `usual_ms` where nothing is set.
-    fn millis(&self, name: &str, usual_ms: u64) -> Duration {
-        let set = self.changed.get(name).and_then(|millis| millis.parse().ok());
-        Duration::from_millis(set.unwrap_or(usual_ms))
-    }
-
-    /// Returns a time limit; `None` is for ever.
-    fn limit(&self, name: &str, usual_ms: u64) -> Option<Duration> {
-        Some(self.millis(name, usual_ms)).filter(|limit| !limit.is_zero())
+        ReadFrom::Any { stale: self.changed.typed().staleness.unwrap_or_default() }
     }
 
     /// Returns how long a statement may take; `None` is for ever.
     pub fn statement_timeout(&self) -> Option<Duration> {
-        self.limit("statement_timeout", STATEMENT_TIMEOUT_MS)
+        as_limit(self.changed.typed().statement_timeout())
     }
 
     /// Returns the duration from which the session wants its statements in the history.
     pub fn slow_after(&self) -> Duration {
-        self.millis("log_min_duration_statement", u64::MAX)
+        self.changed.typed().slow_after.unwrap_or(Duration::MAX)
     }
 
     /// Returns how long a statement may wait for a lock; `None` is for ever.
     pub fn lock_timeout(&self) -> Option<Duration> {
-        self.limit("lock_timeout", 0)
+        as_limit(self.changed.typed().lock_timeout?)
     }
 
     /// Returns how long a statement waits for a table before it may be the victim of a deadlock.
     pub fn deadlock_timeout(&self) -> Duration {
-        self.millis("deadlock_timeout", DEADLOCK_TIMEOUT_MS)
+        self.changed.typed().deadlock_timeout()
     }
 
     /// Returns how long a client may be silent, within a block of statements or outside; `None` is for ever.
     pub fn idle_timeout(&self) -> Option<Duration> {
-        let within = self.block.is_some();
-        let name =
-            if within { "idle_in_transaction_session_timeout" } else { "idle_session_timeout" };
-        self.limit(name, 0)
+        let typed = self.changed.typed();
+        as_limit(match self.block {
+            Some(_) => typed.idle_transaction_timeout?,
+            None => typed.idle_session_timeout?,
+        })
     }
 
     /// Returns whether clients are sent nine digits of a second, not six.
     pub fn sends_nanoseconds(&self) -> bool {
-        self.changed.get(TIMESTAMP_PRECISION).is_some_and(|digits| digits == "9")
+        self.changed.typed().sends_nanoseconds
     }
 
     /// Returns the encoding that the client reads and writes.
     pub fn client_encoding(&self) -> Encoding {
-        let named = self.changed.get("client_encoding");
-        named.and_then(|name| Encoding::named(name)).unwrap_or_default()
+        self.changed.typed().client_encoding
     }
 
     /// Returns whether a block of statements is open.
@@ -675,8 +640,7 @@ mod tests {
     #[test]
     fn limits_are_what_was_set_or_usual() {
         let mut settings = Settings::default();
-        let usual = Definition::find("statement_timeout").unwrap().default;
-        assert_eq!(usual, STATEMENT_TIMEOUT_MS.to_string());
+        assert_eq!(settings.statement_timeout(), Some(Duration::from_hours(1)));
         settings.set("statement_timeout", Some("2s")).unwrap();
         assert_eq!(settings.statement_timeout(), Some(Duration::from_secs(2)));
         settings.set("statement_timeout", Some("0")).unwrap();

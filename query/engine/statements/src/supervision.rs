@@ -18,7 +18,7 @@ use runtime::database::QueryRuntime;
 use runtime::database::quotas::Admission;
 use runtime::database::running::{Outcome, Running, StatementText};
 use runtime::database::threads::caught;
-use runtime::database::usage::{Counted, Counters};
+use runtime::database::usage::Counted;
 use session::Session;
 use tokio::time::{Instant, timeout_at};
 use values::error::{Error, Result};
@@ -31,7 +31,6 @@ const PREPARATION_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 pub struct Supervision {
     pub running: Arc<Running>,
     deadline: Option<Instant>,
-    usage: Arc<Counters>,
     admission: Admission,
     system: Arc<SystemCatalog>,
 }
@@ -64,9 +63,7 @@ impl Supervision {
             text: text.into(),
             kind,
             who: session.identity(),
-            user: session.user_name().to_owned(),
-            tenant: session.tenant_name(),
-            database: session.database_name(),
+            client: session.client(),
             since,
             token,
             timeout,
@@ -82,8 +79,12 @@ impl Supervision {
         all.statements.lock().insert(id, Arc::downgrade(&running));
         *session.running_now.lock() = Arc::downgrade(&running);
         let deadline = timeout.map(|timeout| since + timeout);
-        let (usage, admission) = (session.usage(), session.admission());
-        Ok(Self { running, deadline, usage, admission, system: Arc::clone(&session.system) })
+        let admission = session.admission();
+        Ok(Self { running, deadline, admission, system: Arc::clone(&session.system) })
+    }
+
+    fn count(&self, counted: Counted, amount: u64) {
+        self.running.client.usage.add(counted, amount);
     }
 
     /// Does the statement's work within the tenant's limits, until it is cancelled or out of time.
@@ -101,7 +102,7 @@ impl Supervision {
         work: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
         if let Some(counted) = counted {
-            self.usage.add(counted, 1);
+            self.count(counted, 1);
         }
         let token = &self.running.token;
         // Work that does not yield keeps the timer below from being polled.
@@ -117,6 +118,7 @@ impl Supervision {
         });
         let mut run = token.scope(run);
         let stopped = tokio::select! {
+            biased;
             output = &mut run => return with_reason(token, output),
             reason = token.cancelled() => reason,
             () = sleep_until(self.deadline) => timed_out(),
@@ -145,7 +147,7 @@ impl Supervision {
 
     /// Counts it as so many statements.
     pub(crate) fn count_writes(&self, count: u32) {
-        self.usage.add(Counted::Writes, count.into());
+        self.count(Counted::Writes, count.into());
         self.running.outcome.set_calls(count);
     }
 
@@ -162,8 +164,8 @@ impl Supervision {
     /// Counts what is sent to the client, and waits where the tenant's rate asks for it.
     pub async fn count_output(&self, rows: u64, bytes: u64) -> Result<()> {
         self.running.outcome.add_rows(rows);
-        self.usage.add(Counted::RowsOut, rows);
-        self.usage.add(Counted::BytesOut, bytes);
+        self.count(Counted::RowsOut, rows);
+        self.count(Counted::BytesOut, bytes);
         self.admission.take(RateGroup::CoordDataOut, bytes).await
     }
 

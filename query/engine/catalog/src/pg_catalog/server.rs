@@ -62,10 +62,10 @@ fn activity(rows: &mut Rows<'_>, system: &SystemCatalog) {
         let began = instant(system.database.now_ns().saturating_sub(since));
         rows.add([
             ("datid", tenant_oid(one.who.tenant).into()),
-            ("datname", (&one.tenant).into()),
+            ("datname", (&one.client.tenant).into()),
             ("pid", one.pid.into()),
             ("usesysid", user_oid(one.who.user).into()),
-            ("usename", (&one.user).into()),
+            ("usename", (&one.client.user).into()),
             ("query_start", began.clone().into()),
             ("state_change", began.into()),
             ("state", "active".into()),

@@ -2,9 +2,9 @@
 
 use model::ordinary::KeySettings;
 
-use crate::settings::{DATE_STYLE, SavedSettings, Settings, TIME_ZONE};
-
-const INTERVAL_STYLE: &str = "IntervalStyle";
+use crate::settings::{
+    BYTEA_OUTPUT, DATE_STYLE, INTERVAL_STYLE, SavedSettings, Settings, TIME_ZONE,
+};
 
 impl Settings {
     /// Returns what an index stores that is created now.
@@ -22,12 +22,14 @@ impl Settings {
     pub fn impose(&mut self, settings: &KeySettings) -> SavedSettings {
         let saved = self.save();
         self.note_told();
-        self.changed.extend([
-            (TIME_ZONE.into(), settings.time_zone.clone()),
-            (DATE_STYLE.into(), format!("ISO, {}", settings.date_order)),
-            (INTERVAL_STYLE.into(), settings.interval_style.clone()),
-            ("bytea_output".into(), "hex".to_owned()),
-        ]);
+        for (name, text) in [
+            (TIME_ZONE, settings.time_zone.clone()),
+            (DATE_STYLE, format!("ISO, {}", settings.date_order)),
+            (INTERVAL_STYLE, settings.interval_style.clone()),
+            (BYTEA_OUTPUT, "hex".to_owned()),
+        ] {
+            self.changed.put(name.into(), Some(text));
+        }
         saved
     }
 }

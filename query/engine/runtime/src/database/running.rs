@@ -18,6 +18,7 @@ use crate::database::QueryRuntime;
 use crate::database::history::slow::SlowStatements;
 use crate::database::statistics::TenantStatistics;
 use crate::database::statistics::normalize::{Language, normalize};
+use crate::database::usage::Counters;
 
 /// Stands for the text of a statement that is not shown.
 pub const HIDDEN_TEXT: &str = "…";
@@ -36,9 +37,7 @@ pub struct Running {
     pub text: StatementText,
     pub kind: &'static str,
     pub who: Identity,
-    pub user: String,
-    pub tenant: String,
-    pub database: String,
+    pub client: Arc<Client>,
     pub since: Instant,
     pub token: Arc<StatementToken>,
     /// Its `statement_timeout`.
@@ -56,6 +55,16 @@ pub struct Running {
     pub statistics: Option<Arc<TenantStatistics>>,
     pub outcome: Outcome,
     pub all: Weak<AllRunning>,
+}
+
+/// The session that runs a statement. Its statements share this record until a name in it may have changed.
+#[derive(Debug)]
+pub struct Client {
+    pub user: String,
+    pub tenant: String,
+    pub database: String,
+    /// The counters of that user in that database.
+    pub usage: Arc<Counters>,
 }
 
 /// The text that is shown of a statement. All runs of a prepared statement share it.
@@ -323,9 +332,9 @@ impl Running {
             self.id.to_string(),
             self.kind.to_owned(),
             self.text.shown.to_string(),
-            self.user.clone(),
-            self.tenant.clone(),
-            self.database.clone(),
+            self.client.user.clone(),
+            self.client.tenant.clone(),
+            self.client.database.clone(),
             state.to_owned(),
             format!("{:.3}", self.since.elapsed().as_secs_f64()),
         ]

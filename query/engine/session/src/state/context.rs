@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use catalog::functions::session_functions;
 use catalog::pg_catalog::names::CatalogNames;
+use catalog::settings::changed::BindingSettings;
 use catalog::settings::role::Loan;
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::ScalarUDF;
@@ -17,6 +18,7 @@ use meta::{Catalog, TenantVersion};
 use parking_lot::Mutex;
 use runtime::access::Identity;
 use runtime::database::plans::PlanScope;
+use runtime::database::running::Client;
 
 use crate::state::Session;
 
@@ -28,11 +30,12 @@ pub struct StatementContext {
     /// It includes the session's temporary objects and uncommitted definitions.
     pub(crate) version: TenantVersion,
     mode: BindingMode,
-    settings: Vec<(String, String)>,
+    settings: BindingSettings,
     /// The resolved search path.
     pub(crate) names: Arc<CatalogNames>,
     /// The sessions with which it shares plans; `None` if it caches none.
     pub(crate) plan_scope: Option<Arc<PlanScope>>,
+    client: OnceLock<Arc<Client>>,
     task: OnceLock<Arc<TaskContext>>,
     functions: OnceLock<Vec<Arc<ScalarUDF>>>,
 }
@@ -83,8 +86,7 @@ impl<T: Clone> ContextCell<T> {
 
 impl StatementContext {
     fn new(session: &Session, catalog: &Arc<Catalog>, mode: BindingMode) -> Self {
-        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        let settings = session.settings.lock().for_binding().map(owned).collect();
+        let settings = session.settings.lock().for_binding().clone();
         let names = session.names();
         Self {
             version: catalog.tenant_version(mode.identity.tenant),
@@ -92,6 +94,7 @@ impl StatementContext {
             settings,
             plan_scope: plan_scope(session, catalog, mode, &names).map(Arc::new),
             names,
+            client: OnceLock::new(),
             task: OnceLock::new(),
             functions: OnceLock::new(),
         }
@@ -127,6 +130,17 @@ impl Session {
         self.catalog().tenant_version(self.system.identity.tenant)
     }
 
+    /// Returns the record under which the session's statements are listed and counted.
+    pub fn client(&self) -> Arc<Client> {
+        let create = || Client {
+            user: self.user.clone(),
+            tenant: self.tenant_name(),
+            database: self.database_name(),
+            usage: self.usage(),
+        };
+        Arc::clone(self.statement_context().client.get_or_init(|| Arc::new(create())))
+    }
+
     /// Returns the present context. It is the same object for as long as nothing in it changes.
     pub fn statement_context(&self) -> Arc<StatementContext> {
         let (keeps_order, is_dump) = {
@@ -143,8 +157,7 @@ impl Session {
             *valid_in = Arc::downgrade(&catalog);
         }
         let is_present = |context: &&Arc<StatementContext>| {
-            let settings = context.settings.iter().map(|(name, value)| (&**name, &**value));
-            context.mode == mode && self.settings.lock().for_binding().eq(settings)
+            context.mode == mode && context.settings == *self.settings.lock().for_binding()
         };
         if let Some(context) = recent.iter().find(is_present) {
             return Arc::clone(context);

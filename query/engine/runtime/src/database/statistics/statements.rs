@@ -54,7 +54,7 @@ impl StatementStatistics {
     pub(crate) fn record(&self, run: &Running, normalized: &str, duration: Duration) {
         let (language, user) = (Language::of_kind(run.kind), run.who.user);
         let hash = hash_bytes(normalized.as_bytes())
-            ^ hash_bytes(run.database.as_bytes()).rotate_left(1)
+            ^ hash_bytes(run.client.database.as_bytes()).rotate_left(1)
             ^ language as u64;
         let (id, mut shard) = (hash.cast_signed(), self.0[hash as usize % SHARDS].lock());
         shard.last_ns = run.start_ns;
@@ -64,7 +64,7 @@ impl StatementStatistics {
         let mut totals = StatementTotals {
             id,
             user,
-            database: run.database.clone(),
+            database: run.client.database.clone(),
             language,
             text: normalized.to_owned(),
             calls: 0,
