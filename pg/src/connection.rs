@@ -515,7 +515,16 @@ impl Connection {
         is_ready: bool,
     ) -> PgWireResult<Option<PgWireResult<Incoming>>> {
         let session = self.session()?;
-        socket.get_mut().set_encoding(session.client_encoding());
+        let encoding = session.client_encoding();
+        socket.get_mut().set_encoding(encoding);
+        self.check_not_terminated()?;
+        // The messages of a request mostly arrive together, and nothing has to be waited for between them.
+        if !self.shared.stop.is_cancelled()
+            && !is_ready
+            && let Some(incoming) = inbox.next_buffered(socket, encoding)
+        {
+            return Ok(Some(incoming));
+        }
         let (limit, late) = session.idle_timeout().filter(|_| is_ready).unzip();
         let deadline = limit.map(|limit| Instant::now() + limit);
         let listens = is_ready && socket.transaction_status() == TransactionStatus::Idle;
@@ -526,9 +535,7 @@ impl Connection {
             self.check_not_terminated()?;
             tokio::select! {
                 () = session.terminated() => {}
-                incoming = inbox.next(socket, MESSAGE_BYTES_MAX, session.client_encoding()) => {
-                    return Ok(incoming);
-                }
+                incoming = inbox.next(socket, MESSAGE_BYTES_MAX, encoding) => return Ok(incoming),
                 () = self.shared.stop.cancelled() => return Err(shut_down()),
                 () = self.shared.drain.cancelled(), if is_idle => return Err(shut_down()),
                 () = session.notified(), if listens => {
@@ -692,6 +699,7 @@ pub(crate) async fn serve(stream: Stream, connection: Arc<Connection>) -> std::i
         connection.begin_pipeline(&message, &mut inbox, &mut socket).await;
 
         let processed = tokio::select! {
+            biased;
             processed = dispatch(&connection, message, &mut socket, &mut inbox) => processed,
             interrupted = connection.interrupted() => interrupted,
             () = gone(&watch, &connection) => return Ok(()),

@@ -82,6 +82,15 @@ impl Inbox {
         rest.first() == Some(&b'S')
     }
 
+    /// Returns the next message if all of it has been read.
+    pub(crate) fn next_buffered(
+        &mut self,
+        socket: &mut Socket,
+        encoding: Encoding,
+    ) -> Option<PgWireResult<Incoming>> {
+        self.decode(socket, encoding).transpose()
+    }
+
     /// Returns the next message; `None` where the client has gone. It may be dropped and called again.
     pub(crate) async fn next(
         &mut self,
@@ -90,10 +99,8 @@ impl Inbox {
         encoding: Encoding,
     ) -> Option<PgWireResult<Incoming>> {
         loop {
-            match self.decode(socket, encoding) {
-                Ok(Some(incoming)) => return Some(Ok(incoming)),
-                Ok(None) => {}
-                Err(error) => return Some(Err(error)),
+            if let Some(incoming) = self.next_buffered(socket, encoding) {
+                return Some(incoming);
             }
             if self.buffer.len() > limit {
                 let size = self.buffer.len();
