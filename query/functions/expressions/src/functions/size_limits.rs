@@ -236,11 +236,14 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub(crate) fn of(value: &ColumnarValue) -> Result<Self> {
+        let len = |text: Option<&str>| text.map_or(0, |text| text.len() as i64);
         let array = match value {
+            ColumnarValue::Scalar(ScalarValue::Utf8(text)) => {
+                return Ok(Self { bytes: vec![len(text.as_deref())], numbers: Vec::new() });
+            }
             ColumnarValue::Scalar(scalar) => scalar.to_array()?,
             ColumnarValue::Array(array) => Arc::clone(array),
         };
-        let len = |text: Option<&str>| text.map_or(0, |text| text.len() as i64);
         let bytes = match array.data_type() {
             DataType::Utf8 => array.as_string::<i32>().iter().map(len).collect(),
             DataType::LargeUtf8 => array.as_string::<i64>().iter().map(len).collect(),
