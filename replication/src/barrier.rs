@@ -49,8 +49,9 @@ impl Group {
     fn leads_alone(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
+        let configs = metrics.membership_config.membership().get_joint_config();
         self.elections.leads(&metrics)
-            && metrics.membership_config.voter_ids().all(|voter| voter == self.member)
+            && configs.iter().flatten().all(|voter| *voter == self.member)
     }
 
     async fn pass_barrier(&self, patience: Duration) -> Result<()> {

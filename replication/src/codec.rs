@@ -12,15 +12,26 @@ use crate::network::node_entry;
 use crate::types::{Commands, Entry, LeaderId, LogId, Membership, StoredMembership, Vote};
 
 const VERSION: u8 = 1;
+/// Room for the state of a few members, or for all of an entry but its commands.
+const HEAD_BYTES: usize = 64;
+
+/// Begins a record, with room for `body_bytes` besides its head.
+fn begin_record(body_bytes: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEAD_BYTES + body_bytes);
+    out.push(VERSION);
+    out
+}
 
 // FORMAT: docs/formats/raft.md, v1
 pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out = begin_record(match &entry.payload {
+        EntryPayload::Normal(commands) => commands.bytes() + 8 * commands.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    });
     put_log_id(entry.log_id, &mut out);
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(0),
         EntryPayload::Normal(Commands(commands)) => {
-            out.reserve(commands.iter().map(|command| command.len() + 8).sum());
             out.put_u8(1);
             out.put_varint(commands.len() as u64);
             commands.iter().for_each(|command| out.put_bytes(command));
@@ -55,7 +66,7 @@ pub(crate) fn decode_entry(bytes: &Bytes) -> Decoded<Entry> {
 }
 
 pub(crate) fn encode_log_id(log_id: LogId) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out = begin_record(0);
     put_log_id(log_id, &mut out);
     out.into()
 }
@@ -73,7 +84,7 @@ pub(crate) fn entry_log_id(bytes: &[u8]) -> Decoded<LogId> {
 }
 
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out = begin_record(0);
     put_vote(vote, &mut out);
     out.into()
 }
@@ -87,7 +98,7 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Decoded<Vote> {
 
 /// Encodes what is stored beside applied data: the last log id and the membership.
 pub(crate) fn encode_state(last: Option<LogId>, membership: &StoredMembership) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out = begin_record(0);
     put_optional(last, &mut out);
     put_optional(*membership.log_id(), &mut out);
     put_membership(membership.membership(), &mut out);
@@ -204,9 +215,8 @@ pub(crate) fn put_membership(membership: &Membership, out: &mut Vec<u8>) {
         out.put_varint(config.len() as u64);
         config.iter().for_each(|id| out.put_varint(*id));
     }
-    let nodes: Vec<_> = membership.nodes().collect();
-    out.put_varint(nodes.len() as u64);
-    for (id, node) in nodes {
+    out.put_varint(membership.nodes().count() as u64);
+    for (id, node) in membership.nodes() {
         out.put_varint(*id);
         out.put_bytes(node.addr.as_bytes());
     }

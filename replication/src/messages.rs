@@ -14,6 +14,8 @@ use crate::types::{
 };
 
 const VERSION: u8 = 1;
+/// Room for an append of a few rows, so that its buffer need not grow.
+const MESSAGE_BYTES_EXPECTED: usize = 512;
 
 pub(crate) type AppendRequest = AppendEntriesRequest<TypeConfig>;
 
@@ -78,7 +80,8 @@ pub(crate) enum Reply {
 
 // FORMAT: docs/formats/rpc.md, v1
 pub(crate) fn encode(target: u64, message: &Message) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out: Vec<u8> = Vec::with_capacity(MESSAGE_BYTES_EXPECTED);
+    out.put_u8(VERSION);
     out.put_varint(target);
     match message {
         Message::Append(request) => {

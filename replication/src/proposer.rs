@@ -270,7 +270,9 @@ impl Proposer {
     fn removed_entries_may_return(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
+        // Counting the nodes first is cheaper, because `voter_ids` builds sets.
         metrics.state.is_leader()
+            && metrics.membership_config.nodes().count() > VOTERS_WITHOUT_RETURN
             && metrics.membership_config.voter_ids().count() > VOTERS_WITHOUT_RETURN
     }
 

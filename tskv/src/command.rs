@@ -307,7 +307,8 @@ pub fn renumber(command: &[u8], id: WriteId, time_ns: i64) -> Decoded<Bytes> {
 }
 
 fn begin(kind: u8, id: WriteId, time_ns: i64) -> Vec<u8> {
-    let mut out = Vec::new();
+    // Room for the head, which would otherwise make the buffer grow three times.
+    let mut out = Vec::with_capacity(64);
     out.put_u8(VERSION);
     out.put_u8(kind);
     out.put_u64(id.session);

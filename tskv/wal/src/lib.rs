@@ -592,8 +592,8 @@ impl VnodeLog {
 impl Wal {
     fn read_entry(&self, entry: &Entry) -> Result<Bytes> {
         let position = entry.position().ok_or_else(stopped)?;
-        let (path, file) = self.files.get(&self.folder, position.segment)?;
-        segments::read_entry(&path, &*file, position)
+        let file = self.files.get(&self.folder, position.segment)?;
+        segments::read_entry(&segments::path_of(&self.folder, position.segment), &*file, position)
     }
 }
 

@@ -44,11 +44,10 @@ impl SegmentFiles {
         self.0.lock().keys().next_back().copied()
     }
 
-    pub(super) fn get(&self, folder: &Path, segment: u64) -> Result<(PathBuf, Arc<dyn DiskFile>)> {
-        let path = path_of(folder, segment);
+    pub(super) fn get(&self, folder: &Path, segment: u64) -> Result<Arc<dyn DiskFile>> {
         match self.0.lock().get(&segment) {
-            Some(file) => Ok((path, Arc::clone(file))),
-            None => Err(Error::corrupt(&path, 0, "segment is gone")),
+            Some(file) => Ok(Arc::clone(file)),
+            None => Err(Error::corrupt(&path_of(folder, segment), 0, "segment is gone")),
         }
     }
 }
@@ -149,9 +148,9 @@ impl Segments {
         let len = u32::try_from(body_bytes).expect("a batch is far below 4 GiB");
         let mut batch = BatchHeader { number: self.next_batch, durable, len }.encode(at);
         batch.reserve(body_bytes.min(UNCOPIED_BYTES_MIN));
-        let (path, file) = self.files.get(&self.folder, at.segment)?;
+        let file = self.files.get(&self.folder, at.segment)?;
         let write = |offset: u64, bytes: &[u8]| {
-            file.write_at(offset, bytes).map_err(Error::io("append to", &path))?;
+            file.write_at(offset, bytes).map_err(|source| self.io_error("append to", source))?;
             Ok::<_, Error>(offset + bytes.len() as u64)
         };
         let (mut positions, mut written) = (Vec::new(), at.offset);
@@ -171,11 +170,17 @@ impl Segments {
         }
         let batch_bytes = (BATCH_HEADER_BYTES + body_bytes) as u64;
         assert_eq!(written - at.offset, batch_bytes, "records know their size");
-        file.sync().map_err(Error::io("sync", &path))?;
+        file.sync().map_err(|source| self.io_error("sync", source))?;
         self.next_batch += 1;
         self.end.offset += padded;
         self.is_closed = len == 0;
         Ok(positions)
+    }
+
+    /// Names the current segment in an error. Its path is built only then, because that is costly.
+    fn io_error(&self, doing: &str, source: std::io::Error) -> Error {
+        let path = path_of(&self.folder, self.end.segment);
+        Error::Io { context: format!("{doing} {}", path.display()), source }
     }
 
     /// Writes a batch without records, which says that the one before it was durable: damage to that one is then
