@@ -7,8 +7,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use model::VnodeId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use tskv::disk::Disk;
 
 use crate::Cluster;
@@ -27,6 +30,10 @@ const START_BYTES: u64 = 64 << 20;
 /// A disk is filling if less than this share of it is free, and less than [`FILLING_BYTES`].
 const FILLING_SHARE: u64 = 10;
 const FILLING_BYTES: u64 = 10 << 30;
+/// A measurement of the free space is reused for so long, but only if it leaves [`MARGIN_BYTES`] to spare. That is more
+/// than a disk can write meanwhile. A disk with less room is measured for each write.
+const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(100);
+const MARGIN_BYTES: u64 = 2 << 30;
 
 /// What a node knows of the room on its disk.
 #[derive(Debug)]
@@ -41,8 +48,24 @@ pub(crate) struct DiskSpace {
     has_reserve: AtomicBool,
     /// Bytes of the rows that were admitted and are not in a memcache yet.
     arriving_bytes: AtomicUsize,
+    last_measurement: Mutex<Option<Measurement>>,
     /// Held during a flush, whose rows count twice meanwhile: as rows in memory and as used space.
     pub(crate) flushing: tokio::sync::Mutex<()>,
+}
+
+/// The free space at some moment, less what a missing reserve will take.
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    time: Instant,
+    usable_bytes: u64,
+}
+
+impl Measurement {
+    /// Returns whether the disk can be taken to have room for so many bytes without another measurement.
+    fn shows_room_for(self, bytes: u64, now: Instant) -> bool {
+        now < self.time + MEASUREMENT_AGE_MAX
+            && self.usable_bytes >= bytes.saturating_add(MARGIN_BYTES)
+    }
 }
 
 /// Counts rows as arriving until it is dropped.
@@ -84,6 +107,7 @@ impl DiskSpace {
             refused_bytes,
             has_reserve,
             arriving_bytes,
+            last_measurement: Mutex::new(None),
             flushing,
         }
     }
@@ -115,8 +139,14 @@ impl DiskSpace {
 
     /// Returns the free bytes if they are fewer than these and the reserve.
     fn lacks(&self, bytes: u64) -> Option<u64> {
+        let now = Instant::now();
+        if self.last_measurement.lock().is_some_and(|last| last.shows_room_for(bytes, now)) {
+            return None;
+        }
         let (free, size) = self.disk.space(&self.folder)?;
         let held = if self.has_reserve.load(Ordering::Acquire) { 0 } else { self.reserve(size) };
+        let usable_bytes = free.saturating_sub(held);
+        *self.last_measurement.lock() = Some(Measurement { time: now, usable_bytes });
         (free < held + bytes).then_some(free)
     }
 
@@ -227,5 +257,19 @@ impl Cluster {
         }
         tracing::debug!(%vnode, "it stays in memory: the disk is full");
         Err(self.space.full(free))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_recent_measurement_with_room_to_spare_is_reused() {
+        let time = Instant::now();
+        let measurement = Measurement { time, usable_bytes: MARGIN_BYTES + 100 };
+        assert!(measurement.shows_room_for(100, time + MEASUREMENT_AGE_MAX / 2));
+        assert!(!measurement.shows_room_for(101, time));
+        assert!(!measurement.shows_room_for(100, time + MEASUREMENT_AGE_MAX));
     }
 }
