@@ -14,6 +14,10 @@ use crate::codec;
 use crate::network::Pieces;
 use crate::types::{LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
+/// After applying so many bytes of commands in a row, a member lets the thread's other tasks run. A
+/// machine may apply small entries without ever waiting, and a replay has thousands of them.
+const APPLIED_BYTES_PER_TURN: usize = 64 << 10;
+
 /// openraft's handle of a member.
 pub(crate) type Raft = openraft::Raft<TypeConfig, RaftMachine>;
 
@@ -192,7 +196,12 @@ impl RaftStateMachine<TypeConfig> for RaftMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let mut applied_bytes = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
+            if applied_bytes >= APPLIED_BYTES_PER_TURN {
+                applied_bytes = 0;
+                tokio::task::yield_now().await;
+            }
             let commands = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
                 EntryPayload::Normal(commands) => commands.0,
@@ -201,6 +210,7 @@ impl RaftStateMachine<TypeConfig> for RaftMachine {
                     Vec::new()
                 }
             };
+            applied_bytes += commands.iter().map(Bytes::len).sum::<usize>();
             let state = codec::encode_state(Some(entry.log_id), &self.membership);
             let replies = self.machine.apply(entry.log_id.index, state, commands).await?;
             if let Some(responder) = responder {
