@@ -1,4 +1,4 @@
-//! openraft's stream of appends to one member, sent as single calls.
+//! openraft's stream of appends to one member, sent as calls of the transport.
 //!
 //! A near member gets its next entries once it has confirmed the last ones, so that a slow one gets
 //! larger batches. A distant member has several small appends under way, which may overtake each
@@ -14,7 +14,7 @@ use futures::{Stream, StreamExt};
 use model::NodeId;
 use openraft::raft::{AppendError, AppendResult};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::machine::Raft;
 use crate::messages::{AppendRequest, AppendResponse};
@@ -33,6 +33,8 @@ const DISTANT_FROM: Duration = Duration::from_millis(15);
 const SAMPLES_MIN: u32 = 4;
 /// How long an append waits for one that it has overtaken.
 const REORDER_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a busy leader's notice of a commit waits for the next entries.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);
 /// The proposer begins so many entries in one round trip.
 pub(crate) const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 
@@ -66,6 +68,20 @@ struct Pipeline<'a> {
     answers: FuturesOrdered<BoxFuture<'a, Option<Outcome>>>,
     /// So many answers must come before the next request is taken.
     awaited_count: usize,
+}
+
+/// openraft's requests to one member, without the needless notices of commits.
+///
+/// openraft follows each commit with an append without entries. The next entries carry the commit
+/// index too, so while they come promptly, leaving the notices out saves half of the messages.
+/// openraft matches answers to requests by log id, and does not count them.
+struct NoticeFilter {
+    requests: Fuse<BoxStream<'static, AppendRequest>>,
+    /// When the last request arrived, if it was a notice.
+    notice_time: Option<Instant>,
+    /// Whether entries have followed the last notice within the delay. Only then does a notice wait,
+    /// so that an occasional write, and the heartbeat that is a stream's only request, never do.
+    is_busy: bool,
 }
 
 impl Distances {
@@ -110,7 +126,8 @@ impl Peer {
         &self,
         requests: BoxStream<'static, AppendRequest>,
     ) -> impl Stream<Item = Outcome> + Send {
-        let (requests, answers) = (requests.fuse(), FuturesOrdered::new());
+        let filter = NoticeFilter { requests: requests.fuse(), notice_time: None, is_busy: false };
+        let (requests, answers) = (filter.into_stream().fuse(), FuturesOrdered::new());
         stream::unfold(
             Pipeline { peer: self, requests, answers, awaited_count: 0 },
             Pipeline::advance,
@@ -134,6 +151,30 @@ impl Peer {
                 Err(unexpected_reply())
             }
         }
+    }
+}
+
+impl NoticeFilter {
+    fn into_stream(self) -> BoxStream<'static, AppendRequest> {
+        stream::unfold(self, Self::advance).boxed()
+    }
+
+    async fn advance(mut self) -> Option<(AppendRequest, Self)> {
+        let mut request = self.requests.next().await?;
+        let now = Instant::now();
+        while self.is_busy && request.entries.is_empty() {
+            let next = timeout_at(now + COMMIT_NOTICE_DELAY, self.requests.next()).await;
+            match next {
+                Ok(Some(next)) => request = next,
+                Ok(None) | Err(_) => self.is_busy = false,
+            }
+        }
+        if request.entries.is_empty() {
+            self.notice_time = Some(now);
+        } else if let Some(notice_time) = self.notice_time.take() {
+            self.is_busy = now - notice_time < COMMIT_NOTICE_DELAY;
+        }
+        Some((request, self))
     }
 }
 
@@ -181,5 +222,39 @@ pub(crate) async fn wait_for_predecessor(raft: &Raft, request: &AppendRequest) {
     let arrived = raft.data_metrics().until(|log| !log.last_log.is_some_and(is_shortly_before));
     if timeout(REORDER_TIMEOUT, arrived).await.is_err() {
         tracing::debug!(%after, "the entry before an append has not arrived");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::entry::RaftEntry;
+
+    use super::*;
+    use crate::types::{Entry, LeaderId, Vote};
+
+    /// Filters requests with so many entries each, after which the leader is idle. Returns the
+    /// numbers of entries in the first `count` requests that are sent.
+    async fn sent(is_busy: bool, entry_counts: &[u64], count: usize) -> Vec<usize> {
+        let entry = |index| Entry::new_blank(LogId::new(LeaderId { term: 1, node_id: 1 }, index));
+        let request = |entry_count: &u64| AppendRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: None,
+            entries: (0..*entry_count).map(entry).collect(),
+            leader_commit: None,
+        };
+        let requests: Vec<AppendRequest> = entry_counts.iter().map(request).collect();
+        let requests = stream::iter(requests).chain(stream::pending()).boxed().fuse();
+        let filter = NoticeFilter { requests, notice_time: None, is_busy };
+        filter.into_stream().take(count).map(|request| request.entries.len()).collect().await
+    }
+
+    #[tokio::test]
+    async fn a_busy_leader_sends_only_the_notice_that_no_entries_follow() {
+        assert_eq!(sent(true, &[0, 1, 0, 0, 2, 0], 3).await, [1, 2, 0]);
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_is_not_busy_sends_each_notice() {
+        assert_eq!(sent(false, &[1, 0, 0, 2], 4).await, [1, 0, 0, 2]);
     }
 }
