@@ -27,6 +27,11 @@ pub(crate) const ROWS: &str = "rows";
 pub(crate) trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// An enum of the replies that only these requests have.
     type Reply: Debug + Serialize + DeserializeOwned + Send;
+
+    /// Returns whether the reply is always small, as [`Transport::call_small`] requires.
+    fn has_small_reply(&self) -> bool {
+        false
+    }
 }
 
 /// The reply of requests that have only the shared outcomes.
@@ -94,8 +99,11 @@ impl Peers {
         patience: Duration,
     ) -> std::result::Result<(Response<R::Reply>, Bytes), CallError> {
         let message = encode(request, payload);
-        let answer = self.0.call(node, ROWS, message, patience).await?;
-        decode_response(&answer)
+        let answer = match request.has_small_reply() {
+            true => self.0.call_small(node, ROWS, message, patience),
+            false => self.0.call(node, ROWS, message, patience),
+        };
+        decode_response(&answer.await?)
     }
 
     /// Asks a node for the rows of a scan that it pins.

@@ -8,12 +8,14 @@
 //! | `hints`      | the addresses that nodes have told in handshakes             |
 //! | `connection` | a proven connection, which ends when its secret is dropped   |
 //! | `client`     | two connections to each node                                 |
+//! | `multiplex`  | one stream to each node for its small calls                  |
 //! | `server`     | the port that other nodes call                               |
 
 mod client;
 mod connection;
 mod handshake;
 mod hints;
+mod multiplex;
 mod secrets;
 mod server;
 mod tls;

@@ -58,7 +58,7 @@ impl Network {
             Message::Piece { .. } => {
                 self.transport.call_for_bulk(node, self.service, request, patience)
             }
-            _ => self.transport.call(node, self.service, request, patience),
+            _ => self.transport.call_small(node, self.service, request, patience),
         };
         match messages::decode_reply(&answer.await?) {
             Ok(Reply::Failed(reason)) => Err(CallError::Refused(reason)),

@@ -157,6 +157,20 @@ impl Transport for Router {
         self.route(Envelope { node, service, request, patience, is_bulk: false })
     }
 
+    fn call_small(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Bytes,
+        patience: Duration,
+    ) -> BoxFuture<'static, Answer> {
+        // An envelope cannot say that its answer is small.
+        if self.detours.via(node).is_some() {
+            return self.call(node, service, request, patience);
+        }
+        self.until_bypassed(node, self.direct.call_small(node, service, request, patience))
+    }
+
     fn call_for_bulk(
         &self,
         node: NodeId,

@@ -125,6 +125,18 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
         patience: Duration,
     ) -> BoxFuture<'static, Answer>;
 
+    /// Like [`Self::call`], for an answer that is known to be small. Such calls may share one stream,
+    /// which is cheaper, but on which a large answer would delay all others.
+    fn call_small(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Bytes,
+        patience: Duration,
+    ) -> BoxFuture<'static, Answer> {
+        self.call(node, service, request, patience)
+    }
+
     /// Like [`Self::call`], for a large answer, which must not delay heartbeats.
     fn call_for_bulk(
         &self,

@@ -68,6 +68,13 @@ pub(super) enum Request {
     ConfirmRows(Vec<Stamp>),
 }
 
+impl Request {
+    /// Returns whether the answer is always small. The others may list any number of locks.
+    pub(super) fn has_small_reply(&self) -> bool {
+        !matches!(self, Self::List(_) | Self::Reclaim(..) | Self::Tables(_) | Self::Waits(_))
+    }
+}
+
 /// A request for rows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RowClaim {

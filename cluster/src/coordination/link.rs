@@ -54,8 +54,12 @@ impl KeeperLink {
         let Some(transport) = self.transport.as_ref().filter(|_| leader != self.here.node) else {
             return Some((leader, self.here.answer(request).await));
         };
+        let call = match request.has_small_reply() {
+            true => transport.call_small(leader, LOCKS, encode(request, &[]), TIMEOUT),
+            false => transport.call(leader, LOCKS, encode(request, &[]), TIMEOUT),
+        };
         let answer = tokio::select! {
-            answer = transport.call(leader, LOCKS, encode(request, &[]), TIMEOUT) => answer,
+            answer = call => answer,
             // The keeper may be cut off, or stand still.
             () = Box::pin(self.here.meta.wait_for_other_leader(leader)) => return None,
         };

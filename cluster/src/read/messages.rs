@@ -69,6 +69,15 @@ pub(crate) enum ReadReply {
 
 impl Request for ReadRequest {
     type Reply = ReadReply;
+
+    fn has_small_reply(&self) -> bool {
+        matches!(
+            self,
+            Self::ReadIndex { .. }
+                | Self::CloseScan { .. }
+                | Self::Tables(TablesRequest::Open { .. } | TablesRequest::Close { .. })
+        )
+    }
 }
 
 /// What a node is asked about a snapshot of a table set. Payloads are lists of `rowstore::wire`.

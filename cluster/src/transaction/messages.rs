@@ -42,4 +42,8 @@ pub(crate) enum TransactionRequest {
 
 impl Request for TransactionRequest {
     type Reply = NoReply;
+
+    fn has_small_reply(&self) -> bool {
+        true
+    }
 }

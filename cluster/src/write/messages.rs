@@ -68,4 +68,8 @@ pub(crate) enum WriteReply {
 
 impl Request for WriteRequest {
     type Reply = WriteReply;
+
+    fn has_small_reply(&self) -> bool {
+        matches!(self, Self::Propose { .. } | Self::Applied { .. } | Self::CheckSeries { .. })
+    }
 }

@@ -1,7 +1,7 @@
 //! Calls to other nodes, over connections that are made again when they break.
 //!
 //! Each node gets two: one for streams and large messages, and one for the rest. So heartbeats, votes
-//! and leases never queue behind rows.
+//! and leases never queue behind rows. The second also carries the multiplexed stream.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,13 +16,15 @@ use hyper_util::rt::TokioIo;
 use model::NodeId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 use tower::service_fn;
 
 use super::connection::Connection;
 use super::handshake::Handshaker;
+use super::multiplex::{Multiplexer, OFFER_HEADER, OFFER_VERSION};
 use super::{BytesCodec, CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::transport::{Answer, Answers, CallError, MESSAGE_BYTES_MAX, RoundTrip, Transport};
 
@@ -54,6 +56,8 @@ struct Peer {
     control: Channel,
     bulk: Channel,
     stages: Channel,
+    /// Uses `control`. Its calls share it, so its stream ends after the last of them.
+    multiplexer: Arc<Multiplexer>,
 }
 
 /// Where the connections to one node go.
@@ -89,10 +93,12 @@ impl GrpcTransport {
 
     fn new_peer(&self, node: NodeId, addr: &str) -> Peer {
         let route = self.route(node, addr);
+        let control = self.channel(Arc::clone(&route), CONNECTION_WINDOW);
         Peer {
             addr: addr.to_owned(),
             generation: self.handshaker.generation(),
-            control: self.channel(Arc::clone(&route), CONNECTION_WINDOW),
+            multiplexer: Arc::new(Multiplexer::new(node, control.clone(), self.runtime.clone())),
+            control,
             bulk: self.channel(Arc::clone(&route), CONNECTION_WINDOW),
             stages: self.channel(route, STAGES_WINDOW),
         }
@@ -129,10 +135,14 @@ impl GrpcTransport {
     /// # Errors
     /// A node whose address is not known.
     pub fn peer(&self, node: NodeId) -> Result<Channel, CallError> {
-        self.channel_of(node, |peer| &peer.stages)
+        self.way_to(node, |peer| &peer.stages)
     }
 
-    fn channel_of(&self, node: NodeId, which: fn(&Peer) -> &Channel) -> Result<Channel, CallError> {
+    pub(super) fn multiplexer(&self, node: NodeId) -> Result<Arc<Multiplexer>, CallError> {
+        self.way_to(node, |peer| &peer.multiplexer)
+    }
+
+    fn way_to<T: Clone>(&self, node: NodeId, which: fn(&Peer) -> &T) -> Result<T, CallError> {
         let mut nodes = self.nodes.lock();
         let unknown = || CallError::Unreachable { node, reason: NO_ADDRESS.to_owned() };
         let peer = nodes.get_mut(&node).ok_or_else(unknown)?;
@@ -182,12 +192,12 @@ impl Route {
     }
 }
 
-fn path(service: &str, method: &str) -> Result<PathAndQuery, CallError> {
+pub(super) fn path(service: &str, method: &str) -> Result<PathAndQuery, CallError> {
     let path = format!("/{service}/{method}");
     path.try_into().map_err(|error| CallError::Refused(format!("service {service}: {error}")))
 }
 
-fn grpc(channel: Channel) -> tonic::client::Grpc<Channel> {
+pub(super) fn grpc(channel: Channel) -> tonic::client::Grpc<Channel> {
     tonic::client::Grpc::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -204,13 +214,19 @@ fn was_not_connected(status: &Status) -> bool {
     false
 }
 
-fn explain(node: NodeId, status: &Status) -> CallError {
+/// Returns the message of the innermost error.
+pub(super) fn root_cause(status: &Status) -> String {
     let mut reason = status.message().to_owned();
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         reason = error.to_string();
         source = error.source();
     }
+    reason
+}
+
+fn explain(node: NodeId, status: &Status) -> CallError {
+    let reason = root_cause(status);
     if status.code() == Code::FailedPrecondition {
         CallError::Refused(status.message().to_owned())
     } else if was_not_connected(status) {
@@ -227,17 +243,50 @@ async fn call(
     request: Bytes,
     patience: Duration,
 ) -> Answer {
+    let answer = timeout(patience, call_unary(channel, node, service, request)).await;
+    answer.map_err(|_| too_late(node, patience))?.map(Response::into_inner)
+}
+
+async fn call_unary(
+    channel: Channel,
+    node: NodeId,
+    service: &'static str,
+    request: Bytes,
+) -> Result<Response<Bytes>, CallError> {
     let path = path(service, "call")?;
-    let asked = async {
-        let mut client = grpc(channel);
-        let ready = client.ready().await;
-        ready.map_err(|error| CallError::Unreachable { node, reason: error.to_string() })?;
-        let answer = client.unary(Request::new(request), path, BytesCodec).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| explain(node, &status))
-    };
-    let late =
-        |_| CallError::Unknown { node, reason: format!("none within {} ms", patience.as_millis()) };
-    tokio::time::timeout(patience, asked).await.map_err(late)?
+    let mut client = grpc(channel);
+    let ready = client.ready().await;
+    ready.map_err(|error| CallError::Unreachable { node, reason: error.to_string() })?;
+    let answer = client.unary(Request::new(request), path, BytesCodec).await;
+    answer.map_err(|status| explain(node, &status))
+}
+
+/// Calls over the multiplexed stream. If that does not take the call, it makes a unary one, and opens
+/// the stream if the answer offers it.
+async fn call_multiplexed(
+    multiplexer: Arc<Multiplexer>,
+    node: NodeId,
+    service: &'static str,
+    request: Bytes,
+) -> Answer {
+    if let Some(answer) = multiplexer.call(service, request.clone()).await {
+        return answer;
+    }
+    // On the heap, because it would make the future of every call large.
+    let answer = Box::pin(call_unary(multiplexer.channel(), node, service, request)).await?;
+    if offers_stream(&answer) {
+        multiplexer.open();
+    }
+    Ok(answer.into_inner())
+}
+
+fn offers_stream(answer: &Response<Bytes>) -> bool {
+    let offer = answer.metadata().get(OFFER_HEADER);
+    offer.and_then(|version| version.to_str().ok()) == Some(OFFER_VERSION)
+}
+
+fn too_late(node: NodeId, patience: Duration) -> CallError {
+    CallError::Unknown { node, reason: format!("none within {} ms", patience.as_millis()) }
 }
 
 impl Transport for GrpcTransport {
@@ -251,8 +300,26 @@ impl Transport for GrpcTransport {
         if request.len() >= BULK_BYTES {
             return self.call_for_bulk(node, service, request, patience);
         }
-        let channel = self.channel_of(node, |peer| &peer.control);
+        let channel = self.way_to(node, |peer| &peer.control);
         async move { call(channel?, node, service, request, patience).await }.boxed()
+    }
+
+    fn call_small(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Bytes,
+        patience: Duration,
+    ) -> BoxFuture<'static, Answer> {
+        if request.len() >= BULK_BYTES {
+            return self.call_for_bulk(node, service, request, patience);
+        }
+        let multiplexer = self.multiplexer(node);
+        async move {
+            let call = call_multiplexed(multiplexer?, node, service, request);
+            timeout(patience, call).await.map_err(|_| too_late(node, patience))?
+        }
+        .boxed()
     }
 
     fn call_for_bulk(
@@ -262,7 +329,7 @@ impl Transport for GrpcTransport {
         request: Bytes,
         patience: Duration,
     ) -> BoxFuture<'static, Answer> {
-        let channel = self.channel_of(node, |peer| &peer.bulk);
+        let channel = self.way_to(node, |peer| &peer.bulk);
         async move { call(channel?, node, service, request, patience).await }.boxed()
     }
 
@@ -305,7 +372,7 @@ impl Transport for GrpcTransport {
         service: &'static str,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Answers, CallError>> {
-        let channel = self.channel_of(node, |peer| &peer.bulk);
+        let channel = self.way_to(node, |peer| &peer.bulk);
         async move {
             let path = path(service, "stream")?;
             let mut client = grpc(channel?);

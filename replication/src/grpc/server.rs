@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::{Service as TowerService, http};
+use tonic::metadata::MetadataValue;
 use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
@@ -24,6 +25,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::connection::Connection;
 use super::handshake::Handshaker;
+use super::multiplex::{self, MultiplexService, OFFER_HEADER, OFFER_VERSION};
 use super::{BytesCodec, CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::transport::{CallError, MESSAGE_BYTES_MAX, Services};
 
@@ -102,7 +104,7 @@ impl RpcServer {
                 .http2_keepalive_interval(Some(KEEP_ALIVE))
                 .http2_keepalive_timeout(Some(KEEP_ALIVE));
             let served = server.serve_with_incoming_shutdown(
-                Dispatch { services, mounts },
+                Dispatch { services, mounts, stop: stopped.clone() },
                 incoming.map(Ok::<_, Infallible>),
                 async move { stopped.cancelled().await },
             );
@@ -175,11 +177,20 @@ fn status(error: CallError) -> Status {
     Status::failed_precondition(error.to_string())
 }
 
+/// Makes the response to a unary call, which offers the multiplexed stream.
+fn with_offer(answer: Bytes) -> Response<Bytes> {
+    let mut response = Response::new(answer);
+    response.metadata_mut().insert(OFFER_HEADER, MetadataValue::from_static(OFFER_VERSION));
+    response
+}
+
 /// Finds the service a request names.
 #[derive(Clone)]
 struct Dispatch {
     services: Services,
     mounts: Mounts,
+    /// Ends the multiplexed streams, because the port waits for all streams when it closes.
+    stop: CancellationToken,
 }
 
 impl TowerService<http::Request<Body>> for Dispatch {
@@ -192,20 +203,24 @@ impl TowerService<http::Request<Body>> for Dispatch {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (services, mounts) = (self.services.clone(), self.mounts.clone());
+        let Self { services, mounts, stop } = self.clone();
         async move {
             let path = request.uri().path().to_owned();
             let (name, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
             if let Some(mounted) = mounts.find(name) {
                 return mounted.oneshot(request).await;
             }
-            let asked = Asked { services, name: name.to_owned() };
             let mut grpc = Grpc::new(BytesCodec)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
             Ok(match method {
-                "call" => grpc.unary(asked, request).await,
-                "stream" => grpc.server_streaming(asked, request).await,
+                "call" => grpc.unary(Asked { services, name: name.to_owned() }, request).await,
+                "stream" => {
+                    grpc.server_streaming(Asked { services, name: name.to_owned() }, request).await
+                }
+                multiplex::METHOD => {
+                    grpc.streaming(MultiplexService { services, stop }, request).await
+                }
                 _ => Status::unimplemented(path).into_http(),
             })
         }
@@ -227,7 +242,7 @@ impl UnaryService<Bytes> for Asked {
         let (services, name) = (self.services.clone(), std::mem::take(&mut self.name));
         async move {
             let answer = services.call(&name, request.into_inner()).await;
-            answer.map(Response::new).map_err(status)
+            answer.map(with_offer).map_err(status)
         }
         .boxed()
     }
