@@ -57,8 +57,8 @@ pub use downsampling::{Downsample, Expiry, Retained, StateLayers, States, Tier};
 pub use expiry::{DroppedTimes, ExpiryHold, ExpiryLedger, FormerTable, Stamp, TableExpiry};
 pub(crate) use instances::free_name;
 pub use instances::{
-    DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
-    PredefinedRole, StoredSettings,
+    DatabaseTerms, DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE,
+    PostgresMode, PredefinedRole, StoredSettings,
 };
 pub use jobs::{Job, JobKind, JobPhase, JobProgress};
 pub(crate) use log_state::LogState;

@@ -87,8 +87,8 @@ pub use catalog::{
 pub use catalog::{CatalogRow, ClusterRole, DataDirectory, LogScope, Standby};
 pub use catalog::{CheckOption, RowPolicy, RowSecurity, ViewSecurity};
 pub use catalog::{
-    DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE, PostgresMode,
-    PredefinedRole, StoredDialect, StoredSettings,
+    DatabaseTerms, DefaultPrivileges, FIRST_USER_ID, Instance, InstanceRole, PUBLIC_ROLE,
+    PostgresMode, PredefinedRole, StoredDialect, StoredSettings,
 };
 pub use catalog::{
     Downsample, Expiry, LateRows, Materialized, Renamed, Retained, StateLayers, States, Tier,

@@ -166,6 +166,17 @@ impl Tenant {
     }
 }
 
+/// The words by which messages and generated SQL call a tenant and the databases within it.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseTerms {
+    /// The noun for the tenant.
+    pub tenant: &'static str,
+    /// The noun for one of its databases.
+    pub database: &'static str,
+    /// The word after `CREATE` or `ALTER` that means one of its databases.
+    pub keyword: &'static str,
+}
+
 /// An instance, as one of its databases sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Instance<'a> {
@@ -186,6 +197,15 @@ impl Catalog {
         let mode = tenant.postgres.as_deref()?;
         let roles = &self.tenant_by_id(tenant.first())?.postgres.as_ref()?.roles;
         Some(Instance { catalog: self, tenant, mode, roles })
+    }
+
+    /// Returns the words that the users of a tenant know it and its databases by.
+    pub fn database_terms(&self, tenant: TenantId) -> DatabaseTerms {
+        if self.tenant_by_id(tenant).is_some_and(|tenant| tenant.has_separate_databases()) {
+            DatabaseTerms { tenant: "database", database: "schema", keyword: "SCHEMA" }
+        } else {
+            DatabaseTerms { tenant: "tenant", database: "database", keyword: "DATABASE" }
+        }
     }
 
     /// Returns whether a tenant is the `postgres` that a server begins with, and has nothing yet.
@@ -243,7 +263,7 @@ impl<'a> Instance<'a> {
 
     /// Returns its predefined roles, with their names.
     pub fn predefined(self) -> impl Iterator<Item = (PredefinedRole, &'static str)> {
-        let has_own = self.mode.databases_are_schemas;
+        let has_own = !self.tenant.has_separate_databases();
         PredefinedRole::ALL.into_iter().filter(move |(_, name)| has_own || name.starts_with("pg_"))
     }
 

@@ -8,7 +8,7 @@ export interface TenantRights {
   name: string;
   is_owner: boolean;
   may_write: boolean;
-  has_separate_databases: boolean;
+  database_keyword: string;
 }
 
 export interface Login {

@@ -25,7 +25,7 @@ const KEPT: Field = {
 
 /** In a tenant with separate databases, a TTL belongs to a schema. */
 function keyword(): string {
-  return rights.peek()?.has_separate_databases ? "SCHEMA" : "DATABASE";
+  return rights.peek()?.database_keyword ?? "DATABASE";
 }
 
 function changeButton(of: string, statements: (kept: string) => string[]): JSX.Element {

@@ -74,6 +74,9 @@ pub struct Session {
     pub user: String,
     /// The name the tenant was entered by.
     tenant: String,
+    /// Whether that name is of a maintenance database such as `template1`, which does not exist,
+    /// so that the first database of the user's instance stands in for it.
+    pub is_stand_in: bool,
     /// The database that the client took for one of PostgreSQL's, until it runs USE.
     mistaken_database: Mutex<Option<String>>,
     pub settings: Arc<Mutex<Settings>>,
@@ -112,13 +115,14 @@ pub(crate) struct Entry {
     pub identity: Identity,
     pub user: String,
     pub tenant: String,
+    pub is_stand_in: bool,
     /// `None` if the client has named only the tenant.
     pub database: Option<String>,
 }
 
 impl Session {
     pub(crate) fn new(database: Arc<QueryRuntime>, entry: Entry) -> Result<Self> {
-        let Entry { identity, user, tenant, database: schema } = entry;
+        let Entry { identity, user, tenant, is_stand_in, database: schema } = entry;
         let is_superuser = runtime::access::acts_as_superuser(&database.catalog(), identity);
         let mut settings = Settings::of(&user, is_superuser);
         settings.set_hot_standby(database.catalog().is_read_only());
@@ -137,6 +141,7 @@ impl Session {
             identity,
             user,
             tenant,
+            is_stand_in,
             mistaken_database: Mutex::default(),
             settings,
             temporary: Arc::clone(&system.temporary),

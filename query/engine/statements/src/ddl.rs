@@ -26,7 +26,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meta::Command;
 use model::UserId;
-use sql::statement::definition::Definition;
+use sql::statement::definition::{DatabaseReadings, Definition};
 use values::error::{Error, Result};
 
 use crate::ddl::ordinary::define_ordinary;
@@ -46,6 +46,14 @@ pub fn define<'a>(
     definition: &'a Definition,
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(run_definition(session, definition))
+}
+
+/// Chooses whether a statement about a `DATABASE` means a schema or one of PostgreSQL's databases.
+pub(crate) fn meaning<'a>(
+    session: &Session,
+    readings: &'a DatabaseReadings,
+) -> Result<&'a Definition> {
+    readings.meant(session.has_separate_databases())
 }
 
 #[allow(clippy::too_many_lines, reason = "one exhaustive match, with an arm for each definition")]
@@ -77,7 +85,7 @@ async fn run_definition(session: &Arc<Session>, definition: &Definition) -> Resu
         Def::Feed(feed) => Box::pin(snapshots::sent::define_feed(session, feed)).await,
         Def::Materialized(view) => Box::pin(snapshots::define(session, view)).await,
         Def::Postgres(own) => crate::postgres::define(session, own).await,
-        Def::Database(both) => define(session, both.meant(session.has_separate_databases())?).await,
+        Def::Database(both) => define(session, meaning(session, both)?).await,
         Def::CreateDatabase { .. }
         | Def::AlterDatabase { .. }
         | Def::DropDatabase { .. }

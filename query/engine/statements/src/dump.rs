@@ -296,9 +296,7 @@ fn change_tenant(name: &str) -> String {
 fn database_lines(catalog: &Catalog, database: &Database, lines: &mut Vec<String>) {
     let (name, options) = (quoting::name(&database.name), &database.options);
     let duration = exact_span(Span::Ns(options.vnode_duration_ns));
-    let tenant = catalog.tenant_by_id(database.tenant);
-    let kind =
-        if tenant.is_some_and(|it| it.has_separate_databases()) { "SCHEMA" } else { "DATABASE" };
+    let kind = catalog.database_terms(database.tenant).keyword;
     lines.push(format!(
         "CREATE {kind} IF NOT EXISTS {name} WITH {}",
         database_options(catalog, options)

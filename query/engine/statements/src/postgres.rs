@@ -86,7 +86,9 @@ pub(crate) fn divides_message(session: &Session, statement: &PostgresStatement) 
 /// Runs a statement in the open transaction.
 pub(crate) async fn apply(session: &Arc<Session>, statement: &PostgresStatement) -> Result<()> {
     use PostgresStatement as Sql;
-    if let (Sql::CreateDatabase(new), false) = (statement, session.has_separate_databases()) {
+    if let Sql::CreateDatabase(new) = statement
+        && new.begins_instance
+    {
         return Box::pin(databases::create_instance(session, new)).await;
     }
     store_conversion(session).await;
@@ -185,11 +187,6 @@ impl<'a> Draft<'a> {
         Ok(Self { session, catalog, tenant, actor, commands: Vec::new() })
     }
 
-    /// Returns whether `DATABASE` means a schema, and new users enter only with a first grant.
-    fn databases_are_schemas(&self) -> bool {
-        self.actor.instance.mode.databases_are_schemas
-    }
-
     async fn submit(&mut self) -> Result<()> {
         self.session.submit_all(std::mem::take(&mut self.commands)).await
     }
@@ -220,7 +217,7 @@ impl<'a> Draft<'a> {
     fn database(&self, name: &str) -> Result<&'a Tenant> {
         let own = self.actor.instance.tenant;
         let found = self.actor.instance.databases().find(|one| one.name == name).map(AsRef::as_ref);
-        let is_alias = || self.databases_are_schemas() && self.session.tenant_name() == name;
+        let is_alias = || !self.session.is_stand_in && self.session.tenant_name() == name;
         found.or_else(|| is_alias().then_some(own)).ok_or_else(|| no_database(name))
     }
 
@@ -228,7 +225,7 @@ impl<'a> Draft<'a> {
     fn find(&self, kind: SecurableKind, object: &Signature) -> Result<Securable> {
         let (session, name) = (self.session, object.name.join("."));
         let found = match kind {
-            SecurableKind::Database if self.databases_are_schemas() => {
+            SecurableKind::Database if !session.has_separate_databases() => {
                 let schema = session.user_database(&name).map(|one| Securable::Schema(one.id));
                 let tenant = self.database(&name).map(|one| Securable::Database(one.id));
                 return schema.or_else(|error| tenant.map_err(|_| error));

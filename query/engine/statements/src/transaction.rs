@@ -151,8 +151,9 @@ fn defines_by_itself(session: &Session, definition: &Definition) -> bool {
         | Definition::DropTenant { .. }
         | Definition::RecoverTenant { .. }
         | Definition::ApplyRejects(_) => true,
-        Definition::Database(both) => (both.meant(session.has_separate_databases()))
-            .is_ok_and(|meant| defines_by_itself(session, meant)),
+        Definition::Database(both) => {
+            crate::ddl::meaning(session, both).is_ok_and(|meant| defines_by_itself(session, meant))
+        }
         Definition::Postgres(own) => crate::postgres::divides_message(session, &own.statement),
         Definition::CreateTenant { options, .. } => options.has_separate_databases,
         Definition::Feed(feed) => feed.changes_readers(),

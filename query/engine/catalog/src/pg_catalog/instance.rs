@@ -178,7 +178,7 @@ fn databases(rows: &mut Rows<'_>, instance: Instance<'_>, system: &SystemCatalog
     let mut all: Vec<_> =
         instance.databases().map(|one| (tenant_oid(one.id), &one.name, one.as_ref())).collect();
     // Drivers look for the name of their connection.
-    if instance.mode.databases_are_schemas {
+    if !instance.tenant.has_separate_databases() {
         all = vec![(tenant_oid(instance.tenant.id), &system.name, instance.tenant)];
         all.extend(system.alias.get().map(|name| (ALIAS_OID, name, instance.tenant)));
     }

@@ -51,6 +51,18 @@ impl Loan {
     pub fn user(self) -> Option<UserId> {
         self.table_owner.or(self.definer)
     }
+
+    /// Returns it with the privileges to read and write a table.
+    #[must_use]
+    pub fn with_table(self, table: TableId) -> Self {
+        Self { target: Some(table), ..self }
+    }
+
+    /// Does [`Self::with_table`] for a partitioned table, whose rows must belong to one partition.
+    #[must_use]
+    pub fn with_partition(self, table: TableId, partition: TableId) -> Self {
+        Self { partition: Some(partition), ..self.with_table(table) }
+    }
 }
 
 impl CurrentRole {
@@ -144,8 +156,8 @@ impl Settings {
         let missing =
             || Error::new(INVALID_PARAMETER_VALUE, format!("role \"{name}\" does not exist"));
         // An administrator also knows the users that have not entered the tenant.
-        let knows_all = instance.mode.databases_are_schemas
-            && catalog.user_by_id(login.user).is_some_and(|user| user.admin);
+        let logged_in = Actor::of(instance, login.user);
+        let knows_all = logged_in.is_admin && logged_in.admits_guests();
         let outsider = || catalog.user(name).filter(|_| knows_all).map(|user| user.id);
         let id = instance.role_named(name).or_else(outsider).ok_or_else(missing)?;
         catalog

@@ -163,6 +163,12 @@ impl<'a> Actor<'a> {
         self.inherits(PredefinedRole::Owner.id())
     }
 
+    /// Returns whether it may name users of the server who are no members of the tenant, and let
+    /// them in. A tenant with separate databases knows only its own roles.
+    pub fn admits_guests(&self) -> bool {
+        self.governs() && !self.instance.tenant.has_separate_databases()
+    }
+
     /// Returns its privileges on an object.
     pub fn held(&self, object: Securable) -> Privileges {
         self.held_itself(object) | self.held_on_all(object)

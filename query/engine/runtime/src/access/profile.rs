@@ -23,7 +23,8 @@ pub struct TenantProfile {
     pub is_owner: bool,
     /// Whether the user may write to at least one table or database.
     pub may_write: bool,
-    pub has_separate_databases: bool,
+    /// The word after `ALTER` that means one of the tenant's databases.
+    pub database_keyword: &'static str,
 }
 
 impl Profile {
@@ -58,7 +59,7 @@ impl TenantProfile {
             name: tenant.name.clone(),
             is_owner,
             may_write: is_owner || catalog.databases(tenant.id).any(takes_rows),
-            has_separate_databases: tenant.has_separate_databases(),
+            database_keyword: catalog.database_terms(tenant.id).keyword,
         }
     }
 }

@@ -104,8 +104,10 @@ impl Session {
                 let named = catalog.database(found.id, name).map(|database| database.name.clone());
                 (found, tenant.to_owned(), named)
             }),
-            None => resolve(&catalog, user, name).or_else(|| stand_in(&catalog, user, name)),
+            None => resolve(&catalog, user, name),
         };
+        let is_stand_in = found.is_none() && tenant.is_none();
+        let found = if is_stand_in { stand_in(&catalog, user, name) } else { found };
         let Some((tenant, entered_as, database)) = found else {
             return Err(Error::new("3D000", format!("database \"{name}\" does not exist")));
         };
@@ -116,7 +118,8 @@ impl Session {
             .filter(|own| opener == Opener::Client && !names_tenant && own != DEFAULT_DATABASE);
         let database =
             database.or_else(|| (opener == Opener::Request).then(|| DEFAULT_DATABASE.to_owned()));
-        let entry = Entry { identity, user: user.name.clone(), tenant: entered_as, database };
+        let entry =
+            Entry { identity, user: user.name.clone(), tenant: entered_as, is_stand_in, database };
         let session = Self::new(Arc::clone(shared), entry)?;
         *session.mistaken_database.lock() = mistaken;
         if name != session.tenant {
@@ -161,10 +164,7 @@ impl Session {
         if !matches!(need, Need::Create(_) | Need::Extend) {
             return Ok(());
         }
-        if self.has_separate_databases()
-            && MAINTENANCE_DATABASES.contains(&self.tenant.as_str())
-            && self.tenant_names().len() > 1
-        {
+        if self.is_stand_in {
             return Err(Error::unsupported(format!("a new object in \"{}\"", self.tenant))
                 .hint("connect to the database that needs it"));
         }

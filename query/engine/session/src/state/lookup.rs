@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::catalog::CatalogProviderList;
 use execution::table::BoundValues;
 use expressions::functions::postgres::quoted_ident;
-use meta::{Database, TEMPORARY_SCHEMA};
+use meta::{Database, DatabaseTerms, TEMPORARY_SCHEMA};
 use model::TableSchema;
 use model::routine::Routine;
 use model::sqlstate::INVALID_SCHEMA_NAME;
@@ -124,18 +124,14 @@ impl Session {
         }
     }
 
-    /// Returns what messages call the tenant, and a database in it.
-    pub fn database_words(&self) -> (&'static str, &'static str) {
-        if self.has_separate_databases() { ("database", "schema") } else { ("tenant", "database") }
-    }
-
     /// Finds a database of the tenant.
     pub fn user_database(&self, name: &str) -> Result<Arc<Database>> {
         let catalog = self.catalog();
         if let Some(found) = catalog.database(self.identity.tenant, name) {
             return Ok(Arc::clone(found));
         }
-        let (outer, inner) = self.database_words();
+        let DatabaseTerms { tenant: outer, database: inner, .. } =
+            catalog.database_terms(self.identity.tenant);
         let error = Error::new("3F000", format!("{inner} \"{name}\" does not exist"));
         let names = catalog.databases(self.identity.tenant).map(|one| one.name.as_str());
         Err(match nearest(name, names) {

@@ -134,7 +134,7 @@ impl Source<'_> {
     async fn database(&self, old: &str, new: &str) -> Result<(Backup, Restore)> {
         [old, new].into_iter().try_for_each(check_is_no_policy)?;
         let holds = |backup: &Backup| self.saved_database(backup, old).is_some();
-        let kind = self.session.database_words().1;
+        let kind = self.session.catalog().database_terms(self.session.identity().tenant).database;
         let what = format!("{kind} \"{old}\"");
         let backup = self.find(&what, Some(old), &holds).await.map_err(|error| {
             match old == self.session.tenant_name() {

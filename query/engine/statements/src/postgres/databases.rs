@@ -294,7 +294,8 @@ impl<'a> Draft<'a> {
         self.session.check(Need::Extend)?;
         self.actor.check_member(owner)?;
         // A slash makes it a retention policy of another schema.
-        if name.starts_with("pg_") || (name.contains('/') && !self.databases_are_schemas()) {
+        if name.starts_with("pg_") || (name.contains('/') && self.session.has_separate_databases())
+        {
             return Err(Error::new(RESERVED_NAME, format!("unacceptable schema name \"{name}\""))
                 .hint("leave out the prefix pg_ and slashes"));
         }

@@ -25,7 +25,7 @@ pub(crate) async fn change_member(
     super::store_conversion(session).await;
     let catalog = session.catalog();
     let mut draft = Draft::within(session, &catalog, tenant)?;
-    if !(draft.databases_are_schemas() && draft.actor.governs()) {
+    if !draft.actor.admits_guests() {
         session.check(Need::Administer)?;
     }
     match action {
@@ -80,7 +80,7 @@ impl<'a> Draft<'a> {
     /// Finds a role that gets a privilege, another role or an object. Who governs the tenant may
     /// name a guest, who enters it by that.
     pub(super) fn grantee(&mut self, role: &RoleName) -> Result<UserId> {
-        match self.guest(role).filter(|_| self.actor.governs()) {
+        match self.guest(role) {
             Some(user) => self.let_in(user).map(|()| user.id),
             None => self.role(role),
         }
@@ -88,13 +88,12 @@ impl<'a> Draft<'a> {
 
     /// Finds a role that loses a privilege or another role. It may have left the tenant.
     pub(super) fn former_grantee(&self, role: &RoleName) -> Result<UserId> {
-        let guest = self.guest(role).filter(|_| self.actor.governs());
-        guest.map_or_else(|| self.role(role), |user| Ok(user.id))
+        self.guest(role).map_or_else(|| self.role(role), |user| Ok(user.id))
     }
 
     /// Finds a role that gets a database or a privilege on one. An administrator may name another user, who joins the instance.
     pub(super) fn admitted(&mut self, role: &RoleName) -> Result<UserId> {
-        match self.outsider(role).filter(|_| self.actor.is_admin && self.guest(role).is_none()) {
+        match self.outsider(role).filter(|_| self.actor.is_admin && !self.actor.admits_guests()) {
             Some(user) => {
                 check_is_of_no_instance(self.catalog, user.id)?;
                 self.let_in(user).map(|()| user.id)
@@ -103,14 +102,13 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns a user who is no member of the tenant, but may be named in it. A tenant with separate
-    /// databases knows only its own roles.
+    /// Returns a user who is no member of the tenant, but whom the current role may name in it.
     pub(super) fn guest(&self, role: &RoleName) -> Option<&'a Arc<User>> {
-        self.outsider(role).filter(|_| self.databases_are_schemas())
+        self.outsider(role).filter(|_| self.actor.admits_guests())
     }
 
     /// Returns the user of a name, if that is of no role of the instance.
-    pub(super) fn outsider(&self, role: &RoleName) -> Option<&'a Arc<User>> {
+    fn outsider(&self, role: &RoleName) -> Option<&'a Arc<User>> {
         let (name, instance) = (role.written()?, self.actor.instance);
         let is_role = instance.role_named(name).is_some_and(|id| PredefinedRole::of(id).is_none());
         let user = self.catalog.user(name).filter(|user| !instance.has(user));

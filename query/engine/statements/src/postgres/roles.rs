@@ -32,7 +32,8 @@ impl<'a> Draft<'a> {
             return Err(denied("to create role").hint("this takes CREATEROLE"));
         }
         self.check_may_give(options, true)?;
-        if !is_scoped && self.actor.is_admin && self.databases_are_schemas() {
+        // Where it can be named as a guest, a new user enters only with its first grant.
+        if !is_scoped && self.actor.is_admin && self.actor.admits_guests() {
             return Box::pin(self.create_user(name, if_not_exists, options, grants)).await;
         }
         // The script of `pg_dumpall` creates the administrators that every server begins with.

@@ -118,10 +118,12 @@ fn readings(
     };
     let (as_schema, as_separate) = (whole(&as_schema), whole(&|p| tagged(p, tag, as_separate)));
     go_to(p, start);
-    let is_postgresql = databases::POSTGRESQL_OPTIONS.iter().any(|option| has_word(p, option))
+    let means_separate = databases::POSTGRESQL_OPTIONS.iter().any(|option| has_word(p, option))
         || (word(p, 0) == "ALTER" && as_separate.is_ok());
-    let as_schema =
-        if is_postgresql { as_schema.or_else(|_| as_separate.clone()) } else { as_schema };
+    let as_schema = match as_schema {
+        Err(_) if means_separate => as_separate.clone().map(in_new_instance),
+        other => other,
+    };
     if let (Err(error), Err(_)) = (&as_schema, &as_separate) {
         return Err(error.clone().into());
     }
@@ -129,6 +131,17 @@ fn readings(
         p.advance_token();
     }
     definition(Definition::Database(Box::new(DatabaseReadings { as_schema, as_separate })))
+}
+
+/// Makes `CREATE DATABASE` begin an instance, because a tenant without separate databases cannot
+/// share its roles with one.
+fn in_new_instance(mut definition: Definition) -> Definition {
+    if let Definition::Postgres(own) = &mut definition
+        && let PostgresStatement::CreateDatabase(new) = &mut own.statement
+    {
+        new.begins_instance = true;
+    }
+    definition
 }
 
 fn tagged(p: &mut Parser<'_>, tag: &'static str, read: Reader) -> Parsed<Statement> {

@@ -178,6 +178,8 @@ pub struct NewDatabase {
     pub schema_options: Vec<AlterDatabaseOption>,
     /// A locale that orders strings otherwise than by their bytes.
     pub collation: Option<String>,
+    /// Whether it gets roles of its own, instead of sharing those of the session's tenant.
+    pub begins_instance: bool,
 }
 
 impl PostgresStatement {

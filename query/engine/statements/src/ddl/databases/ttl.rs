@@ -23,7 +23,7 @@ const VIEWS_NAMED_MAX: usize = 10;
 
 /// Returns the statement of SQL that gives a database a TTL.
 pub(crate) fn set_ttl_statement(session: &Session, database: &Database, ttl: Span) -> String {
-    let kind = session.database_words().1.to_uppercase();
+    let kind = session.catalog().database_terms(database.tenant).keyword;
     format!("ALTER {kind} {} SET TTL '{}'", quoting::name(&database.name), exact_span(ttl))
 }
 
