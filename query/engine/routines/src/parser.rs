@@ -159,6 +159,10 @@ fn loop_of(label: Label, repetition: Repetition, body: Vec<Step>) -> Step {
 
 /// Reads what could follow SELECT.
 fn expression(tokens: Tokens) -> Result<Tree<Expr>> {
+    // A bare SELECT would be a valid query.
+    if tokens.iter().all(|one| matches!(one.token, Token::Whitespace(_))) {
+        return Err(Error::syntax("an expression is expected"));
+    }
     // Without parentheses, a leading `NEW.*` would be read as a select list.
     let statement = statement(between("SELECT (", tokens.clone(), ")"))
         .or_else(|_| statement(between("SELECT ", tokens, "")))?;

@@ -1,5 +1,6 @@
 //! The passes over the tokens of a text before it is parsed, in their order, and those too short for a module.
 
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::ParserError;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use values::error::{Error, Result};
@@ -23,6 +24,7 @@ pub(super) fn rewritten(tokens: Vec<TokenWithSpan>, text: &str) -> Result<Vec<To
     let mut tokens = joined_texts(tokens, text)?;
     inserted_parts::mark(&mut tokens);
     let tokens = qualified::without_only(spellings::rewrite(signs_apart(tokens)));
+    let tokens = complete_bare_selects(tokens);
     values::token::check()?;
     let tokens = fetch_first::rewrite(names_alone(qualified::without_schema(tokens)));
     let tokens = traversals::rewrite(crate::locking::tokens::rewrite(tokens));
@@ -117,6 +119,48 @@ fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         apart.extend(all.map(|sign| TokenWithSpan { token: sign, span: token.span }));
     }
     apart
+}
+
+/// Reads a `SELECT` with neither columns nor tables as `SELECT FROM (SELECT 1) AS one_row`, because
+/// the parser takes an empty list only before `FROM`.
+fn complete_bare_selects(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    if !(0..tokens.len()).any(|position| is_bare_select(&tokens, position)) {
+        return tokens;
+    }
+    let mut completed = Vec::with_capacity(tokens.len());
+    for (position, written) in tokens.iter().enumerate() {
+        completed.push(written.clone());
+        if !is_bare_select(&tokens, position) {
+            continue;
+        }
+        let source = [
+            Token::make_keyword("FROM"),
+            Token::LParen,
+            Token::make_keyword("SELECT"),
+            Token::Number("1".to_owned(), false),
+            Token::RParen,
+            Token::make_keyword("AS"),
+            Token::make_word("one_row", None),
+        ];
+        completed.extend(source.map(|token| TokenWithSpan { token, span: written.span }));
+    }
+    completed
+}
+
+/// Returns whether a token is the `SELECT` of such a query. In a grant or a policy, that word
+/// follows another word or a comma.
+fn is_bare_select(tokens: &[TokenWithSpan], position: usize) -> bool {
+    if spellings::keyword(&tokens[position].token) != Keyword::SELECT {
+        return false;
+    }
+    let is_significant = |token: &&Token| !matches!(token, Token::Whitespace(_));
+    let before = tokens[..position].iter().map(|one| &one.token).rfind(is_significant);
+    let after = tokens[position + 1..].iter().map(|one| &one.token).find(is_significant);
+    before.is_none_or(|token| matches!(token, Token::LParen | Token::SemiColon))
+        && after.is_none_or(|token| {
+            matches!(token, Token::RParen | Token::SemiColon | Token::EOF)
+                || spellings::keyword(token) == Keyword::WHERE
+        })
 }
 
 /// Takes the parentheses away behind names that PostgreSQL writes without any: `current_user()`.
