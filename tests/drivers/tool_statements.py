@@ -162,7 +162,7 @@ class Cursors(Beside):
     def test_calls_for_many_rows_need_not_close_their_cursors(self):
         body = "DECLARE c refcursor; k int; BEGIN OPEN c FOR SELECT n; FETCH c INTO k; RETURN k; END"
         self.alike(plpgsql("unclosed(n int) RETURNS int", body), "SELECT sum(unclosed(n::int)) FROM generate_series(1, 70) g (n)")
-        # PostgreSQL refuses the second call, but released versions do not.
+        # Unlike PostgreSQL, CnosDB accepts the second call, although the cursor of that name is still open.
         self.default.execute(plpgsql("with_name(n int) RETURNS int", body.replace("refcursor", "refcursor := 'own'")))
         self.assertEqual(outcome(self.default, "SELECT sum(with_name(n::int)) FROM generate_series(1, 3) g (n)"), [[b"6"]])
 

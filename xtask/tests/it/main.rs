@@ -5,6 +5,7 @@
 mod circles;
 mod function_names;
 mod manual;
+mod one_sql;
 mod source_times;
 
 use std::collections::{BTreeMap, BTreeSet};
