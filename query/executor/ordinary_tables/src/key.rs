@@ -14,7 +14,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{
     DataType, Decimal128Type, Float64Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
-    TimestampMicrosecondType, UInt64Type,
+    TimeUnit, TimestampMicrosecondType, TimestampNanosecondType, UInt64Type,
 };
 use foldhash::fast::RandomState;
 use model::TableId;
@@ -247,12 +247,21 @@ pub fn column_key(values: &ArrayRef, column_type: &ColumnType) -> Result<ArrayRe
 /// Casts to the one type that stands for its kin.
 fn widened(values: &ArrayRef) -> Result<ArrayRef> {
     let wide = match values.data_type() {
-        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::BinaryView => {
-            DataType::Binary
+        // The usual types share their buffers: a cast costs more than the key of one row.
+        DataType::Int64 | DataType::Binary => return Ok(Arc::clone(values)),
+        DataType::Utf8 => {
+            let texts = values.as_string::<i32>();
+            let (offsets, bytes) = (texts.offsets().clone(), texts.values().clone());
+            return Ok(Arc::new(BinaryArray::try_new(offsets, bytes, texts.nulls().cloned())?));
         }
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => {
+            let times = values.as_primitive::<TimestampNanosecondType>();
+            return Ok(Arc::new(times.reinterpret_cast::<Int64Type>()));
+        }
+        DataType::LargeUtf8 | DataType::Utf8View | DataType::BinaryView => DataType::Binary,
         DataType::Float32 => DataType::Float64,
         form if is_free(form) => return keys(values),
-        form if is_wide(form) => form.clone(),
+        form if is_wide(form) => return Ok(Arc::clone(values)),
         DataType::Boolean | DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
             DataType::Int64
         }

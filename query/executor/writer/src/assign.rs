@@ -7,7 +7,7 @@ mod arrays;
 mod native;
 mod records;
 pub(super) mod series;
-mod series_values;
+pub(super) mod series_values;
 mod time_unit;
 pub(super) mod typed;
 
@@ -97,6 +97,14 @@ fn assign_from(
         Some(digits) => to_second_digits(&converted, digits),
         None => Ok(converted),
     }
+}
+
+/// Does Arrow's cast, which would rebuild even an array that has the type already.
+pub(super) fn cast_if_needed(values: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+    if values.data_type() == to {
+        return Ok(Arc::clone(values));
+    }
+    Ok(cast(values, to)?)
 }
 
 /// Rounds times as PostgreSQL does: halves go away from the year 2000, or from midnight.
@@ -298,7 +306,7 @@ fn convert_physical(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<O
         }
         (From::Boolean, To::Bool)
         | (From::Binary | From::LargeBinary | From::BinaryView, To::Bytes)
-        | (From::Date32 | From::Date64, To::Date) => cast(values, &wanted)?,
+        | (From::Date32 | From::Date64, To::Date) => cast_if_needed(values, &wanted)?,
         (From::Time32(_) | From::Time64(_), To::Time)
         | (From::Interval(_) | From::Duration(_), To::Interval) => {
             in_microseconds(cast(values, &wanted)?)
@@ -482,7 +490,9 @@ fn rounded_integers(digits: &StringArray, to: &ColumnType) -> Result<ArrayRef> {
 }
 
 fn integers(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
+    let wanted = arrow_type(to);
     let whole: ArrayRef = match values.data_type() {
+        from if *from == wanted => return Ok(Arc::clone(values)),
         from if from.is_integer() => Arc::clone(values),
         from if from.is_floating() => {
             let doubles = cast(values, &DataType::Float64)?;
@@ -493,7 +503,7 @@ fn integers(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef>
         _ => return rounded_integers(&texts(values, zone)?, to),
     };
     let options = CastOptions { safe: false, ..CastOptions::default() };
-    cast_with_options(&whole, &arrow_type(to), &options).map_err(|_| out_of_range(to))
+    cast_with_options(&whole, &wanted, &options).map_err(|_| out_of_range(to))
 }
 
 fn floats(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
@@ -512,7 +522,7 @@ fn floats(values: &ArrayRef, to: &ColumnType, zone: &Zone) -> Result<ArrayRef> {
         }
         // Arrow divides by a power of ten, which may miss the nearest float.
         (DataType::Decimal128(..), _) => read(&texts(values, zone)?, to, zone),
-        _ => Ok(cast(values, &arrow_type(to))?),
+        _ => cast_if_needed(values, &arrow_type(to)),
     }
 }
 
@@ -620,7 +630,7 @@ fn times_of_day(intervals: &ArrayRef) -> Result<ArrayRef> {
 fn exact_times(values: &ArrayRef, to: &DataType, zone: &Zone) -> Result<ArrayRef> {
     match (values.data_type(), to) {
         (DataType::Timestamp(own, Some(_)), DataType::Timestamp(unit, Some(_))) if own == unit => {
-            Ok(cast(values, to)?)
+            cast_if_needed(values, to)
         }
         _ => moment::convert(values, to, zone),
     }

@@ -27,6 +27,7 @@ use ordinary_tables::key::{index_prefixes, is_temporary, series_keys, space_pref
 use ordinary_tables::row::RowId;
 use values::error::Result;
 
+use crate::assign::cast_if_needed;
 use crate::references::{differing, keeps_keys, parent_index, taken};
 use crate::rows::{Found, Writer};
 use crate::{ConflictAction, Context, Table, stale};
@@ -92,7 +93,7 @@ impl Table<'_> {
     }
 
     fn as_column(&self, name: &str, values: &ArrayRef) -> Result<ArrayRef> {
-        Ok(cast(values, self.columns.field_with_name(name)?.data_type())?)
+        cast_if_needed(values, self.columns.field_with_name(name)?.data_type())
     }
 }
 
@@ -136,21 +137,14 @@ impl Context<'_> {
         action: ConflictAction,
     ) -> Result<()> {
         let resolves = action != ConflictAction::None;
-        let is_wanted = match table.schema.is_series() {
-            false => true,
-            true if self.series.may_repeat() || indexes.is_empty() => false,
-            true => resolves || !table.upserts(),
-        };
-        if is_wanted && (resolves || self.has_room_for(rows.num_rows())) {
-            // The lock of a row of series is that of its stored key too.
-            let is_stored = table.schema.hypertable().is_some_and(Hypertable::has_only_stored_key);
-            let (count, indexes) = (self.host.locks_count(), if is_stored { &[] } else { indexes });
+        if table.schema.is_series() {
+            return self.lock_inserted_series(table, indexes, rows, resolves).await;
+        }
+        if resolves || self.has_room_for(rows.num_rows()) {
+            let count = self.host.locks_count();
             let mut keys = self.unique_keys(table, indexes, rows).await?;
-            if table.schema.is_series() && !table.schema.keyless {
-                self.lock_series(table, RowLockMode::NoKeyUpdate, rows).await?;
-            }
             self.lock(RowLockMode::Update, &keys).await?;
-            if resolves && !table.schema.is_series() && self.host.locks_count() > count {
+            if resolves && self.host.locks_count() > count {
                 // A taken key is protected by the lock of its row, whose holder may come to need the key.
                 let access = Writer::open(self, table.schema.database).await?.access.unchecked();
                 let (all_count, mut entries) = (keys.len(), access.get(&keys).await?.into_iter());
@@ -160,10 +154,30 @@ impl Context<'_> {
                 }
             }
         }
-        if !table.schema.is_series() {
-            self.lock_references(table, None, Some(rows)).await?;
-        }
+        self.lock_references(table, None, Some(rows)).await?;
         Ok(())
+    }
+
+    /// Does [`Self::lock_inserted`] for rows of series. `resolves` is true for ON CONFLICT.
+    async fn lock_inserted_series(
+        &self,
+        table: &Table<'_>,
+        indexes: &[&Index],
+        rows: &RecordBatch,
+        resolves: bool,
+    ) -> Result<()> {
+        let is_wanted = resolves || (!table.upserts() && self.has_room_for(rows.num_rows()));
+        if !is_wanted || self.series.may_repeat() || indexes.is_empty() {
+            return Ok(());
+        }
+        // The lock of a row of series is that of its stored key too.
+        let is_stored = table.schema.hypertable().is_some_and(Hypertable::has_only_stored_key);
+        let indexes = if is_stored { &[] } else { indexes };
+        let keys = self.unique_keys(table, indexes, rows).await?;
+        if !table.schema.keyless {
+            self.lock_series(table, RowLockMode::NoKeyUpdate, rows).await?;
+        }
+        self.lock(RowLockMode::Update, &keys).await
     }
 
     /// Locks the unique keys and the foreign keys that locked rows give up or get. Returns whether there
