@@ -10,6 +10,7 @@
 //! | `batch`      | the parameters of many rows, which run as one INSERT                   |
 //! | `cells`      | columns of literals and parameters                                     |
 //! | `defaults`   | defaults and generated columns                                         |
+//! | `prepared_default` | a default of series for the rows of a load                     |
 //! | `row_numbers` | the numbers of sequences that each row has taken, for RETURNING       |
 //! | `table`      | the one definition of a table, whatever its kind                       |
 //! | `assign`     | values of any type to the type of a column                             |
@@ -57,6 +58,7 @@ mod merge;
 pub mod partition_rules;
 pub mod partitions;
 mod postponed;
+mod prepared_default;
 mod projection;
 mod redefine;
 mod references;
@@ -94,7 +96,7 @@ use ordinary_tables::changes::Changes;
 use ordinary_tables::temporary::TemporaryRows;
 use values::error::{Error, Result};
 
-pub use assign::series::{in_column, series_cast};
+pub use assign::series::{in_column, in_stored_form, series_cast};
 pub use assign::typed::TypedArray;
 pub use assign::{Clock, bare_name, first_text, is_text, texts};
 pub use batch::{Batch, BatchBuilder, BatchColumn, BatchRun, BatchTrace, needs_single_rows};
@@ -114,6 +116,7 @@ pub use merge::merge_sources;
 pub use postponed::{
     Postponed, PostponedPosition, check_postponed, has_constraint_trigger, set_constraints,
 };
+pub use prepared_default::PreparedDefault;
 pub use projection::check_returned_bytes;
 pub use redefine::pause::pause_writers;
 pub use redefine::redefine;

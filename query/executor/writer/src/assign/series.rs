@@ -12,14 +12,14 @@ use datafusion::arrow::util::display::FormatOptions;
 use expressions::functions::stored::to_stored;
 use expressions::rules::checked_arithmetic::round_double;
 use intake::declared::spelling;
-use model::schema::TIME_ZONE;
+use model::schema::{TIME_ZONE, time_type};
 use model::{Column, ColumnKind, TableSchema};
 use values::declared;
 use values::error::{Error, Result};
 use values::numeric::arrays::{self as numerics, is_free};
 use values::time_zone::parse_zoned_timestamp;
 
-use super::{Clock, assign};
+use super::{Clock, assign, cast_if_needed};
 use crate::cells::SeriesColumn;
 use crate::{Context, Table, stale};
 
@@ -83,12 +83,43 @@ pub fn series_cast(
         let mut typed = column.as_defined();
         typed.second_digits =
             table.hypertable().and_then(|own| own.column(column.id)?.second_digits);
-        return Ok(to_stored(&assign(array, &typed, &clock.zone)?, column.arrow().data_type())?);
+        return Ok(to_stored(&assign(array, &typed, &clock.zone)?, &stored_type(column))?);
     }
+    cast_leniently(array, column, clock, unit_ns)
+}
+
+/// Does [`series_cast`] for values that have the type of their column already.
+///
+/// # Errors
+/// 22008 for a date that is not within the range of times.
+pub fn in_stored_form(values: &ArrayRef, column: &Column) -> Result<ArrayRef> {
+    let stored = stored_type(column);
+    if column.exact_type.is_none() {
+        return cast_if_needed(values, &stored);
+    }
+    Ok(to_stored(values, &stored)?)
+}
+
+/// Returns the type of [`Column::arrow`], without the allocation of a field.
+fn stored_type(column: &Column) -> DataType {
+    match column.kind {
+        ColumnKind::Time => time_type(),
+        ColumnKind::Tag => DataType::Utf8,
+        ColumnKind::Field(value_type) => value_type.arrow(),
+    }
+}
+
+/// Does [`series_cast`] for a column that has none of PostgreSQL's types.
+pub(crate) fn cast_leniently(
+    array: &ArrayRef,
+    column: &Column,
+    clock: &Clock,
+    unit_ns: i64,
+) -> Result<ArrayRef> {
     let converted =
         |array: &ArrayRef, to: &DataType| converted_to(array, column, to.clone(), clock, unit_ns);
     if column.declared.is_none() || *array.data_type() == DataType::Utf8 {
-        return converted(array, column.arrow().data_type());
+        return converted(array, &stored_type(column));
     }
     converted(&converted(array, declared::field(column).data_type())?, &DataType::Utf8)
 }

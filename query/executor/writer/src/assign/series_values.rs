@@ -17,6 +17,7 @@ use model::{ColumnKind, DeclaredType, ValueType};
 use values::column_types::arrow_type;
 use values::error::Result;
 use values::numeric::arrays::is_free;
+use values::time_zone::Zone;
 
 use super::series::as_declared;
 use super::time_unit::check_unit;
@@ -97,18 +98,7 @@ impl Context<'_> {
         if to.stored.exact_type.is_none() {
             return self.cast_for_series(&values.values, to);
         }
-        let zone = &self.clock.zone;
-        match values.assign(defined, zone) {
-            Err(error) if error.sqlstate == DATATYPE_MISMATCH => {
-                let texts = match values.values.data_type() {
-                    // JSON does not read PostgreSQL's `t`.
-                    DataType::Boolean => cast(&values.values, &DataType::Utf8)?,
-                    _ => Arc::new(texts(&values.values, zone)?),
-                };
-                assign(&texts, defined, zone)
-            }
-            assigned => assigned,
-        }
+        assign_leniently(values, defined, &self.clock.zone)
     }
 
     fn read_cells<'c, T>(
@@ -138,6 +128,25 @@ impl Context<'_> {
             self.host.tell_of_number_in_1970();
         }
         if is_integer { Ok(builder.finish()) } else { as_declared(builder.finish(), stored) }
+    }
+}
+
+/// Converts computed values for a column with one of PostgreSQL's types, by their text if there is no cast.
+pub(crate) fn assign_leniently(
+    values: &TypedArray,
+    defined: &OrdinaryColumn,
+    zone: &Zone,
+) -> Result<ArrayRef> {
+    match values.assign(defined, zone) {
+        Err(error) if error.sqlstate == DATATYPE_MISMATCH => {
+            let texts = match values.values.data_type() {
+                // JSON does not read PostgreSQL's `t`.
+                DataType::Boolean => cast(&values.values, &DataType::Utf8)?,
+                _ => Arc::new(texts(&values.values, zone)?),
+            };
+            assign(&texts, defined, zone)
+        }
+        assigned => assigned,
     }
 }
 
