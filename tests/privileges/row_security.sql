@@ -238,3 +238,56 @@ SELECT id FROM passed
 SELECT id FROM far
 CREATE TEMP VIEW short WITH (security_barrier) AS SELECT id FROM notes
 SELECT id FROM short
+
+-- A write that reads no column of its table needs no SELECT, whatever names it has.
+SET ROLE boss
+CREATE TABLE ledger (id int PRIMARY KEY, amount int, note text); INSERT INTO ledger VALUES (1, 10, 'a'), (2, 20, 'b')
+CREATE TABLE rates (id int, amount int); INSERT INTO rates VALUES (1, 7)
+GRANT INSERT, UPDATE, DELETE ON ledger TO ann; GRANT SELECT ON rates TO ann, bob
+SET ROLE ann
+UPDATE ledger AS l SET note = 'c'
+UPDATE ledger SET note = 'amount' RETURNING 1 AS amount
+UPDATE ledger SET amount = (SELECT max(amount) FROM rates)
+UPDATE ledger SET amount = (SELECT max(ledger.amount) FROM rates AS ledger)
+UPDATE ledger SET amount = r.amount FROM rates r
+UPDATE ledger SET amount = missing
+DELETE FROM ledger USING rates WHERE rates.id = 5
+INSERT INTO ledger AS l VALUES (3, 30, 'd') RETURNING 1
+INSERT INTO ledger VALUES (3, 30, 'd') ON CONFLICT DO NOTHING
+
+-- Each of these reads one.
+UPDATE ledger SET note = (SELECT note FROM rates)
+UPDATE ledger AS l SET amount = (SELECT amount FROM rates WHERE id = l.id)
+UPDATE ledger AS l SET note = l::text
+UPDATE ledger SET note = row_to_json(ledger.*)::text
+UPDATE ledger SET note = ROW(ledger.*)::text
+UPDATE ledger AS l SET note = (SELECT row_to_json(s)::text FROM (SELECT l.*) AS s)
+UPDATE ledger SET note = (SELECT x::text FROM (SELECT 1 AS ctid, ctid AS x) AS s)
+UPDATE ledger SET amount = r.amount FROM rates r WHERE r.id = public.ledger.id
+UPDATE ledger SET amount = l.amount FROM ledger l
+UPDATE ledger SET note = 'e' RETURNING *
+WITH r AS (SELECT id FROM rates) DELETE FROM ledger USING r WHERE r.id = ledger.id
+DELETE FROM ledger AS l RETURNING l.*
+INSERT INTO ledger AS l VALUES (4, 40, 'e') RETURNING l.id
+INSERT INTO ledger VALUES (3, 30, 'e') ON CONFLICT (id) DO NOTHING
+
+-- Privileges on columns and the policies for SELECT follow the same columns.
+SET ROLE boss
+GRANT INSERT, UPDATE, SELECT (amount) ON ledger TO bob
+SET ROLE bob
+UPDATE ledger AS l SET note = 'f' WHERE EXISTS (SELECT 1 FROM rates WHERE id = 1 AND amount < l.amount)
+UPDATE ledger AS l SET note = 'g' WHERE EXISTS (SELECT 1 FROM rates WHERE id = l.id)
+INSERT INTO ledger VALUES (1, 1, 'h') ON CONFLICT ON CONSTRAINT ledger_pkey DO NOTHING
+INSERT INTO ledger VALUES (1, 1, 'h') ON CONFLICT (id) WHERE amount > 0 DO NOTHING
+SET ROLE boss
+GRANT SELECT (id) ON ledger TO bob
+SET ROLE bob
+INSERT INTO ledger VALUES (1, 1, 'h') ON CONFLICT ON CONSTRAINT ledger_pkey DO UPDATE SET amount = excluded.amount
+INSERT INTO ledger VALUES (1, 1, 'h') ON CONFLICT (id) DO UPDATE SET note = excluded.note
+SET ROLE boss
+ALTER TABLE ledger ENABLE ROW LEVEL SECURITY; CREATE POLICY seen ON ledger FOR SELECT USING (id = 1); CREATE POLICY changed ON ledger FOR UPDATE USING (true)
+SET ROLE bob
+UPDATE ledger AS l SET amount = (SELECT max(amount) FROM rates)
+UPDATE ledger AS l SET amount = (SELECT max(amount) + 1 FROM rates WHERE id = l.id)
+SET ROLE boss
+SELECT * FROM ledger

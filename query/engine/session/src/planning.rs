@@ -21,6 +21,7 @@ pub mod domains;
 mod explained;
 pub mod files;
 pub mod fixed_times;
+pub mod held_rows;
 pub mod hidden_counts;
 mod locked_rows;
 pub mod measurement;

@@ -8,14 +8,13 @@
 //! | `constraint_queries` | the statements behind the constraints of hypertables                 |
 //! | `insert`     | INSERT into a series table: when its rows are appended without a read        |
 //! | `change`     | DELETE, UPDATE and TRUNCATE of series: their locks, and tombstones           |
-//! | `current_row` | UPDATE and DELETE of the row that a cursor is on                            |
 //! | `series`     | the rows of the writer to changes of series; unique keys                     |
 //! | `copy`       | rows in PostgreSQL's formats, in and out                                     |
 //! | `import`     | rows of files                                                                |
 //! | `lines`      | rows that front ends decoded themselves; schemas grow as these need          |
 //! | `new_buckets` | buckets for statements that load many rows                                   |
 //! | `points`     | where all of these end: columns of rows to points, and points to the cluster |
-//! | `defaults`   | what a loaded row gets where it leaves a column out                          |
+//! | `defaults`   | the writer's defaults for the rows of a load                                 |
 //! | `omitted`    | rows that omit fields with defaults, which a stored row must not get         |
 //! | `fill`       | what the existing rows get for a new column                                  |
 //! | `rewrite`    | rows copied into a new definition, beside writers                            |
@@ -33,7 +32,7 @@
 //! | `ordinary`   | writes that need a transaction, and the session as the writer sees it        |
 //! | `hypertable` | INSERT into a hypertable with a key                                          |
 //! | `commit`     | COMMIT: locks, checks of what was read, and changes to the cluster           |
-//! | `returned`   | RETURNING: expressions over the rows that a statement changed                |
+//! | `returned`   | points as rows again                                                         |
 
 pub mod aggregates;
 pub mod bind;
@@ -43,7 +42,6 @@ pub mod commit;
 mod conflict;
 pub mod constraint_queries;
 pub mod copy;
-pub mod current_row;
 pub mod defaults;
 mod destination;
 mod dispatch;

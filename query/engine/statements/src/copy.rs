@@ -21,6 +21,7 @@ use session::Session;
 use session::planning;
 use session::state::loans::Borrowing;
 use session::state::notice::Remarks;
+use session::write::bind::bind_copy_filter;
 use session::write::copy::{CopyFormat, CopyIn, CopyOut, Destination, SeriesCopy};
 use session::write::defaults::Defaults;
 use session::write::ordinary::load::OrdinaryCopy;
@@ -81,7 +82,8 @@ pub(crate) async fn copy(
         let decoder = options.decoder(session, columns, calendar)?;
         let mut copy = OrdinaryCopy::new(session, table, decoder)?;
         if let Some(condition) = filter {
-            copy.set_filter(condition)?;
+            let condition = bind_copy_filter(session, copy.rows.load().table(), condition)?;
+            copy.set_filter(condition);
         }
         if skips_expired {
             copy.skip_expired();
@@ -93,9 +95,9 @@ pub(crate) async fn copy(
     let locks = session.keep_until_commit(locks);
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::insert(target.object()))?;
-    let defaults = Defaults::of(session, &target.database, &target.table).await?;
+    let defaults = Defaults::of(session, &target.table).await?;
     let target = target.with_defaults(defaults)?;
-    let mut decoder = options.decoder(session, target.columns.clone(), target.calendar())?;
+    let mut decoder = options.decoder(session, target.columns.to_vec(), target.calendar())?;
     decoder.read_binary_with(target.columns.iter().map(writer::series_binary_reader).collect());
     check_unfiltered(copy)?;
     let mut rows = SeriesCopy::new(Arc::clone(session), target, decoder);

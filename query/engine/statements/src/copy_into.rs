@@ -127,7 +127,7 @@ async fn import(
     let session = Arc::clone(session);
     let bytes_total = files.iter().map(|file| file.size).sum();
     let progress = session.begin_copy(("COPY FROM", "FILE"), bytes_total);
-    let defaults = Defaults::of(&session, &database, &table).await?;
+    let defaults = Defaults::of(&session, &table).await?;
     let import = Import {
         session,
         location,

@@ -11,7 +11,7 @@ use model::points::batch_bytes;
 use model::{TableId, sqlstate};
 use session::state::cursor::Scrolling;
 use session::state::prepared::{Cursor, Validity};
-use session::write::current_row::with_addresses;
+use session::write::bind::current_row::with_addresses;
 use session::{Session, planning};
 use sql::ast::parts;
 use sql::locking::{locks_rows, tree};

@@ -232,7 +232,8 @@ pub(crate) async fn run_for(
     }
     let positioned = match sql::current_of::cursor_of(statement) {
         Some(cursor) => {
-            Some(Box::pin(write::current_row::resolve(session, statement, cursor, params)).await?)
+            let resolved = write::bind::current_row::resolve(session, statement, cursor, params);
+            Some(Box::pin(resolved).await?)
         }
         None => None,
     };

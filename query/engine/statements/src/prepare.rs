@@ -379,7 +379,7 @@ fn parameter_columns<'a>(insert: &ast::Insert, target: &'a Target) -> Vec<Option
     let Some(source) = &insert.source else { return columns };
     let ast::SetExpr::Values(values) = source.body.as_ref() else { return columns };
     for (expression, column) in
-        values.rows.iter().flat_map(|row| row.content.iter().zip(&target.columns))
+        values.rows.iter().flat_map(|row| row.content.iter().zip(target.columns.iter()))
     {
         if let ast::Expr::Value(value) = expression
             && let ast::Value::Placeholder(name) = &value.value

@@ -164,7 +164,7 @@ pub(crate) fn write_of_table(
     let view = name.and_then(|name| session.view_named(&sql::ast::parts(name).ok()?));
     let Some(view) = view.filter(|view| view.materialized.is_none()) else { return Ok(None) };
     if sql::current_of::cursor_of(statement).is_some() {
-        return Err(session::write::current_row::refusal_for_view());
+        return Err(session::write::bind::current_row::refusal_for_view());
     }
     let simple = catalog::views::simple(&session.catalog(), &view).ok_or_else(|| {
         let message = format!("cannot write to view \"{}\"", view.name);

@@ -20,6 +20,7 @@
 //! | `expressions` | what defaults, checks and indexes may contain               |
 //! | `times`       | which expressions depend on the writer's clock or zone      |
 //! | `conversions` | which types can be assigned and compared; types of a query  |
+//! | `using`       | the expressions that convert the rows of a table            |
 //! | `names`       | the names that PostgreSQL gives to unnamed objects          |
 //! | `snapshots`   | which statements may change a snapshot                      |
 //!
@@ -47,6 +48,7 @@ mod tables;
 mod times;
 mod triggers;
 mod user_types;
+mod using;
 
 use std::sync::Arc;
 
@@ -68,6 +70,7 @@ pub use hypertables::{indexed_tag, interval_of, not_hypertable};
 pub use like::{like_checks, like_ordinary, like_series};
 pub use series::{Additions, bare_additions, key_name};
 pub use user_types::{check_one_dimension, check_series_fields};
+pub use using::UsingClauses;
 
 /// Where ids begin while they are only counted.
 pub const UNRESERVED: TableId = TableId(0xF000_0000);

@@ -29,11 +29,7 @@ impl Session {
 
     /// Does [`Self::open_table`] for a partitioned table, whose new rows must belong to one partition.
     pub fn open_partition(&self, table: TableId, partition: TableId) -> Borrowing<'_> {
-        self.borrow_privileges(Loan {
-            target: Some(table),
-            partition: Some(partition),
-            ..self.system.loan()
-        })
+        self.borrow_privileges(self.system.loan().with_partition(table, partition))
     }
 
     /// Does [`Self::open_table`], and runs the table's defaults, checks and BEFORE triggers as its
@@ -69,6 +65,6 @@ impl Session {
 
     /// Lets the session read and write a table. No expression of the user may then see its rows.
     pub fn open_table(&self, table: TableId) -> Borrowing<'_> {
-        self.borrow_privileges(Loan { target: Some(table), ..self.system.loan() })
+        self.borrow_privileges(self.system.loan().with_table(table))
     }
 }

@@ -7,7 +7,12 @@
 //! which writes compute their values row by row, `row_by_row` which store them so, `batches` which
 //! run for many rows at once, and `strict_columns` which columns refuse strings.
 //!
-//! Invariant: binding sees the types of the parameters, but not their values.
+//! Privileges are checked before a write is bound: `outline` has the names that they need, and
+//! `read_columns` the columns that it reads. `current_row` resolves `WHERE CURRENT OF`, and
+//! `table_expressions` binds checks and the other expressions of a table's definition.
+//!
+//! Invariants: binding sees the types of the parameters, but not their values. No other module of
+//! `write` reads a syntax tree.
 
 mod arbiters;
 mod arrays;
@@ -16,27 +21,31 @@ mod batches;
 mod change;
 mod conflict;
 mod constants;
+pub mod current_row;
 pub mod describe;
 mod inputs;
 mod insert;
 mod merge;
+pub(super) mod outline;
 mod projection;
+pub(super) mod read_columns;
 mod returning;
 mod row_by_row;
 mod row_rules;
 mod sequence_order;
 mod strict_columns;
 mod subplans;
+pub(super) mod table_expressions;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use analyzer::with_types;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use model::TableSchema;
+use model::{Column, TableSchema};
 use runtime::access::{Need, Object};
 use runtime::database::plans::Phase;
 use runtime::database::session_memory::Lease;
@@ -48,12 +57,13 @@ use writer::bound::BoundWrite;
 pub use self::batches::has_one_row;
 pub(super) use self::change::SeriesQueries;
 pub use self::insert::named_columns;
+use self::outline::{privileges_of, privileges_of_merge};
 use self::row_rules::RuleBinder;
+pub use self::table_expressions::bind_copy_filter;
 use crate::state::Session;
 use crate::state::context::ContextCell;
 use crate::write::points::{Target, WriteContext};
-use crate::write::privileges;
-use crate::write::series::whole_target;
+use crate::write::series::current_target;
 
 /// About what a bound statement takes of memory: itself, and for each column of its table.
 const STATEMENT_BYTES: usize = 8 << 10;
@@ -68,10 +78,17 @@ pub struct BoundStatement {
     pub source: Option<Statement>,
     /// Present for an UPDATE or DELETE of series.
     pub(super) series_queries: Option<Arc<SeriesQueries>>,
-    /// Present for an INSERT into a series table: the columns that it names.
-    series_columns: Option<Target>,
+    /// Present for an INSERT into a series table: the columns that it names or fills. An omitted
+    /// column that needs a value is an error of each run, but not of EXPLAIN.
+    series_columns: Option<Result<Target>>,
+    /// The columns of a hypertable, which the runs of an INSERT share.
+    all_columns: OnceLock<Arc<[Column]>>,
     /// Whether ON CONFLICT or RETURNING has a subquery.
     pub(super) has_subquery: bool,
+    /// Whether it is an INSERT of the rows of VALUES.
+    pub(super) has_values: bool,
+    /// The columns that an INSERT returns; `None` if RETURNING has anything but their bare names.
+    pub(super) returned_names: Option<Vec<String>>,
 }
 
 /// Whether a write fires the triggers of its table.
@@ -132,7 +149,7 @@ pub(super) async fn bind_checked(
         return Ok(Arc::clone(&cached.bound));
     }
     // First, so that no error tells a user without privileges about the table.
-    check(privileges::of_statement(statement))?;
+    check(privileges_of(statement))?;
     let memory = context
         .as_ref()
         .and_then(|_| session.system.memory.lease_spare(estimate_bytes(table, statement)));
@@ -160,7 +177,7 @@ pub fn bind_merge<'a>(
     Box::pin(async move {
         session.check(Need::Filtered(
             Object::table(table.database, table.id),
-            privileges::of_merge(statement)?,
+            privileges_of_merge(statement)?,
         ))?;
         Box::pin(Binder::new(session, params).bind_merge(table, statement)).await
     })
@@ -198,15 +215,16 @@ impl<'a> Binder<'a> {
             let target = target.among(&self.session.compiled.targets);
             let rules = match self.session.restricted_write(table.id) {
                 Some(write) => RuleBinder::new(self.session, &target.table()?, write)
-                    .bind_write(privileges::of_statement(statement))?,
+                    .bind_write(privileges_of(statement))?,
                 None => None,
             };
             let target = target.with_rules(rules);
             match statement {
                 Statement::Insert(insert) => {
                     let named = || named_columns(self.session, table, insert);
-                    let series_columns = table.is_plain_series().then(named).transpose()?;
-                    let verbs = privileges::of_statement(statement);
+                    let named = table.is_plain_series().then(named).transpose()?;
+                    let series_columns = named.map(Target::with_omitted);
+                    let verbs = privileges_of(statement);
                     let bound = self.bind_insert(target, insert, verbs).await?;
                     Ok(BoundStatement { series_columns, ..bound })
                 }
@@ -222,16 +240,27 @@ impl<'a> Binder<'a> {
 
 impl BoundStatement {
     fn new(write: BoundWrite, source: Option<Statement>) -> Self {
-        Self { write, source, series_queries: None, series_columns: None, has_subquery: false }
+        Self {
+            write,
+            source,
+            series_queries: None,
+            series_columns: None,
+            all_columns: OnceLock::new(),
+            has_subquery: false,
+            has_values: false,
+            returned_names: None,
+        }
     }
 
     /// Returns where the present run of an INSERT into a series table or hypertable stores its points.
     pub(super) fn inserted_target(&self, session: &Session) -> Result<Target> {
         // The writer completes the rows of a hypertable.
         let Some(columns) = &self.series_columns else {
-            return whole_target(session, self.write.target.schema());
+            let table = self.write.target.schema();
+            let all = self.all_columns.get_or_init(|| Arc::from(table.columns.as_slice()));
+            return current_target(session, table, Arc::clone(all));
         };
-        let mut target = columns.clone().with_omitted()?;
+        let mut target = columns.clone()?;
         target.intake = WriteContext::of(session);
         Ok(target)
     }

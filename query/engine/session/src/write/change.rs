@@ -17,7 +17,6 @@ use datafusion::arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::sql::sqlparser::ast;
 use execution::plan_nodes::passes_all_rows;
 use execution::plan_template::scans;
 use execution::scan::TskvScanExec;
@@ -26,7 +25,6 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use model::{DatabaseId, Points, TableSchema, TimeRange};
 use runtime::database::row_changes::points_of;
-use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
@@ -34,6 +32,7 @@ use crate::planning;
 use crate::state::Session;
 use crate::state::transaction::checks::{Check, Expected, Matched, Reading, ReadingLeaders};
 use crate::state::transaction::held::{check_unaltered, deletes};
+use crate::write::bind::outline::{Truncation, truncation};
 use crate::write::bind::{BoundStatement, SeriesQueries, Triggers, bind_checked};
 use crate::write::change::downsampled::History;
 use crate::write::destination::{name_of, table_of};
@@ -94,7 +93,7 @@ pub(super) fn attempt<'a>(
     Box::pin(async move {
         let hold = || -> BoxFuture<'a, _> { Box::pin(session.hold_change(statement, params)) };
         let change = match statement {
-            Statement::Truncate(truncate) => return session.truncate(truncate).await,
+            Statement::Truncate(_) => return session.truncate(&truncation(statement)?).await,
             _ if session.held().is_some() => return hold().await,
             _ => Change::of(session, statement, params).await?,
         };
@@ -291,10 +290,10 @@ impl Session {
     }
 
     /// Runs a TRUNCATE: all tables are there before the first is emptied.
-    async fn truncate(self: &Arc<Self>, truncate: &ast::Truncate) -> Result<ChangedRows> {
+    async fn truncate(self: &Arc<Self>, truncate: &Truncation) -> Result<ChangedRows> {
         let (mut changes, mut tables) = (Vec::new(), Vec::new());
-        for target in &truncate.table_names {
-            let (database, table) = match self.user_table(&parts(&target.name)?) {
+        for name in &truncate.tables {
+            let (database, table) = match self.user_table(name) {
                 Err(error) if truncate.if_exists && error.sqlstate == sqlstate::UNDEFINED_TABLE => {
                     continue;
                 }
@@ -359,7 +358,7 @@ impl Session {
 pub(crate) fn converted(target: &Target, arrays: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
     let one =
         |(array, column)| convert(array, column, target).map_err(|error| in_column(error, column));
-    arrays.iter().zip(&target.columns).map(one).collect()
+    arrays.iter().zip(target.columns.iter()).map(one).collect()
 }
 
 pub fn keys(points: &Points) -> impl Iterator<Item = (&[u8], i64)> {

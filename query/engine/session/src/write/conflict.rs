@@ -13,7 +13,6 @@ use cluster::RowLockMode;
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use model::Points;
@@ -30,6 +29,7 @@ use crate::state::transaction::checks::{Expected, Inserted, Matched, Reading, Re
 use crate::state::transaction::digest::Digest;
 use crate::state::transaction::held::{check_unaltered, shrunk, writes};
 use crate::write::bind::BoundStatement;
+use crate::write::bind::outline::without_source;
 use crate::write::change::Computed;
 use crate::write::grouped;
 use crate::write::ordinary::{Writing, atomically};
@@ -41,7 +41,7 @@ use crate::write::series::{Buffer, stored_key};
 pub(super) struct Proposal<'a> {
     pub(super) bound: &'a BoundStatement,
     /// COMMIT binds it again if it has to repeat the statement.
-    pub(super) insert: &'a ast::Insert,
+    pub(super) statement: &'a Statement,
     pub(super) params: &'a [ScalarValue],
     /// Has the parameters of each row instead, if the statement runs for many.
     pub(super) batch: Option<BatchRun<'a>>,
@@ -67,17 +67,19 @@ pub(super) fn action_of(
 ) -> Result<ConflictAction> {
     let fields = target.columns.iter().filter(|column| !is_key(column)).map(|column| column.id);
     let updates = bound.write.on_conflict().is_some_and(|conflict| conflict.update.is_some());
-    // It must not replace a row that has changed since its snapshot.
-    let is_isolated = || {
-        let has_snapshot = session.transaction.lock().snapshot.is_some();
-        has_snapshot || session.settings.lock().is_serializable()
-    };
     Ok(match ConflictAction::of(&bound.write, fields)? {
-        ConflictAction::None if updates && !target.table.keyless && is_isolated() => {
+        // It must not replace a row that has changed since its snapshot.
+        ConflictAction::None if updates && !target.table.keyless && is_isolated(session) => {
             ConflictAction::Update
         }
         action => action,
     })
+}
+
+/// Returns whether a statement runs above READ COMMITTED.
+fn is_isolated(session: &Session) -> bool {
+    let has_snapshot = session.transaction.lock().snapshot.is_some();
+    has_snapshot || session.settings.lock().is_serializable()
 }
 
 impl<'a> Proposal<'a> {
@@ -114,7 +116,7 @@ impl<'a> Proposal<'a> {
 
     /// Waits for the transactions that write the same keys.
     pub(super) async fn lock(&self, session: &Session, is_alone: bool) -> Result<()> {
-        if self.insert.on.is_none() || self.target.table.keyless {
+        if self.bound.write.on_conflict().is_none() || self.target.table.keyless {
             return Ok(());
         }
         session
@@ -133,7 +135,7 @@ impl<'a> Proposal<'a> {
     /// Stores its rows, once those with their keys are read.
     pub(super) fn insert(self, session: &'a Arc<Session>) -> BoxFuture<'a, Result<ChangedRows>> {
         Box::pin(async move {
-            let Self { insert, params, target, action, .. } = self;
+            let Self { statement, params, target, action, .. } = self;
             let (cluster, database) = (session.database().cluster(), target.database.id);
             if action == ConflictAction::Move {
                 return atomically(session, database, || Box::pin(self.insert_moving(session)))
@@ -166,9 +168,8 @@ impl<'a> Proposal<'a> {
                 let inserted: Vec<_> = changes.iter().filter_map(points_of).cloned().collect();
                 session.actor.rows.narrow_after(locks_count, &self.lock_keys(&inserted)?).await?;
             }
-            let statement =
-                Statement::Insert(ast::Insert { source: None, ..insert.clone() }.into());
-            let is_strict = session.settings.lock().is_serializable();
+            let statement = without_source(statement)?;
+            let is_strict = is_isolated(session);
             let conflict = self.bound.write.on_conflict();
             let batch = self.batch.filter(|_| conflict.is_some_and(|it| it.has_parameters));
             let batch = batch.map(|run| run.batch.head(run.batch.rows_count()));
@@ -179,10 +180,9 @@ impl<'a> Proposal<'a> {
                 }
                 _ => (self.points.into_iter().map(shrunk).collect(), met.is_empty()),
             };
-            let is_isolated = is_strict && action == ConflictAction::Update;
-            let (count, met) =
-                (rows.count, is_isolated.then(|| Digest::of_rows(&met)).transpose()?);
-            let inserted = Inserted { proposed, batch, action, count, are_new, met };
+            let compares_met = is_strict && action == ConflictAction::Update;
+            let met = compares_met.then(|| Digest::of_rows(&met)).transpose()?;
+            let inserted = Inserted { proposed, batch, action, count: rows.count, are_new, met };
             let expected = Expected::Inserted(inserted);
             let check = reading.finish((&statement, params), expected, changes, is_strict)?;
             check_unaltered(&session.database().catalog(), &target.table)?;

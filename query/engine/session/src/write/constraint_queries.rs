@@ -6,13 +6,11 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::sql::sqlparser::ast;
 use foldhash::HashSet;
 use model::ordinary::{Action, ForeignKey};
 use model::{ColumnId, TableSchema, sqlstate};
 use ordinary_tables::key::key_bytes;
 use sql::fragment::Fragment;
-use sql::marks::read_stored;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::hypertable::{ChildAction, KEYS_AT_ONCE};
@@ -20,6 +18,7 @@ use writer::{Table, TableDefinition, existing_check, existing_null, stale};
 
 use crate::planning;
 use crate::state::Session;
+use crate::write::bind::table_expressions::first_violation;
 
 /// A query that finds the rows which a new constraint of a hypertable refuses.
 pub struct Violation {
@@ -53,15 +52,8 @@ pub fn violations_of(
     for check in
         new.definition.checks.iter().filter(|check| new.definition.validates(old, check.id))
     {
-        let mut query = name.clause("SELECT 1 FROM {0} LIMIT 1").query()?;
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            let condition = ast::Expr::Nested(Box::new(read_stored(&check.condition)?));
-            select.selection = Some(ast::Expr::IsFalse(Box::new(condition)));
-        }
-        all.push(Violation {
-            query: sql::ast::of_query(query),
-            error: existing_check(&new, check),
-        });
+        let query = first_violation(name, &check.condition)?;
+        all.push(Violation { query, error: existing_check(&new, check) });
     }
     for index in new.unique_indexes().filter(|new| old.indexes.iter().all(|old| old.id != new.id)) {
         let key = names(&new, &index.leading_columns().collect::<Vec<_>>())?;

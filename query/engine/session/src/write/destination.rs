@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::sql::sqlparser::ast;
-use meta::Catalog;
+use meta::{Catalog, Privileges};
 use model::TableSchema;
 use model::routine::Event;
 use sql::ast::{parts, target_name};
@@ -13,6 +12,7 @@ use values::error::{Error, Result};
 use crate::state::Session;
 use crate::state::context::ContextCell;
 use crate::write::bind::Triggers;
+use crate::write::bind::outline::privileges_of;
 use crate::write::hypertable::may_orphan;
 use crate::write::ordinary::table_named;
 
@@ -73,13 +73,12 @@ fn triggers_of(catalog: &Catalog, table: &TableSchema, statement: &Statement) ->
 
 /// Returns whether a table has a trigger for the kind of a statement.
 fn may_fire(table: &TableSchema, statement: &Statement) -> bool {
-    let is_caused = |event: &Event| match (statement, event) {
-        (Statement::Insert(insert), Event::Update) => matches!(&insert.on,
-            Some(ast::OnInsert::OnConflict(on)) if on.action != ast::OnConflictAction::DoNothing),
-        (Statement::Insert(_), Event::Insert)
-        | (Statement::Update(_), Event::Update)
-        | (Statement::Delete(_), Event::Delete) => true,
-        _ => false,
+    let verbs = privileges_of(statement);
+    let is_caused = |event: &Event| match event {
+        Event::Insert => verbs.contains(Privileges::INSERT),
+        Event::Update => verbs.contains(Privileges::UPDATE),
+        Event::Delete => verbs.contains(Privileges::DELETE),
+        Event::Truncate => false,
     };
     let mut triggers = table.definition().into_iter().flat_map(|table| &table.triggers);
     triggers.any(|one| one.is_enabled && one.events.iter().any(is_caused))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
 use sql::statement::Statement;
-use values::error::Result;
+use values::error::{Error, Result};
 use writer::{Batch, ChangedRows};
 
 use crate::state::Session;
@@ -40,35 +40,37 @@ pub fn run_for<'a>(
         let may_replace_rows = session.is_in_block() && !matches!(statement, Statement::Delete(_));
         let table = may_replace_rows.then_some(&destination.table);
         let _now = table.and_then(|table| StatementNow::of_table(session, table));
-        let (_rows, mut attempt) = (StatementRows::begin(session), 1);
+        let _rows = StatementRows::begin(session);
+        let mut attempt = 1;
         loop {
-            let Destination { table, needs_transaction, .. } = &destination;
-            let changed = match statement {
-                _ if *needs_transaction => {
-                    ordinary::change(session, statement, params, batch).await
+            if destination.needs_transaction {
+                // It repeats itself after a conflict, but cannot follow its table to another kind.
+                match ordinary::change_at(session, &destination, statement, params, batch).await {
+                    Err(error) if has_changed_kind(session, statement, &error) => {}
+                    changed => return changed,
                 }
-                Statement::Insert(rows) => {
-                    insert::insert(session, table, (statement, rows), params, batch).await
+            } else {
+                let table = &destination.table;
+                let changed = match statement {
+                    Statement::Insert(_) => {
+                        insert::insert(session, table, statement, params, batch).await
+                    }
+                    _ => locked_change::attempt(session, table, statement, params, attempt).await,
+                };
+                match changed {
+                    Err(error) if session.may_retry(&error, attempt) => attempt += 1,
+                    changed => return changed,
                 }
-                _ => locked_change::attempt(session, statement, params, attempt).await,
-            };
-            let Err(error) = &changed else { return changed };
-            let is_repeated = match needs_transaction {
-                // It has become another kind of table while the statement waited.
-                true => {
-                    error.names_unknown()
-                        && Destination::of(session, statement)
-                            .is_ok_and(|now| !now.needs_transaction)
-                }
-                false => session.may_retry(error, attempt),
-            };
-            if !is_repeated {
-                return changed;
             }
-            attempt += usize::from(!needs_transaction);
             destination = Destination::of(session, statement)?;
         }
     })
+}
+
+/// Returns whether a statement has failed because its table came to need no transaction while it waited.
+fn has_changed_kind(session: &Session, statement: &Statement, error: &Error) -> bool {
+    error.names_unknown()
+        && Destination::of(session, statement).is_ok_and(|now| !now.needs_transaction)
 }
 
 /// Binds an INSERT, UPDATE or DELETE as [`run`] would, and checks its privileges.

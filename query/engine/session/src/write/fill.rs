@@ -3,6 +3,8 @@
 //! Invariant: a fill is committed with its column, under the change locks of the database. So nobody has written that
 //! column before, and writers that do not know it are sent back (`cluster::write::schema_check`).
 
+use std::sync::Arc;
+
 use cluster::{Fill, RowChange, UncommittedChange};
 use model::points::PointsColumn;
 use model::{Column, ColumnKind, TableSchema};
@@ -15,11 +17,11 @@ use crate::write::defaults::constant_default;
 const TEXT_BYTES_MAX: usize = 128;
 
 /// Returns the fill for a new column, unless its rows have to be updated one by one.
-pub async fn fill_of(session: &Session, table: &TableSchema, column: &Column) -> Option<Fill> {
+pub async fn fill_of(session: &Arc<Session>, table: &TableSchema, column: &Column) -> Option<Fill> {
     let ColumnKind::Field(value_type) = column.kind else { return None };
     let catalog = session.catalog();
     let database = catalog.database_by_id(table.database)?;
-    let value = constant_default(session, database, table, column).await?;
+    let value = constant_default(session, table, column).await?;
     let is_long = value.try_as_str().flatten().is_some_and(|text| text.len() > TEXT_BYTES_MAX);
 
     if value.is_null() || is_long || catalog.has_thin_buckets(database.id) {

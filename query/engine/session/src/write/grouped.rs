@@ -36,13 +36,13 @@ pub(super) fn append<'a>(
     keys: KeyRule,
 ) -> BoxFuture<'a, Result<bool>> {
     Box::pin(async move {
-        let (Proposal { insert, target, points, .. }, runtime) = (proposal, session.database());
+        let (Proposal { bound, target, points, .. }, runtime) = (proposal, session.database());
         let (database, count) = (target.database.id, proposal.rows_count());
         let is_testable = keys == KeyRule::Any || runtime.cluster().tests_keys();
         if count > APPENDED_ROWS_MAX || !is_testable || !may_join(session, target) {
             return Ok(false);
         }
-        let is_locked = insert.on.is_some()
+        let is_locked = bound.write.on_conflict().is_some()
             || (target.table.hypertable().is_some() && count <= OPTIONAL_KEYS_MAX);
         let locks = is_locked.then(|| proposal.lock_keys(points)).transpose()?;
         let locks =

@@ -7,31 +7,32 @@ use std::sync::Arc;
 use cluster::Consistency;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use foldhash::HashSet;
+use meta::Privileges;
 use model::ordinary::Index;
 use model::{Column, TableSchema};
 use runtime::database::commit_groups::KeyRule;
-use sql::ast::parts;
 use sql::statement::Statement;
 use values::error::Result;
-use writer::bound::Returning;
+use writer::bound::{BoundWrite, Returning};
 use writer::hypertable::check_parents;
 use writer::{ChangedRows, ConflictAction, Context, insert_rows, propose};
 
 use crate::state::Session;
 use crate::write::bind::BoundStatement;
+use crate::write::bind::outline::{assigned_columns, privileges_of};
 use crate::write::change::keys;
 use crate::write::conflict::{Proposal, action_of};
 use crate::write::expired::{first_hidden_time, note_late_rows, stamped};
 use crate::write::grouped;
 use crate::write::points::store;
-use crate::write::series::{new_points, whole_target};
+use crate::write::series::new_points;
 
 /// Returns whether [`insert`] is for a statement that fires no triggers.
-pub(super) fn reads_stored_key(table: &TableSchema, insert: &ast::Insert, is_alone: bool) -> bool {
-    table.hypertable().is_some_and(|table| {
-        (insert.on.is_some() || (is_alone && !table.upserts())) && table.has_only_stored_key()
+pub(super) fn reads_stored_key(write: &BoundWrite, is_alone: bool) -> bool {
+    let has_clause = write.on_conflict().is_some();
+    write.target.schema().hypertable().is_some_and(|table| {
+        (has_clause || (is_alone && !table.upserts())) && table.has_only_stored_key()
     })
 }
 
@@ -40,12 +41,12 @@ pub(super) async fn insert(
     session: &Arc<Session>,
     ctx: &Context<'_>,
     bound: &BoundStatement,
-    insert: &ast::Insert,
+    statement: &Statement,
     params: &[ScalarValue],
 ) -> Result<ChangedRows> {
-    let (write, table) = (&bound.write, bound.write.target.schema());
+    let write = &bound.write;
     let (rows, action) = propose(ctx, write, params).await?;
-    let target = &whole_target(session, table)?;
+    let target = &bound.inserted_target(session)?;
     let is_late = first_hidden_time(target, &rows)?.is_some();
     let may_join = ctx.is_alone && !is_late && rows.num_rows() <= grouped::APPENDED_ROWS_MAX;
     let resolves = matches!(action, ConflictAction::Skip | ConflictAction::Update);
@@ -54,7 +55,7 @@ pub(super) async fn insert(
     }
     let points = new_points(session, target, &rows).await?;
     let (batch, numbers) = (ctx.batch, (points.len() == 1).then_some(&ctx.row_numbers));
-    let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+    let proposal = Proposal { bound, statement, params, batch, target, action, points, numbers };
     if !is_late && replaces_whole_rows(session, &proposal) {
         return overwrite(session, ctx, proposal, &rows).await;
     }
@@ -164,23 +165,12 @@ pub(super) fn may_orphan(
     statement: &Statement,
 ) -> bool {
     let Some(own) = table.hypertable() else { return false };
-    let assignments = match statement {
-        Statement::Update(update) => &update.assignments,
-        Statement::Insert(insert) => match &insert.on {
-            Some(ast::OnInsert::OnConflict(ast::OnConflict {
-                action: ast::OnConflictAction::DoUpdate(update),
-                ..
-            })) => &update.assignments,
-            _ => return false,
-        },
-        _ => return catalog.is_referenced_hypertable(table),
-    };
+    let verbs = privileges_of(statement);
+    if !verbs.contains(Privileges::UPDATE) {
+        return verbs.contains(Privileges::DELETE) && catalog.is_referenced_hypertable(table);
+    }
     // Most statements leave the keys alone, and need no search of the other tables.
-    let names = assignments.iter().flat_map(|one| match &one.target {
-        ast::AssignmentTarget::ColumnName(name) => slice::from_ref(name),
-        ast::AssignmentTarget::Tuple(names) => names.as_slice(),
-    });
-    let assigned: Vec<_> = names.flat_map(|name| parts(name).unwrap_or_default()).collect();
+    let assigned: Vec<String> = assigned_columns(statement).into_iter().flatten().collect();
     let mut keys =
         own.unique_indexes().flat_map(Index::leading_columns).filter_map(|id| own.column(id));
     keys.any(|column| column.generated().is_some() || assigned.contains(&column.name))

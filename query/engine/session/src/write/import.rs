@@ -113,7 +113,7 @@ impl Import {
             has_key: !self.table.keyless,
             folders: Vec::new(),
             unused_folders: Vec::new(),
-            columns: target.columns,
+            columns: target.columns.to_vec(),
         })
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::new_null_array;
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use futures::FutureExt;
 use intake::replaced::ReplacedRows;
 use model::sqlstate::UNIQUE_VIOLATION;
@@ -14,7 +13,9 @@ use runtime::database::row_changes::points_bytes;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::series::{GATHERED_BYTES_MAX, GATHERED_ROWS_MAX};
-use writer::{Batch, ConflictAction, Context, SourcePart, SourceParts, WrittenRows};
+use writer::{
+    Batch, ConflictAction, Context, SourcePart, SourceParts, WrittenRows, in_stored_form,
+};
 
 use crate::state::Session;
 use crate::state::transaction::held::LOAD_BYTES_MAX;
@@ -25,7 +26,7 @@ use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
 use crate::write::omitted;
 use crate::write::ordinary::{Writing, atomically, check_points};
-use crate::write::points::{Target, in_stored_form};
+use crate::write::points::Target;
 use crate::write::returned::{ChangedRows, rows_of};
 
 /// The rows of a large INSERT ... SELECT go into its transaction each time they take so many bytes.
@@ -36,7 +37,7 @@ const PART_BYTES: usize = 4 << 20;
 struct SeriesInsert<'a> {
     session: &'a Arc<Session>,
     bound: &'a BoundStatement,
-    insert: &'a ast::Insert,
+    statement: &'a Statement,
     params: &'a [ScalarValue],
 }
 
@@ -54,14 +55,14 @@ struct NewRows<'a> {
 pub(super) async fn insert(
     session: &Arc<Session>,
     table: &Arc<TableSchema>,
-    (statement, insert): (&Statement, &ast::Insert),
+    statement: &Statement,
     params: &[ScalarValue],
     batch: Option<&Batch>,
 ) -> Result<ChangedRows> {
     let bound = &*bind_checked(session, table, Triggers::Skip, statement, params).await?;
     let target = bound.inserted_target(session)?;
-    let (run, batch) =
-        (SeriesInsert { session, bound, insert, params }, bound.admit(session, statement, batch)?);
+    let batch = bound.admit(session, statement, batch)?;
+    let run = SeriesInsert { session, bound, statement, params };
     if bound.write.writes_row_by_row() {
         let work = || run.write_row_by_row(&target).boxed();
         return atomically(session, Default::default(), work).await;
@@ -71,7 +72,10 @@ pub(super) async fn insert(
     let mut rows = run.new_rows(ctx)?;
     rows.gather(&target, session.now_ns(), LOAD_BYTES_MAX).await?;
     if !rows.source.is_done() {
-        if insert.returning.is_none() && !bound.write.target.has_rules() && run.is_blind(&target)? {
+        if bound.write.returning.is_none()
+            && !bound.write.target.has_rules()
+            && run.is_blind(&target)?
+        {
             return Box::pin(load(session, target, rows)).await;
         }
         rows.gather(&target, session.now_ns(), GATHERED_BYTES_MAX).await?;
@@ -88,14 +92,9 @@ pub(super) async fn insert(
 impl<'a> SeriesInsert<'a> {
     fn new_rows(self, ctx: &'a Context<'a>) -> Result<NewRows<'a>> {
         let source = SourceParts::new(ctx, &self.bound.write, self.params)?;
-        let keys = (self.is_selected() && self.insert.on.is_none()).then(Box::default);
+        let may_replace = self.bound.has_values || self.bound.write.on_conflict().is_some();
+        let keys = (!may_replace).then(Box::default);
         Ok(NewRows { source, points: Vec::new(), count: 0, keys })
-    }
-
-    /// Returns whether its rows are not those of VALUES.
-    fn is_selected(self) -> bool {
-        let source = self.insert.source.as_ref();
-        !source.is_some_and(|query| matches!(*query.body, ast::SetExpr::Values(_)))
     }
 
     /// Returns whether no conflict, check or policy depends on the stored rows of its keys.
@@ -133,16 +132,16 @@ impl<'a> SeriesInsert<'a> {
         target: &Target,
         points: Vec<Points>,
     ) -> Result<ChangedRows> {
-        let Self { session, bound, insert, params } = self;
-        if self.is_selected() {
+        let Self { session, bound, statement, params } = self;
+        if !bound.has_values {
             make_buckets(session.database(), target, &points).await?;
         }
         let count = points.iter().map(Points::rows).sum::<usize>() as u64;
-        let returning = insert.returning.as_deref();
-        let are_told = is_whole(target) || returning.is_none_or(|items| tells_all(target, items));
+        let are_told = is_whole(target) || returns_only_inserted(bound, target);
         let (action, batch) = (action_of(session, bound, target)?, ctx.batch);
         let numbers = Some(&ctx.row_numbers);
-        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+        let proposal =
+            Proposal { bound, statement, params, batch, target, action, points, numbers };
         if count > 0
             && (!are_told || !self.is_blind(target)? || omitted::reads_keys(session, target))
         {
@@ -254,17 +253,9 @@ fn is_whole(target: &Target) -> bool {
 }
 
 /// Returns whether all that RETURNING asks for is inserted, so that it matters to no row whether another had its key.
-fn tells_all(target: &Target, items: &[ast::SelectItem]) -> bool {
-    let is_stored = |name: &ast::Ident| {
-        let name = sql::parser::fold(name);
-        target.stored().any(|column| column.name == name && !target.keeps_stored(column))
+fn returns_only_inserted(bound: &BoundStatement, target: &Target) -> bool {
+    let is_inserted = |name: &String| {
+        target.stored().any(|column| column.name == *name && !target.keeps_stored(column))
     };
-    let is_told = |item: &ast::SelectItem| match item {
-        ast::SelectItem::UnnamedExpr(ast::Expr::Identifier(name))
-        | ast::SelectItem::ExprWithAlias { expr: ast::Expr::Identifier(name), .. } => {
-            is_stored(name)
-        }
-        _ => false,
-    };
-    items.iter().all(is_told)
+    bound.returned_names.as_ref().is_some_and(|names| names.iter().all(is_inserted))
 }

@@ -155,7 +155,7 @@ impl Session {
 /// The first refusal. The caller rolls back what was added before it.
 pub async fn hold_batches(
     session: &Arc<Session>,
-    definer: &Session,
+    definer: &Arc<Session>,
     batches: &[RowBatch],
 ) -> Result<()> {
     let database = session.user_database(&session.database_name())?;
@@ -242,7 +242,7 @@ fn hypertable(
 /// Stores a group, or with a `definer` holds it. All its rows are checked before any is written.
 async fn store(
     session: &Arc<Session>,
-    definer: Option<&Session>,
+    definer: Option<&Arc<Session>>,
     database: &Arc<meta::Database>,
     chosen: &[&RowBatch],
 ) -> Result<()> {
@@ -265,7 +265,7 @@ async fn store(
         (Vec::with_capacity(chosen.len()), Arc::<[_]>::from(tables.as_slice()));
     for (rows, table) in chosen.iter().zip(tables) {
         consistency_of(&table, session.consistency())?;
-        let defaults = Defaults::of(session, database, &table).await?;
+        let defaults = Defaults::of(session, &table).await?;
         let target = Target::without_columns(Arc::clone(database), table);
         let (points, omitted) = batch::points(&target, rows, &defaults)?;
         let needs_keys = !omitted.is_empty() && !target.table.keyless;

@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::Array;
 use datafusion::arrow::record_batch::RecordBatch;
-use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use model::Points;
 use ordinary_tables::key::series_keys;
 use sql::fragment::Fragment;
 use sql::statement::Statement;
-use values::error::{Error, Result};
+use values::error::Result;
 use writer::ConflictAction;
 use writer::series::SeriesStore;
 
 use crate::state::Session;
+use crate::write::bind::outline::without_source;
 use crate::write::bind::{Binder, Triggers};
 use crate::write::conflict::Proposal;
 use crate::write::points::{self, Target};
@@ -50,13 +50,13 @@ pub(super) fn store<'a>(
             }
             return Ok(());
         }
-        let insert = &insert_of(target)?;
-        let (statement, binder) =
-            (Statement::Insert(insert.clone().into()), Binder::new(session, &[]));
-        let bound = &binder.bind(&target.table, Triggers::Skip, &statement).await?;
+        let statement = &insert_of(target)?;
+        let binder = Binder::new(session, &[]);
+        let bound = &binder.bind(&target.table, Triggers::Skip, statement).await?;
         let action = ConflictAction::None;
         let (params, batch, numbers) = Default::default();
-        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+        let proposal =
+            Proposal { bound, statement, params, batch, target, action, points, numbers };
         proposal.store(session).await?;
         // Its statement may go on with further rows.
         session.allow_cancel();
@@ -84,16 +84,11 @@ async fn split_by_keys(
 }
 
 /// Returns an INSERT of the named columns, without its rows.
-fn insert_of(target: &Target) -> Result<ast::Insert> {
+fn insert_of(target: &Target) -> Result<Statement> {
     let table = Fragment::dotted([&target.database.name, &target.table.name]);
     let names = target.columns.iter().map(|column| Fragment::name(&column.name));
     let parts = [&table, &Fragment::join(", ", names)];
-    match Fragment::fill("INSERT INTO {0} ({1}) VALUES (NULL)", &parts).statement()? {
-        Statement::Insert(insert) => {
-            Ok(ast::Insert { source: None, ..ast::Insert::clone(&insert) })
-        }
-        _ => Err(Error::internal("an INSERT is read as one")),
-    }
+    without_source(&Fragment::fill("INSERT INTO {0} ({1}) VALUES (NULL)", &parts).statement()?)
 }
 
 /// Returns whether the rows must be free to spill, which those that COMMIT checks are not.

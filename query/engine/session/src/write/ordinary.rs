@@ -8,7 +8,6 @@ pub mod load;
 use std::sync::Arc;
 use std::time::Duration;
 
-use analyzer::{Analyzed, Parameters};
 use bytes::Bytes;
 use catalog::routines::{Answer, Invocation};
 use catalog::settings::SavedSettings;
@@ -18,7 +17,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -28,19 +26,14 @@ use model::ordinary::{ForeignKey, KeySettings, OrdinaryColumn};
 use model::routine::Event;
 use model::{Backoff, Column, DatabaseId, Points, Reason, TableId, TableSchema};
 use ordinary_tables::changes::Changes;
-use sql::written::read_expression;
+use parking_lot::Mutex;
 use table_definitions::define::{RowsChange, Step};
 use writer::bound::{BoundDefault, Projection};
 use writer::hypertable::ChildAction;
 use writer::series::{SeriesStore, check_rows};
 
-use sql::ast::{parts, quoted, select_from_all, table_as, target_name};
-use sql::marks::read_stored;
 use sql::statement::Statement;
-use values::bytes::ByteaOutput;
-use values::date_style::{DateOrder, DateStyle};
 use values::error::{Error, Result};
-use values::interval_style::IntervalStyle;
 use writer::{
     AnalyzedExpression, Batch, Clock, Context, Firing, Host, Styles, Table, TableDefinition,
     TableExpression,
@@ -52,9 +45,10 @@ use crate::state::table_locks::LockPurpose;
 use crate::state::transaction::checks::ReadingLeaders;
 use crate::state::transaction::compound::Compound;
 use crate::state::transaction::snapshot::ReadingNewest;
+use crate::write::bind::table_expressions::analyze_table_expression;
 use crate::write::bind::{Binder, BoundStatement, Triggers, bind_checked};
 use crate::write::commit::commit;
-use crate::write::destination::Destination;
+use crate::write::destination::{Destination, name_of};
 use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, rows_of};
@@ -97,8 +91,7 @@ impl Drop for ImposedSettings<'_> {
 
 /// Returns the relation of a dotted name, if its new rows follow PostgreSQL's rules.
 pub fn table_named(session: &Session, name: &[String]) -> Option<Arc<TableSchema>> {
-    let relation = session.relation_named(name);
-    relation.filter(|relation| !relation.is_series() || relation.hypertable().is_some())
+    session.relation_named(name).filter(|relation| !relation.is_plain_series())
 }
 
 /// Checks points that are written without a read: by the CHECK constraints, and by sealed views.
@@ -155,32 +148,55 @@ pub fn change<'a>(
     params: &'a [ScalarValue],
     batch: Option<&'a Batch>,
 ) -> BoxFuture<'a, Result<ChangedRows>> {
+    Box::pin(async move {
+        let destination = find_destination(session, statement)?;
+        change_at(session, &destination, statement, params, batch).await
+    })
+}
+
+/// Does [`change`] for a caller that has just looked up its destination.
+pub(super) fn change_at<'a>(
+    session: &'a Arc<Session>,
+    destination: &Destination,
+    statement: &'a Statement,
+    params: &'a [ScalarValue],
+    batch: Option<&'a Batch>,
+) -> BoxFuture<'a, Result<ChangedRows>> {
     let is_alone = !session.is_in_block();
-    let destination = move || {
-        let found = Destination::of(session, statement).ok();
-        found.filter(|found| found.needs_transaction).ok_or_else(|| {
-            let name = target_name(statement).and_then(|name| parts(name).ok()).unwrap_or_default();
-            Error::new("42P01", format!("relation \"{}\" does not exist", name.join(".")))
-        })
-    };
+    // Only a new start looks the table up again.
+    let first = Mutex::new(Some(destination.clone()));
     let work = move || -> BoxFuture<'a, _> {
+        let known = first.lock().take();
         Box::pin(async move {
             let writing = Writing { is_alone, ..Writing::of(session) };
-            let Destination { table, triggers, .. } = destination()?;
+            let Destination { table, triggers, .. } = match known {
+                Some(destination) => destination,
+                None => find_destination(session, statement)?,
+            };
             let bound = bind_checked(session, &table, triggers, statement, params).await?;
             let ctx =
                 Context { batch: bound.admit(session, statement, batch)?, ..writing.context()? };
-            if let (Statement::Insert(insert), Triggers::Skip) = (statement, triggers)
+            if let (Statement::Insert(_), Triggers::Skip) = (statement, triggers)
                 && !bound.write.target.has_rules()
                 && !bound.write.writes_row_by_row()
-                && hypertable::reads_stored_key(&table, insert, is_alone)
+                && hypertable::reads_stored_key(&bound.write, is_alone)
             {
-                return Box::pin(hypertable::insert(session, &ctx, &bound, insert, params)).await;
+                return Box::pin(hypertable::insert(session, &ctx, &bound, statement, params))
+                    .await;
             }
             writer::run(&ctx, &bound.write, params).await
         })
     };
-    Box::pin(async move { atomically(session, destination()?.table.database, work).await })
+    atomically(session, destination.table.database, work)
+}
+
+/// Returns the present destination of a statement, if it needs a transaction.
+fn find_destination(session: &Session, statement: &Statement) -> Result<Destination> {
+    let found = Destination::of(session, statement).ok();
+    found.filter(|found| found.needs_transaction).ok_or_else(|| {
+        let name = name_of(statement).unwrap_or_default().join(".");
+        Error::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+    })
 }
 
 /// Runs a DELETE in the open transaction, and fires no triggers. The caller checks privileges.
@@ -492,8 +508,7 @@ impl Host for Writing<'_> {
     }
 
     fn bind_check(&self, table: &Table<'_>, condition: &str) -> Result<Projection> {
-        let rows = (quoted(table.name()), Arc::clone(&table.columns));
-        Ok(Binder::new(self.session, &[]).bind_projection(&[rows], &[&read_stored(condition)?]))
+        Binder::new(self.session, &[]).bind_check(table, condition)
     }
 
     fn may_skip_query(&self, table: &TableSchema) -> bool {
@@ -509,36 +524,7 @@ impl Host for Writing<'_> {
         expression: TableExpression<'a>,
         styles: Styles,
     ) -> BoxFuture<'a, Result<AnalyzedExpression>> {
-        Box::pin(async move {
-            let expression = read_table_expression(expression)?;
-            let (session, mut from) = (self.session, Vec::new());
-            let held = relation.as_ref().map(|(_, rows)| session.hold(rows.clone())).transpose()?;
-            if let Some(((alias, _), held)) = relation.zip(held.as_ref()) {
-                from.push(ast::TableWithJoins {
-                    relation: table_as(held.name(), quoted(alias)),
-                    joins: Vec::new(),
-                });
-            }
-            let Statement::Query(query) =
-                select_from_all(from, None, vec![ast::SelectItem::UnnamedExpr(expression)])
-            else {
-                return Err(Error::internal("a query was expected"));
-            };
-            let _imposed = match &styles {
-                Styles::Stored(settings) => Some(ImposedSettings::begin(session, settings)),
-                Styles::Session | Styles::Default => None,
-            };
-            let mut state = session.state()?;
-            if styles == Styles::Default {
-                let options = &mut state.config_mut().options_mut().extensions;
-                options.insert(DateStyle(DateOrder::MonthFirst));
-                options.insert(IntervalStyle::default());
-                options.insert(ByteaOutput::Hex);
-            }
-            let analyzed = session.analyze(&state, &query, Parameters::Values(&[]));
-            let Analyzed { plan, columns, .. } = Box::pin(analyzed).await?;
-            Ok(AnalyzedExpression { state, plan, columns })
-        })
+        Box::pin(analyze_table_expression(self.session, relation, expression, styles))
     }
 
     fn child_keys<'a>(
@@ -711,29 +697,4 @@ impl Host for Writing<'_> {
             self.session.running_now().upgrade().map_or(Ok(()), |running| running.check())
         })
     }
-}
-
-fn read_table_expression(expression: TableExpression<'_>) -> Result<ast::Expr> {
-    match expression {
-        TableExpression::Stored(text) => read_stored(text),
-        TableExpression::AsJson(text) => to_jsonb(text),
-        TableExpression::Conversion(RowsChange::Keep(using), position) => {
-            Ok(using[position].1.clone())
-        }
-        TableExpression::Conversion(RowsChange::Truncate, _) => {
-            Err(Error::internal("TRUNCATE converts no rows"))
-        }
-    }
-}
-
-fn to_jsonb(stored: &str) -> Result<ast::Expr> {
-    // A bare argument with a mark would be taken for one with VARIADIC.
-    let value = ast::Expr::Nested(Box::new(read_stored(stored)?));
-    let mut call = read_expression("to_jsonb()")?;
-    if let ast::Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) =
-        &mut call
-    {
-        list.args.push(ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)));
-    }
-    Ok(call)
 }

@@ -6,12 +6,9 @@ use cluster::{Consistency, RowChanges, Transaction};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray, new_null_array,
 };
-use datafusion::arrow::compute::cast;
 use datafusion::common::ScalarValue;
 use execution::storage_error::storage_error;
-use expressions::functions::stored::to_stored;
 use futures::future::BoxFuture;
-use intake::cells::{Cell, CellBuilder, CellReader};
 use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
@@ -44,9 +41,9 @@ use runtime::database::usage::WriteUsage;
 pub struct Target {
     pub database: Arc<meta::Database>,
     pub table: Arc<TableSchema>,
-    pub columns: Vec<Column>,
+    pub columns: Arc<[Column]>,
     /// Columns that are not named and get their default.
-    omitted: Vec<Column>,
+    omitted: Arc<[Column]>,
     defaults: Defaults,
     pub intake: WriteContext,
 }
@@ -128,8 +125,7 @@ impl Target {
         if let Some(tag) = table.tags().find(is_omitted) {
             return Err(null_value(&tag.name, &table.name));
         }
-        let (omitted, defaults) = (Vec::new(), Defaults::default());
-        Ok(Self { database, table, columns, omitted, defaults, intake })
+        Ok(Self { intake, ..Self::with_columns(database, table, columns.into()) })
     }
 
     /// Has new rows get the defaults of the columns that are not named.
@@ -152,13 +148,13 @@ impl Target {
         if let Some(column) = empty.iter().find(|column| column.not_null) {
             return Err(null_value(&column.name, &self.table.name));
         }
-        self.omitted = filled;
+        self.omitted = filled.into();
         Ok(self)
     }
 
     /// Returns the columns that new rows have a value for: those named, and those with a default.
     pub(crate) fn stored(&self) -> impl Iterator<Item = &Column> {
-        self.columns.iter().chain(&self.omitted)
+        self.columns.iter().chain(self.omitted.iter())
     }
 
     /// Returns whether it omits fields with defaults, of rows that may be stored already.
@@ -186,23 +182,33 @@ impl Target {
             ColumnKind::Time | ColumnKind::Tag => true,
         };
         let columns = self.table.columns.iter().filter(is_named).cloned().collect();
-        Self { columns, omitted, intake, ..self }
+        Self { columns, omitted: omitted.into(), intake, ..self }
     }
 
     /// Returns what a named column gets where a row has no value for it.
     pub(crate) fn default_values(&self, column: &Column, rows: usize) -> Result<ArrayRef> {
-        let values = self.defaults.values(column, rows, self)?;
+        let values = self.defaults.values(column, rows)?;
         Ok(values.unwrap_or_else(|| new_null_array(column.arrow().data_type(), rows)))
     }
 
     /// Names every column of a table.
     pub(crate) fn whole(database: Arc<meta::Database>, table: Arc<TableSchema>) -> Self {
-        Self { columns: table.columns.clone(), ..Self::without_columns(database, table) }
+        let columns = Arc::from(table.columns.as_slice());
+        Self::with_columns(database, table, columns)
     }
 
     /// Names no column, for rows that name their own.
     pub(crate) fn without_columns(database: Arc<meta::Database>, table: Arc<TableSchema>) -> Self {
-        let (columns, omitted, defaults, intake) = Default::default();
+        Self::with_columns(database, table, Arc::default())
+    }
+
+    /// Names some columns of a table, and checks nothing.
+    pub(super) fn with_columns(
+        database: Arc<meta::Database>,
+        table: Arc<TableSchema>,
+        columns: Arc<[Column]>,
+    ) -> Self {
+        let (omitted, defaults, intake) = Default::default();
         Self { database, table, columns, omitted, defaults, intake }
     }
 
@@ -240,7 +246,7 @@ impl Target {
         let lacking = self.omitted.iter().skip(arrays.len().saturating_sub(self.columns.len()));
         let omitted = lacking.map(|column| self.default_values(column, rows));
         let omitted = omitted.collect::<Result<Vec<_>>>()?;
-        let columns = self.columns.iter().chain(&self.omitted);
+        let columns = self.columns.iter().chain(self.omitted.iter());
         let all = columns.zip(arrays.iter().chain(&omitted));
         let of_kind = |kind: ColumnKind| all.clone().filter(move |(c, _)| c.kind == kind);
         let time = of_kind(ColumnKind::Time).next().map(|(_, array)| array);
@@ -273,7 +279,8 @@ impl Target {
     }
 
     fn series(&self, tags: &[(&Column, &ArrayRef)], rows: usize) -> Result<(SeriesKeys, Vec<u32>)> {
-        let mut series = RowSeries::new(self.table.id, self.columns.iter().chain(&self.omitted));
+        let mut series =
+            RowSeries::new(self.table.id, self.columns.iter().chain(self.omitted.iter()));
         let tags: Vec<_> =
             tags.iter().map(|(tag, array)| (series.place(tag), array.as_string::<i32>())).collect();
         for row in 0..rows {
@@ -467,26 +474,6 @@ pub fn convert(array: &ArrayRef, column: &Column, target: &Target) -> Result<Arr
     series_cast(array, &target.table, column, &clock, target.database.options.precision.ns())
 }
 
-/// Does [`convert`] for values that have the type of their column already.
-pub(super) fn in_stored_form(values: &ArrayRef, column: &Column) -> Result<ArrayRef> {
-    let stored = column.arrow();
-    Ok(match column.exact_type {
-        Some(_) => to_stored(values, stored.data_type())?,
-        None if values.data_type() == stored.data_type() => Arc::clone(values),
-        None => cast(values, stored.data_type())?,
-    })
-}
-
-/// Returns a value as an array of one, in the type that a column's rows are held in.
-pub(crate) fn one_value(column: &Column, cell: Cell<'_>, target: &Target) -> Result<ArrayRef> {
-    let mut builder = CellBuilder::of_column(column);
-    builder.push(cell, &mut CellReader::of_sql(target.calendar()))?;
-    if let Cell::Text(text) | Cell::Number(text) = cell {
-        spelling(column.declared, text)?;
-    }
-    read_exactly(builder.finish(), column, target)
-}
-
 /// Converts the strings that were gathered for a column of an exact type.
 fn read_exactly(values: ArrayRef, column: &Column, target: &Target) -> Result<ArrayRef> {
     if column.exact_type.is_none() {
@@ -529,7 +516,7 @@ impl RowsBuilder {
 
     fn push_omitted_tags(&mut self) -> Result<()> {
         for tag in self.target.omitted.iter().filter(|column| column.kind == ColumnKind::Tag) {
-            if let Some(text) = self.target.defaults.text(tag, &self.target)? {
+            if let Some(text) = self.target.defaults.text(tag)? {
                 self.rows.series.push(self.rows.series.place(tag), &text)?;
             }
         }

@@ -7,18 +7,16 @@ mod restricted;
 
 use catalog::settings::role::Loan;
 use catalog::uses::{read_by, read_through};
-use datafusion::sql::sqlparser::ast;
-use datafusion::sql::sqlparser::tokenizer::Token;
 use meta::{Catalog, Privileges, Securable};
 use model::ordinary::ColumnDefault;
 use model::{TableId, TableSchema, TenantId};
 use runtime::access::postgres::Actor;
 use runtime::access::{Identity, Need, Object, check};
-use sql::relations::each_source;
 use sql::statement::Statement;
-use sql::written::written_expression;
 use values::error::Result;
 
+use super::bind::outline::{NamedRelation, named_relations, privileges_of};
+use super::bind::read_columns::columns_read;
 use super::destination::name_of;
 use crate::planning::view_owners::{lent_relations, relation_id};
 use crate::state::Session;
@@ -42,34 +40,6 @@ impl Permit {
     }
 }
 
-/// Returns the privileges of a statement's own verbs.
-pub(super) fn of_statement(statement: &Statement) -> Privileges {
-    match statement {
-        Statement::Insert(insert) => match &insert.on {
-            Some(ast::OnInsert::OnConflict(on))
-                if on.action != ast::OnConflictAction::DoNothing =>
-            {
-                Privileges::INSERT | Privileges::UPDATE
-            }
-            _ => Privileges::INSERT,
-        },
-        Statement::Update(_) => Privileges::UPDATE,
-        _ => Privileges::DELETE,
-    }
-}
-
-/// Returns those of the actions of a MERGE.
-pub fn of_merge(merge: &ast::Merge) -> Result<Privileges> {
-    use sql::parser::merge::{Action, Clause, clauses};
-    let of_action = |clause: Clause<'_>| match clause.action {
-        Action::Insert { .. } => Privileges::INSERT,
-        Action::Update { .. } => Privileges::UPDATE,
-        Action::Delete => Privileges::DELETE,
-        Action::Nothing => Privileges::NONE,
-    };
-    Ok(clauses(merge)?.into_iter().map(of_action).collect())
-}
-
 /// Checks a statement as it was written. `of_table` is what it stands for, which differs if it names a view.
 pub fn permit(session: &Session, written: &Statement, of_table: &Statement) -> Result<Permit> {
     let is_change = sql::ast::target_name(written).is_some();
@@ -79,8 +49,9 @@ pub fn permit(session: &Session, written: &Statement, of_table: &Statement) -> R
     };
     let (name, object) = (name_of(written)?, Object::table(table.database, table.id));
     let view = session.relation_named(&name).is_none().then(|| session.view_named(&name)).flatten();
+    let verbs = privileges_of(written);
     if let Some(view) = &view {
-        let wanted = of_statement(written) | Privileges::SELECT;
+        let wanted = verbs | Privileges::SELECT;
         check_unlent(&session.catalog(), session.identity(), view.id, table.id, wanted)?;
     }
     let partition = session.relation_named(&name).filter(|one| one.is_partition());
@@ -90,39 +61,35 @@ pub fn permit(session: &Session, written: &Statement, of_table: &Statement) -> R
     {
         return Ok(permit);
     }
-    let (reading, mut wanted) = (session.check(Need::Read(object)), of_statement(written));
+    let reading = session.check(Need::Read(object));
     if reading.is_ok() && view.is_none() && partition.is_none() {
-        return session.check(Need::Hold(object, wanted)).map(|()| Permit::default());
+        return session.check(Need::Hold(object, verbs)).map(|()| Permit::default());
     }
-    let mut columns: Vec<&str> = table.columns.iter().map(|one| one.name.as_str()).collect();
-    columns.extend(
-        table.definition().iter().flat_map(|own| &own.columns).map(|one| one.name.as_str()),
-    );
-    columns.extend(view.iter().flat_map(|view| &view.columns).map(|(name, _)| name.as_str()));
-    columns.extend(name.last().map(String::as_str).into_iter().chain([
-        table.name.as_str(),
-        "ctid",
-        sql::ast::STORED,
-    ]));
-    if may_read_columns(written, &columns) {
-        wanted = wanted | Privileges::SELECT;
+    let check_named = |wanted: Privileges| match (&partition, &view) {
+        (Some(partition), _) => {
+            session.check(Need::Hold(Object::table(partition.database, partition.id), wanted))
+        }
+        (None, Some(view)) => {
+            session.check(Need::Hold(Object::table(view.database, view.id), wanted))?;
+            check_owners(&session.catalog(), session.identity(), view.id, table.id, wanted)
+        }
+        (None, None) => session.check(Need::Hold(object, wanted)),
+    };
+    // Only a user without SELECT waits for the resolution of the names.
+    if let Err(denied) = check_named(verbs | Privileges::SELECT) {
+        let named = view.as_ref().map_or(table.id, |view| view.id);
+        if columns_read(session, written, named).is_some() {
+            return Err(denied);
+        }
+        check_named(verbs)?;
     }
     let hides_rows = reading.is_err();
-    let open = Loan { target: Some(table.id), ..session.system.loan() };
     if let Some(partition) = partition {
-        session.check(Need::Hold(Object::table(partition.database, partition.id), wanted))?;
         if hides_rows && mentions_count(session, written, table.id)? > 0 {
             reading?;
         }
-        let loan = Loan { partition: Some(partition.id), ..open };
+        let loan = session.system.loan().with_partition(table.id, partition.id);
         return Ok(Permit { loan: Some(loan), hides_rows });
-    }
-    match &view {
-        Some(view) => {
-            session.check(Need::Hold(Object::table(view.database, view.id), wanted))?;
-            check_owners(&session.catalog(), session.identity(), view.id, table.id, wanted)?;
-        }
-        None => session.check(Need::Hold(object, wanted))?,
     }
     if view.is_none() && matches!(written, Statement::Insert(_)) {
         return Ok(Permit { hides_rows, ..Permit::default() });
@@ -130,6 +97,7 @@ pub fn permit(session: &Session, written: &Statement, of_table: &Statement) -> R
     if hides_rows && mentions_count(session, written, table.id)? > usize::from(view.is_none()) {
         reading?;
     }
+    let open = session.system.loan().with_table(table.id);
     let loan = match view {
         // It also opens the relations that the view's subqueries read.
         Some(view) if check_mentions_of_lent(session, written, view.id, &table)? => {
@@ -154,7 +122,7 @@ pub fn permit_description(
         let own_count =
             usize::from(write.view.is_none() && !matches!(written, Statement::Insert(_)));
         if mentions_count(session, written, write.table)? <= own_count {
-            permit.loan = Some(Loan { target: Some(write.table), ..loan });
+            permit.loan = Some(loan.with_table(write.table));
         }
     }
     Ok(permit)
@@ -173,9 +141,9 @@ fn check_mentions_of_lent(
     if lent.is_empty() {
         return Ok(false);
     }
-    each_mention(written, |name, _| {
+    for NamedRelation { name, .. } in named_relations(written)? {
         // The analyzer tries two spellings of a name beyond ASCII.
-        let meant = relation_id(session, name).filter(|_| name.iter().all(|part| part.is_ascii()));
+        let meant = relation_id(session, &name).filter(|_| name.iter().all(|part| part.is_ascii()));
         for (id, _) in &lent {
             let Some((database, own)) = catalog.relation_name(*id) else { continue };
             let is_alike =
@@ -184,8 +152,7 @@ fn check_mentions_of_lent(
                 session.check(Need::Read(Object::table(database, *id)))?;
             }
         }
-        Ok(())
-    })?;
+    }
     Ok(true)
 }
 
@@ -263,76 +230,13 @@ fn owner_of(catalog: &Catalog, view: TableId, tenant: TenantId) -> Identity {
     Identity::of_view(catalog.acl(Securable::Relation(view)).owner, tenant)
 }
 
-/// Returns whether a clause has one of the names by which it could see a stored row.
-fn may_read_columns(statement: &Statement, names: &[&str]) -> bool {
-    let (mut expressions, returning): (Vec<&ast::Expr>, _) = match statement {
-        Statement::Insert(insert) => match &insert.on {
-            Some(ast::OnInsert::OnConflict(on))
-                if on.conflict_target.is_some()
-                    || on.action != ast::OnConflictAction::DoNothing =>
-            {
-                return true;
-            }
-            _ if insert.table_alias.is_some() && insert.returning.is_some() => return true,
-            _ => (Vec::new(), &insert.returning),
-        },
-        Statement::Update(update) if update.from.is_none() && is_bare(&update.table) => (
-            update.assignments.iter().map(|one| &one.value).chain(&update.selection).collect(),
-            &update.returning,
-        ),
-        Statement::Delete(delete) if delete.using.is_none() && delete.order_by.is_empty() => {
-            let (ast::FromTable::WithFromKeyword(from) | ast::FromTable::WithoutKeyword(from)) =
-                &delete.from;
-            if !from.iter().all(is_bare) {
-                return true;
-            }
-            (delete.selection.iter().collect(), &delete.returning)
-        }
-        _ => return true,
-    };
-    for item in returning.iter().flatten() {
-        match item {
-            ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-                expressions.push(expr)
-            }
-            _ => return true,
-        }
-    }
-    let is_name = |token: &Token| matches!(token, Token::Word(word) if word.value.starts_with('?') || names.iter().any(|name| name.to_lowercase() == word.value.to_lowercase()));
-    expressions.into_iter().any(|expression| {
-        let tokens = written_expression(expression).and_then(|text| sql::parser::tokens(&text));
-        tokens.map_or(true, |tokens| tokens.iter().any(|one| is_name(&one.token)))
-    })
-}
-
-fn is_bare(from: &ast::TableWithJoins) -> bool {
-    from.joins.is_empty() && matches!(from.relation, ast::TableFactor::Table { alias: None, .. })
-}
-
 /// Counts the items of FROM that may read a table with the user's own privileges.
 fn mentions_count(session: &Session, statement: &Statement, table: TableId) -> Result<usize> {
-    let mut count = 0;
-    let visit = |name: &[String], item: &mut ast::TableFactor| {
+    let may_be_table = |NamedRelation { name, is_call }: &NamedRelation| {
         let is_other = session.relation_named(name).is_some_and(|one| one.id != table)
             || session.view_named(name).is_some();
-        let is_plain = matches!(item, ast::TableFactor::Table { args: None, .. })
-            && name.iter().all(|part| part.is_ascii());
-        count += usize::from(!(is_other && is_plain));
-        Ok(())
+        let is_plain = !*is_call && name.iter().all(|part| part.is_ascii());
+        !(is_other && is_plain)
     };
-    each_mention(statement, visit)?;
-    Ok(count)
-}
-
-fn each_mention(
-    statement: &Statement,
-    visit: impl FnMut(&[String], &mut ast::TableFactor) -> Result<()>,
-) -> Result<()> {
-    match statement.clone() {
-        Statement::Insert(mut insert) => each_source(&mut insert, visit)?,
-        Statement::Update(mut update) => each_source(&mut update, visit)?,
-        Statement::Delete(mut delete) => each_source(&mut delete, visit)?,
-        _ => {}
-    }
-    Ok(())
+    Ok(named_relations(statement)?.into_iter().filter(may_be_table).count())
 }

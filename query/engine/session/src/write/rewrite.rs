@@ -6,7 +6,7 @@
 //! Invariant: no row is lost. That commit fails if the table was written after the last round began.
 
 mod cold;
-pub mod same_values;
+mod same_values;
 mod series;
 
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use cluster::{RowChange, RunningJob, UncommittedChange};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::sql::sqlparser::ast;
 use execution::coalesce::coalesce_batches;
 use execution::storage_error::storage_error;
 use execution::table::context::StoredRows;
@@ -29,6 +28,7 @@ use model::ordinary::{ColumnType, Relation};
 use model::{ColumnId, TableId, TableLockMode, TableSchema, TimeRange};
 use sql::fragment::Fragment;
 use sql::statement::Statement;
+use table_definitions::define::UsingClauses;
 use tokio::time::Instant;
 use values::error::{Error, Result};
 use writer::hypertable::while_copied;
@@ -60,7 +60,7 @@ pub struct Rewrite<'a> {
     pub old: &'a TableSchema,
     pub new: &'a TableSchema,
     /// The columns that are computed from the old row.
-    pub using: &'a [(ColumnId, ast::Expr)],
+    pub using: UsingClauses<'a>,
 }
 
 /// A copy and the job that fills it.
@@ -104,20 +104,7 @@ impl Rewrite<'_> {
 
     /// Returns the query of what the rows of a series table, with this name, give the columns of its new definition.
     pub fn selection(&self, from: &Fragment) -> Result<Statement> {
-        let defined = self.new.as_defined().unwrap_or_default();
-        let columns = defined.columns.iter().map(|one| (one.id, one.name.as_str()));
-        let item = |(column, name): (ColumnId, &str)| {
-            let computed = self.using.iter().find(|(id, _)| *id == column);
-            let alias = sql::ast::quoted(name);
-            let stored = || self.old.column(name).map(|_| ast::Expr::Identifier(alias.clone()));
-            let expr = computed.map(|(_, value)| value.clone()).or_else(stored)?;
-            Some(ast::SelectItem::ExprWithAlias { expr, alias })
-        };
-        let mut query = from.clause("SELECT 1 FROM {0}").query()?;
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            select.projection = columns.filter_map(item).collect();
-        }
-        Ok(sql::ast::of_query(query))
+        self.using.select(from, self.old, self.new)
     }
 
     /// Returns the command that creates the new table under a name, as it must be while it gets its rows.
@@ -170,10 +157,8 @@ impl Rewrite<'_> {
             return self.new.time_name() == self.old.time_name()
                 && type_in(new, new.time) == Some((ColumnType::TimestampTz, None));
         };
-        let stays = |id: &ColumnId| {
-            type_in(old, *id) == type_in(new, *id)
-                && self.using.iter().all(|(other, _)| other != id)
-        };
+        let stays =
+            |id: &ColumnId| type_in(old, *id) == type_in(new, *id) && !self.using.converts(*id);
         let keys = &new.definition.foreign_keys;
         old.time == new.time
             && *keys == old.definition.foreign_keys

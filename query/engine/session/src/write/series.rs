@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use values::error::Result;
 use values::floats::with_one_nan;
 use writer::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
-use writer::{ChangedRows, stale};
+use writer::{ChangedRows, in_stored_form, stale};
 
 use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
@@ -32,7 +32,7 @@ use crate::write::change::Computed;
 use crate::write::expired::{check_visible, note_late_rows, note_late_write, stamped};
 use crate::write::late_rows;
 use crate::write::new_buckets::make_buckets;
-use crate::write::points::{Target, WriteContext, admit, in_stored_form, store, times_of};
+use crate::write::points::{Target, WriteContext, admit, store, times_of};
 use crate::write::returned::rows_of;
 
 /// A write of more rows is a load, which waits for new buckets.
@@ -241,13 +241,22 @@ impl SeriesStore for InTransaction<'_> {
 
 /// Returns the target of all columns of a table, which must still have this definition.
 pub(super) fn whole_target(session: &Session, table: &TableSchema) -> Result<Target> {
+    current_target(session, table, Arc::from(table.columns.as_slice()))
+}
+
+/// Does [`whole_target`] for a caller that has a copy of the columns.
+pub(super) fn current_target(
+    session: &Session,
+    table: &TableSchema,
+    columns: Arc<[Column]>,
+) -> Result<Target> {
     let catalog = session.catalog();
     let found = catalog.database_by_id(table.database).zip(catalog.table_by_id(table.id));
     let found = found.filter(|(_, now)| now.version == table.version);
     let altered =
         || catalog::deferred::catalog_conflict(format!("table \"{}\" was altered", table.name));
     let (database, table) = found.ok_or_else(altered)?;
-    let mut target = Target::whole(Arc::clone(database), Arc::clone(table));
+    let mut target = Target::with_columns(Arc::clone(database), Arc::clone(table), columns);
     target.intake = WriteContext::of(session);
     Ok(target)
 }
@@ -293,8 +302,9 @@ fn points_of(
     if target.columns.len() != columns.len()
         || !target.stored().map(|one| one.id).eq(columns.iter().map(|one| one.id))
     {
-        target = Cow::Owned(Target::whole(Arc::clone(&target.database), Arc::clone(&target.table)));
-        target.to_mut().columns = columns.into_iter().cloned().collect();
+        let chosen = columns.into_iter().cloned().collect();
+        let (database, table) = (Arc::clone(&target.database), Arc::clone(&target.table));
+        target = Cow::Owned(Target::with_columns(database, table, chosen));
     }
     target.points(&arrays, i64::MIN)
 }

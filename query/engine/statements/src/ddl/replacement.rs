@@ -25,7 +25,7 @@ use session::write::ordinary::{check_deferred, copy_rows, redefine};
 use session::write::rewrite::Rewrite;
 use session::write::state_rows;
 use sql::fragment::Fragment;
-use table_definitions::define::{RowsChange, Step};
+use table_definitions::define::{RowsChange, Step, UsingClauses};
 use values::error::{Error, Result};
 
 use super::checked_rows::checked_rows;
@@ -120,7 +120,7 @@ pub(super) async fn replace_empty(
     session
         .submit_all([with_owner(session, old, id), swap(old, &copy, Vec::new())].concat())
         .await?;
-    Box::pin(children::follow(session, Rewrite { old, new, using: &[] }, id)).await
+    Box::pin(children::follow(session, Rewrite { old, new, using: UsingClauses::NONE }, id)).await
 }
 
 /// Returns the commands that drop a table or a sequence, and make its copy the same object to clients.
@@ -169,7 +169,7 @@ async fn copy_with_hidden_rows(
     let time = rewrite.new.hypertable().map(|table| table.time);
     let keeps_times = old.is_series()
         && old.time_name() == rewrite.new.time_name()
-        && rewrite.using.iter().all(|(column, _)| Some(*column) != time);
+        && time.is_none_or(|time| !rewrite.using.converts(time));
     let has_hidden = hidden_times(&catalog, old, now_ns).is_some();
     if !keeps_times {
         // This refuses a visible row that would come to lie past the TTL.

@@ -7,12 +7,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use cluster::Fill;
-use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use meta::Command;
 use model::hypertable::{Hypertable, INTEGER_NOW};
 use model::ordinary::{OrdinaryColumn, Relation};
-use model::{Column, ColumnId, DatabaseId, TableSchema};
+use model::{Column, DatabaseId, TableSchema};
 use runtime::access::Need;
 use session::Session;
 use session::state::hidden_rows::{ReadingExpired, kinds_of_rows};
@@ -28,7 +27,7 @@ use session::write::ordinary::check_foreign_key;
 use session::write::rewrite::Rewrite;
 use sql::fragment::Fragment;
 use table_definitions::define::indexed_tag;
-use table_definitions::define::{RowsChange, Step, define_as, keeps_fields};
+use table_definitions::define::{RowsChange, Step, UsingClauses, define_as, keeps_fields};
 use values::error::{Error, Result};
 
 use super::checked_rows::{checked_rows, count_checked};
@@ -71,8 +70,9 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         Some(RowsChange::Keep(using)) => using,
         None => Vec::new(),
     };
+    let using = UsingClauses::new(&using);
     if !(using.is_empty() && keeps_values(&old, &new)) {
-        return replace(session, &old, &new, &using).await;
+        return replace(session, &old, &new, using).await;
     }
     let added = filled_column(&old, &new);
     let fill = match added {
@@ -80,13 +80,13 @@ pub(super) async fn apply(session: &Arc<Session>, step: Step) -> Result<()> {
         None => None,
     };
     if added.is_some() && fill.is_none() && updates_many(session, &old).await? {
-        return replace(session, &old, &new, &using).await;
+        return replace(session, &old, &new, using).await;
     }
     let layout = |table: &TableSchema| table.hypertable().map(|table| table.layout.clone());
     if layout(&old) != layout(&new) {
         let kept = new.hypertable().zip(layout(&old)).filter(|(new, old)| new.allows(old));
         let Some((hypertable, layout)) = kept.filter(|_| outlives_rows(session, &old)) else {
-            return replace(session, &old, &new, &using).await;
+            return replace(session, &old, &new, using).await;
         };
         session.notice(Notice::plain(format!(
             "the series of \"{}\" stay as they are, because a copy would lose its windows",
@@ -112,7 +112,7 @@ pub(crate) fn may_copy(step: &Step) -> bool {
 
 /// Refuses new or changed columns of a series table that have a bad default.
 pub(super) async fn check_columns(
-    session: &Session,
+    session: &Arc<Session>,
     database: DatabaseId,
     columns: &[Column],
 ) -> Result<()> {
@@ -124,7 +124,7 @@ pub(super) async fn check_columns(
 }
 
 async fn check_definition(
-    session: &Session,
+    session: &Arc<Session>,
     old: Option<&TableSchema>,
     new: &TableSchema,
 ) -> Result<()> {
@@ -234,7 +234,7 @@ async fn replace(
     session: &Arc<Session>,
     old: &TableSchema,
     new: &TableSchema,
-    using: &[(ColumnId, ast::Expr)],
+    using: UsingClauses<'_>,
 ) -> Result<()> {
     session.check(Need::Own(old.database, meta::Securable::Relation(old.id)))?;
     if new.is_plain_series() {

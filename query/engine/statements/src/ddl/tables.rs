@@ -86,7 +86,7 @@ async fn create_series(
 
 /// Checks a new series table, and returns the commands that create it.
 async fn series_commands(
-    session: &Session,
+    session: &Arc<Session>,
     database: model::DatabaseId,
     table: &str,
     new: &NewSeries,

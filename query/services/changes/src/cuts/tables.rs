@@ -9,6 +9,7 @@ use meta::{Catalog, Removals};
 use model::ordinary::OrdinaryTable;
 use model::{ColumnId, TableId, TableSchema};
 use session::write::rewrite::Rewrite;
+use table_definitions::define::UsingClauses;
 
 use crate::change::{Selection, Table, is_being_filled};
 use crate::shape::column_names;
@@ -72,7 +73,7 @@ impl CutTables {
     pub(super) fn equal_original(&self, table: &Table) -> Option<TableId> {
         let old = self.before.table_by_id(*table.ids.get(1)?)?;
         let is_equal = old.name == table.schema.name
-            && Rewrite { old, new: &table.schema, using: &[] }.keeps_values();
+            && Rewrite { old, new: &table.schema, using: UsingClauses::NONE }.keeps_values();
         (table.wanted.is_postgres && is_equal).then_some(old.id)
     }
 

@@ -207,7 +207,7 @@ impl<'a> Destination<'a> {
             &names(rows),
             WriteContext::of(self.session),
         )?;
-        let arrays = rows.columns().iter().zip(&target.columns).map(|(values, column)| {
+        let arrays = rows.columns().iter().zip(target.columns.iter()).map(|(values, column)| {
             if values.data_type().is_floating()
                 && values::declared::field(column).data_type().is_integer()
                 && values.null_count() < values.len()

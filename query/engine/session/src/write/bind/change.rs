@@ -20,10 +20,10 @@ use writer::series::is_key;
 use writer::{BoundTable, Table};
 
 use super::assignments::{Assignments, has_set};
+use super::outline::privileges_of;
 use super::projection::numbered_items;
 use super::returning::{PlainColumns, add_names, can_be_carried, carried_items, plain_column};
 use super::{Binder, BoundStatement, with_casts};
-use crate::write::privileges;
 
 /// Stands for `CURRENT OF` where a statement is only described. A run has replaced that clause.
 static NO_ROWS: LazyLock<Expr> = LazyLock::new(|| Expr::value(ast::Value::Boolean(false)));
@@ -100,7 +100,7 @@ impl Binder<'_> {
             (bound, source, returning)
         };
         let target = target.with_strict_columns(strict_columns);
-        let privileges = privileges::of_statement(statement);
+        let privileges = privileges_of(statement);
         let write =
             BoundWrite { target, privileges, action: BoundAction::Change(bound), returning };
         Ok(BoundStatement { series_queries, ..BoundStatement::new(write, Some(source)) })
@@ -310,10 +310,11 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Returns the definition of just the key and the assigned fields, if nothing needs whole rows.
+    /// Returns the definition of just the key and the assigned fields of series, if nothing needs
+    /// whole rows.
     fn narrow_definition(&self) -> Option<OrdinaryTable> {
         let Table { schema, definition, .. } = self.table;
-        if !schema.is_series() || schema.keyless || self.returning.is_some() {
+        if schema.keyless || self.returning.is_some() {
             return None;
         }
         let reads_other_fields = !definition.checks.is_empty()

@@ -28,7 +28,6 @@ use writer::{Table, bare_name, is_text};
 
 use super::Binder;
 use super::subplans::DefaultQuery;
-use crate::write::defaults::{is_now, timestamp_text};
 
 impl Binder<'_> {
     /// Binds a value for a column. Returns `None` if it has to be computed.
@@ -107,8 +106,18 @@ impl Binder<'_> {
         self.bind_default_by(column, |expression| self.bind_constant(expression, column))
     }
 
+    /// Does [`Self::bind_default`] for new rows, by the rules of their table.
+    pub(crate) fn bind_inserted_default(
+        &self,
+        table: &Table<'_>,
+        at: usize,
+    ) -> Result<BoundDefault> {
+        let column = &table.definition.columns[at];
+        self.bind_default_by(column, |value| self.bind_inserted_constant(value, table, at))
+    }
+
     /// Does [`Self::bind_default`] with another way to bind a constant.
-    pub(super) fn bind_default_by(
+    fn bind_default_by(
         &self,
         column: &OrdinaryColumn,
         bind_constant: impl FnOnce(&Expr) -> Result<Option<BoundValue>>,
@@ -208,4 +217,32 @@ pub(super) fn is_own_type(cast: &ast::DataType, column_type: &ColumnType) -> boo
         "bpchar" => false,
         cast => cast == short_name(&bare_name(column_type)),
     }
+}
+
+pub(super) fn is_subquery(expression: &Expr) -> ControlFlow<()> {
+    match expression {
+        Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    }
+}
+
+/// Returns the text of `TIMESTAMP '…'`, which a series table reads as it does a string.
+fn timestamp_text(expression: &Expr) -> Option<&str> {
+    let Expr::TypedString(typed) = bare(expression) else { return None };
+    match (&typed.data_type, &typed.value.value) {
+        (ast::DataType::Timestamp(..), ast::Value::SingleQuotedString(text)) => Some(text),
+        _ => None,
+    }
+}
+
+/// Returns whether an expression is `now()`.
+fn is_now(expression: &Expr) -> bool {
+    let Expr::Function(function) = expression else { return false };
+    let name = function.name.to_string().to_ascii_lowercase();
+    ["now", "current_timestamp", "transaction_timestamp"].contains(&name.as_str())
+        && match &function.args {
+            ast::FunctionArguments::None => true,
+            ast::FunctionArguments::List(list) => list.args.is_empty(),
+            ast::FunctionArguments::Subquery(_) => false,
+        }
 }

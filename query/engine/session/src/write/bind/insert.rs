@@ -7,6 +7,7 @@ use meta::Privileges;
 use model::TableSchema;
 use model::ordinary::OrdinaryColumn;
 use sql::ast::{of_query, quoted, template};
+use sql::parser::fold;
 use sql::parser::insert::{self as parsed, overriding};
 use sql::statement::Statement;
 use sql::visit::{called_functions, visit_expressions};
@@ -19,12 +20,12 @@ use writer::{BoundTable, Table};
 
 use super::assignments::{column_name, has_set};
 use super::conflict::OnConflict;
-use super::projection::numbered_items;
+use super::constants::is_subquery;
+use super::projection::{item_value, numbered_items};
 use super::sequence_order::{may_meet, use_of};
 use super::subplans::ScalarQuery;
 use super::{Binder, BoundStatement};
 use crate::state::Session;
-use crate::write::defaults::is_subquery;
 use crate::write::points::{Target, WriteContext};
 
 /// How many expressions of VALUES one query computes.
@@ -77,7 +78,13 @@ impl Binder<'_> {
         let target = target.with_strict_columns(strict_columns);
         let write =
             BoundWrite { target, privileges, action: BoundAction::Insert(bound), returning };
-        Ok(BoundStatement { has_subquery, ..BoundStatement::new(write, source) })
+        let body = statement.source.as_deref().map(|source| &*source.body);
+        Ok(BoundStatement {
+            has_subquery,
+            has_values: matches!(body, Some(ast::SetExpr::Values(_))),
+            returned_names: statement.returning.iter().flatten().map(bare_column).collect(),
+            ..BoundStatement::new(write, source)
+        })
     }
 
     /// Adds ON CONFLICT to `bound`, and returns RETURNING.
@@ -244,7 +251,7 @@ impl Binder<'_> {
             || is_given(at)
         {
             true => Ok(BoundDefault::NULL),
-            false => self.bind_default_by(column, |it| self.bind_inserted_constant(it, table, at)),
+            false => self.bind_inserted_default(table, at),
         };
         table.definition.columns.iter().enumerate().map(bind).collect()
     }
@@ -338,6 +345,14 @@ pub(super) fn bind_overriding(written: parsed::Overriding) -> Overriding {
     match written {
         parsed::Overriding::SystemValue => Overriding::SystemValue,
         parsed::Overriding::UserValue => Overriding::UserValue,
+    }
+}
+
+/// Returns the name of the column that an item of RETURNING is, if it has no qualifier.
+fn bare_column(item: &ast::SelectItem) -> Option<String> {
+    match item_value(item)? {
+        Expr::Identifier(name) => Some(fold(name)),
+        _ => None,
     }
 }
 

@@ -21,11 +21,11 @@ use writer::{BoundTable, Table, merge_sources};
 
 use super::assignments::{Assignments, column_value};
 use super::insert::bind_overriding;
+use super::outline::privileges_of_merge;
 use super::projection::{NamedSchema, numbered_items};
 use super::returning::{add_names, carried_items};
 use super::row_rules::RuleBinder;
 use super::{Binder, BoundStatement, with_casts};
-use crate::write::privileges;
 
 /// A MERGE whose names are resolved.
 pub(super) struct Merge<'a> {
@@ -96,7 +96,7 @@ impl Binder<'_> {
             (BoundMerge { join, clauses }, query)
         };
         let target = target.with_strict_columns(strict_columns);
-        let privileges = privileges::of_merge(statement)?;
+        let privileges = privileges_of_merge(statement)?;
         let write =
             BoundWrite { target, privileges, action: BoundAction::Merge(bound), returning: None };
         Ok(BoundStatement::new(write, Some(query)))

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use cluster::{ChangeScope, ReadMark, UncommittedChange};
 use datafusion::common::ScalarValue;
-use datafusion::sql::sqlparser::ast;
 use execution::storage_error::storage_error;
 use execution::table::context::OpenedScan;
 use futures::TryStreamExt;
@@ -262,8 +261,8 @@ impl Session {
             (Expected::Inserted(inserted), _) if inserted.proposed.is_empty() => {
                 (!is_strict).then(Vec::new)
             }
-            (Expected::Inserted(inserted), Some(statement @ Statement::Insert(insert))) => {
-                let again = self.insert_again(inserted, (statement, insert), params);
+            (Expected::Inserted(inserted), Some(statement @ Statement::Insert(_))) => {
+                let again = self.insert_again(inserted, statement, params);
                 let Some(new) = Box::pin(again).await? else { return Ok(None) };
                 new.rows.returned.iter().try_for_each(|batch| rows.add(batch))?;
                 Some(new.changes)
@@ -301,7 +300,7 @@ impl Session {
     async fn insert_again(
         self: &Arc<Self>,
         Inserted { proposed, batch, action, count, met, .. }: &Inserted,
-        (statement, insert): (&Statement, &ast::Insert),
+        statement: &Statement,
         params: &[ScalarValue],
     ) -> Result<Option<Computed>> {
         let table = table_of(self, statement)?;
@@ -312,7 +311,8 @@ impl Session {
         let bound = &binder.bind(&table, Triggers::Skip, statement).await?;
         let (target, action, points) = (&bound.inserted_target(self)?, *action, proposed.clone());
         let (batch, numbers) = (batch.as_ref().map(Batch::with_one_clock), None);
-        let proposal = Proposal { bound, insert, params, batch, target, action, points, numbers };
+        let proposal =
+            Proposal { bound, statement, params, batch, target, action, points, numbers };
         let again = match proposal.resolve(self, None).await {
             // Its statements cannot run one by one any more.
             Err(error) if error.message == needs_single_rows().message => return Ok(None),

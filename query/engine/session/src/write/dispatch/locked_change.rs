@@ -12,7 +12,8 @@ use execution::plan_template::scans;
 use execution::table::context::StoredRows;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use model::{TimeRange, sqlstate};
+use model::{TableSchema, TimeRange, sqlstate};
+use parking_lot::Mutex;
 use runtime::database::row_locks::LockedRows;
 use sql::statement::Statement;
 use values::error::{Error, Result};
@@ -31,6 +32,7 @@ use crate::write::ordinary::{Writing, atomically};
 /// Does [`change::attempt`] under row locks.
 pub(super) fn attempt<'a>(
     session: &'a Arc<Session>,
+    table: &'a Arc<TableSchema>,
     statement: &'a Statement,
     params: &'a [ScalarValue],
     number: usize,
@@ -42,18 +44,26 @@ pub(super) fn attempt<'a>(
         if !is_visible || session.fixed_now_ns().is_some() {
             return change::attempt(session, statement, params, number).await;
         }
-        let first = bind(session, statement, params).await?;
+        // As for triggers, which need whole rows. Its table has none for this statement.
+        let first = bind_checked(session, table, Triggers::Fire, statement, params).await?;
         let is_second_change = || {
-            let table = first.write.target.schema().id;
-            session.compound().is_some_and(|whole| whole.changed_series(session).contains(&table))
+            session
+                .compound()
+                .is_some_and(|whole| whole.changed_series(session).contains(&table.id))
         };
         // Its functions see its rows only in a transaction, so it has no other way.
         let is_row_by_row = first.write.writes_row_by_row();
         if (number == 1 || is_row_by_row) && !names_history(session, &first, params).await? {
+            // Only a new start looks the table up again.
+            let unused = Mutex::new(Some(Arc::clone(&first)));
             let work = || -> BoxFuture<'_, _> {
+                let known = unused.lock().take();
                 Box::pin(async move {
-                    let (change, writing) =
-                        (bind(session, statement, params).await?, Writing::of(session));
+                    let change = match known {
+                        Some(change) => change,
+                        None => bind_again(session, statement, params).await?,
+                    };
+                    let writing = Writing::of(session);
                     let rows_bound = (!is_row_by_row).then_some(bound);
                     let ctx = Context { is_alone, rows_bound, ..writing.context()? };
                     writer::run(&ctx, &change.write, params).await
@@ -85,8 +95,8 @@ pub(super) fn attempt<'a>(
     })
 }
 
-/// Binds it as for triggers, which need whole rows. Its table has none for this statement.
-async fn bind(
+/// Binds it to the table that has its name now.
+async fn bind_again(
     session: &Arc<Session>,
     statement: &Statement,
     params: &[ScalarValue],

@@ -129,7 +129,7 @@ pub(crate) fn converted(
     batch: &RecordBatch,
     times: &mut TimeReader,
 ) -> Result<Vec<ArrayRef>> {
-    let columns = batch.columns().iter().zip(&target.columns);
+    let columns = batch.columns().iter().zip(target.columns.iter());
     columns
         .map(|(array, column)| {
             if column.kind == ColumnKind::Time

@@ -49,7 +49,7 @@ impl FirstValues {
             return Ok(());
         }
         let rows = rows_of(&target.table, &points[..1])?;
-        for column in &target.columns {
+        for column in target.columns.iter() {
             let Some(array) = rows.column_by_name(&column.name) else { continue };
             let values = typed_column(array, &target.intake.zone)?;
             let mut texts = Vec::new();

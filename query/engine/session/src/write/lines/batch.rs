@@ -150,7 +150,7 @@ pub(super) fn each_key(
                 .find(|(name, _)| name == sent || (has_suffix && *name == tag.name));
             let value = match value {
                 Some((_, value)) => Some(spelling(tag.declared, value)?),
-                None => match defaults.text(tag, target)? {
+                None => match defaults.text(tag)? {
                     Some(text) => Some(Cow::Owned(spelling(tag.declared, &text)?.into_owned())),
                     None => None,
                 },
@@ -195,7 +195,7 @@ pub(super) fn points(
         if fields.iter().any(|field| field.id == column.id) {
             continue;
         }
-        match defaults.values(column, batch.times.len(), target)? {
+        match defaults.values(column, batch.times.len())? {
             Some(values) => {
                 fields.push(PointsColumn { id: column.id, value_type, values });
                 omitted.push(column.clone());

@@ -25,7 +25,7 @@ const NEW_TABLE: TableId = TableId(0);
 /// Returns the tenant's turn to create things, which the caller holds until the rows are stored. So
 /// two requests on a node do not both count on the last free series.
 pub(super) async fn check(
-    session: &Session,
+    session: &Arc<Session>,
     database: &Arc<Database>,
     batches: &[&RowBatch],
     takes_turn: bool,
@@ -64,7 +64,7 @@ pub(super) async fn check(
 /// Returns the series and times of a batch. A series that needs a new table or a new tag has no key
 /// yet, and gets one that no stored series has.
 async fn keys_of(
-    session: &Session,
+    session: &Arc<Session>,
     catalog: &Catalog,
     database: &Arc<Database>,
     batch: &RowBatch,
@@ -73,7 +73,7 @@ async fn keys_of(
     let mut stored_keys = Vec::new();
     let mut known_tags = BTreeSet::new();
     if let Some(table) = table {
-        let defaults = Defaults::of(session, database, table).await?;
+        let defaults = Defaults::of(session, table).await?;
         let target = Target::whole(Arc::clone(database), Arc::clone(table));
         batch::each_key(&target, batch, &defaults, &mut |key| stored_keys.push(key.to_vec()))?;
         known_tags

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use blob_store::Location;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
-use datafusion::sql::sqlparser::ast;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use intake::decoder::Decoder;
@@ -19,11 +18,11 @@ use model::hypertable::Hypertable;
 use model::routine::Event;
 use object_store::ObjectMeta;
 use values::error::Result;
+use writer::bound::Projection;
 use writer::{CopiedRows, Load, ObjectRows};
 
 use crate::state::Session;
 use crate::state::notice::Remarks;
-use crate::write::bind::Binder;
 use crate::write::commit::commit;
 use crate::write::copy::expired_warning;
 use crate::write::import::batches::with_folders;
@@ -65,19 +64,9 @@ impl OrdinaryCopy {
         Ok(Self { loader: Loader::new(session), rows, progress, running: None })
     }
 
-    /// Stores only the rows that meet a condition, which cannot read generated columns.
-    pub fn set_filter(&mut self, condition: &ast::Expr) -> Result<()> {
-        let load = self.rows.load();
-        let rows = {
-            let table = writer::Table::of(load.table())?;
-            let columns = &table.definition.columns;
-            let given: Vec<_> =
-                (0..columns.len()).filter(|at| columns[*at].generated().is_none()).collect();
-            (sql::ast::quoted(table.name()), Arc::new(table.columns.project(&given)?))
-        };
-        load.filter =
-            Some(Binder::new(&self.loader.session, &[]).bind_projection(&[rows], &[condition]));
-        Ok(())
+    /// Stores only the rows that meet a condition.
+    pub fn set_filter(&mut self, condition: Projection) {
+        self.rows.load().filter = Some(condition);
     }
 
     /// Leaves out the rows of a hypertable that are older than the TTL, instead of failing.

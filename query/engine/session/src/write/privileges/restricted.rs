@@ -4,22 +4,22 @@
 //! marks the table in its source query and gives the writer the rules for new rows.
 
 use catalog::settings::role::Loan;
-use datafusion::sql::sqlparser::ast;
 use meta::{Catalog, Privileges, View};
 use model::{TableId, TableSchema};
 use runtime::access::row_security::{check_columns, policies_apply};
 use runtime::access::{Identity, Need, Object, check};
 use sql::access_marks::RestrictedWrite;
-use sql::parser::fold;
-use sql::simple_view::qualifiers::scope_queries;
 use sql::statement::Statement;
 use values::error::{Error, Result};
 
-use super::{Permit, check_mentions_of_lent, may_read_columns, of_statement};
+use super::{Permit, check_mentions_of_lent};
 use crate::planning::restrictions::writer_of;
-use crate::planning::uses::columns_named;
 use crate::planning::view_owners::reader_of;
 use crate::state::Session;
+use crate::write::bind::outline::{
+    InsertedColumns, assigned_columns, inserted_columns, privileges_of,
+};
+use crate::write::bind::read_columns::columns_read;
 
 /// Checks a write, unless nothing restricts it.
 pub(super) fn permit(
@@ -29,7 +29,7 @@ pub(super) fn permit(
     table: &TableSchema,
     view: Option<&View>,
 ) -> Result<Option<Permit>> {
-    let (catalog, own, verbs) = (session.catalog(), session.identity(), of_statement(written));
+    let (catalog, own, verbs) = (session.catalog(), session.identity(), privileges_of(written));
     let is_restricted = |id: &TableId| catalog.has_restrictions(*id);
     let is_needed = match view {
         Some(view) => catalog::uses::read_through(&catalog, view.id).iter().any(is_restricted),
@@ -78,7 +78,7 @@ fn check_below(
     let layers = simple.as_ref().map_or(&[][..], |simple| simple.layers());
     let reader = |view| Identity::of_view(reader_of(&catalog, own, view), own.tenant);
     let wanted =
-        of_statement(of_table) | if reads_rows { Privileges::SELECT } else { Privileges::NONE };
+        privileges_of(of_table) | if reads_rows { Privileges::SELECT } else { Privileges::NONE };
     for pair in layers.windows(2) {
         check(
             &catalog,
@@ -100,18 +100,23 @@ fn check_write(
     write: &Statement,
     read: Option<&Vec<String>>,
 ) -> Result<()> {
-    let wanted = of_statement(write) | read.map_or(Privileges::NONE, |_| Privileges::SELECT);
+    let wanted = privileges_of(write) | read.map_or(Privileges::NONE, |_| Privileges::SELECT);
     check(catalog, who, Need::Columns(object_of(catalog, relation)?, wanted))?;
     let check_all =
         |privilege, columns: &[String]| check_columns(catalog, who, relation, privilege, columns);
     read.map_or(Ok(()), |columns| check_all(Privileges::SELECT, columns))?;
-    check_all(Privileges::UPDATE, &assigned_columns(catalog, relation, write))?;
-    match write {
-        Statement::Insert(insert) => {
-            check_all(Privileges::INSERT, &inserted_columns(catalog, relation, insert))
+    let resolve = |targets: Vec<Vec<String>>| -> Vec<String> {
+        targets.iter().flat_map(|target| columns_of(catalog, relation, target)).collect()
+    };
+    check_all(Privileges::UPDATE, &resolve(assigned_columns(write)))?;
+    let inserted: Vec<String> = match inserted_columns(write) {
+        None => return Ok(()),
+        Some(InsertedColumns::Listed(targets)) => resolve(targets),
+        Some(InsertedColumns::First(count)) => {
+            catalog.column_names(relation).into_iter().take(count).map(str::to_owned).collect()
         }
-        _ => Ok(()),
-    }
+    };
+    check_all(Privileges::INSERT, &inserted)
 }
 
 fn object_of(catalog: &Catalog, relation: TableId) -> Result<Object> {
@@ -121,8 +126,7 @@ fn object_of(catalog: &Catalog, relation: TableId) -> Result<Object> {
 
 /// Returns the columns that a target may mean. The first part of a dotted one is a column of a
 /// composite type, or in a series table a qualifier that is ignored.
-fn columns_of(catalog: &Catalog, relation: TableId, target: &ast::ObjectName) -> Vec<String> {
-    let parts: Vec<String> = target.0.iter().filter_map(|part| part.as_ident()).map(fold).collect();
+fn columns_of(catalog: &Catalog, relation: TableId, parts: &[String]) -> Vec<String> {
     let names = catalog.column_names(relation);
     let known: Vec<String> =
         parts.iter().filter(|part| names.contains(&part.as_str())).cloned().collect();
@@ -131,80 +135,4 @@ fn columns_of(catalog: &Catalog, relation: TableId, target: &ast::ObjectName) ->
     } else {
         known
     }
-}
-
-fn inserted_columns(catalog: &Catalog, relation: TableId, insert: &ast::Insert) -> Vec<String> {
-    if !insert.columns.is_empty() {
-        return insert
-            .columns
-            .iter()
-            .flat_map(|name| columns_of(catalog, relation, name))
-            .collect();
-    }
-    let count = insert.source.as_ref().map_or(Some(0), |source| match source.body.as_ref() {
-        ast::SetExpr::Values(values) => values.rows.first().map(|row| row.content.len()),
-        other => sql::column_names::names(other).map(|names| names.len()),
-    });
-    catalog
-        .column_names(relation)
-        .into_iter()
-        .take(count.unwrap_or(usize::MAX))
-        .map(str::to_owned)
-        .collect()
-}
-
-fn on_conflict(write: &Statement) -> Option<&ast::OnConflict> {
-    match write {
-        Statement::Insert(insert) if let Some(ast::OnInsert::OnConflict(on)) = &insert.on => {
-            Some(on)
-        }
-        _ => None,
-    }
-}
-
-fn assigned_columns(catalog: &Catalog, relation: TableId, write: &Statement) -> Vec<String> {
-    let assignments = match (write, on_conflict(write).map(|on| &on.action)) {
-        (Statement::Update(update), _) => update.assignments.as_slice(),
-        (_, Some(ast::OnConflictAction::DoUpdate(update))) => update.assignments.as_slice(),
-        _ => &[],
-    };
-    let targets = assignments.iter().flat_map(|one| match &one.target {
-        ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
-        ast::AssignmentTarget::Tuple(names) => names.as_slice(),
-    });
-    targets.flat_map(|name| columns_of(catalog, relation, name)).collect()
-}
-
-/// Returns the columns of its target that a write reads; `None` if it needs no SELECT.
-fn columns_read(session: &Session, write: &Statement, target: TableId) -> Option<Vec<String>> {
-    if matches!(write, Statement::Insert(insert) if insert.on.is_none() && insert.returning.is_none())
-    {
-        return None;
-    }
-    let analyzed = scope_queries(write).and_then(|queries| {
-        // The second query, that of ON CONFLICT, has the target twice.
-        let of_query = |(at, query): (usize, &Statement)| match query {
-            Statement::Query(query) => columns_named(session, query, at + 1).ok(),
-            _ => None,
-        };
-        queries.iter().enumerate().map(of_query).collect::<Option<Vec<_>>>()
-    });
-    let Some(mut read) = analyzed.map(|all| all.concat()) else {
-        let catalog = session.catalog();
-        let mut names = catalog.column_names(target);
-        let all = names.iter().map(|name| (*name).to_owned()).collect();
-        names.extend(
-            catalog
-                .relation_name(target)
-                .map(|(_, name)| name)
-                .into_iter()
-                .chain(["ctid", sql::ast::STORED]),
-        );
-        return may_read_columns(write, &names).then_some(all);
-    };
-    let arbiter = on_conflict(write).and_then(|on| on.conflict_target.as_ref());
-    if let Some(ast::ConflictTarget::Columns(names)) = arbiter {
-        read.extend(names.iter().map(fold));
-    }
-    (arbiter.is_some() || !read.is_empty()).then_some(read)
 }

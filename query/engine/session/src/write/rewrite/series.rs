@@ -54,8 +54,7 @@ impl Rewrite<'_> {
         ranges: &[TimeRange],
         read: usize,
     ) -> Result<()> {
-        let converts_tag =
-            self.new.tags().any(|tag| self.using.iter().any(|(id, _)| *id == tag.id));
+        let converts_tag = self.new.tags().any(|tag| self.using.converts(tag.id));
         if copy.hypertable().is_some() || (self.old.keyless == copy.keyless && !converts_tag) {
             return Ok(());
         }

@@ -14,6 +14,7 @@ use session::Session;
 use session::timescale::chunks::schedule_retention;
 use session::write::ordinary::check_deferred;
 use session::write::rewrite::Rewrite;
+use table_definitions::define::UsingClauses;
 use values::error::{Error, Result};
 
 use super::Followers;
@@ -59,7 +60,11 @@ pub(super) async fn move_table(
         refuse_promql(&catalog, old)?;
         ids.pop();
         let new = moved_table(old, to.id, &ids);
-        Box::pin(replacement::replace(session, Rewrite { old, new: &new, using: &[] })).await?;
+        Box::pin(replacement::replace(
+            session,
+            Rewrite { old, new: &new, using: UsingClauses::NONE },
+        ))
+        .await?;
         if new.drop_after().is_some() {
             schedule_retention(session, to.id).await?;
         }

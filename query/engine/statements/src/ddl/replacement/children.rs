@@ -82,7 +82,6 @@ fn changes_parents(rewrite: Rewrite<'_>, key: &ForeignKey) -> bool {
     let indexes = rewrite.old.definition().into_iter().flat_map(|table| &table.indexes);
     let referenced = indexes.filter(|index| index.id == key.parent_index);
     referenced.flat_map(Index::leading_columns).any(|id| {
-        rewrite.using.iter().any(|(column, _)| *column == id)
-            || type_in(rewrite.old, id) != type_in(rewrite.new, id)
+        rewrite.using.converts(id) || type_in(rewrite.old, id) != type_in(rewrite.new, id)
     })
 }

@@ -18,7 +18,6 @@ use session::planning;
 use session::state::notice::Notice;
 use session::timescale::drops::downsampled_states;
 use session::write::rewrite::Rewrite;
-use session::write::rewrite::same_values::is_identity;
 use session::write::state_rows;
 use sql::fragment::Fragment;
 use table_definitions::define::keeps_fields;
@@ -140,9 +139,8 @@ fn keeps_columns(rewrite: Rewrite<'_>) -> Option<bool> {
         let has_places =
             matches!(to, ColumnType::Numeric(_)) && new_scales.get(&column.id) >= scale;
         let widens = scale.is_some() && (has_places || *to == ColumnType::F64);
-        let using = rewrite.using.iter().find(|(id, _)| *id == column.id);
         (widens || (keeps_fields(from, to) && !column.rounds(before)))
-            && using.is_none_or(|(_, value)| is_identity(value, &before.name, scale.copied()))
+            && rewrite.using.keeps_value(column.id, &before.name, scale.copied())
     };
     Some(new.definition.columns.iter().all(keeps))
 }
