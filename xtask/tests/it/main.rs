@@ -7,6 +7,7 @@ mod function_names;
 mod manual;
 mod one_sql;
 mod source_times;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
