@@ -1,4 +1,4 @@
-"""Writers that race for the keys of a hypertable, or share a commit: one wins each key, and none harms another.
+"""Writers that race for the keys of a table, or share a commit: one wins each key, and none harms another.
 
     racing_keys.py CNOSDB_BINARY [CLASS]…
 
@@ -21,6 +21,7 @@ from pods import main
 COLUMNS = "time timestamptz NOT NULL, k text NOT NULL, n bigint"
 KEYED = f"({COLUMNS}, PRIMARY KEY (time, k)) WITH (tsdb.hypertable)"
 SERIES = f"({COLUMNS}, PRIMARY KEY (time, k)) USING series"
+HEAP = f"({COLUMNS}, PRIMARY KEY (time, k)) USING heap"
 INSERT = "INSERT INTO t VALUES (to_timestamp(1767225600 + %s), %s, %s)"
 SKIP = f"{INSERT} ON CONFLICT DO NOTHING"
 REPLACE = f"{INSERT} ON CONFLICT (time, k) DO UPDATE SET n = excluded.n"
@@ -223,7 +224,7 @@ class Groups(Case):
                 clients[client].execute(INSERT, (second, f"one{client}", 1))
                 clients[client].execute(two_rows, {"at": second, "k": f"two{client}"})
 
-        for definition in KEYED, f"({COLUMNS}) WITH (tsdb.hypertable, tsdb.segmentby = 'k')", SERIES:
+        for definition in KEYED, f"({COLUMNS}) WITH (tsdb.hypertable, tsdb.segmentby = 'k')", SERIES, HEAP, f"({COLUMNS}) USING heap":
             with self.subTest(definition):
                 self.create(definition)
                 in_threads(8, write)
@@ -248,6 +249,74 @@ class Groups(Case):
         clients[0].execute(INSERT, (1_000, "known", 1))
         self.assertEqual(in_threads(6, write), [{"53400": 20}, {"stored": 20}] * 3)
         self.assertEqual(clients[0].execute("SELECT k, count(*) FROM t GROUP BY k").fetchall(), [("known", 61)])
+
+
+class OrdinaryTables(Case):
+    def test_each_key_goes_to_one_writer_and_the_losers_harm_no_other_rows(self):
+        self.create(HEAP)
+        clients = [self.connect(client) for client in range(8)]
+
+        def write(client):
+            won = []
+            for second in range(30):
+                own = 100 * (client + 1) + second
+                clients[client].execute(INSERT, (own, "own", client))
+                won.append((own, client))
+                with contextlib.suppress(psycopg.errors.UniqueViolation):
+                    clients[client].execute(INSERT, (second, "shared", client))
+                    won.append((second, client))
+            return won
+
+        won = sorted(itertools.chain(*in_threads(8, write)))
+        self.assertEqual(won, sorted(self.stored().items()))
+        self.assertEqual(self.db.execute("SELECT count(*) FROM t").fetchone(), (8 * 30 + 30,))
+
+    def test_an_insert_that_waits_for_its_key_draws_one_number(self):
+        self.create("(id serial PRIMARY KEY, k text UNIQUE) USING heap")
+        # Each node has its own block of numbers.
+        holder, waiter = self.connect(), self.connect()
+        insert = "INSERT INTO t (k) VALUES (%s) RETURNING id"
+        blockers = f"SELECT pg_blocking_pids({waiter.info.backend_pid})"
+        outcomes = []
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            for key, end in ("a", "ROLLBACK"), ("b", "COMMIT"):
+                holder.execute("BEGIN")
+                holder.execute(insert, [key])
+                waiting = pool.submit(waiter.execute, insert, [key])
+                until(lambda: self.db.execute(blockers).fetchone()[0])
+                holder.execute(end)
+                outcomes.append(waiting.exception().sqlstate if waiting.exception() else waiting.result().fetchone())
+        outcomes.append(waiter.execute(insert, ["c"]).fetchone())
+        self.assertEqual(outcomes, [(2,), "23505", (5,)])
+        self.assertEqual(self.db.execute("SELECT id, k FROM t ORDER BY id").fetchall(), [(2, "a"), (3, "b"), (5, "c")])
+
+    def test_single_inserts_heed_and_fill_every_index(self):
+        self.create("(id int PRIMARY KEY, k text, n int CHECK (n > 0)) USING heap")
+        self.db.execute("CREATE UNIQUE INDEX folded ON t (lower(k)) WHERE n < 10; CREATE INDEX by_n ON t (n)")
+        for values in "(1, 'a', 1)", "(2, 'A', 10)", "(3, NULL, 1), (4, NULL, 1)":
+            self.db.execute(f"INSERT INTO t VALUES {values}")
+        refused = {"(1, 'b', 1)": "t_pkey", "(5, 'A', 1)": "folded", "(5, 'b', 1), (5, 'c', 1)": "t_pkey", "(5, 'b', 0)": "t_n_check"}
+        for values, constraint in refused.items():
+            with self.subTest(values), self.assertRaisesRegex(psycopg.IntegrityError, constraint):
+                self.db.execute(f"INSERT INTO t VALUES {values}")
+        self.assertEqual(self.db.execute("SELECT id FROM t WHERE n = 1 ORDER BY id").fetchall(), [(1,), (3,), (4,)])
+        self.assertEqual(self.db.execute("SELECT count(*) FROM t").fetchone(), (4,))
+
+    def test_an_index_that_is_built_beside_inserts_has_all_their_rows(self):
+        self.create(HEAP)
+        clients = [self.connect(client) for client in range(4)]
+
+        def write(client):
+            for number in range(client * 40, client * 40 + 40):
+                clients[client].execute(INSERT, (number, "a", number))
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            writing = pool.submit(in_threads, 4, write)
+            until(self.stored)
+            self.db.execute("CREATE UNIQUE INDEX ON t (n)")
+            writing.result()
+        again = "INSERT INTO t SELECT time, 'b', n FROM t WHERE k = 'a' ON CONFLICT (n) DO NOTHING"
+        self.assertEqual((self.db.execute(again).rowcount, len(self.stored())), (0, 160))
 
 
 class LeaderKills(unittest.TestCase):

@@ -135,5 +135,5 @@ fn batches_of_drivers_get_the_answers_of_postgresql() {
 
 #[test]
 fn one_writer_wins_each_key_and_none_harms_its_group() {
-    crate::clients::unittest("writes/racing_keys.py", &["Keys", "Groups"]);
+    crate::clients::unittest("writes/racing_keys.py", &["Keys", "Groups", "OrdinaryTables"]);
 }

@@ -255,6 +255,16 @@ pub enum Returning {
     Computed { projection: Projection, schema: SchemaRef, reads_sequence: bool },
 }
 
+impl Returning {
+    /// Returns whether it needs no query, and so can be computed twice without any effect.
+    pub fn is_plain(&self) -> bool {
+        match self {
+            Self::Columns { .. } => true,
+            Self::Computed { projection, .. } => projection.expressions.is_some(),
+        }
+    }
+}
+
 impl BoundWrite {
     /// Returns whether it stores each row before it computes the next.
     pub fn writes_row_by_row(&self) -> bool {

@@ -154,8 +154,7 @@ impl<'a> ChangeRun<'a> {
         };
         writer.assigned = assignments.map(|all| all.columns(table)).unwrap_or_default();
         let (count, mut has_function_written) = (matches.old.rows.num_rows(), false);
-        let changes_count =
-            || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
+        let changes_count = || ctx.series_changes_count(table);
         for row in 0..count {
             ctx.host.pause().await?;
             let (current, count_before) = (matches.row(row)?, changes_count());

@@ -172,6 +172,16 @@ impl Context<'_> {
         Ok(planned)
     }
 
+    /// Returns whether all checks of a table are cached, and so can be evaluated twice without any
+    /// effect. A session's first write of the table fills the cache.
+    pub(super) fn has_compiled_checks(&self, table: &Table<'_>) -> bool {
+        table.definition.checks.iter().all(|check| {
+            let columns = Arc::clone(&table.columns);
+            let meaning = self.meaning(&check.condition, columns, Styles::Session);
+            matches!(self.compiled.get(&meaning), Some(Some(_)))
+        })
+    }
+
     /// Evaluates the condition of a check.
     pub(super) async fn condition(
         &self,

@@ -1,5 +1,6 @@
 //! Runs an INSERT: completes the rows of its source, resolves their conflicts, and writes them.
 
+pub(crate) mod append;
 mod columns;
 pub(crate) mod parts;
 mod row_by_row;
@@ -13,6 +14,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use model::TableSchema;
 use model::ordinary::{Index, OrdinaryColumn};
 use model::points::array_bytes;
 use model::routine::Event;
@@ -33,6 +35,8 @@ const LOADED_BYTES: usize = 16 << 20;
 /// One run of an INSERT.
 pub(super) struct InsertRun<'a> {
     table: &'a Table<'a>,
+    /// That of `table`, for a commit group to keep.
+    schema: &'a Arc<TableSchema>,
     insert: &'a BoundInsert,
     on_conflict: Option<OnConflict<'a>>,
     returning: Option<&'a Returning>,
@@ -107,7 +111,8 @@ impl<'a> InsertRun<'a> {
             return Err(Error::internal("an INSERT was expected"));
         };
         let on_conflict = on_conflict.map(|conflict| OnConflict::new(table, conflict));
-        Ok(Self { table, insert, on_conflict, returning: write.returning.as_ref() })
+        let (schema, returning) = (write.target.schema(), write.returning.as_ref());
+        Ok(Self { table, schema, insert, on_conflict, returning })
     }
 
     pub(super) async fn run(
@@ -139,6 +144,11 @@ impl<'a> InsertRun<'a> {
         let contended: Vec<&Index> =
             table.unique_indexes().filter(|index| !is_drawn(index)).collect();
         let rows = self.complete(ctx, given, count).await?;
+        if self.may_append(ctx, &rows)
+            && let Some(changed) = Box::pin(self.append(ctx, &rows, &contended, params)).await?
+        {
+            return Ok(changed);
+        }
         self.write(ctx, rows, &contended, params).await
     }
 

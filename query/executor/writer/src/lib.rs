@@ -109,6 +109,7 @@ pub use copy::{CopiedRows, Load, ObjectRows};
 pub use explain::Explanation;
 use hypertable::ChildAction;
 use insert::InsertRun;
+pub use insert::append::AppendedRows;
 pub use insert::parts::{SourcePart, SourceParts};
 pub use insert::{insert_rows, propose};
 use merge::MergeRun;
@@ -244,6 +245,21 @@ pub trait Host: Send + Sync {
 
     /// Lets a foreign key read and change a table as its owner, until the result is dropped.
     fn open(&self, table: &TableSchema) -> Box<dyn Send + '_>;
+
+    /// Returns whether the transaction of a statement that commits by itself needs no COMMIT of its
+    /// own so far, and the session may leave new rows of a table to a commit group.
+    fn may_append(&self, table: &TableSchema) -> bool;
+
+    /// Commits new rows together with those of other sessions. Returns false, and has stored
+    /// nothing, if the group is refused.
+    ///
+    /// # Errors
+    /// 40003 if the outcome is unknown, and those of the tenant's limits.
+    fn append<'a>(
+        &'a self,
+        table: &'a Arc<TableSchema>,
+        rows: AppendedRows,
+    ) -> BoxFuture<'a, Result<bool>>;
 
     /// Commits writes at once that no query sees before the transaction commits.
     fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>>;

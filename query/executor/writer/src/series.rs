@@ -251,6 +251,11 @@ impl Table<'_> {
 }
 
 impl Context<'_> {
+    /// Does [`SeriesStore::changes_count`]; `None` for an ordinary table.
+    pub(super) fn series_changes_count(&self, table: &Table<'_>) -> Option<usize> {
+        table.schema.is_series().then(|| self.series.changes_count(table.schema))
+    }
+
     /// Returns rows as they will be stored, once some of their columns have new values.
     pub(super) async fn finished(
         &self,

@@ -201,8 +201,7 @@ impl<'a> Writer<'a> {
         };
         let (mut positions, mut written) = (Vec::new(), Vec::new());
         let (is_row_by_row, mut has_trigger_written) = (table.is_row_by_row(ctx), false);
-        let changes_count =
-            || table.schema.is_series().then(|| ctx.series.changes_count(table.schema));
+        let changes_count = || ctx.series_changes_count(table);
         for row in 0..old.rows.num_rows() {
             let count = is_row_by_row.then(changes_count);
             numbers.enter(ctx, row);

@@ -43,8 +43,8 @@ pub enum Outcome {
 #[derive(Debug)]
 struct Contribution {
     changes: Vec<UncommittedChange>,
-    /// The conditions and marks that their foreign keys put on ordinary tables.
-    references: RowChanges,
+    /// Its conditions and writes of ordinary tables: new rows, or the marks of foreign keys.
+    ordinary: RowChanges,
     outcome: oneshot::Sender<Result<Outcome>>,
 }
 
@@ -53,11 +53,11 @@ fn transaction_of(
     table: &Arc<TableSchema>,
     contributions: &mut [Contribution],
 ) -> Result<Transaction> {
-    let references = Some(merged_references(contributions)).filter(|all| !all.is_empty());
+    let ordinary = Some(merged_ordinary(contributions)).filter(|all| !all.is_empty());
     let changes = contributions.iter_mut().flat_map(|one| std::mem::take(&mut one.changes));
     Ok(Transaction {
         changes: merged(changes.collect())?,
-        rows: references.map(|all| (table.database, all)).into_iter().collect(),
+        rows: ordinary.map(|all| (table.database, all)).into_iter().collect(),
         made_for: vec![Arc::clone(table)],
         ..Transaction::default()
     })
@@ -80,12 +80,12 @@ fn interrupted() -> Error {
     Error::new(sqlstate::STATEMENT_COMPLETION_UNKNOWN, "a commit was interrupted")
 }
 
-/// Returns all conditions and marks. Of two marks of one key, either will do.
-fn merged_references(contributions: &mut [Contribution]) -> RowChanges {
+/// Returns all conditions and writes in the order of their keys. Of two writes of one key, the last stays.
+fn merged_ordinary(contributions: &mut [Contribution]) -> RowChanges {
     let (mut conditions, mut writes) = (Vec::new(), BTreeMap::new());
-    for Contribution { references, .. } in contributions {
-        conditions.append(&mut references.conditions);
-        writes.extend(references.writes.drain(..));
+    for Contribution { ordinary, .. } in contributions {
+        conditions.append(&mut ordinary.conditions);
+        writes.extend(ordinary.writes.drain(..));
     }
     conditions.sort_by(|one, other| one.range.cmp(&other.range));
     conditions.dedup();

@@ -9,9 +9,11 @@ use cluster::{Consistency, RowChanges, RowLockMode, UncommittedChange};
 use execution::storage_error::storage_error;
 use futures::future::BoxFuture;
 use meta::RateGroup;
+use model::{DatabaseId, TableSchema};
 use runtime::database::commit_groups::{self, Append, KeyRule, Outcome};
 use runtime::database::row_changes::points_of;
 use values::error::Result;
+use writer::AppendedRows;
 use writer::locks::OPTIONAL_KEYS_MAX;
 
 use crate::state::Session;
@@ -19,7 +21,7 @@ use crate::state::transaction::held::writes;
 use crate::write::change::Computed;
 use crate::write::commit::with_hint;
 use crate::write::conflict::Proposal;
-use crate::write::points::{Target, size};
+use crate::write::points::{Target, WriteContext, size};
 use crate::write::returned::ChangedRows;
 
 /// The most rows of a statement that needs no stored row. Their locks are one request.
@@ -39,7 +41,8 @@ pub(super) fn append<'a>(
         let (Proposal { bound, target, points, .. }, runtime) = (proposal, session.database());
         let (database, count) = (target.database.id, proposal.rows_count());
         let is_testable = keys == KeyRule::Any || runtime.cluster().tests_keys();
-        if count > APPENDED_ROWS_MAX || !is_testable || !may_join(session, target) {
+        let is_fit = count <= APPENDED_ROWS_MAX && is_testable;
+        if !is_fit || !may_join(session, database, target.intake.consistency) {
             return Ok(false);
         }
         let is_locked = bound.write.on_conflict().is_some()
@@ -48,15 +51,35 @@ pub(super) fn append<'a>(
         let locks =
             locks.map(|keys| session.actor.rows.request_for(&keys, RowLockMode::NoKeyUpdate));
         runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
-        let commit = |changes, references| {
-            commit_groups::append(
-                runtime,
-                &target.table,
-                Append { changes, keys, locks, references },
-            )
+        let commit = |changes, ordinary| {
+            commit_groups::append(runtime, &target.table, Append { changes, keys, locks, ordinary })
         };
         store(session, target, writes(database, points.clone()), commit).await
     })
+}
+
+/// Returns whether new rows of an ordinary table would be all that the statement's transaction has read, locked or
+/// written, and may join a group.
+pub(super) fn may_append_ordinary(session: &Session, database: DatabaseId) -> bool {
+    may_join(session, database, session.consistency())
+        && !session.has_changes()
+        && session.row_changes().is_none_or(|rows| rows.to_commit().is_empty())
+        && session.actor.rows.count() == 0
+}
+
+/// Does [`append`] for rows of an ordinary table. The group is also refused if the table's definition has changed.
+pub(super) async fn append_ordinary(
+    session: &Session,
+    table: &Arc<TableSchema>,
+    rows: AppendedRows,
+) -> Result<bool> {
+    let AppendedRows { changes: ordinary, contended_keys, rows_count, size_bytes } = rows;
+    let locks = (!contended_keys.is_empty())
+        .then(|| session.actor.rows.request_for(&contended_keys, RowLockMode::Update));
+    let member = Append { changes: Vec::new(), keys: KeyRule::Conditions, locks, ordinary };
+    let commit = commit_groups::append(session.database(), table, member);
+    let (intake, sizes) = (WriteContext::of(session), [(rows_count as u64, size_bytes as u64)]);
+    admit_and_commit(session, &intake, table.database, &sizes, commit).await
 }
 
 /// Computes rows from the stored ones with their keys, and commits them. Returns `None`, and has stored nothing, if
@@ -70,12 +93,15 @@ pub(super) fn resolve<'a>(
         let [proposed] = points.as_slice() else { return Ok(None) };
         let is_small =
             proposed.rows() <= RESOLVED_ROWS_MAX && size(proposed).1 <= RESOLVED_BYTES_MAX;
+        let (runtime, database) = (session.database(), target.database.id);
         // A subquery would not see the rows of earlier members.
-        if !is_small || !may_join(session, target) || bound.has_subquery {
+        if !is_small
+            || bound.has_subquery
+            || !may_join(session, database, target.intake.consistency)
+        {
             return Ok(None);
         }
         proposal.lock(session, true).await?;
-        let (runtime, database) = (session.database(), target.database.id);
         runtime.cluster().settle_buckets(database, points).await.map_err(storage_error)?;
         let joined = commit_groups::join(runtime, &target.table, proposed, session.lock_timeout());
         let Some((present, turn)) = joined.await? else { return Ok(None) };
@@ -89,7 +115,7 @@ pub(super) fn resolve<'a>(
     })
 }
 
-/// Admits the changes of a statement, and hands them to its group. Returns whether they are stored.
+/// Hands changes of series to their group, with what their foreign keys need. Returns whether they are stored.
 async fn store<F: Future<Output = Result<Outcome>>>(
     session: &Session,
     target: &Target,
@@ -97,32 +123,45 @@ async fn store<F: Future<Output = Result<Outcome>>>(
     commit: impl FnOnce(Vec<UncommittedChange>, RowChanges) -> F,
 ) -> Result<bool> {
     let sizes: Vec<_> = changes.iter().filter_map(points_of).map(size).collect();
-    for (_, bytes) in &sizes {
-        session.admission().rows(target.database.id, *bytes).await?;
+    let references = session.row_changes().and_then(|rows| rows.to_commit().pop());
+    let references = references.map(|(_, references)| references).unwrap_or_default();
+    let commit = commit(changes, references);
+    admit_and_commit(session, &target.intake, target.database.id, &sizes, commit).await
+}
+
+/// Admits some numbers of rows and bytes by the tenant's limits, and only then starts `commit`. Returns whether the
+/// rows are stored. If not, they count for nothing.
+async fn admit_and_commit(
+    session: &Session,
+    intake: &WriteContext,
+    database: DatabaseId,
+    sizes: &[(u64, u64)],
+    commit: impl Future<Output = Result<Outcome>>,
+) -> Result<bool> {
+    for (_, bytes) in sizes {
+        session.admission().rows(database, *bytes).await?;
     }
     session.check_still_allowed()?;
     session.actor.mailbox.check_room()?;
     session.refuse_cancel()?;
-    let references = session.row_changes().and_then(|rows| rows.to_commit().pop());
-    let references = references.map(|(_, references)| references).unwrap_or_default();
-    if commit(changes, references).await.map_err(with_hint)? == Outcome::NotStored {
+    if commit.await.map_err(with_hint)? == Outcome::NotStored {
         session.allow_cancel();
         let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
         session.admission().give_back(RateGroup::CoordDataIn, bytes);
         return Ok(false);
     }
-    sizes.into_iter().for_each(|size| target.intake.count(target.database.id, size));
+    sizes.iter().for_each(|size| intake.count(database, *size));
     Ok(true)
 }
 
-fn may_join(session: &Session, target: &Target) -> bool {
+fn may_join(session: &Session, database: DatabaseId, consistency: Consistency) -> bool {
     let is_elsewhere = |rows: Arc<ordinary_tables::changes::Changes>| {
-        rows.to_commit().iter().any(|(database, _)| *database != target.database.id)
+        rows.to_commit().iter().any(|(other, _)| *other != database)
     };
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
         && !session.routines.calls.are_planned()
-        && target.intake.consistency == Consistency::Quorum
+        && consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)
 }

@@ -133,10 +133,7 @@ async fn overwrite(
 
 /// Returns whether RETURNING, if there is one, can be computed twice without any effect.
 fn has_plain_returning(proposal: &Proposal<'_>) -> bool {
-    match &proposal.bound.write.returning {
-        Some(Returning::Computed { projection, .. }) => projection.expressions.is_some(),
-        Some(Returning::Columns { .. }) | None => true,
-    }
+    proposal.bound.write.returning.as_ref().is_none_or(Returning::is_plain)
 }
 
 /// Returns the outcome of a statement whose rows are all written as they are proposed.

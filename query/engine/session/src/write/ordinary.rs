@@ -35,8 +35,8 @@ use writer::series::{SeriesStore, check_rows};
 use sql::statement::Statement;
 use values::error::{Error, Result};
 use writer::{
-    AnalyzedExpression, Batch, Clock, Context, Firing, Host, Styles, Table, TableDefinition,
-    TableExpression,
+    AnalyzedExpression, AppendedRows, Batch, Clock, Context, Firing, Host, Styles, Table,
+    TableDefinition, TableExpression,
 };
 
 use crate::state::Session;
@@ -53,7 +53,7 @@ use crate::write::late_rows::{check_joined, is_joined_ahead};
 use crate::write::points::WriteContext;
 use crate::write::returned::{ChangedRows, rows_of};
 use crate::write::series::{self, InTransaction};
-use crate::write::{constraint_queries, hypertable, privileges};
+use crate::write::{constraint_queries, grouped, hypertable, privileges};
 use model::sqlstate;
 use runtime::access::{Need, Object};
 
@@ -658,6 +658,19 @@ impl Host for Writing<'_> {
             let id = self.session.reserve_ids(1).await?;
             self.session.begin_job(id, table, None).await
         })
+    }
+
+    fn may_append(&self, table: &TableSchema) -> bool {
+        !is_joined_ahead(&self.catalog, table)
+            && grouped::may_append_ordinary(self.session, table.database)
+    }
+
+    fn append<'a>(
+        &'a self,
+        table: &'a Arc<TableSchema>,
+        rows: AppendedRows,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(grouped::append_ordinary(self.session, table, rows))
     }
 
     fn commit_ahead(&self, rows: Vec<(DatabaseId, RowChanges)>) -> BoxFuture<'_, Result<()>> {

@@ -633,8 +633,8 @@ fn store_atomically<'a>(
             return Ok(());
         }
         if may_join && consistency == Consistency::Quorum {
-            let (keys, locks, references) = (KeyRule::Any, None, RowChanges::default());
-            let rows = Append { changes: changes.clone(), keys, locks, references };
+            let (keys, locks, ordinary) = (KeyRule::Any, None, RowChanges::default());
+            let rows = Append { changes: changes.clone(), keys, locks, ordinary };
             if commit_groups::append(database, &target.table, rows).await? == Outcome::Committed {
                 return Ok(());
             }

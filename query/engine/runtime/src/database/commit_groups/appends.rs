@@ -21,12 +21,13 @@ pub(super) type AppendQueues = Queues<QueueId, Member>;
 /// The rows of one statement.
 #[derive(Debug)]
 pub struct Append {
+    /// Empty for an ordinary table.
     pub changes: Vec<UncommittedChange>,
     pub keys: KeyRule,
     /// The row locks of their keys. They are not waited for: the statement is not stored instead.
     pub locks: Option<RowRequest>,
-    /// The conditions and marks that their foreign keys put on ordinary tables.
-    pub references: RowChanges,
+    /// The rows of an ordinary table, which must be few. For series, the conditions and marks of their foreign keys.
+    pub ordinary: RowChanges,
 }
 
 /// Whether new rows may have the keys of stored ones.
@@ -34,8 +35,10 @@ pub struct Append {
 pub enum KeyRule {
     /// They may: they replace those rows, or their table has no key.
     Any,
-    /// They are not stored if one of them has.
+    /// They are not stored if one of them has. The leaders of their series test that.
     Free,
+    /// The same in an ordinary table, where each key is a condition that apply tests.
+    Conditions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,7 +46,8 @@ pub(super) struct QueueId {
     table: TableId,
     table_version: u64,
     keys: KeyRule,
-    /// Without one, the group takes two phases. No member that needs only one waits for those.
+    /// Without one, a group of series takes two phases. No member that needs only one waits for those. An ordinary
+    /// table names none, because all its rows are in one.
     replica_set: Option<ReplicaSetId>,
 }
 
@@ -67,21 +71,22 @@ struct Committer {
 pub async fn append(
     runtime: &Arc<QueryRuntime>,
     table: &Arc<TableSchema>,
-    Append { changes, keys, locks, references }: Append,
+    Append { changes, keys, locks, ordinary }: Append,
 ) -> Result<Outcome> {
     let small = match changes.as_slice() {
         [only] => points_of(only).filter(|points| cluster::is_small(points)),
         _ => None,
     };
-    let id = small.map(|points| QueueId {
+    let id = (small.is_some() || keys == KeyRule::Conditions).then(|| QueueId {
         table: table.id,
         table_version: table.version.into(),
         keys,
-        replica_set: runtime.cluster().only_replica_set(table.database, points),
+        replica_set: small
+            .and_then(|points| runtime.cluster().only_replica_set(table.database, points)),
     });
     let committer = Committer { runtime: Arc::clone(runtime), table: Arc::clone(table), keys };
     let (outcome, told) = oneshot::channel();
-    let member = Member { contribution: Contribution { changes, references, outcome }, locks };
+    let member = Member { contribution: Contribution { changes, ordinary, outcome }, locks };
     let (_lead, member) = match id {
         None => (None, member),
         Some(id) => match queues::join(&committer, id, member) {
@@ -124,7 +129,17 @@ impl Committer {
         contributions: &mut [Contribution],
         locks: Option<RowRequest>,
     ) -> Result<Outcome> {
-        let (cluster, all) = (self.runtime.cluster(), transaction_of(&self.table, contributions)?);
+        let writes_count: usize = contributions.iter().map(|one| one.ordinary.writes.len()).sum();
+        let mut all = transaction_of(&self.table, contributions)?;
+        if self.keys == KeyRule::Conditions {
+            // Apply tests all conditions before any write, so it would take two new rows with one key.
+            if all.rows.iter().any(|(_, merged)| merged.writes.len() < writes_count) {
+                return Ok(Outcome::NotStored);
+            }
+            // The condition on the fence checks the definition, whatever catalog the leader has.
+            all.made_for.clear();
+        }
+        let cluster = self.runtime.cluster();
         let lock = locks.map(|request| (cluster.row_locks().begin(), request));
         if let Some((lock, request)) = &lock {
             // Without a keeper it goes on, because the COMMIT of every holder checks its rows too.

@@ -92,7 +92,7 @@ impl Turn {
         references: RowChanges,
     ) -> Result<Outcome> {
         let (outcome, told) = oneshot::channel();
-        if self.0.send(Contribution { changes, references, outcome }).is_err() {
+        if self.0.send(Contribution { changes, ordinary: references, outcome }).is_err() {
             return Ok(Outcome::NotStored);
         }
         told.await.map_err(|_| interrupted())?

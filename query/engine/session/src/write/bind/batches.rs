@@ -55,12 +55,8 @@ impl BoundStatement {
             if values.rows_count == 1
                 && values.row_order.is_none()
                 && values.computed.iter().all(is_compiled));
-        let has_plain_returning = match &self.write.returning {
-            Some(Returning::Computed { projection, .. }) => is_compiled(projection),
-            Some(Returning::Columns { .. }) | None => true,
-        };
         let are_independent = has_plain_values
-            && has_plain_returning
+            && self.write.returning.as_ref().is_none_or(Returning::is_plain)
             && (batch.are_statements() || mentioned(&insert.on).is_empty())
             && mentioned(&insert.returning).is_empty()
             && (!has_own_clocks || is_still(&insert.source))
