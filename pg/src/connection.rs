@@ -30,6 +30,7 @@ use query::{
     TOKEN_BYTES_MAX, Verifier,
 };
 use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::codec::{Framed, FramedParts};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -702,7 +703,8 @@ pub(crate) async fn serve(stream: Stream, connection: Arc<Connection>) -> std::i
             biased;
             processed = dispatch(&connection, message, &mut socket, &mut inbox) => processed,
             interrupted = connection.interrupted() => interrupted,
-            () = gone(&watch, &connection) => return Ok(()),
+            // A busy statement yields only when the task has no budget left for a timer.
+            () = unconstrained(gone(&watch, &connection)) => return Ok(()),
         };
         is_ready = is_last && matches!(socket.state(), State::ReadyForQuery);
         if let Err(error) = processed {

@@ -278,6 +278,18 @@ def test_do_counts_as_a_running_statement(binary):
         assert found == ["53400"] * 2, found
 
 
+def test_long_work_in_a_loop_ends_when_its_client_has_gone(binary):
+    with watched(binary) as guard, guard.member() as watcher:
+        gone = guard.member()
+        gone.pgconn.send_query(b"DO $$ BEGIN LOOP END LOOP; END $$")
+        with guard.bounded("a loop without its client"):
+            while running_count(watcher) < 1:
+                guard.ended.wait(0.02)
+            gone.close()
+            while running_count(watcher) > 0:
+                guard.ended.wait(0.05)
+
+
 def refusal_of(connect):
     try:
         connect().close()
