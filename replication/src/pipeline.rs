@@ -35,6 +35,8 @@ const SAMPLES_MIN: u32 = 4;
 const REORDER_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long a busy leader's notice of a commit waits for the next entries.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);
+/// After a notice has waited in vain, none waits for so long. The writer may itself be waiting for the followers.
+const COMMIT_NOTICE_BACKOFF: Duration = Duration::from_millis(50);
 /// The proposer begins so many entries in one round trip.
 pub(crate) const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 
@@ -82,6 +84,8 @@ struct NoticeFilter {
     /// Whether entries have followed the last notice within the delay. Only then does a notice wait,
     /// so that an occasional write, and the heartbeat that is a stream's only request, never do.
     is_busy: bool,
+    /// The end of the backoff.
+    not_busy_until: Instant,
 }
 
 impl Distances {
@@ -126,8 +130,8 @@ impl Peer {
         &self,
         requests: BoxStream<'static, AppendRequest>,
     ) -> impl Stream<Item = Outcome> + Send {
-        let filter = NoticeFilter { requests: requests.fuse(), notice_time: None, is_busy: false };
-        let (requests, answers) = (filter.into_stream().fuse(), FuturesOrdered::new());
+        let requests = NoticeFilter::new(requests).into_stream().fuse();
+        let answers = FuturesOrdered::new();
         stream::unfold(
             Pipeline { peer: self, requests, answers, awaited_count: 0 },
             Pipeline::advance,
@@ -155,6 +159,11 @@ impl Peer {
 }
 
 impl NoticeFilter {
+    fn new(requests: BoxStream<'static, AppendRequest>) -> Self {
+        let requests = requests.fuse();
+        Self { requests, notice_time: None, is_busy: false, not_busy_until: Instant::now() }
+    }
+
     fn into_stream(self) -> BoxStream<'static, AppendRequest> {
         stream::unfold(self, Self::advance).boxed()
     }
@@ -166,13 +175,16 @@ impl NoticeFilter {
             let next = timeout_at(now + COMMIT_NOTICE_DELAY, self.requests.next()).await;
             match next {
                 Ok(Some(next)) => request = next,
-                Ok(None) | Err(_) => self.is_busy = false,
+                Ok(None) | Err(_) => {
+                    self.is_busy = false;
+                    self.not_busy_until = now + COMMIT_NOTICE_BACKOFF;
+                }
             }
         }
         if request.entries.is_empty() {
             self.notice_time = Some(now);
         } else if let Some(notice_time) = self.notice_time.take() {
-            self.is_busy = now - notice_time < COMMIT_NOTICE_DELAY;
+            self.is_busy = now - notice_time < COMMIT_NOTICE_DELAY && now >= self.not_busy_until;
         }
         Some((request, self))
     }
@@ -243,8 +255,8 @@ mod tests {
             leader_commit: None,
         };
         let requests: Vec<AppendRequest> = entry_counts.iter().map(request).collect();
-        let requests = stream::iter(requests).chain(stream::pending()).boxed().fuse();
-        let filter = NoticeFilter { requests, notice_time: None, is_busy };
+        let requests = stream::iter(requests).chain(stream::pending()).boxed();
+        let filter = NoticeFilter { is_busy, ..NoticeFilter::new(requests) };
         filter.into_stream().take(count).map(|request| request.entries.len()).collect().await
     }
 
