@@ -57,6 +57,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns whether this node leads the table set of a database, or knows a healthy node that did when it last asked.
+    pub async fn knows_table_leader(&self, database: DatabaseId) -> bool {
+        let Some((_, set)) = self.table_set(database) else { return false };
+        let other = self.vnodes.leader_hint(set.id).filter(|node| *node != self.node());
+        if other.is_some_and(|node| !self.vnodes.is_suspected(node)) {
+            return true;
+        }
+        let Some(own) = set.vnodes.iter().find(|place| place.node == self.node()) else {
+            return false;
+        };
+        self.vnodes.open_one(own.id).await.is_some_and(|hosted| hosted.group.leads())
+    }
+
     /// Returns the table set of a database, if this node knows of one.
     pub(crate) fn table_set(&self, database: DatabaseId) -> Option<(Arc<Bucket>, ReplicaSet)> {
         let bucket = Arc::clone(self.meta.catalog().table_bucket(database)?);

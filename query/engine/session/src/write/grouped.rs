@@ -73,6 +73,10 @@ pub(super) async fn append_ordinary(
     table: &Arc<TableSchema>,
     rows: AppendedRows,
 ) -> Result<bool> {
+    // The slow way looks for the leader where a cancel and a timeout reach it.
+    if !session.database().cluster().knows_table_leader(table.database).await {
+        return Ok(false);
+    }
     let AppendedRows { changes: ordinary, contended_keys, rows_count, size_bytes } = rows;
     let locks = (!contended_keys.is_empty())
         .then(|| session.actor.rows.request_for(&contended_keys, RowLockMode::Update));
@@ -161,6 +165,7 @@ fn may_join(session: &Session, database: DatabaseId, consistency: Consistency) -
     let has_own_timeout = session.settings.lock().lock_timeout().is_some();
     !has_own_timeout
         && !session.routines.calls.are_planned()
+        && session.actor.mailbox.unsent_count() == 0
         && consistency == Consistency::Quorum
         && has_no_checks(session)
         && !session.row_changes().is_some_and(is_elsewhere)

@@ -18,7 +18,7 @@ use crate::bound::Returning;
 use crate::locks::OPTIONAL_KEYS_MAX;
 use crate::{ChangedRows, Context};
 
-/// The most bytes of a statement's values. So a group of many statements is still one log entry.
+/// The most bytes of a statement's values. A larger one gains little from a group, and delays the others.
 const APPENDED_BYTES_MAX: usize = 16 << 10;
 
 /// New rows of an ordinary table, ready for a commit group.
