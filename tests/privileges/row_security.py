@@ -271,6 +271,15 @@ class OwnFeatures(unittest.TestCase):
         self.assertEqual([outcome(one, "SELECT s FROM t") for one in (owner, customer)], [[], [(1,)]])
         self.assertEqual(outcome(db, "SELECT v FROM seen"), [])
 
+    def test_a_write_to_a_view_reads_no_field_of_a_column_that_it_hides(self):
+        db, _, customer = self.shared_table()
+        run(db, "CREATE TYPE address AS (city text)", "CREATE TABLE people (n int, addr address) USING heap")
+        run(db, "INSERT INTO people VALUES (1, ROW('Oslo'))", "CREATE VIEW counts AS SELECT n FROM people")
+        run(db, "GRANT SELECT, UPDATE ON counts TO PUBLIC")
+        self.assertEqual(outcome(customer, "UPDATE counts SET n = 2 RETURNING counts.n"), [(2,)])
+        for field in "addr.city", "counts.addr.city", "addr.*":
+            self.assertEqual(outcome(customer, f"UPDATE counts SET n = 3 RETURNING {field}"), "0A000", field)
+
     def test_a_new_row_of_series_replaces_no_hidden_one(self):
         db, owner, customer = self.shared_table(f"{KEYED} USING series")
         run(owner, "ALTER POLICY own ON t USING (v <> 2)")

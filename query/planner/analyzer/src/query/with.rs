@@ -188,9 +188,10 @@ impl Analyzer<'_> {
         if self.repeated_terms > REPEATED_TERMS_MAX {
             return Err(Error::new(STATEMENT_TOO_COMPLEX, "too many queries with SEARCH or CYCLE"));
         }
-        let first = with_names(self.query(&traversal.first_term()?)?, alias)?;
+        let (name, first_term) = (fold(&alias.name), traversal.first_term()?);
+        let first = with_names(self.reading(&name, None, |own| own.query(&first_term))?.0, alias)?;
         let columns: Vec<_> = first.columns.into_iter().map(|column| column.name).collect();
-        self.recursive(alias, &traversal.expanded(&fold(&alias.name), &columns)?)
+        self.recursive(alias, &traversal.expanded(&name, &columns)?)
     }
 
     fn recursive(&mut self, alias: &ast::TableAlias, query: &ast::Query) -> Result<Rows> {
@@ -211,7 +212,8 @@ impl Analyzer<'_> {
             return with_names(self.reading(&name, None, |own| own.query(query))?.0, alias);
         };
         let known = self.context.with.len();
-        query.with.iter().try_for_each(|with| self.with(with))?;
+        // In no part of the query may its name mean a table, because the checks of privileges do not expect one.
+        self.reading(&name, None, |own| query.with.iter().try_for_each(|with| own.with(with)))?;
         let (first, _) = self.reading(&name, None, |own| own.body(left))?;
         let first = with_names(first, alias)?;
         let outer_readers = self.readers_of_steps();
@@ -231,9 +233,12 @@ impl Analyzer<'_> {
         let rows = match readers {
             0 => {
                 let rows = self.set_operation(first, *op, *set_quantifier, next)?;
-                let Rows { plan, columns } = self.sorted(rows, order)?;
-                let (limit, fetch) = (query.limit_clause.as_ref(), query.fetch.as_ref());
-                Rows { plan: self.limited(plan, limit, fetch)?, columns }
+                let finish = |own: &mut Self| -> Result<Rows> {
+                    let Rows { plan, columns } = own.sorted(rows, order)?;
+                    let (limit, fetch) = (query.limit_clause.as_ref(), query.fetch.as_ref());
+                    Ok(Rows { plan: own.limited(plan, limit, fetch)?, columns })
+                };
+                self.reading(&name, None, finish)?.0
             }
             1 => {
                 self.check_step(query, outer_readers)?;

@@ -114,11 +114,29 @@ impl<'a> References<'a> {
         self.inserted(view.column(name).ok_or_else(|| missing(name))?).map(Some)
     }
 
+    /// Refuses `column.field` and `view.column.field` if the table has such a column, and the view does not show it so.
+    fn check_composite(&self, names: &[ast::Ident]) -> Result<()> {
+        let names: Vec<String> = names.iter().map(fold).collect();
+        let qualified = names.array_windows().filter(|[relation, _]| relation == self.alias);
+        let first = names.first().filter(|first| *first != self.alias);
+        let mut columns = first.into_iter().chain(qualified.map(|[_, column]| column));
+        let view = self.view;
+        let hidden = columns.find(|column| {
+            view.table_columns.contains(column)
+                && view.table_column(column) != Some(column.as_str())
+        });
+        hidden.map_or(Ok(()), |column| Err(unclear(column)))
+    }
+
     /// Refuses `view.*`, which would come to mean the columns of the table.
     fn wildcard(&self, relation: &ast::ObjectName) -> ControlFlow<Error> {
         match parts(relation).as_deref() {
             Ok([.., name]) if name == self.alias => ControlFlow::Break(unclear(name)),
-            _ => ControlFlow::Continue(()),
+            _ => {
+                let names = relation.0.iter().filter_map(|part| part.as_ident().cloned());
+                let checked = self.check_composite(&names.collect::<Vec<_>>());
+                checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+            }
         }
     }
 }
@@ -156,7 +174,7 @@ impl ast::VisitorMut for References<'_> {
             Expr::Identifier(name) => self.bare(&fold(name)),
             Expr::CompoundIdentifier(names) => match names.as_slice() {
                 [.., relation, name] if fold(relation) == self.alias => self.qualified(&fold(name)),
-                _ => Ok(None),
+                names => self.check_composite(names).map(|()| None),
             },
             Expr::QualifiedWildcard(name, _) => return self.wildcard(name),
             Expr::Function(ast::Function { args: ast::FunctionArguments::List(list), .. }) => {
