@@ -16,15 +16,12 @@ use crate::write::bind::table_expressions::check_computed_default;
 use crate::write::ordinary::Writing;
 use crate::write::statement_now::StatementNow;
 
-/// The defaults of a table's columns, ready to be given to rows.
+/// The defaults of a table's columns, ready to be given to rows. One that has failed matters only to rows that need it.
 #[derive(Clone, Debug, Default)]
-pub struct Defaults(Arc<[(ColumnId, PreparedDefault)]>);
+pub struct Defaults(Arc<[(ColumnId, Result<PreparedDefault>)]>);
 
 impl Defaults {
     /// Prepares the defaults of a table for one statement.
-    ///
-    /// # Errors
-    /// A default that cannot be evaluated now.
     pub async fn of(session: &Arc<Session>, schema: &Arc<TableSchema>) -> Result<Self> {
         if schema.columns.iter().all(|column| column.default.is_none()) {
             return Ok(Self::default());
@@ -37,7 +34,7 @@ impl Defaults {
         for column in &schema.columns {
             if column.default.is_some() {
                 let bound = bind(session, &table, column)?;
-                let prepared = Box::pin(prepare(session, &table, column, &bound)).await?;
+                let prepared = Box::pin(prepare(session, &table, column, &bound)).await;
                 defaults.push((column.id, prepared));
             }
         }
@@ -47,7 +44,7 @@ impl Defaults {
     /// Returns the stored values of a column for so many rows; `None` where it has no default.
     pub fn values(&self, column: &Column, rows: usize) -> Result<Option<ArrayRef>> {
         let default = self.0.iter().find(|(id, _)| *id == column.id);
-        default.map(|(_, default)| default.values(rows)).transpose()
+        default.map(|(_, default)| default.as_ref().map_err(Error::clone)?.values(rows)).transpose()
     }
 
     /// Returns the text of a tag for one row; `None` where it is NULL.
