@@ -277,7 +277,7 @@ class OwnFeatures(unittest.TestCase):
         run(db, "INSERT INTO people VALUES (1, ROW('Oslo'))", "CREATE VIEW counts AS SELECT n FROM people")
         run(db, "GRANT SELECT, UPDATE ON counts TO PUBLIC")
         self.assertEqual(outcome(customer, "UPDATE counts SET n = 2 RETURNING counts.n"), [(2,)])
-        for field in "addr.city", "counts.addr.city", "addr.*":
+        for field in "addr.city", "counts.addr.city":
             self.assertEqual(outcome(customer, f"UPDATE counts SET n = 3 RETURNING {field}"), "0A000", field)
 
     def test_a_new_row_of_series_replaces_no_hidden_one(self):

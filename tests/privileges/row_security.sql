@@ -266,7 +266,7 @@ UPDATE ledger SET note = (SELECT x::text FROM (SELECT 1 AS ctid, ctid AS x) AS s
 UPDATE ledger SET amount = r.amount FROM rates r WHERE r.id = public.ledger.id
 UPDATE ledger SET amount = l.amount FROM ledger l
 UPDATE ledger SET note = 'e' RETURNING *
-UPDATE ledger SET note = 'e' RETURNING (WITH RECURSIVE ledger AS (WITH i AS (SELECT amount FROM ledger) SELECT amount FROM i UNION ALL SELECT 0 WHERE false) SELECT max(amount) FROM ledger)
+UPDATE ledger SET note = 'e' RETURNING (WITH RECURSIVE ledger AS (WITH i AS (SELECT count(*) AS c FROM ledger) SELECT c FROM i UNION ALL SELECT 0 WHERE false) SELECT max(c) FROM ledger)
 WITH r AS (SELECT id FROM rates) DELETE FROM ledger USING r WHERE r.id = ledger.id
 DELETE FROM ledger AS l RETURNING l.*
 INSERT INTO ledger AS l VALUES (4, 40, 'e') RETURNING l.id

@@ -24,11 +24,11 @@ const DELETED_FILES: [&str; 12] = [
     "/lenient.rs",
     "/sql_type/reach.rs",
     "/undecided.rs",
-    "docs/console.md",
-    "docs/flux-functions.md",
-    "docs/http.md",
-    "docs/moving-in.md",
-    "docs/troubleshooting.md",
+    "/docs/console.md",
+    "/docs/flux-functions.md",
+    "/docs/http.md",
+    "/docs/moving-in.md",
+    "/docs/troubleshooting.md",
 ];
 
 /// The code that names a retired setting. It checks the one value, or reads old texts and dumps.
@@ -126,7 +126,8 @@ fn the_names_and_files_of_the_old_rules_are_gone() {
         assert!(!has_history, "{path} speaks of released versions: name the release");
     }
     for path in tracked_files() {
-        assert!(!DELETED_FILES.iter().any(|end| path.ends_with(end)), "{path} is back");
+        let rooted = format!("/{path}");
+        assert!(!DELETED_FILES.iter().any(|end| rooted.ends_with(end)), "{path} is back");
     }
 }
 
