@@ -285,7 +285,9 @@ def test_long_work_in_a_loop_ends_when_its_client_has_gone(binary):
         with guard.bounded("a loop without its client"):
             while running_count(watcher) < 1:
                 guard.ended.wait(0.02)
-            gone.close()
+            # As when its process is killed: `close` would first send a message.
+            with socket.socket(fileno=os.dup(gone.pgconn.socket)) as line:
+                line.shutdown(socket.SHUT_RDWR)
             while running_count(watcher) > 0:
                 guard.ended.wait(0.05)
 
