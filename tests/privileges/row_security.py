@@ -280,6 +280,14 @@ class OwnFeatures(unittest.TestCase):
         for field in "addr.city", "counts.addr.city":
             self.assertEqual(outcome(customer, f"UPDATE counts SET n = 3 RETURNING {field}"), "0A000", field)
 
+    def test_a_prepared_insert_needs_select_only_to_return_a_column(self):
+        db, _, customer = self.shared_table()
+        run(db, "CREATE TABLE inbox (n int) USING heap", "GRANT INSERT ON inbox TO PUBLIC")
+        insert = "INSERT INTO inbox VALUES (%s) RETURNING "
+        self.assertEqual(customer.execute(insert + "1", [7]).fetchall(), [(1,)])
+        for returned in "n + 1", "(SELECT count(*) FROM inbox)":
+            self.assertRaises(psycopg.errors.InsufficientPrivilege, customer.execute, insert + returned, [8])
+
     def test_a_new_row_of_series_replaces_no_hidden_one(self):
         db, owner, customer = self.shared_table(f"{KEYED} USING series")
         run(owner, "ALTER POLICY own ON t USING (v <> 2)")

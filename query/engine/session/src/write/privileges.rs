@@ -124,6 +124,14 @@ pub fn permit_description(
         if mentions_count(session, written, write.table)? <= own_count {
             permit.loan = Some(loan.with_table(write.table));
         }
+    } else if permit.hides_rows
+        && permit.loan.is_none()
+        && matches!(written, Statement::Insert(insert) if insert.returning.is_some())
+        && let Some(table) = session.relation_named(&name_of(of_table)?)
+        && mentions_count(session, written, table.id)? == 0
+    {
+        // Its RETURNING reads no column, or it would have been refused.
+        permit.loan = Some(loan.with_table(table.id));
     }
     Ok(permit)
 }
