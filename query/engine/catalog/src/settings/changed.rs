@@ -1,6 +1,6 @@
 //! The settings that a session has changed, as texts and as the typed values that each statement reads.
 //!
-//! Invariant: the typed values follow the texts, because only [`Changed::put`] changes either.
+//! Invariant: the typed values follow the texts, because only `Changed::put` changes either.
 
 use std::borrow::Cow;
 use std::ops::Deref;
