@@ -345,12 +345,14 @@ class Upgrade(unittest.TestCase):
             ("root", "SELECT * FROM plant.names, plant.ids, plant.hours"): True,
         }
 
+        def is_allowed(server, user, action):
+            with server.connect(user=user) as db, db.transaction(force_rollback=True):
+                found = outcome(db, action)
+            # The upgrade stores the table's default anew, which can meet a change of that table.
+            return is_allowed(server, user, action) if found == "40001" else found == "ok"
+
         def allowed(server):
-            found = {}
-            for user, action in expected:
-                with server.connect(user=user) as db, db.transaction(force_rollback=True):
-                    found[user, action] = outcome(db, action) == "ok"
-            return found
+            return {(user, action): is_allowed(server, user, action) for user, action in expected}
 
         with node.started(clusters.last_binary()) as server:
             with server.connect() as root:
