@@ -26,6 +26,11 @@ def folder_of(cluster, node, tenant):
     return list(cluster.folder.glob(f"data{node}/files/{tenant}.*"))
 
 
+def files_of(cluster, node, tenant):
+    """A drop waits until the files are gone. Their empty folder may stay a moment longer."""
+    return [name for folder in folder_of(cluster, node, tenant) for _, _, names in folder.walk() for name in names]
+
+
 def dump_has_only_the_members_of_its_tenant(cluster):
     with cluster.connect() as root, cluster.connect(tenant="acme") as db, cluster.connect(tenant="shop") as shop:
         db.execute("SET cnosdb.owner = 'left_long_ago'; CREATE VIEW v AS SELECT n FROM t")
@@ -83,7 +88,7 @@ def folder_goes_only_by_cascade_and_once_nothing_can_be_recovered(cluster):
             assert folder.name in refused(root, statement, "2BP01")
         root.execute("DROP TENANT rival AFTER '1d' CASCADE")
         root.execute("DROP TENANT acme CASCADE")
-        assert not folder_of(cluster, 0, "acme") and (folder / "x.csv").exists()
+        assert not files_of(cluster, 0, "acme") and (folder / "x.csv").exists()
         root.execute("RECOVER TENANT rival")
         refused(root, "DROP TENANT rival", "2BP01")
         # The folder of a tenant that 0.5.0 has dropped may hold its only backup.
@@ -101,7 +106,8 @@ def database_of_an_instance_keeps_its_folder_too(cluster):
             db.execute("COPY INTO 'x.csv' FROM (SELECT 1 AS n)")
         refused(shop, "DROP DATABASE annex", "2BP01")
         shop.execute("DROP DATABASE annex WITH (FORCE)")
-    assert not folder_of(cluster, 0, "postgres")
+    assert not files_of(cluster, 0, "postgres")
+    wait_until(lambda: not folder_of(cluster, 0, "postgres"))
 
 
 def node_that_was_down_deletes_the_folder_when_it_returns(cluster):
