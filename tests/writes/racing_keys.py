@@ -273,7 +273,6 @@ class OrdinaryTables(Case):
 
     def test_an_insert_that_waits_for_its_key_draws_one_number(self):
         self.create("(id serial PRIMARY KEY, k text UNIQUE) USING heap")
-        # Each node has its own block of numbers.
         holder, waiter = self.connect(), self.connect()
         insert = "INSERT INTO t (k) VALUES (%s) RETURNING id"
         blockers = f"SELECT pg_blocking_pids({waiter.info.backend_pid})"

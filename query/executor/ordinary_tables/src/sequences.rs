@@ -1,9 +1,15 @@
-//! The numbers of sequences. A node takes them from the store in blocks, by commits of their own: a rollback gives
-//! none back, and a restart leaves a gap.
+//! The numbers of sequences. A node takes them from the store in blocks, by commits of their own: a
+//! rollback gives none back, and a restart leaves a gap.
+//!
+//! Invariant: a call that begins after another has ended gets later numbers, on whichever node. For
+//! that, a node with peers serves a call from its block only if the block was the newest at some
+//! time after the call began. The commit that takes the block shows that, and so does a read that
+//! finds the block's end still stored. Calls that wait together share one such read or commit.
 // FORMAT: docs/formats/ordinary.md, v1
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Cluster, Condition, RowChanges, Transaction};
@@ -11,23 +17,62 @@ use execution::storage_error::storage_error;
 use model::ordinary::Sequence;
 use model::{TableId, TableSchema};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use values::error::{Error, Result};
 
 use crate::key::sequence_key;
 
-/// Numbers that a node takes at once, at least.
+/// Numbers that a node without peers takes at once, at least. Others grow their blocks to this.
 const BLOCK_NUMBERS: usize = 32;
+/// A node with peers takes so many blocks in a row without spare numbers, because those become a
+/// gap when another node takes a block.
+const EXACT_BLOCKS: usize = 8;
 /// With more sequences in use, the blocks of idle ones are given up.
 const BLOCKS_MAX: usize = 10_000;
 /// How often a node tries to take a block while others take theirs.
 const ATTEMPTS_MAX: usize = 100;
+/// After so many failed attempts, a node asks the others to pause. Otherwise one that is nearer to
+/// the leader could win every time.
+const ATTEMPTS_BEFORE_PAUSE: usize = 2;
+/// The longest pause that a node makes for another.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Asks the other nodes to call [`Sequences::pause`] with this duration.
+pub type RequestPause<'a> = dyn Fn(Duration) + Send + Sync + 'a;
 
 /// The blocks of numbers that this node has taken.
 #[derive(Debug, Default)]
 pub struct Sequences {
-    blocks: Mutex<HashMap<TableId, Arc<tokio::sync::Mutex<Block>>>>,
+    blocks: Mutex<HashMap<TableId, Arc<Allocator>>>,
     /// The temporary sequences of a session, which has a value of this type for them.
     temporary: Mutex<HashMap<TableId, State>>,
+}
+
+/// This node's block of one sequence, and the calls that wait for it.
+#[derive(Debug, Default)]
+struct Allocator {
+    block: tokio::sync::Mutex<Block>,
+    demand: Mutex<Demand>,
+    /// Until then, this node lets others take their blocks first.
+    paused_until: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Demand {
+    /// How many calls have begun.
+    calls_count: u64,
+    /// How many numbers the unfinished calls still need.
+    numbers_count: usize,
+}
+
+/// A call of [`Sequences::take`]. It is part of the [`Demand`] until it is dropped.
+struct Call<'a> {
+    allocator: &'a Allocator,
+    /// How many calls began before it.
+    position: u64,
+    missing_count: usize,
+    has_peers: bool,
+    request_pause: &'a RequestPause<'a>,
 }
 
 #[derive(Debug, Default)]
@@ -42,13 +87,17 @@ struct Block {
     given: State,
     /// Its last number.
     end: i64,
+    /// It was the newest block of all nodes after so many calls had begun.
+    confirmed_calls_count: u64,
+    /// How many blocks this node took right before it, with none of another node in between.
+    streak: usize,
 }
 
 /// The last number, and whether it has been handed out.
 type State = (i64, bool);
 
 impl Sequences {
-    /// Hands out the next numbers.
+    /// Hands out the next numbers. In a cluster each call costs a round trip, whatever its `count`.
     ///
     /// # Errors
     /// 2200H at the end of a sequence.
@@ -57,43 +106,44 @@ impl Sequences {
         cluster: &Arc<Cluster>,
         sequence: &TableSchema,
         count: usize,
+        request_pause: &RequestPause<'_>,
     ) -> Result<Vec<i64>> {
         if sequence.id.is_temporary() {
             return self.take_temporary(sequence, count);
         }
         let increment = definition(sequence)?.increment;
-        let mut block = self.block(sequence.id).lock_owned().await;
-        // RENAME takes two versions, and leaves the numbers as they are.
-        if block.version + 2 == sequence.version && block.name != sequence.name {
-            (block.version, block.name) = (sequence.version, sequence.name.clone());
-        }
-        // A rewrite hands it to the copy of its table, and leaves them too.
-        let new = definition(sequence)?;
-        let is_handed_over = |old: &Sequence| {
-            old.owner.zip(new.owner).is_some_and(|(from, to)| from.0 != to.0)
-                && *new == Sequence { owner: new.owner, ..old.clone() }
-        };
-        if block.version + 1 == sequence.version
-            && block.defined.as_ref().is_some_and(is_handed_over)
-            // The same statement may have restarted it on another node.
-            && load(cluster, sequence).await?.0 == (block.end, true)
-        {
-            (block.version, block.defined) = (sequence.version, Some(new.clone()));
-        }
+        let allocator = self.allocator(sequence.id);
+        let mut call = Call::begin(&allocator, count, cluster.has_peers(), request_pause);
+        let mut block = allocator.block.lock().await;
+        block.follow_definition(cluster, sequence).await?;
         let mut numbers = Vec::with_capacity(count);
-        while numbers.len() < count {
-            if block.left == 0 || block.version != sequence.version {
-                *block =
-                    take_block(cluster, sequence, BLOCK_NUMBERS.max(count - numbers.len())).await?;
+        while call.missing_count > 0 {
+            let is_confirmed = !call.has_peers || call.position < block.confirmed_calls_count;
+            if block.left == 0 || block.version != sequence.version || !is_confirmed {
+                Box::pin(block.confirm_or_replace(cluster, sequence, &call)).await?;
             }
-            numbers.push(block.next);
-            (block.given, block.next, block.left) =
-                ((block.next, true), block.next.wrapping_add(increment), block.left - 1);
+            let served_count = block.left.min(call.missing_count);
+            for _ in 0..served_count {
+                let number = block.next;
+                numbers.push(number);
+                (block.given, block.next) = ((number, true), number.wrapping_add(increment));
+            }
+            block.left -= served_count;
+            call.reduce_demand(served_count);
         }
         Ok(numbers)
     }
 
-    /// Takes back numbers that nobody has seen, unless later ones were handed out since.
+    /// Takes no new block for a while, because another node keeps losing the race for one.
+    pub fn pause(&self, sequence: TableId, duration: Duration) {
+        let until = Instant::now() + duration.min(PAUSE_MAX);
+        let allocator = self.allocator(sequence);
+        let mut paused_until = allocator.paused_until.lock();
+        *paused_until = (*paused_until).max(Some(until));
+    }
+
+    /// Takes back numbers that nobody has seen, unless this node has handed out later ones since.
+    /// If another node has, the next call finds the block outdated and drops them with it.
     pub async fn take_back(&self, sequence: &TableSchema, numbers: &[i64]) {
         let (Some(defined), Some(first), Some(last)) =
             (sequence.sequence(), numbers.first(), numbers.last())
@@ -110,14 +160,16 @@ impl Sequences {
             }
             return;
         }
-        let mut block = self.block(sequence.id).lock_owned().await;
+        let allocator = self.allocator(sequence.id);
+        let mut block = allocator.block.lock().await;
         if block.version == sequence.version && block.given == (*last, true) {
             (block.given, block.next) = ((*first, false), *first);
             block.left += numbers.len();
         }
     }
 
-    /// Drops this node's block, because another node has set the number.
+    /// Drops this node's block, because another node has set the number. The next read would show
+    /// that too, except if the stored number is the block's end again. Nodes of 0.5.0 do not read.
     pub fn discard_block(&self, sequence: TableId) {
         self.blocks.lock().remove(&sequence);
     }
@@ -145,7 +197,8 @@ impl Sequences {
             self.temporary.lock().insert(sequence.id, (value, is_called));
             return Ok(());
         }
-        let mut block = self.block(sequence.id).lock_owned().await;
+        let allocator = self.allocator(sequence.id);
+        let mut block = allocator.block.lock().await;
         *block = Block::default();
         store(cluster, sequence, Vec::new(), (value, is_called)).await.map_err(storage_error)
     }
@@ -156,12 +209,15 @@ impl Sequences {
             let first = (definition(sequence)?.start, false);
             return Ok(self.temporary.lock().get(&sequence.id).copied().unwrap_or(first));
         }
-        self.block(sequence.id).lock_owned().await.state(cluster, sequence).await
+        let allocator = self.allocator(sequence.id);
+        let block = allocator.block.lock().await;
+        block.state(cluster, sequence).await
     }
 
     /// Returns the same, and gives up this node's block, so that the next number changes the store.
     pub(crate) async fn give_up(&self, cluster: &Cluster, sequence: &TableSchema) -> Result<State> {
-        let mut block = self.block(sequence.id).lock_owned().await;
+        let allocator = self.allocator(sequence.id);
+        let mut block = allocator.block.lock().await;
         std::mem::take(&mut *block).state(cluster, sequence).await
     }
 
@@ -182,16 +238,134 @@ impl Sequences {
         (0..count).map(next).collect()
     }
 
-    fn block(&self, sequence: TableId) -> Arc<tokio::sync::Mutex<Block>> {
+    fn allocator(&self, sequence: TableId) -> Arc<Allocator> {
         let mut blocks = self.blocks.lock();
         if blocks.len() >= BLOCKS_MAX {
-            blocks.retain(|_, block| Arc::strong_count(block) > 1);
+            blocks.retain(|_, allocator| Arc::strong_count(allocator) > 1);
         }
         Arc::clone(blocks.entry(sequence).or_default())
     }
 }
 
+impl<'a> Call<'a> {
+    fn begin(
+        allocator: &'a Allocator,
+        count: usize,
+        has_peers: bool,
+        request_pause: &'a RequestPause<'a>,
+    ) -> Self {
+        let mut demand = allocator.demand.lock();
+        let position = demand.calls_count;
+        demand.calls_count += 1;
+        demand.numbers_count += count;
+        Self { allocator, position, missing_count: count, has_peers, request_pause }
+    }
+
+    fn reduce_demand(&mut self, count: usize) {
+        self.missing_count -= count;
+        self.allocator.demand.lock().numbers_count -= count;
+    }
+
+    fn demand(&self) -> Demand {
+        *self.allocator.demand.lock()
+    }
+
+    /// Returns how many numbers a new block gets.
+    fn block_size(&self, demand: Demand, streak: usize) -> usize {
+        if self.has_peers {
+            demand.numbers_count.max(streak.saturating_sub(EXACT_BLOCKS).min(BLOCK_NUMBERS))
+        } else {
+            self.missing_count.max(BLOCK_NUMBERS)
+        }
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.reduce_demand(self.missing_count);
+    }
+}
+
 impl Block {
+    /// Keeps the block through the changes of a definition that leave the numbers as they are.
+    async fn follow_definition(&mut self, cluster: &Cluster, sequence: &TableSchema) -> Result<()> {
+        // RENAME takes two versions.
+        if self.version + 2 == sequence.version && self.name != sequence.name {
+            (self.version, self.name) = (sequence.version, sequence.name.clone());
+        }
+        // A rewrite hands the sequence to the copy of its table.
+        let new = definition(sequence)?;
+        let is_handed_over = |old: &Sequence| {
+            old.owner.zip(new.owner).is_some_and(|(from, to)| from.0 != to.0)
+                && *new == Sequence { owner: new.owner, ..old.clone() }
+        };
+        if self.version + 1 == sequence.version
+            && self.defined.as_ref().is_some_and(is_handed_over)
+            // The same statement may have restarted it on another node.
+            && load(cluster, sequence).await?.0 == (self.end, true)
+        {
+            (self.version, self.defined) = (sequence.version, Some(new.clone()));
+        }
+        Ok(())
+    }
+
+    /// Makes this a block with numbers for a call, and for the others that have begun by now.
+    async fn confirm_or_replace(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        sequence: &TableSchema,
+        call: &Call<'_>,
+    ) -> Result<()> {
+        let defined = definition(sequence)?;
+        let paused_until = call.allocator.paused_until.lock().take_if(|_| self.left == 0);
+        if let Some(until) = paused_until {
+            tokio::time::sleep_until(until).await;
+        }
+        for attempt in 1..=ATTEMPTS_MAX {
+            // Count the calls before the read: it says nothing about those that begin during it.
+            let (started, calls_count) = (Instant::now(), call.demand().calls_count);
+            let (state, unchanged) = load(cluster, sequence).await?;
+            let is_newest = self.version == sequence.version && state == (self.end, true);
+            if is_newest && self.left > 0 {
+                self.confirmed_calls_count = calls_count;
+                return Ok(());
+            }
+            let streak = if is_newest { self.streak.saturating_add(1) } else { 0 };
+            let demand = call.demand();
+            let (next, left, end) = block_after(defined, state, call.block_size(demand, streak))
+                .ok_or_else(|| used_up(&sequence.name, defined))?;
+            match store(cluster, sequence, vec![unchanged], (end, true)).await {
+                Ok(()) => {
+                    *self = Self {
+                        version: sequence.version,
+                        name: sequence.name.clone(),
+                        defined: Some(defined.clone()),
+                        next,
+                        left,
+                        given: (next, false),
+                        end,
+                        confirmed_calls_count: demand.calls_count,
+                        streak,
+                    };
+                    return Ok(());
+                }
+                // A block that may have been taken is only a gap.
+                Err(
+                    cluster::Error::ConditionFailed
+                    | cluster::Error::LockLost
+                    | cluster::Error::CommitUnknown(_),
+                ) => {}
+                Err(error) => return Err(storage_error(error)),
+            }
+            if attempt >= ATTEMPTS_BEFORE_PAUSE && call.has_peers {
+                // Two attempts, because a commit that is already under way may spoil the first.
+                (call.request_pause)(started.elapsed() * 2);
+            }
+        }
+        Err(Error::new("40001", format!("sequence \"{}\" is too busy", sequence.name))
+            .hint("run the transaction again"))
+    }
+
     async fn state(&self, cluster: &Cluster, sequence: &TableSchema) -> Result<State> {
         let (state, _) = load(cluster, sequence).await?;
         Ok(if self.left > 0 && state == (self.end, true) { self.given } else { state })
@@ -208,42 +382,6 @@ fn used_up(name: &str, defined: &Sequence) -> Error {
     let (which, bound) =
         if defined.increment > 0 { ("maximum", defined.max) } else { ("minimum", defined.min) };
     Error::new("2200H", format!("nextval: reached {which} value of sequence \"{name}\" ({bound})"))
-}
-
-async fn take_block(
-    cluster: &Arc<Cluster>,
-    sequence: &TableSchema,
-    wanted: usize,
-) -> Result<Block> {
-    let defined = definition(sequence)?;
-    for _ in 0..ATTEMPTS_MAX {
-        let (state, unchanged) = load(cluster, sequence).await?;
-        let Some((next, left, end)) = block_after(defined, state, wanted) else {
-            return Err(used_up(&sequence.name, defined));
-        };
-        match store(cluster, sequence, vec![unchanged], (end, true)).await {
-            Ok(()) => {
-                return Ok(Block {
-                    version: sequence.version,
-                    name: sequence.name.clone(),
-                    defined: Some(defined.clone()),
-                    next,
-                    left,
-                    given: (next, false),
-                    end,
-                });
-            }
-            // A block that may have been taken is only a gap.
-            Err(
-                cluster::Error::ConditionFailed
-                | cluster::Error::LockLost
-                | cluster::Error::CommitUnknown(_),
-            ) => {}
-            Err(error) => return Err(storage_error(error)),
-        }
-    }
-    Err(Error::new("40001", format!("sequence \"{}\" is too busy", sequence.name))
-        .hint("run the transaction again"))
 }
 
 /// Returns the first number of the next block, how many it has, and its last. `None` at the end of the sequence.

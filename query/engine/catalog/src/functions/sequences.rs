@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
@@ -27,7 +28,7 @@ use crate::functions::SessionContext;
 use crate::pg_catalog::objects::table_oid;
 use crate::settings::Settings;
 use runtime::access::{Identity, check_sequence};
-use runtime::database::messages::announce_setval;
+use runtime::database::messages::{announce_setval, request_sequence_pause};
 
 /// The sequences of one session.
 #[derive(Debug)]
@@ -60,11 +61,11 @@ impl SessionSequences {
 
     /// Hands out numbers, and remembers the last for `currval` and `lastval`. It checks no privilege.
     pub async fn next(&self, sequence: &TableSchema, count: usize) -> Result<Vec<i64>> {
-        let numbers = self
-            .system
-            .sequences(sequence)
-            .take(self.system.database.cluster(), sequence, count)
-            .await?;
+        let cluster = self.system.database.cluster();
+        let request_pause =
+            |duration: Duration| request_sequence_pause(cluster.relay(), sequence.id, duration);
+        let numbers =
+            self.system.sequences(sequence).take(cluster, sequence, count, &request_pause).await?;
         if let Some(last) = numbers.last() {
             let mut given = self.given.lock();
             given.of_each.insert(sequence.id, *last);

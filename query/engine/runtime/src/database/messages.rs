@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::Relay;
 use execution::storage_error::storage_error;
@@ -52,6 +53,11 @@ enum Message {
     SequenceSet {
         sequence: TableId,
     },
+    /// The receiver takes no block of a sequence for a while, so that the sender gets one.
+    SequencePause {
+        sequence: TableId,
+        duration: Duration,
+    },
     Folder(FolderRequest),
 }
 
@@ -93,6 +99,9 @@ pub(super) fn receive(
                 return encode(&running.kill(&catalog, Identity::of(user, tenant), id));
             }
             Ok(Message::SequenceSet { sequence }) => sequences.discard_block(sequence),
+            Ok(Message::SequencePause { sequence, duration }) => {
+                sequences.pause(sequence, duration)
+            }
             Ok(Message::Notify { tenant, notification }) => {
                 listeners.deliver(tenant, &[notification])
             }
@@ -106,6 +115,11 @@ pub(super) fn receive(
 /// Queues a notification for the listeners on other nodes.
 pub(super) fn broadcast(relay: &Relay, tenant: TenantId, notification: Notification) {
     relay.broadcast(&encode(&Message::Notify { tenant, notification }));
+}
+
+/// Asks the other nodes to take no block of a sequence for a while. It waits for no answer.
+pub fn request_sequence_pause(relay: &Relay, sequence: TableId, duration: Duration) {
+    relay.broadcast(&encode(&Message::SequencePause { sequence, duration }));
 }
 
 /// Makes the other nodes drop their numbers of a sequence that was set. One that does not answer
