@@ -192,5 +192,54 @@ class CutOffWriter(unittest.TestCase):
         self.assertEqual((refusal, outcome(db, "SELECT v FROM t ORDER BY v")), ("57P03", [(1,), (2,), (4,)]))
 
 
+class CutOffFromLockTable(unittest.TestCase):
+    def setUp(self):
+        cluster = self.enterContext(Cluster(sys.argv[1], link=(1e9, 0)))
+        self.keeper, self.holder, self.lonely = cluster.add("meta"), cluster.add("query"), cluster.add("data,query")
+        self.db = self.holder.connect(options="-c idle_in_transaction_session_timeout=1h")
+        self.writer = self.lonely.connect()
+
+    def cut_off(self):
+        self.keeper.link.is_lost = functools.cache(lambda port: not self.holder.has_socket(port))
+
+    def reconnect(self):
+        self.keeper.link.is_lost = lambda _: False
+        until(lambda: outcome(self.writer, "SELECT 1") != "57P03")
+
+    def test_an_update_without_the_keeper_or_the_holder_of_the_lock_fails(self):
+        large = "INSERT INTO large SELECT to_timestamp(n), 'other', n FROM generate_series(2, 30000) n"
+        for table, kind in ("small", ORDINARY), ("large", ORDINARY), ("series", SERIES), ("hyper", HYPERTABLE):
+            with self.subTest(table):
+                self.db.execute(f"CREATE TABLE {table} {kind}")
+                if table == "large":
+                    self.db.execute(large)
+                self.writer.execute(insert(1, table))
+                read = f"SELECT v FROM {table} WHERE k = 'k1'"
+                self.db.execute(f"BEGIN; LOCK TABLE {table}")
+                (before,) = self.db.execute(read).fetchone()
+                self.cut_off()
+                theirs = outcome(self.writer, f"UPDATE {table} SET v = v + 1 WHERE k = 'k1'")
+                self.reconnect()
+                ours = outcome(self.db, f"UPDATE {table} SET v = {before + 1} WHERE k = 'k1'; COMMIT")
+                self.db.execute("ROLLBACK")
+                self.assertEqual(self.db.execute(read).fetchone(), (before + [theirs, ours].count(None),))
+
+    def test_a_holder_commits_its_own_writes_and_definitions(self):
+        for table, kind in ("ordinary", ORDINARY), ("series", SERIES), ("hyper", HYPERTABLE):
+            self.db.execute(f"CREATE TABLE {table} {kind}")
+            self.db.execute(f"INSERT INTO {table} (time, k, v) SELECT to_timestamp(n), 'k', n FROM generate_series(9, 20000) n")
+            for mode, statements in (
+                ("SHARE", insert(1)),
+                ("SHARE ROW EXCLUSIVE", "UPDATE t SET v = 2 WHERE v = 1; LOCK t ; DELETE FROM t WHERE v = 9"),
+                ("EXCLUSIVE", f"SAVEPOINT s; TRUNCATE t ; ROLLBACK TO s; {insert(3)}"),
+                ("EXCLUSIVE", "CREATE INDEX ON t (v); ALTER TABLE t ADD w bigint DEFAULT 1"),
+                ("ACCESS EXCLUSIVE", "ALTER TABLE t ALTER w TYPE double precision"),
+                ("ACCESS EXCLUSIVE", f"TRUNCATE t ; {insert(4)}"),
+            ):
+                block = f"BEGIN; LOCK t IN {mode} MODE; {statements}; COMMIT".replace(" t ", f" {table} ")
+                self.assertIsNone(outcome(self.db, block), block)
+            self.assertEqual(outcome(self.writer, f"SELECT v FROM {table}"), [(4,)])
+
+
 if __name__ == "__main__":
     main()

@@ -38,6 +38,11 @@ fn migrations_lose_no_row_of_a_writer_even_if_its_node_is_cut_off() {
 }
 
 #[test]
+fn lock_table_loses_no_update_of_a_node_that_is_cut_off() {
+    unittest("locks/migrations.py", &["CutOffFromLockTable"]);
+}
+
+#[test]
 fn a_query_that_a_wider_type_overtakes_runs_again() {
     unittest("locks/migrations.py", &["BesideReaders"]);
 }

@@ -39,6 +39,9 @@ pub(super) async fn lock(session: &Arc<Session>, asked: &TableLock) -> Result<Ou
         // The transaction has the lock.
         drop(session.lock_tables(purpose, &find).await?);
     }
+    if mode.excludes_writers() {
+        session.witness_locked_tables().await?;
+    }
     Ok(Output::Done("LOCK TABLE"))
 }
 

@@ -21,7 +21,7 @@ use runtime::access::{Need, Object, check};
 use values::error::{Error, Result};
 
 use crate::state::Session;
-use crate::state::table_locks::witness::Witness;
+use crate::state::table_locks::witness::{Coverage, Witness};
 
 /// A session keeps its change locks for so long while it waits. The holder may need one to commit.
 const CHANGE_LOCKS_KEPT: Duration = Duration::from_millis(100);
@@ -76,6 +76,10 @@ struct HeldLock {
 impl LockPurpose {
     fn writes(self) -> bool {
         matches!(self, Self::Append | Self::Write)
+    }
+
+    fn is_explicit(self) -> bool {
+        matches!(self, Self::Explicit { .. })
     }
 
     /// Returns the key of a lock. All writes of a table share one lock.
@@ -224,8 +228,8 @@ impl Session {
         })
     }
 
-    /// Notes the state of the tables that the transaction has closed to writers, before a statement
-    /// that may copy their values.
+    /// Notes the state of the tables that the transaction has closed to writers: after LOCK TABLE,
+    /// and before a statement that may copy their values.
     ///
     /// # Errors
     /// 57P03 if their rows are unavailable.
@@ -236,12 +240,12 @@ impl Session {
             let due = held.find(|(_, held)| {
                 held.request.mode.excludes_writers()
                     && held.witness.is_none()
-                    && locks.may_have_copied(&held.table)
+                    && (held.purpose.is_explicit() || locks.may_have_copied(&held.table))
             });
-            due.map(|(position, held)| (position, held.table.id))
+            due.map(|(position, held)| (position, held.table.object_id()))
         };
-        while let Some((position, table)) = next() {
-            let witness = Box::pin(Witness::take(self, table)).await?;
+        while let Some((position, object_id)) = next() {
+            let witness = Box::pin(Witness::take(self, object_id)).await?;
             self.transaction.lock().table_locks.held[position].witness = Some(witness);
         }
         Ok(())
@@ -388,8 +392,11 @@ impl Session {
             return Ok(None);
         }
         for held in &needed {
-            if let Some(witness) = held.witness.as_ref().filter(|_| self.may_lose_values(held)) {
-                Box::pin(witness.require_unchanged(self)).await?;
+            let Some(witness) = &held.witness else { continue };
+            if self.may_lose_values(held) {
+                Box::pin(witness.require_unchanged(self, Coverage::AllRows)).await?;
+            } else if held.purpose.is_explicit() {
+                Box::pin(witness.require_unchanged(self, Coverage::ChangedSegments)).await?;
             }
         }
         let locks: Vec<_> = needed.iter().map(|held| Arc::clone(&held.lock)).collect();
